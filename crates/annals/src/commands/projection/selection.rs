@@ -8,15 +8,15 @@ use std::time::UNIX_EPOCH;
 use annals_backup::history::{TOMBSTONE, TOMBSTONE_TYPE, conventions_in};
 use annals_backup::line;
 use annals_client::conventions::{CategoryRule, Conventions};
-use annals_client::system_streams::is_hidden_from_projections;
 use annals_client::system_streams::metadata_keys::ORIGINAL_STREAM;
-use annals_client::system_streams::names;
+use annals_client::system_streams::{StreamKind, is_hidden_from_projections, kind_of, names};
 use annals_client::{
     Client, Cursor, Direction, Error, Item, ReadOptions, Recorded, Resolved, Source as ReadSource,
 };
 use annals_projector::messages::{Event, EventKind, Link, Source};
 use annals_projector::selection::Selection;
 use serde::Deserialize;
+use serde_json::{Map, Value};
 use uuid::Uuid;
 
 use crate::failure::Failure;
@@ -220,21 +220,31 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
     let mut lengths = HashMap::new();
     let mut earlier: HashMap<String, Event> = HashMap::new();
     let mut events = Vec::new();
+    let mut has_unnamed_link = false;
     for (number, line) in (1..).zip(text.lines()) {
         if line.trim().is_empty() {
             continue;
         }
-        let event = parse_line(line, number, &mut lengths);
-        let event = event.map_err(|error| Failure::usage(format!("line {number}: {error}")))?;
+        let invalid =
+            |error: annals_backup::Error| Failure::usage(format!("line {number}: {error}"));
+        let mut event = parse_line(line, number, &mut lengths).map_err(invalid)?;
+
+        // A line with a resolved link stands for that link. Its other fields only supply the target.
+        let mut is_link_in_read_index = false;
+        if let Some(link) = parse_link(line, number, &event, &mut lengths).map_err(invalid)? {
+            is_link_in_read_index =
+                is_index(&link.stream) && source.event_lists().contains(&link.stream);
+            earlier.insert(address(&event), event);
+            event = link;
+        }
+        has_unnamed_link |= is_link_in_read_index;
+
         if let Some(set) = conventions_in(&event.stream, &event.data) {
             conventions = set;
         }
-        earlier.insert(
-            format!("{}@{}", event.revision, event.stream),
-            event.clone(),
-        );
+        earlier.insert(address(&event), event.clone());
         let rule = conventions.category();
-        if is_read(source, rule, &event)
+        if (is_link_in_read_index || is_read(source, rule, &event))
             && let Some(resolved) = resolve(source, rule, event, &earlier)
         {
             events.extend(choose(source, &conventions, resolved));
@@ -242,6 +252,13 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
         if events.len() == limit {
             break;
         }
+    }
+
+    if has_unnamed_link {
+        eprintln!(
+            "warning: the file has links that were read through an index, and does not name their streams. \
+             `link.streamId`, the category and the partition may differ on a server; use a file from `annals export`"
+        );
     }
 
     // The rule is known only now, because any line may set it.
@@ -323,8 +340,103 @@ fn parse_line(
     })
 }
 
+/// Returns the link through which the event of a line was read, unless there is none or it is only an
+/// index entry for the event itself. The line does not have the link's metadata.
+fn parse_link(
+    line: &str,
+    number: u64,
+    target: &Event,
+    lengths: &mut HashMap<String, u64>,
+) -> Result<Option<Event>, annals_backup::Error> {
+    #[derive(Deserialize)]
+    struct Line {
+        link: Option<Map<String, Value>>,
+    }
+    let invalid = |why: String| annals_backup::Error::Invalid(format!("invalid `link`: {why}"));
+    let parsed: Line = annals_json::from_str(line).map_err(|error| invalid(error.to_string()))?;
+    let Some(mut fields) = parsed.link else {
+        return Ok(None);
+    };
+
+    // With a type, these are the fields of an event.
+    fields.insert("type".to_owned(), LINK.into());
+    let link = parse_line(&Value::Object(fields).to_string(), number, lengths)
+        .map_err(|error| invalid(error.to_string()))?;
+    if is_index(&link.stream) && link.position == target.position {
+        return Ok(None);
+    }
+    Ok(Some(Event {
+        data: address(target).into(),
+        ..link
+    }))
+}
+
+/// Returns the data of a link to an event.
+fn address(event: &Event) -> String {
+    format!("{}@{}", event.revision, event.stream)
+}
+
+fn is_index(stream: &str) -> bool {
+    kind_of(stream) == Some(StreamKind::Index)
+}
+
 /// True if a script reads the stream or the index that has the event.
 fn is_read(source: &Source, rule: CategoryRule, event: &Event) -> bool {
     let is_handled_deletion = source.handles_deletions && deletion(event).is_some();
     is_handled_deletion || source.reads(rule, &event.stream, &event.r#type)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Returns what a script of the category `account` receives for a deposit that was read through a link.
+    fn selected_through(link: &Value) -> Result<Vec<Event>, Failure> {
+        let line = json!({
+            "stream": "account-1", "revision": 4, "position": 10, "type": "Deposited",
+            "createdBy": "bank", "data": {}, "link": link,
+        });
+        let source = Source {
+            categories: vec!["account".to_owned()],
+            ..Source::default()
+        };
+        from_lines(&line.to_string(), &source, 10)
+    }
+
+    #[test]
+    fn a_resolved_link_keeps_its_author_and_its_position() {
+        for stream in ["account-eve", "$ce-account"] {
+            let link = json!({ "stream": stream, "position": 12, "createdBy": "eve" });
+            let events = selected_through(&link).expect("a valid line");
+            let expected = Link {
+                stream: stream.to_owned(),
+                created_by: Some("eve".to_owned()),
+            };
+            assert_eq!(events.len(), 1, "{stream}");
+            assert_eq!(events[0].link, Some(expected));
+            assert_eq!(events[0].position, 12);
+            assert_eq!(events[0].r#type, "Deposited");
+        }
+    }
+
+    #[test]
+    fn an_index_entry_for_the_event_itself_is_no_link() {
+        let entry = json!({ "stream": "$ce-account", "position": 10 });
+        let events = selected_through(&entry).expect("a valid line");
+        assert_eq!(events[0].link, None);
+    }
+
+    #[test]
+    fn the_stream_of_a_link_decides_whether_it_is_read() {
+        let link = json!({ "stream": "other-1", "position": 12 });
+        assert!(selected_through(&link).expect("a valid line").is_empty());
+    }
+
+    #[test]
+    fn an_invalid_link_is_not_ignored() {
+        assert!(selected_through(&json!("eve")).is_err());
+        assert!(selected_through(&json!({ "createdBy": "eve" })).is_err());
+    }
 }
