@@ -56,6 +56,7 @@ pub use placement::node_of;
 pub use runner::work_of;
 pub use settings::{Placement, ProjectionsOnError, SandboxPolicy, Settings};
 pub use stats::{Stats, Tally};
+pub use step::check_emitted;
 pub use supervisor::EngineUsage;
 
 /// The limits of scripts, of engine processes, of selects, and of the events that one event may cause.

@@ -260,6 +260,29 @@ fn emitted_event(
 
     let position = Position::new(cause.position);
     let id = emitted_id(projection.id, projection.epoch, position, number);
+    let metadata = event_metadata(projection, position, lineage, &fields);
+    validated(
+        id,
+        Emitted {
+            metadata,
+            ..emitted
+        },
+    )
+}
+
+/// Checks an event that a script has emitted, as far as that needs no log.
+///
+/// # Errors
+/// The reason with which a server would fail the event that has caused it.
+pub fn check_emitted(emitted: &Emitted) -> Result<(), String> {
+    match validated(random_id(), emitted.clone()) {
+        Ok(_) => Ok(()),
+        Err(failure) => Err(failure.reason),
+    }
+}
+
+/// Returns an emitted event with its stream, if its stream name, type, metadata and size are valid.
+fn validated(id: EventId, emitted: Emitted) -> Result<(StreamName, Event), EventFailure> {
     let event_type = EventType::new(emitted.r#type)
         .map_err(|error| EventFailure::new(FailureKind::Input, error.to_string()))?;
     let stream = writable_stream(&emitted.stream)?;
@@ -268,15 +291,14 @@ fn emitted_event(
     } else {
         Content::Binary
     };
-    let metadata = event_metadata(projection, position, lineage, &fields);
     // The lineage is in the metadata. If that could not be parsed, the event would start a new chain.
-    check_json("metadata", &metadata)?;
+    check_json("metadata", &emitted.metadata)?;
     let event = Event::new(
         id,
         event_type,
         content,
         Properties::Opaque,
-        metadata,
+        emitted.metadata,
         emitted.data,
     );
     // The admission gate checks this too, but cannot determine which event of a batch is to blame.
@@ -567,6 +589,23 @@ mod tests {
         for metadata in [r#"{"$tags":"a"}"#, r#"{"$tags":["a",""]}"#] {
             assert_eq!(failure_of(metadata), Some(FailureKind::Input), "{metadata}");
         }
+    }
+
+    #[test]
+    fn a_test_run_rejects_what_a_step_rejects() {
+        let is_valid = |stream: &str, metadata: &'static str| {
+            let emitted = Emitted {
+                stream: stream.to_owned(),
+                r#type: "Counted".to_owned(),
+                is_json: true,
+                data: "{}".into(),
+                metadata: metadata.into(),
+            };
+            check_emitted(&emitted).is_ok()
+        };
+        assert!(is_valid("a", r#"{"$tags":["a"]}"#));
+        assert!(!is_valid("a", r#"{"$tags":"a"}"#));
+        assert!(!is_valid("$a", "{}"));
     }
 
     #[test]

@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use annals_client::Client;
+use annals_client::system_streams::metadata_keys::TAGS;
 use annals_client::system_streams::names;
 use annals_projector::messages::{Emitted, Event, EventKind, Source, StoredState};
 use annals_projector::plain_json;
-use annals_server::ProjectionSchema;
+use annals_server::{ProjectionSchema, check_emitted};
 use anyhow::Context as _;
 use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
@@ -162,18 +163,16 @@ pub(super) async fn run(command: DryRun, client: &Client, format: Format) -> Res
     let mut folded = 0;
     let mut emits = false;
     for event in events {
-        let effects = folding.fold(event.clone()).map_err(|problem| {
-            let Event {
-                revision,
-                stream,
-                r#type,
-                ..
-            } = &event;
-            explained(
-                &format!("{type} {revision}@{stream} cannot be folded", type = r#type),
-                &problem,
-            )
-        })?;
+        let failed = format!(
+            "{} {}@{} cannot be folded",
+            event.r#type, event.revision, event.stream
+        );
+        let effects = folding
+            .fold(event.clone())
+            .map_err(|problem| explained(&failed, &problem))?;
+        for emitted in &effects.emitted {
+            check_emitted(emitted).map_err(|reason| anyhow::anyhow!("{failed}: {reason}"))?;
+        }
         folded += usize::from(effects.partition.is_some());
         emits |= !effects.emitted.is_empty();
         match format {
@@ -299,6 +298,7 @@ fn print(source: &Source, event: &Event, effects: &FoldEffects) -> std::io::Resu
         stream,
         r#type,
         data,
+        metadata,
         ..
     } in &effects.emitted
     {
@@ -307,6 +307,10 @@ fn print(source: &Source, event: &Event, effects: &FoldEffects) -> std::io::Resu
             "$>" => format!("    links {data} to {stream}"),
             _ => format!("    emits {type} to {stream}: {data}", type = r#type),
         })?;
+        let tags: Vec<String> = annals_json::field(metadata, TAGS).unwrap_or_default();
+        if !tags.is_empty() {
+            output::line(&format!("        tags: {}", Value::from(tags)))?;
+        }
     }
     effects
         .log
