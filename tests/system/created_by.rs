@@ -267,6 +267,14 @@ async fn the_author_is_visible_only_together_with_the_content() {
     assert_eq!(nodes.run(ANN, &by_ann).lines().len(), 1);
     assert_eq!(nodes.run(BOB, &by_ann).lines().len(), 0);
 
+    // An export needs `$all`. If it is denied, it leaves nothing that looks like a result.
+    let file = nodes.cluster.path("denied.ndjson");
+    let server = ANN.url(nodes.cluster.first());
+    let denied = run(&["export", "--to", text(&file), "--server", &server]);
+    assert_ne!(denied.code, 0, "{denied:#?}");
+    assert!(!denied.err.contains("exported"), "{denied:#?}");
+    assert!(!file.exists());
+
     // A reader of the log gets the events of accounts without their content.
     let log = read(&bob, Query::default()).await;
     assert_eq!(authors_in(&log, "$user-ann"), [None]);

@@ -170,7 +170,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let erased = last_redaction.filter(|through| *through > after.unwrap_or(0));
     let holds = history::holds_in_force(&client).await.unwrap_or_default();
 
-    // Write the events. A read error is returned only after the summary has been printed.
+    // Write the events. After the first one, a read error is returned only after the summary.
     let mut reader = Reader::new(client.clone(), selection, after);
     let mut progress = Progress::new();
     let mut hash = Rolling::new(true);
@@ -205,6 +205,17 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         });
     };
     drop(progress);
+
+    // There is nothing to resume, and an empty file would block the next attempt.
+    if result.is_err() && events == 0 {
+        if let Some(created) = &arguments.to
+            && arguments.after_position.is_none()
+        {
+            let _ = std::fs::remove_file(created);
+        }
+        return Ok(result?);
+    }
+
     // Keep what was read, even if the server failed.
     out.flush()?;
     if let Some(file) = &file {
