@@ -156,6 +156,22 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
     assert!(groups.out.contains("Suspended"), "{groups:?}");
     assert!(!is_folded());
 
+    // No command waits for the halted work or reports success, and each names the remedy.
+    let placed = run_at(&admin, "stream read order-1 -o json")
+        .exits(0)
+        .json();
+    let position = &placed["position"];
+    for command in [
+        "projection enable orders",
+        &format!("projection state orders --at-least {position}"),
+    ] {
+        let failed = run_at(&admin, command);
+        assert_ne!(failed.code, 0, "{failed:?}");
+        assert!(failed.err.contains("annals work retry"), "{failed:?}");
+    }
+    let shown = run_at(&admin, "projection show orders").exits(0);
+    assert!(shown.out.contains("annals work retry"), "{shown:?}");
+
     run_at(&operator, "work retry projection orders").exits(0);
     eventually("the event is folded", || is_folded().then_some(()));
     run_at(&operator, "work retry group order-1::mailer").exits(0);

@@ -106,6 +106,11 @@ impl ProjectionInfo {
         self.status.contains("Running")
     }
 
+    /// True if it is enabled, but suspended or cancelled, so that it folds nothing until an operator retries it.
+    pub fn is_suspended(&self) -> bool {
+        self.status.contains("Suspended")
+    }
+
     /// True if it has stopped because of an error.
     pub fn is_faulted(&self) -> bool {
         self.status.contains("Faulted")

@@ -1,19 +1,21 @@
 //! Reads views once they include everything up to a position.
 //!
 //! Positions are assigned in commit order. So once a projection has passed one, no earlier event can
-//! appear. The position must be applied on this node. A read that would wait for a stopped or faulted
-//! projection fails immediately.
+//! appear. The position must be applied on this node. A read that would wait for a stopped, faulted,
+//! suspended or cancelled projection fails immediately.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::Position;
 use annals_core::projection::{FailedPartition, Name, Partition, Projection, RunStatus};
+use annals_log::resumable::Halt;
 use annals_log::{Failure, blocking};
 use annals_store::{PageLimit, Store, ViewAt, ViewError, ViewPage};
 
 use crate::handle::Projections;
 use crate::progress::done_through;
+use crate::runner::work_of;
 
 /// The interval at which views are polled until they reach the requested position.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -42,10 +44,20 @@ pub fn named(projections: &Projections, name: &str) -> Result<Arc<Projection>, F
         .ok_or_else(not_found)
 }
 
+/// Returns the reason why no node folds a projection, if it is suspended or cancelled.
+pub fn halt_of(projections: &Projections, projection: &Projection) -> Option<Halt> {
+    // `apply` folds an inline projection, so a halt does not stop it.
+    if projection.inline.is_some() {
+        return None;
+    }
+    let halts = projections.log.watch_halts();
+    halts.borrow().of(&work_of(projection))
+}
+
 /// Returns the view of a partition. Its position is that of the partition, even if that has failed.
 ///
 /// # Errors
-/// [`Failure::ProjectionRejected`]: it is stopped or faulted before the position. [`Failure::ProjectionBehind`]: it did not
+/// [`Failure::ProjectionRejected`]: it is stalled before the position. [`Failure::ProjectionBehind`]: it did not
 /// reach the position in time. [`Failure::ProjectionNotFound`].
 pub async fn view(
     projections: &Arc<Projections>,
@@ -60,7 +72,7 @@ pub async fn view(
         };
         let (projection, through, mut found) = read(projections, name, wanted, view).await?;
         found.as_of = match &found.failure {
-            Some(failure) => position_of(&projection, partition, failure, wanted)?,
+            Some(failure) => position_of(projections, &projection, partition, failure, wanted)?,
             None => found.as_of.max(through),
         };
         if found.as_of >= wanted.position {
@@ -111,7 +123,13 @@ pub async fn all(
         let (projection, _, failures) = read(projections, name, wanted, failures).await?;
         let mut through = wanted.position;
         for (partition, failure) in &failures {
-            through = through.min(position_of(&projection, partition, failure, wanted)?);
+            through = through.min(position_of(
+                projections,
+                &projection,
+                partition,
+                failure,
+                wanted,
+            )?);
         }
         if through == wanted.position {
             return Ok(());
@@ -200,6 +218,7 @@ async fn reach(
     wanted: AtLeast,
 ) -> Result<Arc<Projection>, Failure> {
     let mut registry = projections.log.store().watch_projections();
+    let mut halts = projections.log.watch_halts();
     loop {
         let projection = named(projections, name)?;
         let position = wanted.position;
@@ -218,7 +237,11 @@ async fn reach(
             )))
         };
         match &projection.status {
-            RunStatus::Running => {}
+            RunStatus::Running => {
+                if let Some(halt) = halt_of(projections, &projection) {
+                    return rejected(format!("is stalled before position {position}: {halt}."));
+                }
+            }
             RunStatus::Stopped | RunStatus::Aborted => {
                 return rejected(format!("is stopped before position {position}."));
             }
@@ -234,6 +257,12 @@ async fn reach(
             now.get(projection.id)
                 .is_none_or(|now| !Arc::ptr_eq(now, &projection))
         });
+        let moved = async {
+            tokio::select! {
+                changed = moved => changed.map(|_| ()),
+                changed = halts.changed() => changed,
+            }
+        };
         let moved = projections
             .log
             .stopping()
@@ -255,13 +284,15 @@ async fn reach(
 
 /// Returns the position of a failed partition, unless it is faulted before the requested position.
 fn position_of(
+    projections: &Projections,
     projection: &Projection,
     partition: &Partition,
     failure: &FailedPartition,
     wanted: AtLeast,
 ) -> Result<Position, Failure> {
+    let is_folding = projection.is_running() && halt_of(projections, projection).is_none();
     if failure.through >= wanted.position
-        || (failure.is_retried(projection.definition) && projection.is_running())
+        || (failure.is_retried(projection.definition) && is_folding)
     {
         return Ok(failure.through);
     }

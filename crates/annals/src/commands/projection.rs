@@ -359,7 +359,8 @@ async fn settle(projections: &Projections, name: &str) -> Result<ProjectionInfo,
             && !info.status.ends_with("/Building")
             && info.progress.is_some_and(|percent| percent >= 100.0)
             && (info.reason.is_empty() || !has_retried_partitions(projections, name).await);
-        if !info.is_running() || has_caught_up || started_at.elapsed() >= SETTLED_WITHIN {
+        let is_stalled = !info.is_running() || info.is_suspended();
+        if is_stalled || has_caught_up || started_at.elapsed() >= SETTLED_WITHIN {
             return Ok(info);
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -375,10 +376,24 @@ async fn has_retried_partitions(projections: &Projections, name: &str) -> bool {
         .is_ok_and(|failed| failed.iter().any(|partition| partition.retried))
 }
 
+/// Fails if a projection is suspended or cancelled. Only an operator can change that.
+fn require_not_suspended(info: &ProjectionInfo) -> Result<(), Failure> {
+    if !info.is_suspended() {
+        return Ok(());
+    }
+    let error = anyhow::anyhow!(
+        "the projection {} does not run: {}\nto resume it, an operator runs: annals work retry projection {}",
+        info.name,
+        info.reason,
+        shell_name(&info.name)
+    );
+    Err(Failure::new(Code::Failed, error))
+}
+
 /// Prints the outcome of a command that starts a projection.
 ///
 /// # Errors
-/// The projection has faulted. The message includes the reason and the line of the script.
+/// The projection is suspended, or has faulted. The message includes the reason and the line of the script.
 fn print_started(
     info: &ProjectionInfo,
     what: &str,
@@ -402,6 +417,7 @@ fn print_started(
         ));
     }
     print_changed(info.name.clone(), what, Some(&info.status), format)?;
+    require_not_suspended(info)?;
     if !info.reason.is_empty() {
         eprintln!(
             "warning: {}\nsee: annals projection show {}",
@@ -500,7 +516,7 @@ fn list(all: &[ProjectionInfo], output: Output) -> std::io::Result<()> {
 
         // For a running projection, the reason starts with the number of failed partitions.
         let failed_partitions = info.reason.split(',').next().unwrap_or_default();
-        if !failed_partitions.is_empty() && !info.is_faulted() {
+        if !failed_partitions.is_empty() && !info.is_faulted() && !info.is_suspended() {
             status = format!("{status}, {failed_partitions}");
         }
         if !info.warning.is_empty() {

@@ -5,7 +5,7 @@ use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::settle;
+use super::{require_not_suspended, settle};
 use crate::complete;
 use crate::consent::Consent;
 use crate::failure::{Code, Failure};
@@ -83,11 +83,17 @@ pub(super) async fn list(
     Ok(())
 }
 
-/// Warns if a printed state is stale because of a failed event. Errors are ignored.
+/// Warns if a printed state is stale because of a failed event or a suspension. Errors are ignored.
 pub(super) async fn warn(projections: &Projections, name: &str, partition: &str) {
     let Ok(info) = projections.info(name).await else {
         return;
     };
+    if info.is_suspended() {
+        eprintln!(
+            "warning: this state may be stale, because the projection does not run: {}",
+            info.reason
+        );
+    }
     let failed = if info.reason.is_empty() {
         Vec::new()
     } else {
@@ -161,6 +167,7 @@ async fn report(
         (Format::Table, several) => output::line(&format!("{} events were {what}", several.len()))?,
     }
     let info = settle(projections, &part.name).await?;
+    require_not_suspended(&info)?;
     let mut failed = projections.failed(&part.name).await?.into_iter();
     if info.is_faulted() {
         return Err(Failure::new(

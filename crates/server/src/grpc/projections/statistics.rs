@@ -4,11 +4,12 @@
 use annals_core::projection::{Mode, Projection, Rebuild, RunStatus};
 use annals_core::system_streams::names;
 use annals_core::{Position, Principal};
+use annals_log::resumable::Halt;
 use annals_log::{Failure, blocking};
 use annals_projections::permissions::{self, Visibility};
 use annals_projections::progress::{is_building, progress};
 use annals_projections::unreadable;
-use annals_projections::waiting::named;
+use annals_projections::waiting::{halt_of, named};
 use annals_proto::HISTORY_WARNING;
 use annals_proto::event_store::client::projections::statistics_req::options::Mode as Requested;
 use annals_proto::event_store::client::projections::{
@@ -117,8 +118,15 @@ fn visible_details(
         } else {
             None
         };
+        let halt = halt_of(&context.projections, &projection);
+        let reason = match halt {
+            Some(halt) if projection.is_running() => {
+                format!("{halt}\n{reason}").trim_end().to_owned()
+            }
+            Some(_) | None => reason,
+        };
         let reason = with_warnings(reason, &projection, source_warning);
-        details.push(details_of(context, &projection, reason)?);
+        details.push(details_of(context, &projection, halt, reason)?);
     }
     Ok(details)
 }
@@ -126,6 +134,7 @@ fn visible_details(
 fn details_of(
     context: &Context,
     projection: &Projection,
+    halt: Option<Halt>,
     reason: String,
 ) -> Result<statistics_resp::Details, Failure> {
     let tail = context.log.store().tail();
@@ -135,11 +144,8 @@ fn details_of(
     } else {
         projection.live.checkpoint.position
     };
-    let halts = context.log.watch_halts();
-    let halt = halts.borrow().of(&annals_projections::work_of(projection));
     let status = match &projection.status {
-        // `apply` folds an inline projection, so a halt does not stop it.
-        RunStatus::Running if halt.is_some() && projection.inline.is_none() => "Running/Suspended",
+        RunStatus::Running if halt.is_some() => "Running/Suspended",
         RunStatus::Running if projection.running_rebuild().is_some() => "Running/Rebuilding",
         RunStatus::Running if is_building(&context.projections, projection)? => "Running/Building",
         RunStatus::Running => "Running",
