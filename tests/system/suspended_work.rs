@@ -106,6 +106,8 @@ fn an_erasure_that_aborts_every_leader_is_suspended_and_can_be_retried() {
     assert!(run_at(&admin, &status).exits(5).out.contains("suspended"));
     run_at(&admin, &format!("work cancel erasure {ERASURE}")).exits(0);
     assert!(run_at(&admin, &status).exits(5).out.contains("cancelled"));
+    let waited = run_at(&admin, &format!("{status} --wait")).exits(5);
+    assert!(waited.err.contains("annals work retry"), "{waited:?}");
 
     fs::remove_file(&crashing).expect("removed");
     run_at(&operator, &format!("work retry erasure {ERASURE}")).exits(0);

@@ -159,8 +159,22 @@ impl Erasures {
         self.report(erasure).await
     }
 
-    /// Waits until no copy is pending, and returns the report. After `timeout` it returns the latest
-    /// report, so **check [`Report::state`]**. `on_progress` receives each report that is still pending.
+    /// Returns true if the job of an erasure is suspended or cancelled, and false if that is unknown.
+    pub async fn is_halted(&self, report: &Report) -> bool {
+        if report.job_finished {
+            return false;
+        }
+        let maintenance = self.client.maintenance();
+        let name = report.id.to_string();
+        maintenance
+            .is_halted("erasure", &name)
+            .await
+            .unwrap_or(false)
+    }
+
+    /// Waits until no copy is pending, and returns the report. After `timeout`, or if the job
+    /// [is halted](Erasures::is_halted), it returns the latest report, so **check [`Report::state`]**.
+    /// `on_progress` receives each report that is still pending.
     ///
     /// # Errors
     /// As [`Erasures::status`]. A retryable error is returned only if it persists at the timeout, because
@@ -180,7 +194,12 @@ impl Erasures {
                 return result;
             }
             match result {
-                Ok(report) if report.state() == State::Pending => on_progress(&report),
+                Ok(report) if report.state() == State::Pending => {
+                    if self.is_halted(&report).await {
+                        return Ok(report);
+                    }
+                    on_progress(&report);
+                }
                 Err(error) if error.is_retryable() => {}
                 result => return result,
             }

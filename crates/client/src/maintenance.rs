@@ -109,6 +109,17 @@ impl Maintenance {
             .await
     }
 
+    /// Returns true if a piece of work is suspended or cancelled, so that it is useless to wait for it.
+    ///
+    /// # Errors
+    /// As [`Maintenance::list_work`].
+    pub async fn is_halted(&self, kind: &str, name: &str) -> Result<bool, Error> {
+        let halted = self.list_work().await?.work;
+        Ok(halted
+            .iter()
+            .any(|work| work.kind == kind && work.name == name))
+    }
+
     /// Resumes work that [`Maintenance::list_work`] has returned.
     ///
     /// # Errors

@@ -100,7 +100,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 report = wait(&erasures, report, waiting.timeout).await?;
             }
             report::print(&report, format)?;
-            require_done(&report)
+            require_done(&erasures, &report).await
         }
         Command::Ls { limit } => ls(&erasures, limit, format).await,
         Command::Retry {
@@ -142,10 +142,10 @@ async fn finish(
     eprintln!("waiting for erasure {id}; it continues if you press Ctrl-C");
     let report = wait(erasures, report, waiting.timeout).await?;
     report::print(&report, format)?;
-    require_done(&report)
+    require_done(erasures, &report).await
 }
 
-/// Returns the first report without a pending copy, or the latest one at the timeout.
+/// Returns the first report without a pending copy, or the latest one at the timeout or at a suspension.
 async fn wait(erasures: &Erasures, first: Report, timeout: Duration) -> Result<Report, Failure> {
     if first.state() != State::Pending {
         return Ok(first);
@@ -169,8 +169,14 @@ fn describe_progress(report: &Report) -> String {
 }
 
 /// Turns the state of an erasure into the exit code.
-fn require_done(report: &Report) -> Result<(), Failure> {
+async fn require_done(erasures: &Erasures, report: &Report) -> Result<(), Failure> {
     let id = report.id;
+    if erasures.is_halted(report).await {
+        let error = anyhow::anyhow!(
+            "erasure {id} is pending, and its job is suspended or cancelled; to resume it: annals work retry erasure {id}"
+        );
+        return Err(Failure::new(Code::Unavailable, error));
+    }
     match report.state() {
         State::Done => Ok(()),
         State::Pending => Err(Failure::new(

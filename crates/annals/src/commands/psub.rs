@@ -526,6 +526,9 @@ fn info(info: &SubscriptionInfo, format: Format) -> std::io::Result<()> {
         "group       {} on {}, {}",
         info.group_name, info.event_source, info.status
     ))?;
+    if info.status == "Suspended" {
+        output::line("reason      see `annals work ls`; `annals work retry` resumes the group")?;
+    }
     output::line(&format!(
         "settings    {}, from {}{}, ack timeout {} s, parked after {} retries",
         info.named_consumer_strategy,

@@ -3,7 +3,7 @@
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
-use annals_client::Cluster;
+use annals_client::Client;
 use annals_proto::annals::v1::ScavengeReply;
 use annals_proto::annals::v1::scavenge_reply::Phase;
 use schemars::JsonSchema;
@@ -87,7 +87,8 @@ pub(crate) struct Scavenge {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let cluster = arguments.connection.client()?.cluster();
+    let client = arguments.connection.client()?;
+    let cluster = client.cluster();
     let format = arguments.connection.format();
     let (reply, wait) = match arguments.command {
         Command::Start { wait } => {
@@ -101,7 +102,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Stop { id } => (cluster.stop_scavenge(id.as_deref()).await?, false),
     };
     let reply = if wait {
-        wait_until_finished(&cluster, reply).await?
+        wait_until_finished(&client, reply).await?
     } else {
         reply
     };
@@ -117,12 +118,24 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
 
 /// Waits until the scavenge has finished on the responding node. Errors are only reported, because
 /// the scavenge continues while a node is unreachable.
+///
+/// # Errors
+/// The scavenge is suspended.
 async fn wait_until_finished(
-    cluster: &Cluster,
+    client: &Client,
     first: ScavengeReply,
 ) -> Result<ScavengeReply, Failure> {
+    let cluster = client.cluster();
+    let maintenance = client.maintenance();
     let mut last = first;
     while last.phase() == Phase::Running {
+        let id = &last.scavenge;
+        if maintenance.is_halted("scavenge", id).await.unwrap_or(false) {
+            let error = anyhow::anyhow!(
+                "the scavenge is suspended; to resume it: annals work retry scavenge {id}"
+            );
+            return Err(Failure::new(Code::Unavailable, error));
+        }
         tokio::time::sleep(POLL_INTERVAL).await;
         match cluster.scavenge_status().await {
             Ok(reply) if reply.scavenge == last.scavenge => last = reply,
