@@ -178,7 +178,7 @@ impl Maintenance for Service {
         let (caller, work) = parsed.map_err(reject)?;
         if log.halts().await.map_err(reject)?.of(&work).is_none() {
             return Err(Status::not_found(
-                "no work of this kind and name is suspended or cancelled",
+                "no work of this kind and name is suspended or cancelled; see `annals work ls`",
             ));
         }
         let released = log.release_work(Some(&caller), &work).await;
@@ -201,7 +201,7 @@ impl Maintenance for Service {
         let missing = work::missing(&self.context, vec![work.clone()]).await;
         if !missing.map_err(reject)?.is_empty() {
             return Err(Status::not_found(
-                "there is no unfinished work of this kind and name",
+                "there is no unfinished work of this kind and name; `annals work ls` lists the suspended work",
             ));
         }
         let cancelled = work::cancel(&self.context, &caller, &work).await;
