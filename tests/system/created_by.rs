@@ -132,8 +132,8 @@ async fn the_command_line_and_the_http_api_return_the_author() {
     assert!(rows[2][column..].starts_with("bob "), "{table}");
 
     let csv = printed(ANN, "stream read order-1 -o csv").out;
-    let last_fields = csv.lines().filter_map(|line| line.rsplit(',').next());
-    assert_eq!(Vec::from_iter(last_fields), ["created_by", "ann", "bob"]);
+    let author_fields = csv.lines().filter_map(|line| line.rsplit(',').nth(2));
+    assert_eq!(Vec::from_iter(author_fields), ["created_by", "ann", "bob"]);
 
     for (path, expected) in [
         ("/api/streams/order-1", &["ann", "bob"][..]),

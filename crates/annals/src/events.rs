@@ -119,7 +119,7 @@ impl Events {
                 self.ensure_csv_header()?;
                 // A link whose target no longer exists is printed itself.
                 match resolved.event.as_ref().or(resolved.link.as_ref()) {
-                    Some(event) => csv::row(csv_format::event(event)),
+                    Some(event) => csv::row(csv_format::event(event, resolved.link.as_ref())),
                     None => Ok(()),
                 }
             }

@@ -18,7 +18,7 @@ use crate::Recorded;
 use crate::select::{Column, Row};
 
 /// The columns of [`event`].
-pub const EVENT_HEADER: [&str; 11] = [
+pub const EVENT_HEADER: [&str; 13] = [
     "position",
     "stream",
     "revision",
@@ -30,6 +30,8 @@ pub const EVENT_HEADER: [&str; 11] = [
     "data_hex",
     "metadata_hex",
     "created_by",
+    "link_stream",
+    "link_created_by",
 ];
 
 /// Appends one line. `None` is NULL.
@@ -66,7 +68,10 @@ fn write_field(out: &mut String, text: &str) {
 ///
 /// Data or metadata that is not text is in the column that ends with `_hex`, and the other column is
 /// NULL. Both columns of the metadata are NULL if the event has none.
-pub fn event(event: &Recorded) -> [Option<Cow<'_, str>>; 11] {
+///
+/// `link` is the link through which the event was read. An index entry for the event itself does not count.
+pub fn event<'a>(event: &'a Recorded, link: Option<&'a Recorded>) -> [Option<Cow<'a, str>>; 13] {
+    let link = link.filter(|link| link.position != event.position);
     let created = DateTime::<Utc>::from(event.created);
     let (data, data_hex) = text_or_hex(&event.data);
     let (metadata, metadata_hex) = if event.metadata.is_empty() {
@@ -86,6 +91,9 @@ pub fn event(event: &Recorded) -> [Option<Cow<'_, str>>; 11] {
         data_hex,
         metadata_hex,
         event.created_by.as_deref().map(Cow::Borrowed),
+        link.map(|link| link.stream.as_str().into()),
+        link.and_then(|link| link.created_by.as_deref())
+            .map(Cow::Borrowed),
     ]
 }
 
@@ -140,6 +148,31 @@ mod tests {
             let mut text = String::new();
             write_row(&mut text, [field]);
             assert_eq!(text, expected);
+        }
+    }
+
+    #[test]
+    fn a_link_has_its_own_author() {
+        let recorded = |stream: &str, position: u64, author: &str| Recorded {
+            stream: stream.to_owned(),
+            revision: 0,
+            position,
+            id: uuid::Uuid::nil(),
+            event_type: "T".to_owned(),
+            created: std::time::UNIX_EPOCH,
+            created_by: Some(author.to_owned()),
+            content_type: String::new(),
+            metadata: bytes::Bytes::new(),
+            data: bytes::Bytes::new(),
+        };
+        let target = recorded("account-1", 1, "bank");
+        for (link, end) in [
+            (recorded("eve-1", 2, "eve"), ",bank,eve-1,eve\n"),
+            (recorded("$ce-account", 1, ""), ",bank,,\n"),
+        ] {
+            let mut line = String::new();
+            write_row(&mut line, event(&target, Some(&link)));
+            assert!(line.ends_with(end), "{line}");
         }
     }
 

@@ -173,7 +173,10 @@ impl EventExport {
 fn event_lines(events: &[SelectedEvent]) -> String {
     let mut text = String::new();
     for selected in events {
-        csv::write_row(&mut text, csv::event(&selected.event));
+        csv::write_row(
+            &mut text,
+            csv::event(&selected.event, selected.link.as_ref()),
+        );
     }
     text
 }

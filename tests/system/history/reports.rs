@@ -169,7 +169,7 @@ fn january_has_the_same_events_on_the_command_line_and_in_the_api() {
     let found = node.run(&words("all read --category card -o csv")).exits(0);
     assert_eq!(
         found.out,
-        "position,stream,revision,type,id,created,data,metadata,data_hex,metadata_hex,created_by\n"
+        "position,stream,revision,type,id,created,data,metadata,data_hex,metadata_hex,created_by,link_stream,link_created_by\n"
     );
 }
 
