@@ -1,5 +1,6 @@
 //! `annals import`: imports events from newline-delimited JSON or from another server.
 
+mod authors;
 mod conventions;
 mod erased;
 mod later_erasures;
@@ -25,6 +26,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
+use self::authors::Authors;
 use self::conventions::ConventionsFilter;
 use self::erased::{ErasedFilter, Verdict};
 use crate::Connection;
@@ -254,6 +256,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         None => None,
     };
     let holds = SourceHolds::default();
+    let importer = target.identities().who_am_i().await;
+    let authors = Authors::new(importer.map(|caller| caller.name).unwrap_or_default());
     let has_providers = Arc::new(AtomicBool::new(false));
     let validator = EventValidator {
         renames: Renames::parse(&arguments.rename)?,
@@ -261,6 +265,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         skips_silently: false,
         holds: Arc::clone(&holds),
         has_providers: Arc::clone(&has_providers),
+        authors: authors.clone(),
         erased: erased.clone(),
         conventions: conventions.clone(),
     };
@@ -333,6 +338,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     }
     if lacks_events {
         warn_about_lost_tags();
+    }
+    if state_writer.state.events > before
+        && let Some(warning) = authors.warning()
+    {
+        eprintln!("warning: {warning}");
     }
     erased.report();
     warn_about_holds(&lock(&holds));
@@ -452,6 +462,7 @@ async fn preview(
         skips_silently,
         holds: SourceHolds::default(),
         has_providers: Arc::default(),
+        authors: Authors::default(),
         erased: erased.for_preview(),
         conventions: conventions.clone(),
     };
@@ -589,6 +600,7 @@ struct EventValidator {
     holds: SourceHolds,
     /// Set when an event about an identity provider is omitted.
     has_providers: Arc<AtomicBool>,
+    authors: Authors,
     erased: ErasedFilter,
     conventions: ConventionsFilter,
 }
@@ -625,7 +637,10 @@ impl EventValidator {
             Err(error) => return self.reject(format!("{place}: {error}"), INVALID_HINT, line),
         };
         let (problem, hint) = match self.erased.check(&source.stream, &event) {
-            Verdict::Send => return Ok(Some(event)),
+            Verdict::Send => {
+                self.authors.note(source.created_by.as_deref());
+                return Ok(Some(event));
+            }
             Verdict::Omit => return Ok(None),
             Verdict::Reject => ("was erased in this cluster", ERASED_HINT),
             Verdict::RejectId => (
