@@ -27,6 +27,12 @@ pub enum Error {
         "{0}. The cluster would have no record that its history is incomplete; use --allow-incomplete to import anyway"
     )]
     Incomplete(String),
+    /// An import adds to this stream, which is soft-deleted in the target and stays so.
+    #[error(
+        "stream {0:?} is deleted in this cluster, and an import does not recreate it, so its events would be hidden. \
+         Recreate it with `annals stream meta set`, or import it under another name with --rename"
+    )]
+    Deleted(String),
     /// A restore cannot apply the erasures of a backup. The string has the reason and the remedy.
     #[error("cannot apply the erasures: {0}")]
     Erasures(String),

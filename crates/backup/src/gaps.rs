@@ -6,6 +6,9 @@
 //!
 //! Events that are only hidden in the source are not gaps. They are imported with the metadata that
 //! hides them.
+//!
+//! Unlike an append, an import does not recreate a soft-deleted stream, because a history has its own
+//! `$tb` for that. So it is also an error to add to such a stream from a source without that `$tb`.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -54,6 +57,10 @@ struct SourceStream {
     events_in_target: Option<u64>,
     /// True if it was deleted, or had metadata that can have hidden events.
     had_retention: bool,
+    /// True if the source has metadata for it.
+    has_metadata: bool,
+    /// True if that metadata has a `$tb`, which may be that of a deletion.
+    has_truncation: bool,
     /// Each `$tb` beyond `next`, with its place in the source.
     open_truncations: Vec<(u64, u64)>,
     /// Those that hide the event after them, so that they can span a later gap.
@@ -204,6 +211,8 @@ impl<'a> GapFinder<'a> {
 
         let metadata = Metadata::parse(&event.data);
         let stream = self.stream(described);
+        stream.has_metadata = true;
+        stream.has_truncation |= metadata.truncate_before.is_some();
         stream.had_retention |= lacks_earlier_metadata
             || metadata.truncate_before.is_some()
             || metadata.max_age_seconds.is_some();
@@ -218,8 +227,12 @@ impl<'a> GapFinder<'a> {
     /// Finds the streams of which no event is left. Call it at the end of the source.
     ///
     /// # Errors
-    /// As [`GapFinder::observe`].
+    /// As [`GapFinder::observe`], or [`Error::Deleted`].
     pub async fn finish(&mut self) -> Result<(), Error> {
+        if self.placing == Placing::Next && self.previewed.is_none() {
+            self.reject_deleted_streams().await?;
+        }
+
         let mut suspects = Vec::new();
         for (name, stream) in &self.streams {
             if stream.had_retention && stream.next == 0 && is_of_application(name) {
@@ -233,6 +246,28 @@ impl<'a> GapFinder<'a> {
                     &name,
                     "has no events, and was deleted or has metadata that can have removed them",
                 )?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Fails if the source adds to a stream that is soft-deleted in the target, and has no `$tb` for it.
+    /// Its events would be hidden, and its metadata would reveal the deleted events.
+    async fn reject_deleted_streams(&self) -> Result<(), Error> {
+        let target = self.target.linearizable();
+        for (name, stream) in &self.streams {
+            let is_written = stream.has_begun || stream.has_metadata;
+            if !is_written || stream.has_truncation || !is_of_application(name) {
+                continue;
+            }
+            let is_deleted = match target.metadata(name).await {
+                Ok(Some((_, json))) => Metadata::parse(&json).hides_everything(),
+                // The cluster itself rejects events after a tombstone.
+                Ok(None) | Err(annals_client::Error::StreamDeleted(_)) => false,
+                Err(error) => return Err(error.into()),
+            };
+            if is_deleted {
+                return Err(Error::Deleted(name.clone()));
             }
         }
         Ok(())

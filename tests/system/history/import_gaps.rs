@@ -187,6 +187,28 @@ fn an_imported_truncation_does_not_hide_the_events_that_were_there_before() {
 }
 
 #[test]
+fn events_are_not_appended_to_a_stream_that_stays_deleted() {
+    let node = Node::start();
+    for stream in ["a", "piped", "continued"] {
+        import(&node, &[event(stream, 0)], &[]).exits(0);
+        node.run(&["stream", "delete", stream, "--yes"]).exits(0);
+    }
+    let rejected = import(&node, &[event("a", 1)], &["--append"]).exits(4);
+    assert!(rejected.err.contains("is deleted"), "{rejected:#?}");
+    import_piped(&node, &[event("piped", 1)], &["--append"]).exits(4);
+
+    node.run(&["stream", "meta", "set", "a", "{}", "--yes"])
+        .exits(0);
+    import(&node, &[event("a", 1)], &["--append"]).exits(0);
+    assert_eq!(visible(&node, "a"), [1]);
+
+    // A history recreates the stream with its own `$tb`.
+    let recreation = [event("continued", 1), truncation("continued", 1)];
+    import(&node, &recreation, &["--append"]).exits(0);
+    assert_eq!(visible(&node, "continued"), [1]);
+}
+
+#[test]
 fn a_truncation_is_rejected_unless_the_source_continues_the_stream() {
     let node = Node::start();
     // The revisions before the `$tb`, the `$tb`, and the revisions after it. The last `$tb` is a deletion.

@@ -688,6 +688,7 @@ impl From<Error> for Failure {
             | Error::Record { .. }
             | Error::Diverged { .. }
             | Error::Erasures(_)
+            | Error::Deleted(_)
             | Error::Incomplete(_) => Code::Conflict,
             Error::Cluster(error) => Code::of(error),
             Error::Place { .. } | Error::Restore(_) | Error::Cancelled => Code::Failed,

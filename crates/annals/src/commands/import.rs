@@ -446,8 +446,8 @@ async fn read_source(
 /// that cannot be preserved.
 ///
 /// # Errors
-/// Events are missing or a timestamp cannot be preserved (exit code 4), or the source cannot be
-/// read.
+/// Events are missing or would be hidden, or a timestamp cannot be preserved (exit code 4). Or the
+/// source cannot be read.
 async fn preview(
     arguments: &Arguments,
     after: u64,
@@ -475,7 +475,7 @@ async fn preview(
     let mut progress = Progress::new();
     let mut latest = Timestamp::default();
     let rejected = |error: Error| match error {
-        Error::Incomplete(_) => Failure::new(
+        Error::Incomplete(_) | Error::Deleted(_) => Failure::new(
             Code::Conflict,
             anyhow::anyhow!("{error}. Nothing was written"),
         ),
