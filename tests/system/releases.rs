@@ -66,8 +66,10 @@ fn unsupported_data_and_backups_are_rejected_unchanged() {
     let restored = kept.path("restored");
     let port = free_ports(1).to_string();
 
-    let commands: [&[&str]; 4] = [
+    let commands: [&[&str]; 6] = [
         &["dev", "--no-sql", "--port", &port, "--data", &data],
+        &["dev", "--accounts", "--port", &port, "--data", &data],
+        &["dev", "--nodes", "3", "--port", &port, "--data", &data],
         &["verify", "--data", &data],
         &["backup", "verify", "--from", &backups],
         &["backup", "restore", "--from", &backups, "--data", &restored],

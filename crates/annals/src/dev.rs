@@ -101,6 +101,12 @@ pub(crate) async fn run(mut arguments: Arguments) -> Result<(), Failure> {
         }
     };
 
+    // Nothing is written before this check, whichever number of nodes has used the directory.
+    let of_nodes = (1..=arguments.nodes).map(|number| node_directory(&data, number));
+    for directory in of_nodes.chain([data.clone()]) {
+        annals_server::run::check_format(&directory).map_err(serve::rejected)?;
+    }
+
     // The user's options come last, so they override these.
     let mut accounts = None;
     let mut options = if arguments.accounts {
@@ -139,6 +145,11 @@ fn node_addresses(arguments: &Arguments) -> Result<Vec<String>, Failure> {
     };
     let ports = arguments.port..=last_port;
     Ok(ports.map(|port| format!("127.0.0.1:{port}")).collect())
+}
+
+/// Returns the data directory of one of several nodes.
+fn node_directory(data: &Path, number: u16) -> PathBuf {
+    data.join(format!("node-{number}"))
 }
 
 /// Starts `annals-sql` if it is wanted and installed. Also returns what the banner says about SQL.
@@ -322,8 +333,7 @@ fn spawn(
     data: &Path,
 ) -> Result<Node, Failure> {
     let program = std::env::current_exe()?;
-    let data = data.join(format!("node-{number}"));
-    let data = data.display().to_string();
+    let data = node_directory(data, number).display().to_string();
     let mut flags: Vec<&str> = vec![
         "serve",
         "--listen",

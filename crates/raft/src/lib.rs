@@ -57,6 +57,7 @@ pub use leadership::lease::LeaseCondition;
 pub use leadership::task::{LeaderTask, Leadership};
 pub use log::scrub::ScrubError;
 pub use membership::admin::AdminRequest;
+pub use membership::identity::check_format;
 pub use membership::seeds::{Resolved, Seeds};
 pub use network::connector::Connector;
 pub use network::peer::MESSAGE_BYTES_MAX;

@@ -495,6 +495,17 @@ async fn open(
     })
 }
 
+/// Rejects a data directory of another format, for a caller that writes into it before a node starts.
+///
+/// # Errors
+/// [`RunError::Open`], as the node would return it.
+pub fn check_format(data: &std::path::Path) -> Result<(), RunError> {
+    annals_raft::check_format(data).map_err(|source| RunError::Open {
+        data: data.display().to_string(),
+        source,
+    })
+}
+
 fn background_budget(config: &Config) -> Arc<Budget> {
     let settings = annals_background::Settings {
         tolerance: 1.0 + config.background_latency_increase_percent as f64 / 100.0,

@@ -189,8 +189,8 @@ impl Identity {
 /// Rejects a data directory of another format. Call it before anything in the directory is changed.
 ///
 /// # Errors
-/// [`OpenError::Format`]. An identity file that is missing or damaged is left to [`Identity::load`].
-pub(crate) fn check_format(data: &Path) -> Result<(), OpenError> {
+/// [`OpenError::Format`]. An identity file that is missing or damaged is left to [`crate::Node::open`].
+pub fn check_format(data: &Path) -> Result<(), OpenError> {
     match fs::read_to_string(data.join(FILE)) {
         Ok(text) => check_format_of(data, &text),
         Err(_) => Ok(()),
