@@ -181,9 +181,11 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
         consume().out.contains("Placed").then_some(())
     });
 
-    // Deleting a group ends its halt.
+    // Deleting a group ends its halt, and a new group of that name does not inherit it.
     run_at(&operator, "work cancel group order-1::mailer").exits(0);
     run_at(&admin, "psub delete order-1 mailer --yes").exits(0);
+    run_at(&admin, "psub create order-1 mailer").exits(0);
+    consume().exits(0);
     eventually("no work is halted", || {
         let listed = run_at(&operator, "work ls -o json").exits(0);
         listed.out.is_empty().then_some(())

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use annals_core::StreamName;
 use annals_core::group::{GroupName, Settings};
 use annals_core::system_streams::names;
+use annals_log::resumable::{Work, WorkKind};
 use serde::{Deserialize, Serialize};
 
 /// The stream that holds the definitions.
@@ -81,6 +82,17 @@ impl Definition {
     /// a group is rejected when it is created.
     pub(crate) fn streams(&self) -> Option<GroupStreams> {
         GroupStreams::for_group(&self.called())
+    }
+
+    /// Returns the work as which the group is suspended, cancelled and retried. Colons in the name of the
+    /// group are escaped, so the source ends at the last `::`, and no two groups have the same name.
+    pub(crate) fn work(&self) -> Work {
+        let group = self.name.group.replace('%', "%25").replace(':', "%3A");
+        Work {
+            kind: WorkKind::Group,
+            name: format!("{}::{group}", self.name.source),
+            incarnation: self.incarnation,
+        }
     }
 
     fn called(&self) -> Cow<'_, str> {
@@ -202,6 +214,27 @@ mod tests {
                 ..Settings::default()
             },
         }
+    }
+
+    #[test]
+    fn no_two_groups_are_the_same_work() {
+        for (source, group, name) in [
+            ("a::b", "c", "a::b::c"),
+            ("a", "b::c", "a::b%3A%3Ac"),
+            ("a", "b%3A%3Ac", "a::b%253A%253Ac"),
+            ("a:", "b", "a:::b"),
+            ("a", ":b", "a::%3Ab"),
+        ] {
+            assert_eq!(definition(source, group).work().name, name);
+        }
+
+        let deleted = definition("a", "b");
+        let created_again = Definition {
+            incarnation: uuid::Uuid::from_u128(10),
+            ..deleted.clone()
+        };
+        assert_ne!(created_again.work(), deleted.work());
+        assert_eq!(deleted.updated(created_again).work(), deleted.work());
     }
 
     #[test]

@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::definition::Definitions;
+use crate::definition::{Definition, Definitions};
 use crate::handle::Handle;
+use crate::journal;
 use crate::stats::GroupStats;
-use crate::{journal, runner};
 
 /// The longest time that a drained node waits for its last checkpoints.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -71,7 +71,7 @@ impl Groups {
     /// The failure of a read.
     pub fn defined_work(&self) -> Result<BTreeSet<Work>, Failure> {
         let (_, definitions) = journal::load_definitions(self.log.store())?;
-        Ok(definitions.0.keys().map(runner::work_of).collect())
+        Ok(definitions.0.values().map(Definition::work).collect())
     }
 
     /// Returns the progress of each group, if this node serves them.

@@ -33,11 +33,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use annals_core::group::{
-    ConsumerId, Delivery, Full, Group, GroupName, Message, NackAction, Origin, Park,
-};
+use annals_core::group::{ConsumerId, Delivery, Full, Group, Message, NackAction, Origin, Park};
 use annals_core::{EventId, Position, Revision, StreamName};
-use annals_log::resumable::{Work, WorkKind};
 use annals_log::{Caller, Failure, Log, blocking};
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -155,11 +152,6 @@ struct Runner {
     stats: watch::Sender<GroupStats>,
 }
 
-/// Returns the name under which a group is suspended, cancelled and retried.
-pub(crate) fn work_of(name: &GroupName) -> Work {
-    Work::new(WorkKind::Group, name)
-}
-
 /// Spawns the runner of a group. This node must be the leader. Cancelling `stop` ends the runner
 /// immediately, without a final checkpoint.
 pub(crate) fn start(log: Arc<Log>, definition: Definition, stop: CancellationToken) -> Handle {
@@ -181,7 +173,7 @@ async fn keep_serving(
     stats: watch::Sender<GroupStats>,
 ) {
     let mut requests = Requests::new(requests);
-    let work = work_of(&definition.name);
+    let work = definition.work();
     loop {
         let serve = async {
             let runner = Runner::load(log.clone(), definition.clone(), stats.clone()).await?;
@@ -418,7 +410,7 @@ impl Runner {
                 self.checkpoint_revision = Some(revision);
                 self.has_checkpoint = true;
                 self.group.checkpointed(at, self.now());
-                self.log.note_progress(&work_of(&self.definition.name));
+                self.log.note_progress(&self.definition.work());
             }
             Err(failure @ Failure::Conflict(_)) => return Err(failure),
             Err(Failure::Decided { failure, .. }) => return Err(*failure),

@@ -28,6 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use uuid::Uuid;
 
 use self::attempts::Attempts;
 pub(crate) use self::attempts::current_step;
@@ -52,7 +53,7 @@ pub enum WorkKind {
     Scavenge,
     /// The runner of a projection, named by the projection.
     Projection,
-    /// The runner of a consumer group, named `SOURCE::GROUP`.
+    /// The runner of a consumer group, named `SOURCE::GROUP`, with `%` and `:` in `GROUP` percent-encoded.
     Group,
 }
 
@@ -112,14 +113,17 @@ pub struct Work {
     pub kind: WorkKind,
     /// Its name, in the form that [`WorkKind`] describes.
     pub name: String,
+    /// Distinguishes it from deleted work of the same name, whose halt and crashes it must not inherit.
+    pub incarnation: Uuid,
 }
 
 impl Work {
-    /// Names a piece of work.
+    /// Names a piece of work whose name is never used again.
     pub fn new(kind: WorkKind, name: impl fmt::Display) -> Work {
         Work {
             kind,
             name: name.to_string(),
+            incarnation: Uuid::nil(),
         }
     }
 }

@@ -109,9 +109,13 @@ impl From<Failure> for Interruption {
     }
 }
 
-/// Returns the name under which a projection is suspended, cancelled and retried.
+/// Returns the work as which a projection is suspended, cancelled and retried.
 pub fn work_of(projection: &Projection) -> Work {
-    Work::new(WorkKind::Projection, &projection.name)
+    Work {
+        kind: WorkKind::Projection,
+        name: projection.name.to_string(),
+        incarnation: uuid::Uuid::from_u128(projection.id.get().into()),
+    }
 }
 
 /// Runs a projection until the sender of `entry` is dropped. The future may be dropped at any time.

@@ -48,39 +48,58 @@ async fn prune(context: &Shared) -> Result<(), Failure> {
     }
 }
 
-/// Returns those of `candidates` that are finished, were deleted, or never existed.
+/// Returns those of `candidates` that are finished or were deleted.
 ///
 /// # Errors
 /// The failure of a read.
 pub(crate) async fn missing(context: &Shared, candidates: Vec<Work>) -> Result<Vec<Work>, Failure> {
     let context = context.clone();
-    blocking(move || find_missing(&context, candidates)).await
-}
-
-fn find_missing(context: &Context, candidates: Vec<Work>) -> Result<Vec<Work>, Failure> {
-    let groups = context.groups.defined_work()?;
-    let projections = context.log.store().projections();
-    let running_scavenge = scavenge::last(context).filter(|last| last.is_running());
-    let mut missing = Vec::new();
-    for work in candidates {
-        let exists = match (work.kind, id_of(&work)) {
-            (WorkKind::Erasure | WorkKind::Scavenge, None) => false,
-            (WorkKind::Erasure, Some(id)) => context.erasures.is_unfinished(id)?,
-            (WorkKind::Scavenge, Some(id)) => running_scavenge.is_some_and(|last| last.id == id),
-            (WorkKind::Projection, _) => projections.named(&work.name).is_some(),
-            (WorkKind::Group, _) => groups.contains(&work),
-        };
-        if !exists {
-            missing.push(work);
+    blocking(move || {
+        let mut missing = Vec::new();
+        for work in candidates {
+            if find(&context, work.kind, &work.name)?.as_ref() != Some(&work) {
+                missing.push(work);
+            }
         }
-    }
-    Ok(missing)
+        Ok(missing)
+    })
+    .await
 }
 
-/// Returns the id that is the name of a piece of work. Another spelling of it would halt nothing.
-fn id_of(work: &Work) -> Option<Uuid> {
-    let id = Uuid::try_parse(&work.name).ok();
-    id.filter(|id| id.to_string() == work.name)
+/// Returns the unfinished work that has this name now.
+///
+/// # Errors
+/// The failure of a read.
+pub(crate) async fn named(
+    context: &Shared,
+    kind: WorkKind,
+    name: String,
+) -> Result<Option<Work>, Failure> {
+    let context = context.clone();
+    blocking(move || find(&context, kind, &name)).await
+}
+
+fn find(context: &Context, kind: WorkKind, name: &str) -> Result<Option<Work>, Failure> {
+    let id = Uuid::try_parse(name).ok();
+    let found = match kind {
+        WorkKind::Erasure => match id {
+            Some(id) if context.erasures.is_unfinished(id)? => Some(Work::new(kind, id)),
+            Some(_) | None => None,
+        },
+        WorkKind::Scavenge => scavenge::last(context)
+            .filter(|last| last.is_running() && Some(last.id) == id)
+            .map(|last| Work::new(kind, last.id)),
+        WorkKind::Projection => {
+            let projections = context.log.store().projections();
+            let projection = projections.named(name);
+            projection.map(|projection| annals_projections::work_of(projection))
+        }
+        WorkKind::Group => {
+            let groups = context.groups.defined_work()?;
+            groups.into_iter().find(|work| work.name == name)
+        }
+    };
+    Ok(found)
 }
 
 /// Cancels work that exists, for a caller who may do that.
@@ -91,7 +110,8 @@ pub(crate) async fn cancel(context: &Context, caller: &Caller, work: &Work) -> R
     match work.kind {
         // Only one scavenge runs at a time, so a halted one would prevent all later ones.
         WorkKind::Scavenge => {
-            scavenge::stop(context, caller, id_of(work)).await?;
+            let id = Uuid::try_parse(&work.name).expect("a scavenge is named by its id");
+            scavenge::stop(context, caller, Some(id)).await?;
             Ok(())
         }
         WorkKind::Erasure | WorkKind::Projection | WorkKind::Group => {

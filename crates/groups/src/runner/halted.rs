@@ -10,7 +10,7 @@ use annals_log::resumable::Halt;
 use annals_log::{Failure, Log};
 use tokio::sync::watch;
 
-use super::{Runner, work_of};
+use super::Runner;
 use crate::definition::Definition;
 use crate::handle::{Info, Request};
 use crate::requests::Requests;
@@ -30,7 +30,7 @@ pub(super) async fn respond(
         stats.in_flight = 0;
     });
 
-    let work = work_of(&definition.name);
+    let work = definition.work();
     let rejection = || Failure::GroupFailed {
         name: definition.name.clone(),
         why: halt.to_string(),

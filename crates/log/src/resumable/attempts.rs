@@ -97,7 +97,7 @@ struct Record {
 /// The state of one piece of work. A slot without watches and without points is free.
 #[derive(Clone, Copy, Default)]
 struct Slot {
-    /// A hash of the work's name. The name itself may contain that of a stream.
+    /// A hash of the work's name and incarnation. The name itself may contain that of a stream.
     key: u64,
     points: u8,
     /// True if a crash would be late.
@@ -449,7 +449,7 @@ fn decode(entry: &[u8; SLOT_BYTES]) -> (u64, u8, u8) {
 }
 
 fn key_of(work: &Work) -> u64 {
-    let hash = Uuid::new_v5(&Uuid::NAMESPACE_OID, work.to_string().as_bytes());
+    let hash = Uuid::new_v5(&work.incarnation, work.to_string().as_bytes());
     hash.as_u64_pair().0
 }
 

@@ -84,7 +84,11 @@ impl Change {
     pub(crate) fn parse(data: &[u8]) -> Option<Change> {
         let json: Value = annals_json::from_slice(data).ok()?;
         let kind = WorkKind::named(json["kind"].as_str()?)?;
-        let work = Work::new(kind, json["name"].as_str()?);
+        let work = Work {
+            kind,
+            name: json["name"].as_str()?.to_owned(),
+            incarnation: json["incarnation"].as_str()?.parse().ok()?,
+        };
         let Some(state) = json["halt"].as_str() else {
             return Some(Change { work, halt: None });
         };
@@ -97,6 +101,7 @@ impl Change {
         let data = json!({
             "kind": self.work.kind.as_str(),
             "name": self.work.name,
+            "incarnation": self.work.incarnation.to_string(),
             "halt": self.halt.map(Halt::as_str),
         });
         Event::new(
@@ -243,7 +248,10 @@ mod tests {
         for kind in WorkKind::ALL {
             let halts = [Halt::Crashed, Halt::Failed, Halt::Cancelled].map(Some);
             for halt in halts.into_iter().chain([None]) {
-                let work = Work::new(kind, "a \"name\"");
+                let work = Work {
+                    incarnation: uuid::Uuid::from_u128(7),
+                    ..Work::new(kind, "a \"name\"")
+                };
                 let change = Change { work, halt };
                 assert_eq!(Change::parse(change.to_event().data()), Some(change));
             }

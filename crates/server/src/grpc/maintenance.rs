@@ -39,12 +39,12 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// Returns the caller and the work of a request, once this node knows of all earlier changes.
+    /// Returns the caller of a request, and the kind and name of its work, once this node knows of all earlier changes.
     async fn work_request(
         &self,
         request: Request<WorkRequest>,
         operation: &'static str,
-    ) -> Result<(Caller, Work), Failure> {
+    ) -> Result<(Caller, WorkKind, String), Failure> {
         let caller = self.context.operator(&request, operation).await?;
         let WorkRequest { kind, name } = request.into_inner();
         let Some(kind) = WorkKind::named(&kind) else {
@@ -54,7 +54,7 @@ impl Service {
         };
         let deadline = Instant::now() + self.context.config.request_timeout();
         self.context.log.read_barrier(deadline).await?;
-        Ok((caller, Work { kind, name }))
+        Ok((caller, kind, name))
     }
 }
 
@@ -175,12 +175,17 @@ impl Maintenance for Service {
         let log = &self.context.log;
         let reject = |failure: Failure| reject_v1(&self.context, &failure);
         let parsed = self.work_request(request, "work:retry").await;
-        let (caller, work) = parsed.map_err(reject)?;
-        if log.halts().await.map_err(reject)?.of(&work).is_none() {
+        let (caller, kind, name) = parsed.map_err(reject)?;
+        let found = work::named(&self.context, kind, name).await;
+        let halts = log.halts().await.map_err(reject)?;
+        let halted = found
+            .map_err(reject)?
+            .filter(|work| halts.of(work).is_some());
+        let Some(work) = halted else {
             return Err(Status::not_found(
                 "no work of this kind and name is suspended or cancelled; see `annals work ls`",
             ));
-        }
+        };
         let released = log.release_work(Some(&caller), &work).await;
         released.map_err(reject)?;
         Ok(Response::new(work_to_proto(work, None)))
@@ -193,17 +198,17 @@ impl Maintenance for Service {
         const OPERATION: &str = "work:cancel";
         let reject = |failure: Failure| reject_v1(&self.context, &failure);
         let parsed = self.work_request(request, OPERATION).await;
-        let (caller, work) = parsed.map_err(reject)?;
-        if !work.kind.may_operators_cancel() {
+        let (caller, kind, name) = parsed.map_err(reject)?;
+        if !kind.may_operators_cancel() {
             let permitted = self.context.log.permit_admin(&caller, OPERATION);
             permitted.map_err(reject)?;
         }
-        let missing = work::missing(&self.context, vec![work.clone()]).await;
-        if !missing.map_err(reject)?.is_empty() {
+        let found = work::named(&self.context, kind, name).await;
+        let Some(work) = found.map_err(reject)? else {
             return Err(Status::not_found(
                 "there is no unfinished work of this kind and name; `annals work ls` lists the suspended work",
             ));
-        }
+        };
         let cancelled = work::cancel(&self.context, &caller, &work).await;
         cancelled.map_err(reject)?;
         Ok(Response::new(work_to_proto(work, Some(Halt::Cancelled))))

@@ -73,6 +73,16 @@ async fn the_fourth_crash_suspends_work() {
 }
 
 #[tokio::test]
+async fn new_work_does_not_inherit_the_points_of_its_name() {
+    let process = after_three_crashes().await;
+    let created_again = Work {
+        incarnation: Uuid::from_u128(1),
+        ..poisoned()
+    };
+    assert_eq!(process.attempts.points(&created_again), 0);
+}
+
+#[tokio::test]
 async fn after_an_orderly_stop_nothing_is_watched_or_suspected() {
     let process = after_three_crashes().await;
     process.attempts.close();
