@@ -136,6 +136,8 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
     // A paused node accepts work, and runs none of it.
     let create = ["projection", "create", "orders", "--file", "-"];
     run_with_input(&[&create[..], &["--server", &admin]].concat(), SCRIPT).exits(0);
+    let shown = run_at(&admin, "projection show orders").exits(0);
+    assert!(shown.out.contains("Running/Paused"), "{shown:?}");
     run_at(&operator, "scavenge start").exits(0);
     assert!(consume().exits(1).err.contains("pause_work"));
     assert!(run_at(&operator, "doctor").out.contains("pause_work"));

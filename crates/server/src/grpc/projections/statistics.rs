@@ -146,6 +146,9 @@ fn details_of(
     };
     let status = match &projection.status {
         RunStatus::Running if halt.is_some() => "Running/Suspended",
+        RunStatus::Running if context.config.pause_work && projection.inline.is_none() => {
+            "Running/Paused"
+        }
         RunStatus::Running if projection.running_rebuild().is_some() => "Running/Rebuilding",
         RunStatus::Running if is_building(&context.projections, projection)? => "Running/Building",
         RunStatus::Running => "Running",
