@@ -7,9 +7,17 @@
 //!    does nothing of the following.
 //! 2. Otherwise each attempt is *watched*. The file shows whether it is in a *step*: a poll of its
 //!    future, or a blocking read that a poll has started. Work that only waits is never in a step.
-//! 3. At the next start, the work that was in a step gets points. If none was, the process ended for
-//!    another reason, and all points are dropped.
+//! 3. At the next start, the work that was in a step gets points. Other work keeps its points, because
+//!    two culprits that crash in turns would otherwise clear each other forever.
 //! 4. Work with [`SUSPECT_POINTS`] takes its steps *alone*, and work with [`GUILTY_POINTS`] is suspended.
+//!
+//! Points are dropped in three cases:
+//!
+//! | case | whose points | where |
+//! |---|---|---|
+//! | The process ended while no work was in a step, or in an orderly way, so work was not the cause | all | [`Record::after_crash`] |
+//! | `$halts` has grown, so a culprit was found or an operator has intervened | all | [`Attempts::advance_epoch`] |
+//! | An attempt has outlasted its probation | its own | [`Watch::probation`] |
 //!
 //! # Invariants
 //! - Work is suspended only for a crash during which no other watched work was executing.

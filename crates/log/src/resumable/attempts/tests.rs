@@ -111,6 +111,19 @@ async fn a_kill_while_no_work_executes_drops_all_points() {
 }
 
 #[tokio::test]
+async fn two_culprits_that_crash_in_turns_do_not_clear_each_other() {
+    let other = Work::new(WorkKind::Projection, "other");
+    let mut process = Process::after_first_crash();
+    for _ in 0..2 {
+        process = process.crash_in(&poisoned()).await;
+        process = process.crash_in(&other).await;
+    }
+    let process = process.crash_in(&poisoned()).await;
+    assert_eq!(process.attempts.verdict(&poisoned()), Some(Halt::Crashed));
+    assert_eq!(process.attempts.points(&other), SUSPECT_POINTS);
+}
+
+#[tokio::test]
 async fn work_that_makes_progress_is_suspended_only_after_nine_crashes_in_a_row() {
     let work = poisoned();
     let mut process = Process::after_first_crash();
