@@ -76,8 +76,12 @@ pub(crate) struct Arguments {
     since: Option<Place>,
 
     /// Export only events up to this point in time.
-    #[arg(long, value_name = "WHEN", value_parser = when::until, visible_alias = "at")]
+    #[arg(long, value_name = "WHEN", value_parser = when::until)]
     until: Option<Place>,
+
+    /// Like --until, but a position beyond the end of the log is rejected.
+    #[arg(long, value_name = "WHEN", value_parser = when::until, conflicts_with = "until")]
+    at: Option<Place>,
 }
 
 /// Result of an export. It goes to standard error, because the events may go to standard output.
@@ -131,9 +135,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Some(since) => Some(boundary(&client, since).await?),
         None => arguments.after_position,
     };
-    let until = match arguments.until {
-        Some(until) => boundary(&client, until).await?,
-        None => u64::MAX,
+    let until = match (arguments.at, arguments.until) {
+        (Some(at), _) => point_in_time(&client, at).await?,
+        (None, Some(until)) => boundary(&client, until).await?,
+        (None, None) => u64::MAX,
     };
     let end = last_position(&client).await.map(|last| last.min(until));
 
@@ -216,6 +221,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         return Ok(result?);
     }
 
+    // The start may be beyond the end of the log. Only Annals servers support this request.
+    if events == 0
+        && let Ok(log_end) = client.linearizable().events().end().await
+    {
+        last = last.min(log_end);
+    }
+
     // Keep what was read, even if the server failed.
     out.flush()?;
     if let Some(file) = &file {
@@ -282,16 +294,24 @@ pub(super) fn warn_about_holds(holds: &[String]) {
     }
 }
 
-/// Returns the position of a bound of the export.
+/// Returns the position of a bound of the export, which may be beyond the end of the log.
 ///
 /// # Errors
-/// The bound is inside an append (exit code 2). The message names the nearest valid positions.
+/// As [`point_in_time`].
 async fn boundary(client: &Client, at: Place) -> Result<u64, Failure> {
     if let Place::Position(position) = at
         && position > client.linearizable().events().end().await?
     {
         return Ok(position.min(NUMBER_MAX));
     }
+    point_in_time(client, at).await
+}
+
+/// Returns the position of a point in time. The server rejects one beyond the end of the log.
+///
+/// # Errors
+/// It is inside an append (exit code 2). The message names the nearest valid positions.
+async fn point_in_time(client: &Client, at: Place) -> Result<u64, Failure> {
     let located = client.events().locate(at, None).await?;
     match cut_of(&located) {
         Some(cut) => Err(Failure::usage(cut)),
