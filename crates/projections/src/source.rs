@@ -310,6 +310,7 @@ impl SourceFilter {
         let link = written_link.map(|link| Link {
             stream: link.stream().to_owned(),
             created_by: link.created_by().map(str::to_owned),
+            target_position: record.position().get(),
         });
         let is_projected = match original {
             RecordedEvent::Written(original) => original.marks().author == Author::Projection,

@@ -307,6 +307,9 @@ pub struct Link {
     /// The authenticated author of the link.
     #[prost(string, optional, tag = "2")]
     pub created_by: Option<String>,
+    /// The position of the target. [`Event::position`] is that of the link.
+    #[prost(uint64, tag = "3")]
+    pub target_position: u64,
 }
 
 /// The kinds of input to a projection.

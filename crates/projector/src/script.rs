@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use annals_system_streams::metadata_keys::{ORIGINAL_STREAM, TAGS};
+use annals_system_streams::metadata_keys::{COMMIT_POSITION, ORIGINAL_STREAM, TAGS};
 use bytes::Bytes;
 use rquickjs::context::EvalOptions;
 use rquickjs::function::Args;
@@ -22,7 +22,7 @@ use serde_json::value::RawValue;
 
 use crate::cpu_limit::CpuLimit;
 use crate::created;
-use crate::messages::{Define, Emitted, Event, Problem, ProblemKind, Source};
+use crate::messages::{Define, Emitted, Event, Link, Problem, ProblemKind, Source};
 use crate::metadata::{Cause, ScriptFields};
 
 /// The memory limit for a script and its states.
@@ -189,7 +189,7 @@ impl Script {
             if let Some(link) = &event.link {
                 arguments.push_arg(link.stream.as_str())?;
                 arguments.push_arg(link.created_by.as_deref())?;
-                arguments.push_arg(event.created_by.as_deref())?;
+                arguments.push_arg(target_author(event, link))?;
             }
             Ok(())
         })?;
@@ -353,6 +353,23 @@ fn sole_author(event: &Event) -> Option<&str> {
         Some(link) if link.created_by != event.created_by => None,
         Some(_) | None => event.created_by.as_deref(),
     }
+}
+
+/// Returns the author that a script sees as `link.targetCreatedBy`. There is none if a projection wrote the
+/// link while it handled anything but the target itself, such as somebody's link to it. The author of
+/// that event has then decided how often the target appears.
+fn target_author<'a>(event: &'a Event, link: &Link) -> Option<&'a str> {
+    let metadata = event.link_metadata.as_deref().unwrap_or_default();
+    if !metadata.is_empty() {
+        // The server records the position of the cause, and a script cannot replace it.
+        let fields: BTreeMap<String, &RawValue> = annals_json::from_slice(metadata).ok()?;
+        if let Some(cause) = fields.get(COMMIT_POSITION)
+            && cause.get().parse::<u64>() != Ok(link.target_position)
+        {
+            return None;
+        }
+    }
+    event.created_by.as_deref()
 }
 
 /// Returns the link metadata that a script sees. In KurrentDB every event of a category comes through

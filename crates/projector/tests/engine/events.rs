@@ -54,6 +54,7 @@ fn a_link_of_another_author_does_not_have_the_author_of_its_target() {
         link: Some(Link {
             stream: "account-2".to_owned(),
             created_by: author.map(str::to_owned),
+            target_position: 10,
         }),
         ..deposit.clone()
     };
@@ -68,6 +69,30 @@ fn a_link_of_another_author_does_not_have_the_author_of_its_target() {
         (linked_by(None), r#"[null,"account-2",null,"bank"]"#),
     ] {
         assert_eq!(see(authors, event), expected);
+    }
+}
+
+#[test]
+fn a_projection_does_not_vouch_for_a_target_that_it_got_through_a_link() {
+    for (link_metadata, expected) in [
+        (r#"{"$v":"1:0:0:1","$c":10,"$p":10}"#, r#"["bank"]"#),
+        (r#"{"$v":"1:0:0:1","$c":12,"$p":12}"#, "[null]"),
+        // A link can precede its target.
+        (r#"{"$v":"1:0:0:1","$c":8,"$p":8}"#, "[null]"),
+        (r#"{"$c":12,"#, "[null]"),
+    ] {
+        let relinked = Event {
+            created_by: Some("bank".to_owned()),
+            link: Some(Link {
+                stream: "out-1".to_owned(),
+                created_by: Some("$projection:relink".to_owned()),
+                target_position: 10,
+            }),
+            link_metadata: Some(link_metadata.into()),
+            ..event("account-1", "A", "{}")
+        };
+        let seen = see("[e.link.targetCreatedBy]", relinked);
+        assert_eq!(seen, expected, "{link_metadata}");
     }
 }
 

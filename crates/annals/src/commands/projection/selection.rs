@@ -124,6 +124,7 @@ fn event(resolved: Resolved) -> Option<Event> {
     let written_link = link_author.map(|created_by| Link {
         stream: category_stream.as_ref().unwrap_or(&original.stream).clone(),
         created_by,
+        target_position: event.position,
     });
     Some(Event {
         kind: EventKind::Recorded.into(),
@@ -298,6 +299,7 @@ fn resolve(
         link: Some(Link {
             stream: original.stream,
             created_by: original.created_by,
+            target_position: target.position,
         }),
         link_metadata: Some(original.metadata),
         category_stream,
@@ -413,6 +415,7 @@ mod tests {
             let expected = Link {
                 stream: stream.to_owned(),
                 created_by: Some("eve".to_owned()),
+                target_position: 10,
             };
             assert_eq!(events.len(), 1, "{stream}");
             assert_eq!(events[0].link, Some(expected));
