@@ -78,7 +78,7 @@ fn denied(
     Failure::AccessDenied {
         operation,
         stream: group.source.clone(),
-        who: Some(caller.name().to_owned()),
+        who: caller.name_in_denial(),
         reason: Some(why),
     }
 }

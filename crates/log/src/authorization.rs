@@ -140,7 +140,7 @@ impl Log {
         Failure::AccessDenied {
             operation: permission.operation(),
             stream: stream.to_string(),
-            who: Some(caller.name().to_owned()),
+            who: caller.name_in_denial(),
             reason: Some(why.to_owned()),
         }
     }
@@ -151,7 +151,7 @@ impl Log {
         Failure::AccessDenied {
             operation,
             stream: String::new(),
-            who: Some(caller.name().to_owned()),
+            who: caller.name_in_denial(),
             reason: None,
         }
     }

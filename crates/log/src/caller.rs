@@ -169,6 +169,15 @@ impl Caller {
         }
     }
 
+    /// Returns the name for [`crate::Failure::AccessDenied`]. An open caller has none, because clients
+    /// report an empty name as missing credentials, and no credentials would help.
+    pub fn name_in_denial(&self) -> Option<String> {
+        match self {
+            Caller::Known(identity) if matches!(identity.kind, IdentityKind::Open) => None,
+            Caller::Known(_) | Caller::Node => Some(self.name().to_owned()),
+        }
+    }
+
     /// Returns the login name of the caller's account. `None` for callers that have no account.
     pub fn login(&self) -> Option<&str> {
         let Caller::Known(identity) = self else {
@@ -225,5 +234,15 @@ impl Caller {
             Caller::Node => None,
             Caller::Known(identity) => identity.address,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_denial_does_not_ask_an_open_caller_for_credentials() {
+        assert_eq!(Caller::open().name_in_denial(), None);
     }
 }

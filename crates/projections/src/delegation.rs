@@ -119,7 +119,7 @@ async fn permit_run_as(
     Err(Failure::AccessDenied {
         operation: ACTION,
         stream: String::new(),
-        who: Some(caller.name().to_owned()),
+        who: caller.name_in_denial(),
         reason: Some(NOT_A_DELEGATE.to_owned()),
     })
 }

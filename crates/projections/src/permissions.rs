@@ -462,7 +462,7 @@ fn denied(
     Failure::AccessDenied {
         operation: action,
         stream: String::new(),
-        who: Some(caller.name().to_owned()),
+        who: caller.name_in_denial(),
         reason: Some(reason.to_owned()),
     }
 }
