@@ -68,6 +68,10 @@ def ours(single, single_sql, postgres):
                     event.data.decode(),
                 ],
             )
+
+    # annals-sql has no estimates of row counts. PostgreSQL would publish its own at some time during the tests.
+    postgres.execute("SELECT pg_stat_force_next_flush()")
+    postgres.execute("SELECT pg_stat_reset()")
     with single_sql.connect() as connection:
         yield connection
 
