@@ -464,8 +464,12 @@ class Objects(unittest.TestCase):
         nodes = find(objects, "NetworkPolicy", "annals-to-sql")["spec"]["podSelector"]
         self.assertEqual(rule, {"ports": [{"port": 5433}], "from": [{"podSelector": nodes}]})
 
-    def test_the_manifests_keep_the_immutable_fields_of_release_0_2(self):
-        labels = {"app.kubernetes.io/name": "annals", "app.kubernetes.io/component": "voter"}
+    def test_the_manifests_keep_their_immutable_fields(self):
+        labels = {
+            "app.kubernetes.io/name": "annals",
+            "app.kubernetes.io/instance": "annals",
+            "app.kubernetes.io/component": "voter",
+        }
         for overlay, size in [("dev", "1Gi"), ("ha", "10Gi"), ("ha-tls", "10Gi")]:
             text = (ROOT / f"deploy/k8s/dist/annals-{overlay}.yaml").read_text(encoding="utf-8")
             spec = find(list(yaml.load_all(text, yaml.CSafeLoader)), "StatefulSet", "annals")["spec"]
