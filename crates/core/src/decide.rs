@@ -252,7 +252,7 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
 
     // Compare each target with its expected state.
     let mut checked = Vec::with_capacity(append.targets.len());
-    for (target, ids) in append.targets.iter().zip(&ids) {
+    for (index, target) in append.targets.iter().enumerate() {
         if target.role == Role::Check
             && let Some(state) = query::index_state(heads, target)?
         {
@@ -261,7 +261,7 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
         }
         let head = heads.head(&target.stream)?;
         let state = state_of(heads, &target.stream, &head)?;
-        let check = check_target(heads, target, ids, &head, state)?;
+        let check = check_target(heads, target, &ids[index], &head, state)?;
         checked.push(CheckedTarget {
             check,
             last: head.last,
@@ -295,10 +295,10 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
     // The outcome covers only the client's events, so build it before any undelete adds metadata.
     let position = place.tail;
     let mut revisions = Vec::with_capacity(append.targets.len());
-    for (target, before) in append.targets.iter().zip(&checked) {
+    for (index, target) in append.targets.iter().enumerate() {
         let last = match place.heads.get(&target.stream) {
             Some(written) => written.last,
-            None => before.last,
+            None => checked[index].last,
         };
         revisions.push(last);
     }
@@ -341,8 +341,8 @@ fn is_retry(append: &Append, checked: &[CheckedTarget]) -> bool {
     if append.events.is_empty() {
         return false;
     }
-    for (target, found) in append.targets.iter().zip(checked) {
-        if target.role == Role::Write && found.repeated_at().is_none() {
+    for (index, target) in append.targets.iter().enumerate() {
+        if target.role == Role::Write && checked[index].repeated_at().is_none() {
             return false;
         }
     }
@@ -386,13 +386,15 @@ fn find_violations(append: &Append, checked: &[CheckedTarget]) -> Vec<Violation>
         .any(|found| matches!(found.check, TargetCheck::Conflict));
 
     let mut violations = Vec::new();
-    for (index, (target, found)) in (0u32..).zip(append.targets.iter().zip(checked)) {
+    for (index, found) in checked.iter().enumerate() {
         let is_violation = match found.check {
             TargetCheck::AsExpected => false,
             TargetCheck::Conflict => true,
             TargetCheck::Repeated(..) => !has_conflict,
         };
         if is_violation {
+            let target = &append.targets[index];
+            let index = u32::try_from(index).expect("an append has few targets");
             let stream = target.stream.clone();
             violations.push(violation(index, stream, target.expected, found.state));
         }

@@ -59,9 +59,6 @@ const EXTERNAL: u8 = 4;
 /// Encodes the revocation of an identity that has none. No revision is that high.
 const NEVER_REVOKED: u64 = u64::MAX;
 
-/// The most bytes of the flags, the seed, a proof and the lengths of a principal's name and groups.
-const ENVELOPE_BYTES_MAX: usize = 1 + 16 + 17 + 8;
-
 impl Batch {
     /// Encodes a batch from proposals that are already encoded.
     pub fn encode(stamped: Timestamp, proposals: &[Bytes]) -> Bytes {
@@ -114,16 +111,16 @@ impl Proposal {
 
     /// Encodes the proposal.
     pub fn encode(&self) -> Bytes {
-        let principal = &*self.principal;
-        let groups_len: usize = principal.groups.iter().map(|group| 4 + group.len()).sum();
-        let envelope_len = ENVELOPE_BYTES_MAX + principal.name.len() + groups_len;
+        // With the exact capacity, freezing the buffer needs no second allocation.
+        let seed_len = self.seed.map_or(0, |seed| seed.0.len());
+        let envelope_len = 1 + seed_len + principal_len(&self.principal);
         let mut out = BytesMut::with_capacity(envelope_len + self.command.encoded_len());
 
-        out.put_u8(self.flags());
+        out.extend_from_slice(&[self.flags()]);
         if let Some(seed) = &self.seed {
             out.put_slice(&seed.0);
         }
-        put_principal(&mut out, principal);
+        put_principal(&mut out, &self.principal);
         self.command.put(&mut out);
         out.freeze()
     }
@@ -164,11 +161,24 @@ impl Proposal {
     }
 }
 
+/// Returns the length of an encoded principal, in bytes.
+fn principal_len(principal: &Principal) -> usize {
+    let name_len = 4 + principal.name.len();
+    let revisions_len = match principal.proof {
+        Proof::Anonymous | Proof::LocalToken | Proof::Open => return 1,
+        Proof::Node => return 1 + name_len,
+        Proof::Account(_) => 8,
+        Proof::External { .. } => 16,
+    };
+    let groups_len: usize = principal.groups.iter().map(|group| 4 + group.len()).sum();
+    1 + revisions_len + name_len + 4 + groups_len
+}
+
 fn put_principal(out: &mut BytesMut, principal: &Principal) {
     match principal.proof {
         // Only the node that has issued a local token can check it.
         Proof::Anonymous | Proof::LocalToken => out.put_u8(ANONYMOUS),
-        Proof::Open => out.put_u8(OPEN),
+        Proof::Open => out.extend_from_slice(&[OPEN]),
         Proof::Node => {
             out.put_u8(NODE);
             put_bytes(out, principal.name.as_bytes());

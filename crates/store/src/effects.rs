@@ -718,5 +718,15 @@ pub(crate) fn cluster_version_raised_by(record: &Record) -> Option<ClusterVersio
 pub(crate) fn is_valid_index_name(name: &str) -> bool {
     /// The length of `$ce-`, `$et-` and `$bc-`.
     const PREFIX: usize = 4;
-    name.len() + PREFIX <= STREAM_NAME_BYTES_MAX && !name.chars().any(char::is_control)
+    if name.len() + PREFIX > STREAM_NAME_BYTES_MAX {
+        return false;
+    }
+
+    // Nearly all names are printable ASCII, and need not be decoded.
+    for &byte in name.as_bytes() {
+        if !matches!(byte, b' '..=b'~') {
+            return !name.chars().any(char::is_control);
+        }
+    }
+    true
 }
