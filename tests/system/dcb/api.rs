@@ -40,6 +40,7 @@ pub(crate) struct Event {
     pub(crate) id: String,
     #[serde(rename = "type")]
     pub(crate) event_type: String,
+    #[serde(default)]
     pub(crate) tags: Vec<String>,
 }
 
