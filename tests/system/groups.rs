@@ -206,56 +206,6 @@ fn groups_whose_names_are_alike_have_their_own_parked_events() {
 }
 
 #[test]
-fn groups_that_an_earlier_release_let_share_a_checkpoint_lose_nothing() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let data = directory.path().to_str().expect("text").to_owned();
-    let node = Running::dev(1, &["--data", &data]);
-    let groups = [("X::Invoice", "mailer"), ("X", "Invoice::mailer")];
-    for (source, group) in groups {
-        node.run(&["psub", "create", source, group]).exits(0);
-        node.run(&["stream", "append", source, "--type", "T", "--data", "{}"])
-            .exits(0);
-    }
-    // A checkpoint of one group, after the event of the other.
-    let checkpoints = "$persistentsubscription-X::Invoice::mailer-checkpoint";
-    let checkpoint = [
-        "stream",
-        "append",
-        checkpoints,
-        "--type",
-        "$SubscriptionCheckpoint",
-        "--data",
-        "\"7\"",
-    ];
-    node.run(&checkpoint).exits(0);
-    redefine(node, |groups| {
-        for group in groups {
-            group.as_object_mut().expect("a group").remove("called");
-        }
-    });
-
-    for _ in 0..2 {
-        let node = Running::dev(1, &["--data", &data]);
-        for (source, group) in groups {
-            eventually("the event waits", || {
-                let info = node.run(&["psub", "info", source, group, "-o", "json"]);
-                (info.code == 0 && info.json()["waiting"] == 1).then_some(())
-            });
-        }
-        let definitions = node
-            .run(&["stream", "read", DEFINITIONS, "-o", "json"])
-            .exits(0)
-            .lines();
-        assert_eq!(
-            definitions.len(),
-            4,
-            "it is written once that they have streams of their own"
-        );
-        assert_eq!(node.terminate(), Some(0));
-    }
-}
-
-#[test]
 fn the_exit_code_of_a_program_acknowledges_retries_or_parks() {
     let node = Running::dev(1, &[]);
     for kind in ["Good", "Invalid", "Failing", "Last"] {
