@@ -374,7 +374,6 @@ fn policies(commands: &mut Commands, server: &str) {
     let path = file.path().to_str().expect("UTF-8");
     commands.at(server, "policy apply", &[path]);
     commands.at(server, "policy show", &[]);
-    commands.at(server, "auth check", &["admin", "read", "vault-1"]);
     commands.at(server, "policy clear", &["--yes"]);
 
     commands.at(server, "conventions show", &[]);
@@ -558,6 +557,7 @@ fn accounts(commands: &mut Commands, server: &str) {
             run_with_input(&[&words, &common[..], more].concat(), "secret-enough-1\n").exits(0);
         commands.check(command, ran);
     }
+    commands.at(server, "auth check", &["ann", "read", "order-1"]);
     commands.at(server, "user ls", &[]);
     commands.at(server, "user show", &["ann"]);
     commands.at(server, "user update", &["ann", "--full-name", "Ann"]);
