@@ -193,6 +193,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
         Command::Result { name, partition } => {
             print(projections.result(&name, &partition).await?, format)?;
+            failed::warn(&projections, &name, &partition).await;
             warn_about_history_of(&projections, &name).await;
         }
         Command::Partitions(listing) => states::list(&projections, listing, output).await?,
