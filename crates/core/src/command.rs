@@ -211,18 +211,17 @@ impl Command {
     pub fn encoded_len(&self) -> usize {
         match self {
             Command::Append(append) => {
-                let targets: usize = append
-                    .targets
-                    .iter()
-                    .map(|target| 14 + target.stream.as_str().len())
-                    .sum();
-                let events: usize = append
-                    .events
-                    .iter()
-                    .map(|(_, event)| 37 + event.size())
-                    .sum();
-                let condition = append.condition.as_deref();
-                9 + targets + events + condition.map_or(0, Condition::encoded_len)
+                let mut len = 9;
+                for target in &append.targets {
+                    len += 14 + target.stream.as_str().len();
+                }
+                for (_, event) in &append.events {
+                    len += 37 + event.size();
+                }
+                if let Some(condition) = &append.condition {
+                    len += condition.encoded_len();
+                }
+                len
             }
             Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => {
                 14 + stream.as_str().len()
@@ -329,8 +328,10 @@ fn read_import(input: &mut Input, keeps_times: bool) -> Result<Import, DecodeErr
 }
 
 pub(crate) fn put_event(out: &mut BytesMut, event: &Event) {
-    out.put_u8(event::flags(event.content, event.properties));
-    out.put_u32_le(event.checksum);
+    // The flags and the checksum are written together, because each write has a fixed cost.
+    let flags = event::flags(event.content, event.properties);
+    let crc = event.checksum.to_le_bytes();
+    out.put_slice(&[flags, crc[0], crc[1], crc[2], crc[3]]);
     out.put_slice(event.id.uuid().as_bytes());
     put_bytes(out, event.event_type.as_bytes());
     put_bytes(out, &event.metadata);

@@ -195,14 +195,16 @@ impl State {
     ) -> bool {
         let recent = self.recent.read();
         let mut next = Some(from);
-        while let Some(record) = next.and_then(|at| recent.get(at)) {
+        while let Some(at) = next
+            && let Some(record) = recent.get(at)
+        {
             if !page.takes(record) {
                 // A page that is full by its bytes may have some left.
                 page.left.bytes = 0;
                 break;
             }
             page.items.push(record.clone());
-            next = step(record.position());
+            next = step(at);
         }
         !page.items.is_empty()
     }

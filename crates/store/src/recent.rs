@@ -72,7 +72,6 @@ impl RecentRecords {
     }
 
     /// The record at this position, if it is here.
-    #[inline]
     pub(crate) fn get(&self, at: Position) -> Option<&Record> {
         let first = self.records.front()?.position();
         let index = at.get().checked_sub(first.get())?;
