@@ -228,7 +228,7 @@ module.exports = (shop) => {
       ["subscribe?stream=salary-1", { auth }, 403],
       ["all", { auth }, 403],
       ["query", { auth, json: { items: [{ types: ["Raised"] }] } }, 403],
-      ["query", { auth, json: { items: [{ types: ["Raised"] }], failIfUnreadable: false } }, 200],
+      ["query", { auth, json: { items: [{ types: ["Raised"] }], skipUnreadable: true } }, 200],
       [`events/${shop().secret}`, { auth }, 404],
     ])
       assert.equal((await call(`/api/${path}`, options)).status, status, path);

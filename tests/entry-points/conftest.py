@@ -6,7 +6,7 @@ import uuid
 
 import launcher
 import pytest
-from entry_points import READER, STREAM, TYPE, Site
+from entry_points import READER, STREAM, TAG, TYPE, Site
 from kurrentdbclient import KurrentDBClient, NewEvent, StreamState
 from support import PASSWORD, SERVER, SQL_SERVER, Deployment
 
@@ -21,7 +21,7 @@ IMPORTED_TIMES = [
 CLOSED = {"$r": [], "$w": [], "$d": [], "$mr": [], "$mw": []}
 POLICIES = {
     "streamPolicies": {"closed": CLOSED, "open": CLOSED | {"$r": [READER], "$w": [READER]}},
-    "streamRules": [{"startsWith": prefix, "policy": "open"} for prefix in ("order-", "$all", "$ce-", "$et-")],
+    "streamRules": [{"startsWith": prefix, "policy": "open"} for prefix in ("order-", "$all", "$ce-", "$et-", "$tag-")],
     "defaultStreamRules": {"userStreams": "closed", "systemStreams": "closed"},
 }
 
@@ -32,6 +32,7 @@ def history():
     for created in IMPORTED_TIMES:
         for stream, event_type in [("other-1", "Other"), (STREAM, TYPE)]:
             event = {"stream": stream, "type": event_type, "created": created, "id": str(uuid.uuid4()), "data": {}}
+            event["metadata"] = {"$tags": [TAG]}
             lines.append(json.dumps(event) + "\n")
     return "".join(lines)
 

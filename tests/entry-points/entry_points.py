@@ -19,6 +19,7 @@ READER = "reader"
 STREAM = "order-1"
 INDEX = "$ce-order"
 TYPE = "Noted"
+TAG = "mixed"  # on events of STREAM, and of a stream that READER may not read
 QUERY = {"items": [{"types": [TYPE]}]}
 
 # The events of STREAM, by revision.

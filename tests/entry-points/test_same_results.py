@@ -10,10 +10,11 @@ All reads select these events of one stream:
     f, g  one append, when the test starts
 """
 
+import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from entry_points import ENTRY_POINTS, NotExpressible, Read, Rejected
+from entry_points import ENTRY_POINTS, READER, TAG, NotExpressible, Read, Rejected, positions_in_page
 
 ALL = "abcdefg"
 REJECTED = "rejected"
@@ -108,3 +109,27 @@ def test_every_entry_point_gives_the_same_result(site, read, expected):
     assert len(results) >= 4, f"only {list(results)} can express this read"
     differences = [f"{name}: {found!r}" for name, found in results.items() if found != expected]
     assert not differences, "\n".join([f"expected {expected!r}, but got:", *differences])
+
+
+def test_no_entry_point_omits_an_unreadable_match_unless_it_is_asked_to(site):
+    query = {"items": [{"tags": [TAG]}]}
+    index = f"$tag-{TAG}"
+
+    with pytest.raises(Exception, match="Access Denied"):
+        site.client.get_stream(index, resolve_links=True)
+    for path, body in [("/api/query", json.dumps(query)), (f"/api/streams/{index}", None)]:
+        assert site.nodes.request(path, body, user=READER).status == 403, path
+    for arguments in [
+        ["all", "read", "--query", json.dumps(query)],
+        ["all", "tail", "--query", json.dumps(query), "--from=0", "--limit=5"],
+        ["stream", "read", index],
+        ["stream", "read", index, "--since=2020-01"],
+    ]:
+        result = site.nodes.run(*arguments, user=READER)
+        assert result.returncode != 0 and b"denied" in result.stderr.lower(), (arguments, result.stderr)
+
+    page = site.request("/api/query", json.dumps(query | {"skipUnreadable": True}))
+    assert site.names(positions_in_page(page)) == "abcde"
+    for arguments in [["read"], ["tail", "--from=0", "--limit=5"]]:
+        events = site.command("all", *arguments, "--tag", TAG)
+        assert site.names(event["position"] for event in events) == "abcde", arguments

@@ -129,7 +129,7 @@ export async function fold<Result>(
   const needsBound = "stream" in source && source.snapshot === undefined;
   const request = {
     ...("query" in source ? { query: queryToWire(source.query) } : source),
-    failIfUnreadable: "query" in source && !options.skipUnreadable,
+    skipUnreadable: "query" in source && options.skipUnreadable === true,
     asOf: placeOf(options.asOf),
     after: placeOf(options.after ?? (needsBound ? 0n : undefined)),
     backwards: options.backwards,

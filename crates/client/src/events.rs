@@ -40,9 +40,9 @@ pub struct Query {
     /// In place of a stream and a filter: the events that match, as far as a read of their streams would
     /// return them.
     pub matching: Option<EventQuery>,
-    /// With `matching`: the read fails at a match in a stream that the caller may not read, instead of
-    /// omitting it. Set it for every read on which a decision is based.
-    pub fail_if_unreadable: bool,
+    /// With `matching`: omit a match in a stream that the caller may not read. By default the read fails
+    /// there. Do not base a decision on a result that may lack events.
+    pub skip_unreadable: bool,
     /// The point in time to read at: a position or a time. Current truncation, deletion and
     /// permissions still apply.
     pub as_of: Option<Place>,
@@ -71,7 +71,7 @@ impl Default for Query {
             stream: None,
             filter: None,
             matching: None,
-            fail_if_unreadable: false,
+            skip_unreadable: false,
             as_of: None,
             after: None,
             until: None,
@@ -243,7 +243,7 @@ impl Query {
             stream: self.stream.clone().unwrap_or_default(),
             filter: self.filter.as_ref().map(|filter| filter.options(WINDOW)),
             query: self.matching.as_ref().map(EventQuery::message),
-            fail_if_unreadable: self.fail_if_unreadable,
+            skip_unreadable: self.skip_unreadable,
             as_of: self.as_of.map(Into::into),
             after: self.after.map(Into::into),
             until: self.until.map(Into::into),

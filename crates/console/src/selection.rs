@@ -37,8 +37,8 @@ pub(crate) struct EventSelection {
     pub(crate) stream: Option<String>,
     /// In place of the whole log: the events that match a query.
     pub(crate) matching: Option<EventQuery>,
-    /// Whether a query fails at a match that the caller may not read, instead of omitting it.
-    pub(crate) fail_if_unreadable: bool,
+    /// Whether a query omits a match that the caller may not read, instead of failing.
+    pub(crate) skip_unreadable: bool,
     /// The number to start at (inclusive).
     pub(crate) from: Option<u64>,
     pub(crate) backwards: bool,
@@ -363,7 +363,7 @@ impl EventSelection {
         let mut query = Query {
             stream: self.stream.clone(),
             matching: self.matching.clone(),
-            fail_if_unreadable: self.fail_if_unreadable,
+            skip_unreadable: self.skip_unreadable,
             as_of: self.at,
             after: self.since,
             until: self.until,

@@ -278,7 +278,16 @@ fn reading_source(
     let start = after.map_or(Start::Beginning, |after| {
         Start::At(Revision::saturating(after))
     });
-    Ok(annals_reading::Source::named(name, start))
+    let mut source = annals_reading::Source::named(name, start);
+    if let annals_reading::Source::Tag {
+        fails_if_unreadable,
+        ..
+    } = &mut source
+    {
+        // A group cannot pass an event at which it fails, so any writer could block it with a tag.
+        *fails_if_unreadable = false;
+    }
+    Ok(source)
 }
 
 /// Returns the filter of a group on the whole log.

@@ -80,8 +80,10 @@ pub enum Source {
 }
 
 impl Source {
-    /// Returns the stream or index that is read under this name. An index omits the events
-    /// that the reader may not read.
+    /// Returns the stream or index that is read under this name.
+    ///
+    /// An index omits the events that the reader may not read. That of a tag fails instead, because a
+    /// client may decide on its events, and the client's check would not notice an omitted one.
     pub fn named(name: StreamName, start: Start<Revision>) -> Source {
         if !name.is_system() {
             return Source::Stream { name, start };
@@ -92,7 +94,7 @@ impl Source {
         match Tag::of_stream(&name) {
             Some(tag) => Source::Tag {
                 tag,
-                fails_if_unreadable: false,
+                fails_if_unreadable: true,
                 start,
             },
             None => Source::Stream { name, start },

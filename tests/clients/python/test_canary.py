@@ -671,8 +671,8 @@ def tag_probes(scene: Scene) -> dict:
         for options in ({}, {8: True}, {9: True}, {12: True}):
             probes |= calls("rpc", ["Events/Read", {11: {1: item}, 6: True, 7: 20, **options}])
         lists = {name: [item[field]] for field, name in ((1, "types"), (2, "tags")) if field in item}
-        for is_strict in (False, True):
-            request = {"items": [lists], "direction": "backwards", "limit": 20, "failIfUnreadable": is_strict}
+        for skips in (False, True):
+            request = {"items": [lists], "direction": "backwards", "limit": 20, "skipUnreadable": skips}
             probes |= calls("api", ["/api/query", request])
     return probes
 

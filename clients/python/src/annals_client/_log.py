@@ -39,8 +39,7 @@ def read(
 def read_request(source: str | Query, as_of: int | datetime | None) -> events_pb2.EventsRequest:
     place = None if as_of is None else _place(as_of)
     if isinstance(source, Query):
-        # Any read may be the basis of a decision, so it must not omit events for lack of a permission.
-        return events_pb2.EventsRequest(query=_query_message(source), as_of=place, fail_if_unreadable=True)
+        return events_pb2.EventsRequest(query=_query_message(source), as_of=place)
     if not source:
         raise ValueError("the name of a stream must not be empty")
     return events_pb2.EventsRequest(stream=source, as_of=place)

@@ -254,10 +254,13 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         } => {
             let from = subscription_cursor(from);
             let flags = event_query::of_flags(matching.types, matching.tags);
+            // `--type` and `--tag` select from what the caller may read, as they do for `all read`.
+            let skip_unreadable = matching.query.is_none();
             let subscription = match (matching.query.or(flags), since) {
                 (matching @ Some(_), since) => {
                     let query = Query {
                         matching,
+                        skip_unreadable,
                         after: start_of_tail(&client, from, since).await?,
                         ..Query::default()
                     };

@@ -42,8 +42,8 @@ pub(super) struct ApiQueryRequest {
     direction: Option<ApiDirection>,
     /// The maximum number of events, up to 1,000. Default: 100.
     limit: Option<usize>,
-    /// By default, the response is 403 if a matching event is in a stream that the caller may not read. With false, such events are omitted.
-    fail_if_unreadable: Option<bool>,
+    /// By default, the response is 403 if a matching event is in a stream that the caller may not read. With true, such events are omitted.
+    skip_unreadable: Option<bool>,
 }
 
 /// Matches events of application streams by their types and tags.
@@ -131,7 +131,7 @@ impl ApiQueryRequest {
         }
         EventSelection {
             matching: Some(ApiQuery { items: self.items }.into()),
-            fail_if_unreadable: self.fail_if_unreadable.unwrap_or(true),
+            skip_unreadable: self.skip_unreadable.unwrap_or(false),
             backwards,
             since: (after > 0).then_some(Place::Position(after)),
             until,

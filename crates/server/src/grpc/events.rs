@@ -236,12 +236,12 @@ fn query(
         }
         Source::Query {
             query: Arc::new(parse_query(query, "query")?),
-            fails_if_unreadable: request.fail_if_unreadable,
+            fails_if_unreadable: !request.skip_unreadable,
             start: start_of(amount),
         }
-    } else if request.fail_if_unreadable {
-        let why = "fail_if_unreadable applies only to a query";
-        return Err(Failure::invalid("fail_if_unreadable", why));
+    } else if request.skip_unreadable {
+        let why = "skip_unreadable applies only to a query";
+        return Err(Failure::invalid("skip_unreadable", why));
     } else if request.stream.is_empty() {
         let start = start_of(amount);
         let selection = request

@@ -105,7 +105,6 @@ impl ConditionalClient for AnnalsEvents {
     async fn read_matches(&mut self, tags: &[String]) -> anyhow::Result<Matches> {
         let request = pb::EventsRequest {
             query: Some(any_of(tags)),
-            fail_if_unreadable: true,
             ..pb::EventsRequest::default()
         };
         self.read(request).await

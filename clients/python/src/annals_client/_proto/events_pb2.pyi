@@ -94,7 +94,7 @@ class Place(_message.Message):
     def __init__(self, position: _Optional[int] = ..., revision: _Optional[int] = ..., time: _Optional[int] = ...) -> None: ...
 
 class EventsRequest(_message.Message):
-    __slots__ = ("stream", "filter", "as_of", "after", "until", "backwards", "limit", "resolve_links", "hidden", "snapshot", "query", "fail_if_unreadable")
+    __slots__ = ("stream", "filter", "as_of", "after", "until", "backwards", "limit", "resolve_links", "hidden", "snapshot", "query", "skip_unreadable")
     STREAM_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
     AS_OF_FIELD_NUMBER: _ClassVar[int]
@@ -106,7 +106,7 @@ class EventsRequest(_message.Message):
     HIDDEN_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     QUERY_FIELD_NUMBER: _ClassVar[int]
-    FAIL_IF_UNREADABLE_FIELD_NUMBER: _ClassVar[int]
+    SKIP_UNREADABLE_FIELD_NUMBER: _ClassVar[int]
     stream: str
     filter: _streams_pb2.ReadReq.Options.FilterOptions
     as_of: Place
@@ -118,8 +118,8 @@ class EventsRequest(_message.Message):
     hidden: bool
     snapshot: str
     query: Query
-    fail_if_unreadable: bool
-    def __init__(self, stream: _Optional[str] = ..., filter: _Optional[_Union[_streams_pb2.ReadReq.Options.FilterOptions, _Mapping]] = ..., as_of: _Optional[_Union[Place, _Mapping]] = ..., after: _Optional[_Union[Place, _Mapping]] = ..., until: _Optional[_Union[Place, _Mapping]] = ..., backwards: bool = ..., limit: _Optional[int] = ..., resolve_links: bool = ..., hidden: bool = ..., snapshot: _Optional[str] = ..., query: _Optional[_Union[Query, _Mapping]] = ..., fail_if_unreadable: bool = ...) -> None: ...
+    skip_unreadable: bool
+    def __init__(self, stream: _Optional[str] = ..., filter: _Optional[_Union[_streams_pb2.ReadReq.Options.FilterOptions, _Mapping]] = ..., as_of: _Optional[_Union[Place, _Mapping]] = ..., after: _Optional[_Union[Place, _Mapping]] = ..., until: _Optional[_Union[Place, _Mapping]] = ..., backwards: bool = ..., limit: _Optional[int] = ..., resolve_links: bool = ..., hidden: bool = ..., snapshot: _Optional[str] = ..., query: _Optional[_Union[Query, _Mapping]] = ..., skip_unreadable: bool = ...) -> None: ...
 
 class LocateRequest(_message.Message):
     __slots__ = ("at", "stream")

@@ -220,17 +220,7 @@ fn stream_source(
             (Some(_), _, _) => rejected("a snapshot read must go forwards from the start"),
         };
     }
-
-    // A client may decide on the events of a tag, and its check would not notice an omitted one.
-    let mut source = Source::named(name, start);
-    if let Source::Tag {
-        fails_if_unreadable,
-        ..
-    } = &mut source
-    {
-        *fails_if_unreadable = true;
-    }
-    Ok(source)
+    Ok(Source::named(name, start))
 }
 
 /// Returns the bounds that the period in a stream name sets for a read or a subscription.

@@ -71,7 +71,6 @@ impl Annals {
     ) -> Result<Matches, client::Error> {
         let request = client::Query {
             matching: Some(event_query(query)),
-            fail_if_unreadable: true,
             after: Some(Place::Position(after.get())),
             limit: Some(max as u64),
             ..client::Query::default()
