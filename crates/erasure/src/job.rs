@@ -32,6 +32,7 @@ use self::findings::Findings;
 use self::scan::{Found, Scan, causes_of};
 use crate::derived::{self, Links, Relation};
 use crate::journal::{self, COMMAND_TIMEOUT, Recorded};
+use crate::leader::work_of;
 use crate::{Erasures, scrub};
 
 const AUTHOR: Author<'static> = Author::Component(Component::Erasure);
@@ -346,6 +347,9 @@ impl Job<'_> {
         for event in &allowed {
             self.note_redacted(event);
         }
+
+        // A job starts over after a crash, and only its redactions are not repeated.
+        log.note_progress(&work_of(self.id()));
         Ok(())
     }
 

@@ -409,8 +409,12 @@ impl Runner {
             Ok(revision) => {
                 self.checkpoint_revision = Some(revision);
                 self.has_checkpoint = true;
+
+                // A checkpoint at the same place does not get past a message that crashes the node.
+                if self.group.checkpointed_at() < Some(at) {
+                    self.log.note_progress(&self.definition.work());
+                }
                 self.group.checkpointed(at, self.now());
-                self.log.note_progress(&self.definition.work());
             }
             Err(failure @ Failure::Conflict(_)) => return Err(failure),
             Err(Failure::Decided { failure, .. }) => return Err(*failure),

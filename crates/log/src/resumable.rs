@@ -251,7 +251,8 @@ impl Log {
         Err(halt)
     }
 
-    /// Notes that work has committed a result, so that its next attempt would start at a later place.
+    /// Notes that work has committed a result, so that its next attempt would start at a later place. This
+    /// clears it of all earlier crashes and failures, so a result that an attempt can repeat does not count.
     pub fn note_progress(&self, work: &Work) {
         self.resumable.attempts.note_progress(work);
     }

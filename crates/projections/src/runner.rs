@@ -35,6 +35,7 @@ mod pipeline;
 mod proposer;
 mod rebuild;
 mod retry;
+mod round;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -197,8 +198,10 @@ async fn fold(proposer: &mut Proposer) -> Result<Infallible, Interruption> {
         }
         if let Some(rebuilder) = &mut rebuilder {
             let live_pipeline = live.as_mut().map(LiveGeneration::pipeline_mut);
-            rebuilder.advance(proposer, live_pipeline).await?;
+            let turn = rebuilder.advance(proposer, live_pipeline).await?;
+            proposer.end_turn(turn);
         }
+        proposer.end_round();
 
         // Wait until either of them has more to do.
         let rebuild_due = rebuilder.as_ref().map(Rebuilder::next_turn);
@@ -219,7 +222,7 @@ async fn fold(proposer: &mut Proposer) -> Result<Infallible, Interruption> {
 /// The state of a job after its turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Turn {
-    /// It needs another turn immediately.
+    /// It needs another turn.
     MoreWork,
     /// It has done everything that it can do for now.
     CaughtUp,

@@ -11,12 +11,13 @@
 //!    two culprits that crash in turns would otherwise clear each other forever.
 //! 4. Work with [`SUSPECT_POINTS`] takes its steps *alone*, and work with [`GUILTY_POINTS`] is suspended.
 //!
-//! Points are dropped in three cases:
+//! Points are dropped in four cases:
 //!
 //! | case | whose points | where |
 //! |---|---|---|
 //! | The process ended while no work was in a step, or in an orderly way, so work was not the cause | all | [`Record::after_crash`] |
 //! | `$halts` has grown, so a culprit was found or an operator has intervened | all | [`Attempts::advance_epoch`] |
+//! | The work has made progress, so it does not crash at the same place | its own | [`Attempts::note_progress`] |
 //! | An attempt has outlasted its probation | its own | [`Watch::probation`] |
 //!
 //! # Invariants
@@ -218,13 +219,17 @@ impl Attempts {
         future.await
     }
 
+    /// Drops the points and the failures of a piece of work, because it is past the place of their cause.
     pub(super) fn note_progress(&self, work: &Work) {
         self.forget_failures(work);
         if self.is_watching {
             let key = key_of(work);
             let mut record = self.record.lock();
             if let Some(index) = record.find(key) {
-                record.update(index, |slot| slot.is_late = true);
+                record.update(index, |slot| {
+                    slot.points = 0;
+                    slot.is_late = true;
+                });
             }
         }
     }

@@ -62,11 +62,18 @@ impl LiveGeneration {
             self.pipeline
                 .advance(proposer, self.end, usize::MAX)
                 .await?;
+            let turn = if self.pipeline.feed.is_drained() {
+                Turn::CaughtUp
+            } else {
+                Turn::MoreWork
+            };
+            proposer.end_turn(turn);
         }
 
         // Fold a batch for the partitions that are being retried.
         if let Some(retrier) = &mut self.retrier {
             let turn = retrier.advance(proposer, &mut self.pipeline).await?;
+            proposer.end_turn(turn);
             if turn == Turn::CaughtUp {
                 self.retrier = None;
             }
@@ -75,6 +82,7 @@ impl LiveGeneration {
         // Update a page of result streams, if an earlier generation wrote them.
         if self.are_results_due(proposer) {
             self.write_results(proposer).await?;
+            proposer.end_turn(Turn::MoreWork);
             return Ok(Turn::MoreWork);
         }
         if self.retrier.is_some() || !self.pipeline.feed.is_drained() {

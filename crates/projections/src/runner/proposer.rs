@@ -15,7 +15,8 @@ use annals_raft::{Route, WaitLimits};
 use annals_store::Store;
 use tokio::sync::watch;
 
-use super::{Interruption, work_of};
+use super::round::Round;
+use super::{Interruption, Turn, work_of};
 use crate::blame::{BatchOutcome, EventFailure, FailureKind};
 use crate::handle::Projections;
 use crate::stats::Stats;
@@ -36,6 +37,7 @@ pub(super) struct Proposer {
     /// The entry as of the runner's last step. The next step is based on it.
     projection: Arc<Projection>,
     stats: Arc<Stats>,
+    round: Round,
 }
 
 impl Proposer {
@@ -50,6 +52,7 @@ impl Proposer {
             entry,
             projection,
             stats,
+            round: Round::default(),
         }
     }
 
@@ -127,8 +130,7 @@ impl Proposer {
                 )));
             }
         };
-        let work = work_of(&self.projection);
-        self.projections.log.note_progress(&work);
+        self.round.note_step();
         self.stats.steps.add(1);
         self.stats.events.add(folded_events.into());
         self.stats.emitted.add(emitted_events as u64);
@@ -144,6 +146,20 @@ impl Proposer {
         }
         self.projection = current;
         Ok(BatchOutcome::Done(()))
+    }
+
+    /// Ends the turn of one job, to which the steps since the previous turn belong.
+    pub(super) fn end_turn(&mut self, turn: Turn) {
+        self.round.end_turn(turn);
+    }
+
+    /// Reports the progress of the projection, if it has made any since the previous round.
+    pub(super) fn end_round(&mut self) {
+        if self.round.is_progress() {
+            let work = work_of(&self.projection);
+            self.projections.log.note_progress(&work);
+        }
+        self.round = Round::default();
     }
 
     /// True if an erasure may have caused the change that ended this run. Its commands increment the

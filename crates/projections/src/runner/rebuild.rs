@@ -11,9 +11,9 @@ use std::time::Duration;
 use annals_core::projection::{Change, Rebuild};
 use tokio::time::Instant;
 
-use super::Interruption;
 use super::pipeline::Pipeline;
 use super::proposer::Proposer;
+use super::{Interruption, Turn};
 use crate::feed::THROTTLED_INTERVAL;
 
 /// The number of batches into which a rate limit divides one second.
@@ -52,10 +52,10 @@ impl Rebuilder {
         &mut self,
         proposer: &mut Proposer,
         live: Option<&mut Pipeline>,
-    ) -> Result<(), Interruption> {
+    ) -> Result<Turn, Interruption> {
         let now = Instant::now();
         if now < self.next_turn {
-            return Ok(());
+            return Ok(Turn::MoreWork);
         }
 
         // Fold one batch, within the rate limit and no further than the live generation.
@@ -66,7 +66,7 @@ impl Rebuilder {
         if self.pipeline.feed.is_throttled(live_position) {
             // The live generation runs in the same task, and must not wait for the budget.
             self.next_turn = now + THROTTLED_INTERVAL;
-            return Ok(());
+            return Ok(Turn::MoreWork);
         }
         let rate_limit = RateLimit::new(self.pipeline.definition.rebuild_rate);
         let events_max = rate_limit.batch_size();
@@ -80,7 +80,7 @@ impl Rebuilder {
         // reads unselected events again.
         let is_ahead = live.is_some() && self.pipeline.feed.position() > live_position;
         if !self.pipeline.feed.is_drained() || is_ahead {
-            return Ok(());
+            return Ok(Turn::MoreWork);
         }
 
         // Close the remaining distance within this turn, while the live generation cannot move.
@@ -94,7 +94,7 @@ impl Rebuilder {
         let rebuild = proposer.projection().rebuild.as_ref();
         if rebuild.is_some_and(Rebuild::needs_confirmation) {
             self.next_turn = Instant::now() + UNCONFIRMED_INTERVAL;
-            return Ok(());
+            return Ok(Turn::CaughtUp);
         }
 
         // The log accepts the switch only if both generations have the same checkpoint.

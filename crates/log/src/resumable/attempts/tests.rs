@@ -38,6 +38,15 @@ impl Process {
         self.attempts.run(work, crash).await
     }
 
+    /// Ends the process during a step that has committed a result.
+    async fn crash_after_progress_in(&self, work: &Work) -> Process {
+        let crash = Box::pin(async {
+            self.attempts.note_progress(work);
+            self.kill()
+        });
+        self.attempts.run(work, crash).await
+    }
+
     /// Starts an attempt whose step lasts until the returned value is dropped, like a long read.
     async fn read_in(&self, work: &Work) -> Option<Arc<Step>> {
         let read = Box::pin(async { current_step() });
@@ -124,13 +133,47 @@ async fn two_culprits_that_crash_in_turns_do_not_clear_each_other() {
 }
 
 #[tokio::test]
-async fn work_that_makes_progress_is_suspended_only_after_nine_crashes_in_a_row() {
+async fn no_series_of_kills_suspends_work_that_makes_progress() {
+    for kind in WorkKind::ALL {
+        let work = Work::new(kind, "catching up");
+        let mut process = Process::after_first_crash();
+        for _ in 0..20 {
+            // Some kills come before the first result of an attempt.
+            process = process.crash_after_progress_in(&work).await;
+            process = process.crash_in(&work).await;
+            process = process.crash_in(&work).await;
+            assert_eq!(process.attempts.verdict(&work), None);
+        }
+    }
+}
+
+#[tokio::test]
+async fn work_that_reaches_the_place_of_its_crash_is_suspended_after_three_more() {
+    let work = poisoned();
+    let mut process = Process::after_first_crash();
+    process = process.crash_after_progress_in(&work).await;
+    for _ in 0..3 {
+        assert_eq!(process.attempts.verdict(&work), None);
+        process = process.crash_in(&work).await;
+    }
+    assert_eq!(process.attempts.verdict(&work), Some(Halt::Crashed));
+}
+
+#[tokio::test]
+async fn the_progress_of_other_work_does_not_clear_a_suspect() {
+    let process = after_three_crashes().await;
+    let process = process.crash_after_progress_in(&healthy()).await;
+    assert_eq!(process.attempts.points(&poisoned()), SUSPECT_POINTS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_that_runs_for_long_without_progress_is_suspended_after_nine_crashes() {
     let work = poisoned();
     let mut process = Process::after_first_crash();
     for _ in 0..9 {
         assert_eq!(process.attempts.verdict(&work), None);
         let crash = Box::pin(async {
-            process.attempts.note_progress(&work);
+            tokio::time::sleep(2 * EARLY_TIME).await;
             process.kill()
         });
         let next = process.attempts.run(&work, crash).await;
