@@ -36,6 +36,7 @@ mod tags;
 mod token;
 mod users;
 pub mod when;
+mod work;
 
 pub use annals_proto::ErrorCode;
 pub use annals_system_streams as system_streams;
@@ -54,10 +55,11 @@ pub use keys::{AccountKeys, ApiKey, CreatedKey, Keys};
 pub use logs::{LogLines, Logs};
 pub use maintenance::{DrainOptions, Maintenance};
 pub use projections::{
-    Lifetime, Lifetimes, ProjectionInfo, Projections, QueryResponses, QueryScript,
+    Lifetime, Lifetimes, ProjectionInfo, ProjectionState, Projections, QueryResponses, QueryScript,
 };
 pub use read::{Caveats, Cursor, Direction, Filter, Item, ReadOptions, Reading, Source};
 pub use snapshots::{Loading, Snapshots};
 pub use subscribe::Subscription;
 pub use token::{TOKEN_LOGIN, TokenError, TokenRequest, TokenSource};
 pub use users::{User, Users};
+pub use work::Halt;

@@ -21,7 +21,8 @@ use tonic::transport::Channel;
 
 pub use self::own::{QueryResponses, QueryScript};
 use crate::client::{Deadline, MESSAGE_BYTES_MAX};
-use crate::{Client, Error};
+use crate::work::words_of;
+use crate::{Client, Error, Halt};
 
 /// The header with the position that a response must reflect.
 const MIN_POSITION: &str = "annals-min-position";
@@ -71,6 +72,34 @@ pub enum Lifetimes {
     Transient,
 }
 
+/// What a projection does, as its status reports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProjectionState {
+    /// It is enabled.
+    Running,
+    /// It is enabled and inline, but has not caught up yet, so appends do not update it.
+    Building,
+    /// It has stopped because of an error.
+    Faulted,
+    /// It is disabled, aborted or completed, or in a state that only KurrentDB has.
+    Stopped,
+}
+
+impl ProjectionState {
+    fn of_status(status: &str) -> ProjectionState {
+        let has = |wanted: &str| words_of(status).any(|word| word == wanted);
+        if has("Faulted") {
+            ProjectionState::Faulted
+        } else if has("Building") {
+            ProjectionState::Building
+        } else if has("Running") {
+            ProjectionState::Running
+        } else {
+            ProjectionState::Stopped
+        }
+    }
+}
+
 /// A projection and its progress.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ProjectionInfo {
@@ -78,10 +107,13 @@ pub struct ProjectionInfo {
     pub name: String,
     /// `Continuous`, `OneTime` or `Transient`.
     pub mode: String,
-    /// Its status. Contains `Running`, `Stopped`, `Faulted`, `Aborted` or `Completed`, and perhaps more
-    /// than one of them.
+    /// Its status for display, such as `Running/Rebuilding`. Make decisions from `state` and `halt`.
     pub status: String,
-    /// The reason why it is faulted; otherwise empty.
+    /// What it does.
+    pub state: ProjectionState,
+    /// The reason why it folds nothing although it has work to do, if that is so.
+    pub halt: Option<Halt>,
+    /// The reason why it is faulted or halted, or why partitions have failed; otherwise empty.
     pub reason: String,
     /// A warning about the history from which its states were computed; otherwise empty. It is not
     /// a failure.
@@ -103,17 +135,15 @@ pub struct ProjectionInfo {
 impl ProjectionInfo {
     /// True if it is running.
     pub fn is_running(&self) -> bool {
-        self.status.contains("Running")
-    }
-
-    /// True if it is enabled, but suspended or cancelled, so that it folds nothing until an operator retries it.
-    pub fn is_suspended(&self) -> bool {
-        self.status.contains("Suspended")
+        matches!(
+            self.state,
+            ProjectionState::Running | ProjectionState::Building
+        )
     }
 
     /// True if it has stopped because of an error.
     pub fn is_faulted(&self) -> bool {
-        self.status.contains("Faulted")
+        self.state == ProjectionState::Faulted
     }
 }
 
@@ -432,9 +462,18 @@ fn info(details: statistics_resp::Details) -> ProjectionInfo {
         Some((reason, warning)) => (reason.trim_end().to_owned(), warning.to_owned()),
         None => (details.state_reason, String::new()),
     };
+
+    // A halt always has a reason. `Paused` without one is another server's word for a short wait.
+    let halt = if reason.is_empty() {
+        None
+    } else {
+        Halt::of_status(&details.status)
+    };
     ProjectionInfo {
         name: details.name,
         mode: details.mode,
+        state: ProjectionState::of_status(&details.status),
+        halt,
         status: details.status,
         reason,
         warning,
@@ -484,6 +523,28 @@ fn service(channel: Channel) -> ProjectionsClient<Channel> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_status_is_parsed_into_a_state_and_a_halt() {
+        use ProjectionState::{Building, Faulted, Running, Stopped};
+        for (status, state_reason, state, halt) in [
+            ("Running/Rebuilding", "", Running, None),
+            ("Running/Building", "", Building, None),
+            ("Running/Suspended", "why", Running, Some(Halt::Suspended)),
+            ("Running/Paused", "why", Running, Some(Halt::Paused)),
+            ("Running/Paused", "", Running, None),
+            ("Faulted/Paused", "why", Faulted, Some(Halt::Paused)),
+            ("Faulted (Enabled)", "Suspended", Faulted, None),
+            ("Completed/Stopped", "", Stopped, None),
+        ] {
+            let parsed = info(statistics_resp::Details {
+                status: status.to_owned(),
+                state_reason: state_reason.to_owned(),
+                ..statistics_resp::Details::default()
+            });
+            assert_eq!((parsed.state, parsed.halt), (state, halt), "{status}");
+        }
+    }
 
     #[test]
     fn numbers_are_written_as_scripts_write_them() {

@@ -18,7 +18,9 @@ use std::time::{Duration, Instant};
 
 use annals_client::printable::shell_name;
 use annals_client::select::type_name;
-use annals_client::{Client, Error, Lifetime, Lifetimes, ProjectionInfo, Projections};
+use annals_client::{
+    Client, Error, Lifetime, Lifetimes, ProjectionInfo, ProjectionState, Projections,
+};
 use annals_proto::annals::v1::DescribeReply;
 use anyhow::Context as _;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -35,7 +37,7 @@ pub(crate) use self::readers::ProjectionReaders;
 use self::readers::ReaderChange;
 pub(crate) use self::states::ListedState;
 pub(crate) use self::versions::ScriptVersion;
-use crate::commands::At;
+use crate::commands::{At, work};
 use crate::csv;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Output};
@@ -357,10 +359,10 @@ async fn settle(projections: &Projections, name: &str) -> Result<ProjectionInfo,
         let info = projections.info(name).await?;
         // A one-time projection is done only when its status says so.
         let has_caught_up = info.mode == "Continuous"
-            && !info.status.ends_with("/Building")
+            && info.state != ProjectionState::Building
             && info.progress.is_some_and(|percent| percent >= 100.0)
             && (info.reason.is_empty() || !has_retried_partitions(projections, name).await);
-        let is_stalled = !info.is_running() || info.is_suspended();
+        let is_stalled = !info.is_running() || info.halt.is_some();
         if is_stalled || has_caught_up || started_at.elapsed() >= SETTLED_WITHIN {
             return Ok(info);
         }
@@ -377,16 +379,16 @@ async fn has_retried_partitions(projections: &Projections, name: &str) -> bool {
         .is_ok_and(|failed| failed.iter().any(|partition| partition.retried))
 }
 
-/// Fails if a projection is suspended or cancelled. Only an operator can change that.
-fn require_not_suspended(info: &ProjectionInfo) -> Result<(), Failure> {
-    if !info.is_suspended() {
+/// Fails if a projection is suspended, cancelled or paused. Only an operator can change that.
+fn require_not_halted(info: &ProjectionInfo) -> Result<(), Failure> {
+    let Some(halt) = info.halt else {
         return Ok(());
-    }
+    };
     let error = anyhow::anyhow!(
-        "the projection {} does not run: {}\nto resume it, an operator runs: annals work retry projection {}",
+        "the projection {} does not run: {}\n{}",
         info.name,
         info.reason,
-        shell_name(&info.name)
+        work::remedy(halt, "projection", &info.name)
     );
     Err(Failure::new(Code::Failed, error))
 }
@@ -394,7 +396,7 @@ fn require_not_suspended(info: &ProjectionInfo) -> Result<(), Failure> {
 /// Prints the outcome of a command that starts a projection.
 ///
 /// # Errors
-/// The projection is suspended, or has faulted. The message includes the reason and the line of the script.
+/// The projection is halted, or has faulted. The message includes the reason and the line of the script.
 fn print_started(
     info: &ProjectionInfo,
     what: &str,
@@ -418,7 +420,7 @@ fn print_started(
         ));
     }
     print_changed(info.name.clone(), what, Some(&info.status), format)?;
-    require_not_suspended(info)?;
+    require_not_halted(info)?;
     if !info.reason.is_empty() {
         eprintln!(
             "warning: {}\nsee: annals projection show {}",
@@ -517,7 +519,7 @@ fn list(all: &[ProjectionInfo], output: Output) -> std::io::Result<()> {
 
         // For a running projection, the reason starts with the number of failed partitions.
         let failed_partitions = info.reason.split(',').next().unwrap_or_default();
-        if !failed_partitions.is_empty() && !info.is_faulted() && !info.is_suspended() {
+        if !failed_partitions.is_empty() && !info.is_faulted() && info.halt.is_none() {
             status = format!("{status}, {failed_partitions}");
         }
         if !info.warning.is_empty() {

@@ -6,7 +6,7 @@ pub(crate) mod consumers;
 use std::time::Duration;
 
 use annals_client::{
-    Client, Cursor, Direction, Group, Item, NewGroup, Place, ReadOptions, Resolved, Source,
+    Client, Cursor, Direction, Group, Halt, Item, NewGroup, Place, ReadOptions, Resolved, Source,
 };
 use annals_proto::event_store::client::persistent_subscriptions::SubscriptionInfo;
 use annals_proto::event_store::client::persistent_subscriptions::subscription_info::ConnectionInfo;
@@ -526,8 +526,12 @@ fn info(info: &SubscriptionInfo, format: Format) -> std::io::Result<()> {
         "group       {} on {}, {}",
         info.group_name, info.event_source, info.status
     ))?;
-    if info.status == "Suspended" {
-        output::line("reason      see `annals work ls`; `annals work retry` resumes the group")?;
+    match Halt::of_status(&info.status) {
+        Some(Halt::Suspended) => {
+            output::line("reason      see `annals work ls`; `annals work retry` resumes the group")?
+        }
+        Some(Halt::Paused) => output::line("reason      the leader has the option pause_work")?,
+        None => {}
     }
     output::line(&format!(
         "settings    {}, from {}{}, ack timeout {} s, parked after {} retries",

@@ -1,5 +1,7 @@
 //! `annals work`: lists, retries and cancels the work that a cluster resumes after elections and restarts.
 
+use annals_client::Halt;
+use annals_client::printable::shell_name;
 use annals_proto::annals::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -74,6 +76,19 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Cancel(Named { kind, name }) => vec![maintenance.cancel_work(&kind, &name).await?],
     };
     print(shown, arguments.connection.format())
+}
+
+/// Returns a sentence that says how a piece of halted work is resumed.
+pub(crate) fn remedy(halt: Halt, kind: &str, name: &str) -> String {
+    match halt {
+        Halt::Suspended => format!(
+            "to resume it, an operator runs: annals work retry {kind} {}",
+            shell_name(name)
+        ),
+        Halt::Paused => {
+            "to resume it, an operator restarts the nodes without the option pause_work".to_owned()
+        }
+    }
 }
 
 fn print(shown: Vec<v1::Work>, format: Format) -> Result<(), Failure> {

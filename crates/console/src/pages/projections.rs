@@ -115,13 +115,13 @@ pub(crate) fn partition_name(partition: &str) -> String {
 }
 
 fn badge(info: &ProjectionInfo) -> Markup {
-    // A running projection has a reason while it is suspended or some of its partitions have failed.
+    // A running projection has a reason while it is halted or some of its partitions have failed.
     let has_failures = info.is_running() && !info.reason.is_empty();
     let is_healthy = info.is_running() && !has_failures;
     html! {
         span.badge.good[is_healthy].warning[has_failures].bad[info.is_faulted()] {
             (info.status)
-            @if has_failures && !info.is_suspended() { ", with failures" }
+            @if has_failures && info.halt.is_none() { ", with failures" }
             @if !info.warning.is_empty() { ", with a warning" }
         }
     }

@@ -468,10 +468,10 @@ fn lag(members: &[ProbedMember], later: &StatusReply) -> Option<Finding> {
 }
 
 fn projections(all: &[ProjectionInfo]) -> Finding {
-    // Suspended work has its own check.
+    // Halted work has its own check.
     let failed: Vec<&str> = all
         .iter()
-        .filter(|info| !info.reason.is_empty() && !info.is_suspended())
+        .filter(|info| info.is_faulted() || (!info.reason.is_empty() && info.halt.is_none()))
         .map(|info| info.name.as_str())
         .collect();
     if failed.is_empty() {

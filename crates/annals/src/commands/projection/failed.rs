@@ -5,7 +5,7 @@ use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{require_not_suspended, settle};
+use super::{require_not_halted, settle};
 use crate::complete;
 use crate::consent::Consent;
 use crate::failure::{Code, Failure};
@@ -83,12 +83,12 @@ pub(super) async fn list(
     Ok(())
 }
 
-/// Warns if a printed state is stale because of a failed event or a suspension. Errors are ignored.
+/// Warns if a printed state is stale because of a failed event or a halt. Errors are ignored.
 pub(super) async fn warn(projections: &Projections, name: &str, partition: &str) {
     let Ok(info) = projections.info(name).await else {
         return;
     };
-    if info.is_suspended() {
+    if info.halt.is_some() {
         eprintln!(
             "warning: this state may be stale, because the projection does not run: {}",
             info.reason
@@ -167,7 +167,7 @@ async fn report(
         (Format::Table, several) => output::line(&format!("{} events were {what}", several.len()))?,
     }
     let info = settle(projections, &part.name).await?;
-    require_not_suspended(&info)?;
+    require_not_halted(&info)?;
     let mut failed = projections.failed(&part.name).await?.into_iter();
     if info.is_faulted() {
         return Err(Failure::new(

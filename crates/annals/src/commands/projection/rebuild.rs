@@ -8,9 +8,7 @@ use std::time::Duration;
 use annals_client::Projections;
 use clap_complete::engine::ArgValueCandidates;
 
-use super::{
-    print_changed, problem, progress_bar, read, require_not_suspended, warn_about_history,
-};
+use super::{print_changed, problem, progress_bar, read, require_not_halted, warn_about_history};
 use crate::commands::warn_incomplete;
 use crate::failure::{Code, Failure};
 use crate::output::Format;
@@ -191,7 +189,7 @@ async fn follow(
             Some(rebuild) => {
                 // An error of this request is left to the next poll.
                 if let Ok(info) = projections.info(name).await {
-                    require_not_suspended(&info)?;
+                    require_not_halted(&info)?;
                 }
                 bar.set_length(described.tail);
                 bar.set_position(rebuild.position);
