@@ -135,13 +135,30 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
 
     // A paused node accepts work, and runs none of it.
     let create = ["projection", "create", "orders", "--file", "-"];
-    run_with_input(&[&create[..], &["--server", &admin]].concat(), SCRIPT).exits(0);
+    let created = run_with_input(&[&create[..], &["--server", &admin]].concat(), SCRIPT).exits(1);
+    assert!(created.err.contains("pause_work"), "{created:?}");
     let shown = run_at(&admin, "projection show orders").exits(0);
     assert!(shown.out.contains("Running/Paused"), "{shown:?}");
     run_at(&operator, "scavenge start").exits(0);
     assert!(consume().exits(1).err.contains("pause_work"));
     assert!(run_at(&operator, "doctor").out.contains("pause_work"));
     assert_eq!(scavenge()["phase"], "running");
+
+    // No command waits for paused work, and each names the option.
+    let placed = run_at(&admin, "stream read order-1 -o json")
+        .exits(0)
+        .json();
+    let position = &placed["position"];
+    for command in [
+        "projection rebuild orders",
+        &format!("projection state orders --at-least {position}"),
+        "scavenge status --wait",
+    ] {
+        let failed = run_at(&admin, command);
+        assert_ne!(failed.code, 0, "{failed:?}");
+        assert!(failed.err.contains("pause_work"), "{failed:?}");
+    }
+    run_at(&admin, "projection rebuild orders --cancel").exits(0);
 
     let id = scavenge()["scavenge"].as_str().expect("an id").to_owned();
     run_at(&operator, &format!("work cancel scavenge {id}")).exits(0);
@@ -161,10 +178,6 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
     assert!(!is_folded());
 
     // No command waits for the halted work or reports success, and each names the remedy.
-    let placed = run_at(&admin, "stream read order-1 -o json")
-        .exits(0)
-        .json();
-    let position = &placed["position"];
     for command in [
         "projection enable orders",
         &format!("projection state orders --at-least {position}"),

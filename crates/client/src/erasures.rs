@@ -39,7 +39,7 @@ pub use self::holds::{Hold, Holds, Scope};
 pub use self::report::{CONNECTOR_KIND, CopyStatus, ErasedEvent, Page, Preview, Report, State};
 pub use self::request::{EventReference, InvalidEventReference, Request, Subject};
 use crate::client::Deadline;
-use crate::{Client, Error, connectors};
+use crate::{Client, Error, Halt, connectors};
 
 /// The first and the longest interval between two requests of [`Erasures::wait`].
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -159,21 +159,18 @@ impl Erasures {
         self.report(erasure).await
     }
 
-    /// Returns true if the job of an erasure is suspended or cancelled, and false if that is unknown.
-    pub async fn is_halted(&self, report: &Report) -> bool {
+    /// Returns the reason why the job of an erasure does not run. Returns `None` also if that is unknown.
+    pub async fn halt_of(&self, report: &Report) -> Option<Halt> {
         if report.job_finished {
-            return false;
+            return None;
         }
         let maintenance = self.client.maintenance();
         let name = report.id.to_string();
-        maintenance
-            .is_halted("erasure", &name)
-            .await
-            .unwrap_or(false)
+        maintenance.halt_of("erasure", &name).await.ok()?
     }
 
     /// Waits until no copy is pending, and returns the report. After `timeout`, or if the job
-    /// [is halted](Erasures::is_halted), it returns the latest report, so **check [`Report::state`]**.
+    /// [is halted](Erasures::halt_of), it returns the latest report, so **check [`Report::state`]**.
     /// `on_progress` receives each report that is still pending.
     ///
     /// # Errors
@@ -195,7 +192,7 @@ impl Erasures {
             }
             match result {
                 Ok(report) if report.state() == State::Pending => {
-                    if self.is_halted(&report).await {
+                    if self.halt_of(&report).await.is_some() {
                         return Ok(report);
                     }
                     on_progress(&report);

@@ -11,7 +11,7 @@ use annals_proto::annals::v1::{
 use tonic::transport::Channel;
 
 use crate::client::Deadline;
-use crate::{Client, Error};
+use crate::{Client, Error, Halt};
 
 /// The parameters of a drain. Durations are rounded down to seconds.
 #[derive(Clone, Copy, Debug)]
@@ -109,15 +109,12 @@ impl Maintenance {
             .await
     }
 
-    /// Returns true if a piece of work is suspended or cancelled, so that it is useless to wait for it.
+    /// Returns the reason why a piece of unfinished work does not run, if there is one.
     ///
     /// # Errors
     /// As [`Maintenance::list_work`].
-    pub async fn is_halted(&self, kind: &str, name: &str) -> Result<bool, Error> {
-        let halted = self.list_work().await?.work;
-        Ok(halted
-            .iter()
-            .any(|work| work.kind == kind && work.name == name))
+    pub async fn halt_of(&self, kind: &str, name: &str) -> Result<Option<Halt>, Error> {
+        Ok(Halt::of_listed(&self.list_work().await?, kind, name))
     }
 
     /// Resumes work that [`Maintenance::list_work`] has returned.

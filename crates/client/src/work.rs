@@ -1,5 +1,7 @@
 //! The reasons why work that a cluster resumes does not run: erasures, scavenges, projections and consumer groups.
 
+use annals_proto::annals::v1::ListWorkReply;
+
 /// The reason why work does not run. It is useless to wait for such work until an operator intervenes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Halt {
@@ -19,6 +21,18 @@ impl Halt {
             _ => None,
         })
     }
+
+    /// Returns the halt of one piece of work, given the node's list of all halts.
+    pub(crate) fn of_listed(listed: &ListWorkReply, kind: &str, name: &str) -> Option<Halt> {
+        let mut halted = listed.work.iter();
+        if halted.any(|work| work.kind == kind && work.name == name) {
+            Some(Halt::Suspended)
+        } else if listed.paused {
+            Some(Halt::Paused)
+        } else {
+            None
+        }
+    }
 }
 
 /// Splits a status such as `Running/Suspended`, `Faulted (Enabled)` or `Live, WaitingForPermission`.
@@ -28,7 +42,24 @@ pub(crate) fn words_of(status: &str) -> impl Iterator<Item = &str> {
 
 #[cfg(test)]
 mod tests {
+    use annals_proto::annals::v1::Work;
+
     use super::*;
+
+    #[test]
+    fn a_pause_halts_the_work_that_is_not_listed() {
+        let halt_of = |name: &str, paused: bool| {
+            let work = vec![Work {
+                kind: "erasure".to_owned(),
+                name: "listed".to_owned(),
+                ..Work::default()
+            }];
+            Halt::of_listed(&ListWorkReply { work, paused }, "erasure", name)
+        };
+        assert_eq!(halt_of("other", false), None);
+        assert_eq!(halt_of("other", true), Some(Halt::Paused));
+        assert_eq!(halt_of("listed", true), Some(Halt::Suspended));
+    }
 
     #[test]
     fn only_a_whole_word_of_a_status_is_a_halt() {

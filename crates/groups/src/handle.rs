@@ -2,6 +2,7 @@
 
 use annals_core::group::{ConsumerId, NackAction};
 use annals_core::{EventId, Position};
+use annals_log::resumable::Halt;
 use annals_log::{Caller, Failure};
 use annals_reading::ResolvedEvent;
 use annals_store::Record;
@@ -94,8 +95,8 @@ pub struct ConsumerInfo {
 pub struct Info {
     /// The definition that the runner uses.
     pub definition: Definition,
-    /// True if the group is suspended, cancelled or paused.
-    pub is_halted: bool,
+    /// The reason why the group does not run, if it is suspended, cancelled or paused.
+    pub halt: Option<Halt>,
     /// True if the last attempt to read the source failed.
     pub stuck: bool,
     /// True if it has read to the end of its source.

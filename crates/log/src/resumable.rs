@@ -143,7 +143,7 @@ pub enum Halt {
     Failed,
     /// An operator has cancelled it.
     Cancelled,
-    /// This node runs no resumable work. Other nodes may.
+    /// This node has the option `pause_work`, and runs no resumable work.
     Paused,
 }
 
@@ -155,6 +155,14 @@ impl Halt {
             Halt::Failed => "failed",
             Halt::Cancelled => "cancelled",
             Halt::Paused => "paused",
+        }
+    }
+
+    /// Returns its word in the status of a projection or a group, which clients parse.
+    pub fn as_status(self) -> &'static str {
+        match self {
+            Halt::Crashed | Halt::Failed | Halt::Cancelled => "Suspended",
+            Halt::Paused => "Paused",
         }
     }
 
@@ -185,7 +193,6 @@ pub struct Resumable {
     attempts: Arc<Attempts>,
     /// What this node has read of `$halts`.
     halts: watch::Sender<Halts>,
-    is_paused: bool,
 }
 
 impl Resumable {
@@ -199,8 +206,7 @@ impl Resumable {
         }
         Resumable {
             attempts: Attempts::open(data),
-            halts: watch::Sender::new(Halts::default()),
-            is_paused,
+            halts: watch::Sender::new(Halts::new(is_paused)),
         }
     }
 }
@@ -265,11 +271,7 @@ impl Log {
 
     /// Returns the reason why this node would not run a piece of work, if there is one.
     pub fn halt_of(&self, work: &Work) -> Option<Halt> {
-        let recorded = self.resumable.halts.borrow().of(work);
-        if recorded.is_none() && self.resumable.is_paused {
-            return Some(Halt::Paused);
-        }
-        recorded
+        self.resumable.halts.borrow().of(work)
     }
 
     /// Waits until [`Log::halt_of`] differs from `known`, and returns it. Cancel safe.

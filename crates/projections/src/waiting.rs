@@ -2,7 +2,7 @@
 //!
 //! Positions are assigned in commit order. So once a projection has passed one, no earlier event can
 //! appear. The position must be applied on this node. A read that would wait for a stopped, faulted,
-//! suspended or cancelled projection fails immediately.
+//! suspended, cancelled or paused projection fails immediately.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -44,14 +44,13 @@ pub fn named(projections: &Projections, name: &str) -> Result<Arc<Projection>, F
         .ok_or_else(not_found)
 }
 
-/// Returns the reason why no node folds a projection, if it is suspended or cancelled.
+/// Returns the reason why no node folds a projection, if it is suspended, cancelled or paused.
 pub fn halt_of(projections: &Projections, projection: &Projection) -> Option<Halt> {
     // `apply` folds an inline projection, so a halt does not stop it.
     if projection.inline.is_some() {
         return None;
     }
-    let halts = projections.log.watch_halts();
-    halts.borrow().of(&work_of(projection))
+    projections.log.halt_of(&work_of(projection))
 }
 
 /// Returns the view of a partition. Its position is that of the partition, even if that has failed.

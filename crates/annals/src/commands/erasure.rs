@@ -14,7 +14,7 @@ use clap_complete::engine::ArgValueCandidates;
 use uuid::Uuid;
 
 use self::report::ErasureReport;
-use crate::commands::At;
+use crate::commands::{At, work};
 use crate::consent::Consent;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Time};
@@ -145,7 +145,7 @@ async fn finish(
     require_done(erasures, &report).await
 }
 
-/// Returns the first report without a pending copy, or the latest one at the timeout or at a suspension.
+/// Returns the first report without a pending copy, or the latest one at the timeout or at a halt.
 async fn wait(erasures: &Erasures, first: Report, timeout: Duration) -> Result<Report, Failure> {
     if first.state() != State::Pending {
         return Ok(first);
@@ -171,10 +171,9 @@ fn describe_progress(report: &Report) -> String {
 /// Turns the state of an erasure into the exit code.
 async fn require_done(erasures: &Erasures, report: &Report) -> Result<(), Failure> {
     let id = report.id;
-    if erasures.is_halted(report).await {
-        let error = anyhow::anyhow!(
-            "erasure {id} is pending, and its job is suspended or cancelled; to resume it: annals work retry erasure {id}"
-        );
+    if let Some(halt) = erasures.halt_of(report).await {
+        let remedy = work::remedy(halt, "erasure", &id.to_string());
+        let error = anyhow::anyhow!("erasure {id} is pending, and its job does not run; {remedy}");
         return Err(Failure::new(Code::Unavailable, error));
     }
     match report.state() {

@@ -69,7 +69,7 @@ pub(crate) struct DescribedProjection {
     name: String,
     /// Continuous, OneTime or Transient.
     mode: String,
-    /// Running, Running/Rebuilding, Running/Building, Running/Suspended, Running/Paused, Stopped, Faulted, Aborted/Stopped or Completed/Stopped.
+    /// Running, Running/Rebuilding, Running/Building, Running/Suspended, Running/Paused, Stopped, Faulted, Faulted/Suspended, Faulted/Paused, Aborted/Stopped or Completed/Stopped.
     status: String,
     /// Reason for a fault, or for the first failed partition; empty if there is none.
     reason: String,

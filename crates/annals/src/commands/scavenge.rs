@@ -9,7 +9,7 @@ use annals_proto::annals::v1::scavenge_reply::Phase;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::At;
+use crate::commands::{At, work};
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Time};
 
@@ -120,7 +120,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
 /// the scavenge continues while a node is unreachable.
 ///
 /// # Errors
-/// The scavenge is suspended.
+/// The scavenge is suspended or paused.
 async fn wait_until_finished(
     client: &Client,
     first: ScavengeReply,
@@ -130,10 +130,9 @@ async fn wait_until_finished(
     let mut last = first;
     while last.phase() == Phase::Running {
         let id = &last.scavenge;
-        if maintenance.is_halted("scavenge", id).await.unwrap_or(false) {
-            let error = anyhow::anyhow!(
-                "the scavenge is suspended; to resume it: annals work retry scavenge {id}"
-            );
+        if let Ok(Some(halt)) = maintenance.halt_of("scavenge", id).await {
+            let remedy = work::remedy(halt, "scavenge", id);
+            let error = anyhow::anyhow!("the scavenge does not run; {remedy}");
             return Err(Failure::new(Code::Unavailable, error));
         }
         tokio::time::sleep(POLL_INTERVAL).await;

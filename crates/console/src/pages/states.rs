@@ -70,7 +70,7 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
 
     let body = html! {
         (filters::form(name, &context.params, &details.columns))
-        @if !info.is_running() {
+        @if !info.is_running() || info.halt.is_some() {
             p.notice.warning { "The projection is not running (" (info.status) "), so its states are not updated." }
         }
         @if details.failed_partitions > 0 {

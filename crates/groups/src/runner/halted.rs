@@ -56,7 +56,7 @@ pub(super) async fn respond(
                 let loaded = Runner::load(log.clone(), definition.clone(), stats.clone()).await;
                 if let Ok(mut runner) = loaded {
                     let _ = reply.send(Info {
-                        is_halted: true,
+                        halt: Some(halt),
                         ..runner.info().await
                     });
                 }

@@ -53,7 +53,7 @@ impl Runner {
         let backlog = backlog.unwrap_or_else(|_| self.backlog.clone());
         Info {
             definition: self.definition.clone(),
-            is_halted: false,
+            halt: None,
             stuck: self.feed.is_stuck(),
             live: self.feed.is_live(),
             replaying: self.replay.is_some(),

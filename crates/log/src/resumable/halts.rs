@@ -30,12 +30,14 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest time until the stream is read again, in case a read has failed.
 const READ_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The work that is suspended or cancelled.
-#[derive(Clone, Debug, Default)]
+/// The work that does not run, as this node sees it.
+#[derive(Clone, Debug)]
 pub struct Halts {
     halted: BTreeMap<Work, Halt>,
     /// The last revision that was read.
     last: Option<Revision>,
+    /// True if this node has the option `pause_work`. It is meant for all nodes, and this one assumes that.
+    is_paused: bool,
 }
 
 /// The data of one event.
@@ -47,12 +49,30 @@ pub(crate) struct Change {
 }
 
 impl Halts {
-    /// Returns the recorded reason why a piece of work does not run. It is never [`Halt::Paused`].
+    /// Returns the state before any event was read.
+    pub(super) fn new(is_paused: bool) -> Halts {
+        Halts {
+            halted: BTreeMap::new(),
+            last: None,
+            is_paused,
+        }
+    }
+
+    /// Returns the reason why a piece of work does not run, so that it is useless to wait for it.
     pub fn of(&self, work: &Work) -> Option<Halt> {
+        let recorded = self.recorded(work);
+        if recorded.is_none() && self.is_paused {
+            return Some(Halt::Paused);
+        }
+        recorded
+    }
+
+    /// Returns the halt that a retry would end. It is never [`Halt::Paused`].
+    pub fn recorded(&self, work: &Work) -> Option<Halt> {
         self.halted.get(work).copied()
     }
 
-    /// Returns all halted work, ordered by kind and name.
+    /// Returns all recorded halts, ordered by kind and name.
     pub fn all(&self) -> Vec<(Work, Halt)> {
         let halted = self.halted.iter();
         halted.map(|(work, halt)| (work.clone(), *halt)).collect()
@@ -151,7 +171,7 @@ impl Log {
     /// # Errors
     /// The failure of a read or of the command.
     pub async fn release_work(&self, caller: Option<&Caller>, work: &Work) -> Result<(), Failure> {
-        if self.halts().await?.of(work).is_none() {
+        if self.halts().await?.recorded(work).is_none() {
             return Ok(());
         }
         let author = match caller {
@@ -262,13 +282,28 @@ mod tests {
     #[test]
     fn a_slow_read_does_not_undo_a_later_change() {
         let suspension = change(Some(Halt::Crashed));
-        let mut halts = Halts::default();
+        let mut halts = Halts::new(false);
         assert!(halts.apply(Revision::FIRST, Some(suspension.clone())));
         assert_eq!(halts.of(&suspension.work), Some(Halt::Crashed));
 
         assert!(halts.apply(Revision::FIRST.next(), Some(change(None))));
         assert!(!halts.apply(Revision::FIRST, Some(suspension)));
         assert!(halts.all().is_empty());
+    }
+
+    #[test]
+    fn a_pause_halts_all_work_that_has_no_recorded_halt() {
+        let cancellation = change(Some(Halt::Cancelled));
+        let work = cancellation.work.clone();
+        assert_eq!(Halts::new(false).of(&work), None);
+
+        let mut halts = Halts::new(true);
+        assert_eq!(halts.of(&work), Some(Halt::Paused));
+        assert_eq!(halts.recorded(&work), None);
+        assert!(Halt::Paused.to_string().contains("pause_work"));
+
+        halts.apply(Revision::FIRST, Some(cancellation));
+        assert_eq!(halts.of(&work), Some(Halt::Cancelled));
     }
 
     #[test]

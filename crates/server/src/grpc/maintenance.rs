@@ -180,7 +180,7 @@ impl Maintenance for Service {
         let halts = log.halts().await.map_err(reject)?;
         let halted = found
             .map_err(reject)?
-            .filter(|work| halts.of(work).is_some());
+            .filter(|work| halts.recorded(work).is_some());
         let Some(work) = halted else {
             return Err(Status::not_found(
                 "no work of this kind and name is suspended or cancelled; see `annals work ls`",

@@ -14,11 +14,11 @@ pub(super) fn to_proto(info: &Info) -> SubscriptionInfo {
     let name = &definition.name;
     let settings = &definition.settings;
     let place = |at: Option<u64>| at.map(|at| written(name.is_all(), at)).unwrap_or_default();
-    let status = match (info.stuck, info.live) {
-        _ if info.is_halted => "Suspended",
-        (true, _) => "NotReady",
-        (false, true) => "Live",
-        (false, false) => "Behind",
+    let status = match info.halt {
+        Some(halt) => halt.as_status(),
+        None if info.stuck => "NotReady",
+        None if info.live => "Live",
+        None => "Behind",
     };
     let mut status = status.to_owned();
     if info.replaying {

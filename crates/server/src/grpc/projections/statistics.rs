@@ -118,12 +118,17 @@ fn visible_details(
         } else {
             None
         };
-        let halt = halt_of(&context.projections, &projection);
+
+        // A rebuild continues while the live generation is faulted, so a halt concerns that too.
+        let has_work = projection.is_running() || projection.running_rebuild().is_some();
+        let halt = if has_work {
+            halt_of(&context.projections, &projection)
+        } else {
+            None
+        };
         let reason = match halt {
-            Some(halt) if projection.is_running() => {
-                format!("{halt}\n{reason}").trim_end().to_owned()
-            }
-            Some(_) | None => reason,
+            Some(halt) => format!("{halt}\n{reason}").trim_end().to_owned(),
+            None => reason,
         };
         let reason = with_warnings(reason, &projection, source_warning);
         details.push(details_of(context, &projection, halt, reason)?);
@@ -145,10 +150,7 @@ fn details_of(
         projection.live.checkpoint.position
     };
     let status = match &projection.status {
-        RunStatus::Running if halt.is_some() => "Running/Suspended",
-        RunStatus::Running if context.config.pause_work && projection.inline.is_none() => {
-            "Running/Paused"
-        }
+        RunStatus::Running if halt.is_some() => "Running",
         RunStatus::Running if projection.running_rebuild().is_some() => "Running/Rebuilding",
         RunStatus::Running if is_building(&context.projections, projection)? => "Running/Building",
         RunStatus::Running => "Running",
@@ -156,6 +158,10 @@ fn details_of(
         RunStatus::Aborted => "Aborted/Stopped",
         RunStatus::Faulted(_) => "Faulted",
         RunStatus::Completed => "Completed/Stopped",
+    };
+    let status = match halt {
+        Some(halt) => format!("{status}/{}", halt.as_status()),
+        None => status.to_owned(),
     };
     let progress = if projection.status == RunStatus::Completed {
         100.0
@@ -166,7 +172,7 @@ fn details_of(
         name: projection.name.to_string(),
         effective_name: projection.name.to_string(),
         mode: mode_name(projection.mode).to_owned(),
-        status: status.to_owned(),
+        status,
         state_reason: reason,
         version: projection.version.into(),
         epoch: projection.epoch.into(),
