@@ -9,6 +9,7 @@ mod cluster;
 mod erasures;
 mod machine;
 mod names;
+mod owners;
 mod providers;
 mod work;
 

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::clocks::{self, Clock};
 use super::machine::gib;
-use super::{Check, Finding, certificates, erasures, names, providers, work};
+use super::{Check, Finding, certificates, erasures, names, owners, providers, work};
 use crate::commands::{host, member};
 use crate::duration;
 
@@ -111,6 +111,7 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
     // Check projections, connectors and groups. The checks above report an unreachable server.
     if let Ok(all) = client.projections().list(Lifetimes::All).await {
         findings.push(projections(&all));
+        findings.extend(owners::check(&client, &all).await);
     }
     if let Ok(all) = client.connectors().list().await
         && !all.is_empty()
