@@ -37,7 +37,8 @@ PERMISSIONS = ("$r", "$w", "$d", "$mr", "$mw")
 NOBODY = dict.fromkeys(PERMISSIONS, [])
 TELLTALE_COUNT = 1_237
 MARKERS = """data metadata type stream correlation stream_metadata snapshot deleted half_protected late state failure
-    script group parked connector full_name erased erasure hold rule policy_member provider identity key tag""".split()
+    script group parked connector full_name erased erasure hold rule policy_member provider identity key tag
+    halt""".split()
 
 # What protects the secrets, and the credentials of the account.
 SCENES = [
@@ -59,6 +60,7 @@ VISIBLE_TO_ADMINISTRATOR = {
     "erasures": {"erased", "erasure", "hold", "type", "correlation", "count"},
     "tags": {"data", "metadata", "type", "stream", "correlation", "tag"},
     "identities": {"rule", "policy_member", "provider", "identity", "key", "key_hash"},
+    "halted work": {"halt", "stream"},
 }
 
 
@@ -310,6 +312,8 @@ class Scene:
 
         # Groups, one of them with a parked event, and a connector.
         self.create_group(hidden, marker["group"])
+        self.create_group(hidden, marker["halt"])
+        self.administer("work", "cancel", "group", f"{hidden}::{marker['halt']}")
         for source in (self.secret, self.vault, self.mixed_index, f"$ce-{self.word}vault"):
             self.create_group(source, "known")
         with self.admin.client.read_subscription_to_stream("known", self.secret, timeout=TIMEOUT_S) as consumer:
@@ -698,6 +702,15 @@ def identity_probes(scene: Scene) -> dict:
     return probes
 
 
+def halted_work_probes(scene: Scene) -> dict:
+    """The name of a halted group includes that of its stream."""
+    probes = official("get_stream", scene.public) | official("list_subscriptions")
+    for stream in ("$halts", "$et-$haltChanged"):
+        probes |= official("get_stream", stream, backwards=True, limit=20, resolve_links=True)
+    probes |= calls("rpc", ["Maintenance/ListWork", {}]) | calls("page", ["/"], ["/operations"])
+    return probes | calls("cli", ["work", "ls"], ["work", "retry", "group", "unknown::unknown"])
+
+
 PROBES = {
     "official client": official_client_probes,
     "own RPCs": own_rpc_probes,
@@ -708,6 +721,7 @@ PROBES = {
     "erasures": erasure_probes,
     "tags": tag_probes,
     "identities": identity_probes,
+    "halted work": halted_work_probes,
 }
 
 
