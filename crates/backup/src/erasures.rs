@@ -89,6 +89,9 @@ pub struct Unapplied {
     /// The id of the latest backup of another cluster that has erasures and was taken later. That
     /// cluster may have been restored or recovered from this one.
     pub other_cluster: Option<String>,
+    /// What is wrong with a backup that may be later and whose manifest cannot be read. It may
+    /// record any erasure.
+    pub unreadable: Option<String>,
 }
 
 /// Looks in a location for erasures and legal holds after the end of `newest`. Reads only manifests.
@@ -96,13 +99,17 @@ pub struct Unapplied {
 /// # Errors
 /// The location cannot be read.
 pub async fn find_unapplied(place: &Place, newest: &Manifest) -> Result<Unapplied, Error> {
-    let (same_cluster, other_clusters): (Vec<_>, Vec<_>) = place
-        .complete()
-        .await?
+    let mut listing = place.listing().await?;
+    let unreadable = listing.take_unreadable_since(&newest.id);
+    let (same_cluster, other_clusters): (Vec<_>, Vec<_>) = listing
+        .complete
         .into_iter()
         .partition(|manifest| manifest.cluster == newest.cluster);
 
-    let mut unapplied = Unapplied::default();
+    let mut unapplied = Unapplied {
+        unreadable: unreadable.map(|error| error.to_string()),
+        ..Unapplied::default()
+    };
     let has_later_records = same_cluster.iter().any(|manifest| {
         let last = manifest.last_of();
         last.erasure.max(last.hold) > newest.through

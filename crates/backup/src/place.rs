@@ -4,6 +4,7 @@
 //! [`Place::put`] returns. In a directory, that means writing a temporary file, syncing it,
 //! renaming it and syncing the folder. In a bucket, a single PUT has these properties.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -56,6 +57,24 @@ pub enum BackupState {
     Incomplete(Manifest),
     /// A backup whose manifest cannot be read.
     Unreadable(Error),
+}
+
+/// The backups of a location, without the interrupted ones.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    pub(crate) complete: Vec<Manifest>,
+    /// The reason why each of the others cannot be read, by its id.
+    unreadable: BTreeMap<String, Error>,
+}
+
+impl Listing {
+    /// Returns the error of an unreadable backup that may be newer than the one with this id. Only
+    /// its own id is known, which starts with the second in which it began.
+    pub(crate) fn take_unreadable_since(&mut self, id: &str) -> Option<Error> {
+        let began = id.split_once('-').map_or(id, |(began, _)| began);
+        let (_, error) = self.unreadable.split_off(began).pop_last()?;
+        Some(error)
+    }
 }
 
 impl Place {
@@ -147,64 +166,73 @@ impl Place {
         Ok(found)
     }
 
-    /// Returns the complete backups in this location.
+    /// Returns the complete and the unreadable backups in this location.
     ///
     /// # Errors
     /// The place cannot be read.
-    pub async fn complete(&self) -> Result<Vec<Manifest>, Error> {
-        let complete = self
-            .backups()
-            .await?
-            .into_iter()
-            .filter_map(|found| match found.state {
-                BackupState::Complete(manifest) => Some(manifest),
-                BackupState::Incomplete(_) | BackupState::Unreadable(_) => None,
-            });
-        Ok(complete.collect())
+    pub(crate) async fn listing(&self) -> Result<Listing, Error> {
+        let mut listing = Listing::default();
+        for found in self.backups().await? {
+            match found.state {
+                BackupState::Complete(manifest) => listing.complete.push(manifest),
+                BackupState::Unreadable(error) => {
+                    listing.unreadable.insert(found.id, error);
+                }
+                BackupState::Incomplete(_) => {}
+            }
+        }
+        Ok(listing)
     }
 
     /// Returns a backup and its ancestors, starting with the full backup. Without an id, uses the
-    /// latest backup.
+    /// latest backup, and never an earlier one in its place.
     ///
     /// # Errors
     /// [`Error::NotFound`] if one of them is missing; [`Error::Damaged`] if they are not
-    /// contiguous; [`Error::Format`] if the backup has another format.
+    /// contiguous. [`Error::Damaged`] or [`Error::Format`] if the manifest of the backup cannot be
+    /// read, or without an id, that of a backup that may be the latest.
     pub async fn lineage(&self, id: Option<&str>) -> Result<Vec<Manifest>, Error> {
-        let mut complete = Vec::new();
-        let mut rejection = None;
-        for found in self.backups().await? {
-            // Without an id, each backup supersedes those before it.
-            let is_candidate = id.is_none_or(|id| id == found.id);
-            match found.state {
-                BackupState::Complete(manifest) => {
-                    complete.push(manifest);
-                    if is_candidate {
-                        rejection = None;
-                    }
-                }
-                BackupState::Unreadable(error @ Error::Format { .. }) if is_candidate => {
-                    rejection = Some(error);
-                }
-                BackupState::Incomplete(_) | BackupState::Unreadable(_) => {}
-            }
-        }
-        if let Some(error) = rejection {
+        let mut listing = self.listing().await?;
+        let newest = match id {
+            Some(id) => self.named(&mut listing, id)?,
+            None => self.latest(&mut listing)?,
+        };
+        lineage(&listing.complete, &newest)
+    }
+
+    fn named(&self, listing: &mut Listing, id: &str) -> Result<Manifest, Error> {
+        if let Some(error) = listing.unreadable.remove(id) {
             return Err(error);
         }
+        let found = listing.complete.iter().find(|manifest| manifest.id == id);
+        found.cloned().ok_or_else(|| {
+            Error::NotFound(format!("there is no complete backup {id} in {}", self.text))
+        })
+    }
 
-        let newest = match id {
-            Some(id) => complete.iter().find(|manifest| manifest.id == id),
-            None => complete
-                .iter()
-                .max_by_key(|manifest| (manifest.ended_ticks(), manifest.through)),
+    fn latest(&self, listing: &mut Listing) -> Result<Manifest, Error> {
+        let latest = listing
+            .complete
+            .iter()
+            .max_by_key(|manifest| (manifest.ended_ticks(), manifest.through));
+        let Some(latest) = latest.cloned() else {
+            return Err(match listing.unreadable.pop_last() {
+                Some((_, error)) => error,
+                None => Error::NotFound(format!("there is no complete backup in {}", self.text)),
+            });
         };
-        let newest = newest.ok_or_else(|| match id {
-            Some(id) => {
-                Error::NotFound(format!("there is no complete backup {id} in {}", self.text))
-            }
-            None => Error::NotFound(format!("there is no complete backup in {}", self.text)),
-        })?;
-        lineage(&complete, newest)
+        match listing.take_unreadable_since(&latest.id) {
+            None => Ok(latest),
+            Some(Error::Damaged { file, why }) => Err(Error::damaged(
+                file,
+                format!(
+                    "{why}. It may be the latest backup. To use an earlier one, name it by its id; the \
+                     latest readable one is {}",
+                    latest.id
+                ),
+            )),
+            Some(error) => Err(error),
+        }
     }
 
     async fn manifest(&self, id: &str, file: &str) -> Result<Option<Manifest>, Error> {
@@ -330,7 +358,7 @@ pub(crate) fn lineage(complete: &[Manifest], newest: &Manifest) -> Result<Vec<Ma
         let found = complete.iter().find(|manifest| manifest.id == parent);
         let found = found.ok_or_else(|| {
             Error::NotFound(format!(
-                "backup {parent}, which {} depends on, is missing or incomplete",
+                "backup {parent}, which {} depends on, is missing, incomplete or unreadable",
                 newest.id
             ))
         })?;
@@ -418,6 +446,7 @@ fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::erasures::find_unapplied;
     use crate::manifest::tests::manifest;
 
     fn chain() -> Vec<Manifest> {
@@ -500,6 +529,48 @@ mod tests {
         put("c", crate::manifest::FORMAT + 1).await;
         assert!(is_rejected(None).await);
         assert!(place.lineage(Some("b")).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_damaged_manifest_is_not_passed_over() {
+        const OLDER: &str = "20260101T000000Z-full-1";
+        const READABLE: &str = "20260102T000000Z-full-5";
+        const SAME_SECOND: &str = "20260102T000000Z-full-2";
+        const NEWER: &str = "20260103T000000Z-full-3";
+        let directory = tempfile::tempdir().expect("a directory");
+        let place = Place::open(directory.path().to_str().expect("UTF-8")).expect("a path");
+        let put = async |id: &str, bytes: Vec<u8>| {
+            let name = format!("{id}/manifest.json");
+            place.put(&name, bytes.into()).await.expect("written");
+        };
+        let readable = Manifest {
+            id: READABLE.into(),
+            ..manifest()
+        };
+
+        put(OLDER, b"{".to_vec()).await;
+        let only = place.lineage(None).await;
+        assert!(matches!(only, Err(Error::Damaged { .. })), "{only:?}");
+
+        put(READABLE, readable.encode().expect("it can be written")).await;
+        assert_eq!(place.lineage(None).await.expect("readable")[0].id, READABLE);
+        let named = place.lineage(Some(OLDER)).await;
+        assert!(matches!(named, Err(Error::Damaged { .. })), "{named:?}");
+        let unapplied = find_unapplied(&place, &readable).await.expect("listed");
+        assert_eq!(unapplied.unreadable, None);
+
+        for damaged in [SAME_SECOND, NEWER] {
+            put(damaged, b"{".to_vec()).await;
+            let error = place.lineage(None).await.expect_err("it may be the latest");
+            let message = error.to_string();
+            assert!(message.starts_with(damaged), "{message}");
+            assert!(message.ends_with(READABLE), "{message}");
+            assert!(place.lineage(Some(READABLE)).await.is_ok());
+
+            let unapplied = find_unapplied(&place, &readable).await.expect("listed");
+            let problem = unapplied.unreadable.expect("it may record erasures");
+            assert!(problem.starts_with(damaged), "{problem}");
+        }
     }
 
     #[tokio::test]

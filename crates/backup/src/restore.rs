@@ -126,7 +126,7 @@ pub async fn restore(
 
     // Any backup of this cluster may have the states. The chain hash shows later if it is of the
     // same log.
-    let mut with_states = place.complete().await?;
+    let mut with_states = place.listing().await?.complete;
     with_states.retain(|manifest| {
         !manifest.states.is_empty() && lineage.iter().any(|own| own.cluster == manifest.cluster)
     });

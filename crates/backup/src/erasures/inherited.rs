@@ -40,7 +40,7 @@ pub(super) async fn find(
     ledger: &Ledger,
     end: u64,
 ) -> Result<Found, Error> {
-    let in_location = place.complete().await?;
+    let in_location = place.listing().await?.complete;
     let mut backups = Vec::from_iter(in_location.iter().map(|manifest| (place, manifest)));
 
     let mut source_of_ledger = restored;

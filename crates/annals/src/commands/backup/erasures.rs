@@ -60,7 +60,8 @@ impl ErasureFlags {
     /// Returns the erasures that a restore of `lineage` applies.
     ///
     /// # Errors
-    /// The location has a backup with more, and the flags do not say what to do (exit code 2).
+    /// The location has a backup that has more or may have more, and the flags do not say what to
+    /// do (exit code 2).
     pub(super) async fn choose(
         &self,
         place: &Place,
@@ -88,6 +89,14 @@ impl ErasureFlags {
             return Err(Failure::usage(format!(
                 "backup {id} records erasures or legal holds that came after backup {}: apply them with \
                  --erasures-from {id}, or pass --ignore-later-erasures to restore the erased data",
+                newest.id
+            )));
+        }
+        if let Some(problem) = unapplied.unreadable {
+            return Err(Failure::usage(format!(
+                "an unreadable backup may record erasures or legal holds that came after backup {}: name a \
+                 later backup with --erasures-from, or pass --ignore-later-erasures and repeat them in the \
+                 restored cluster. {problem}",
                 newest.id
             )));
         }
