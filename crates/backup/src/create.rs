@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use crate::error::Error;
 use crate::manifest::{self, FORMAT, Kind, Manifest, Reclaimed, StateFile, parse_hash};
-use crate::place::{BackupState, Place};
+use crate::place::{BackupState, Place, lineage};
 use crate::segment::{Builder, Reached, SEGMENT_BYTES};
 use crate::states::StateWriter;
 
@@ -167,10 +167,12 @@ pub async fn report(client: &Client, place: &Place, manifest: &Manifest) -> Resu
 /// Returns the manifest to start from: a new one, or that of an interrupted backup.
 async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<Manifest, Error> {
     let found = place.backups().await?;
-    let complete: Vec<&Manifest> = found
+    let complete: Vec<Manifest> = found
         .iter()
         .filter_map(|found| match &found.state {
-            BackupState::Complete(manifest) if manifest.cluster == cluster => Some(manifest),
+            BackupState::Complete(manifest) if manifest.cluster == cluster => {
+                Some(manifest.clone())
+            }
             BackupState::Complete(_) | BackupState::Incomplete(_) | BackupState::Unreadable(_) => {
                 None
             }
@@ -184,7 +186,7 @@ async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<M
             let newest = complete
                 .iter()
                 .max_by_key(|manifest| (manifest.through, manifest.ended_ticks()));
-            Some(*newest.ok_or_else(|| {
+            Some(newest.ok_or_else(|| {
                 let mut message = format!(
                     "there is no complete backup of cluster {cluster} in {} to continue from: take a full backup first \
                      (without --incremental)",
@@ -201,6 +203,15 @@ async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<M
             })?)
         }
     };
+
+    // The new backup could never be restored if its parent cannot.
+    if let Some(parent) = parent
+        && let Err(error) = lineage(&complete, parent)
+    {
+        return Err(Error::NotFound(format!(
+            "{error}: take a full backup first (without --incremental)"
+        )));
+    }
 
     // Resume the latest matching interrupted backup, if all of its files still exist.
     if options.resume {
@@ -415,5 +426,41 @@ impl BackupWriter<'_> {
         manifest.segments.push(segment);
         let progress = format!("{}/{}", manifest.id, manifest::PROGRESS);
         self.place.put(&progress, manifest.encode()?.into()).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::manifest::tests::manifest;
+
+    #[tokio::test]
+    async fn an_incremental_backup_needs_all_its_ancestors() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let place = Place::open(directory.path().to_str().expect("UTF-8")).expect("a path");
+        let put = async |id: &str, bytes: Vec<u8>| {
+            let name = format!("{id}/manifest.json");
+            place.put(&name, bytes.into()).await.expect("written");
+        };
+        let options = BackupOptions {
+            kind: Kind::Incremental,
+            resume: false,
+            bytes_per_second: 0,
+            as_applied: false,
+        };
+        let full = manifest();
+        put(&full.id, full.encode().expect("JSON")).await;
+        let second = begin(&place, options, &full.cluster)
+            .await
+            .expect("a parent");
+        put(&second.id, second.encode().expect("JSON")).await;
+        let third = begin(&place, options, &full.cluster)
+            .await
+            .expect("a parent");
+        assert_eq!(third.parent, Some(second.id));
+
+        put(&full.id, b"{".to_vec()).await;
+        let rejected = begin(&place, options, &full.cluster).await;
+        assert!(matches!(rejected, Err(Error::NotFound(_))), "{rejected:?}");
     }
 }
