@@ -9,11 +9,14 @@
 //!
 //! Unlike an append, an import does not recreate a soft-deleted stream, because a history has its own
 //! `$tb` for that. So it is also an error to add to such a stream from a source without that `$tb`.
+//! And a `$tb` of the source must not hide events that came from elsewhere. A preview detects both
+//! before anything is written.
 
 use std::collections::{BTreeSet, HashMap};
 
-use annals_client::{Client, Place};
+use annals_client::{Client, Place, Query};
 use annals_core::Metadata;
+use uuid::Uuid;
 
 use crate::error::Error;
 use crate::history::{METADATA_TYPE, TOMBSTONE, snapshot_parts};
@@ -31,6 +34,8 @@ pub struct GapFinder<'a> {
     target: &'a Client,
     placing: Placing,
     allows_gaps: bool,
+    /// True if the streams of the target can have events from elsewhere than this source.
+    expects_other_events: bool,
     /// The last position of the target before the first lookup. No stream is looked up after events
     /// of it were sent.
     target_tail: Option<u64>,
@@ -51,8 +56,8 @@ pub struct GapFinder<'a> {
 struct SourceStream {
     /// The revision that its next event has if none is missing.
     next: u64,
-    /// True if an event of it has come.
-    has_begun: bool,
+    /// The id of its first event, once that has come.
+    first_id: Option<Uuid>,
     /// The number of events that it had in the target, if that was looked up.
     events_in_target: Option<u64>,
     /// True if it was deleted, or had metadata that can have hidden events.
@@ -75,6 +80,7 @@ impl<'a> GapFinder<'a> {
             target,
             placing,
             allows_gaps,
+            expects_other_events: false,
             target_tail: None,
             streams: HashMap::new(),
             is_preview: false,
@@ -102,8 +108,16 @@ impl<'a> GapFinder<'a> {
         GapFinder {
             previewed: Some(self.continuations),
             late_starts: self.late_starts,
+            expects_other_events: self.expects_other_events,
             ..fresh
         }
+    }
+
+    /// Declares that the streams of the target can have events from elsewhere. A `$tb` for a stream
+    /// that has earlier events is then an error, unless the source continues that stream with
+    /// exactly its next revision.
+    pub fn expect_other_events(&mut self) {
+        self.expects_other_events = true;
     }
 
     /// Returns the application streams that lack events, or may lack them, in alphabetical order.
@@ -136,8 +150,8 @@ impl<'a> GapFinder<'a> {
         let expected = stream.next;
         let revision = event.revision.unwrap_or(expected);
         stream.next = revision.saturating_add(1);
-        let is_first = !stream.has_begun;
-        stream.has_begun = true;
+        let is_first = stream.first_id.is_none();
+        stream.first_id.get_or_insert(event.id);
         let truncations = std::mem::take(&mut stream.open_truncations);
 
         if is_first && self.placing == Placing::Next && event.revision > Some(0) {
@@ -227,11 +241,9 @@ impl<'a> GapFinder<'a> {
     /// Finds the streams of which no event is left. Call it at the end of the source.
     ///
     /// # Errors
-    /// As [`GapFinder::observe`], or [`Error::Deleted`].
+    /// As [`GapFinder::observe`], or as [`GapFinder::check_target`].
     pub async fn finish(&mut self) -> Result<(), Error> {
-        if self.placing == Placing::Next && self.previewed.is_none() {
-            self.reject_deleted_streams().await?;
-        }
+        self.check_target().await?;
 
         let mut suspects = Vec::new();
         for (name, stream) in &self.streams {
@@ -251,12 +263,79 @@ impl<'a> GapFinder<'a> {
         Ok(())
     }
 
+    /// Checks the events so far against the streams that the target already has.
+    ///
+    /// # Errors
+    /// [`Error::Deleted`], [`Error::Truncation`], or the target fails.
+    pub async fn check_target(&mut self) -> Result<(), Error> {
+        if self.placing == Placing::Next && self.previewed.is_none() {
+            self.reject_deleted_streams().await?;
+        }
+        // The import itself checks each `$tb` before it sends it.
+        if self.is_preview && self.expects_other_events {
+            self.reject_truncations().await?;
+        }
+        Ok(())
+    }
+
+    /// Fails if the source has a `$tb` for a stream in which its events would follow unrelated ones.
+    async fn reject_truncations(&mut self) -> Result<(), Error> {
+        let mut truncated = Vec::new();
+        for (name, stream) in &self.streams {
+            if stream.has_truncation {
+                truncated.push((name.clone(), stream.first_id));
+            }
+        }
+        truncated.sort_unstable();
+
+        for (name, first_id) in truncated {
+            let next = self.events_before(&name).await?;
+            if !self.follows_unrelated_events(&name, next) {
+                continue;
+            }
+
+            // An earlier run may have written the first event, which then keeps its revision.
+            let late_start = self.late_starts.get(&name).copied();
+            let mut is_repeated = false;
+            for revision in [Some(0), late_start].into_iter().flatten() {
+                if first_id.is_some() && revision < next {
+                    is_repeated |= self.id_in_target(&name, revision).await? == first_id;
+                }
+            }
+            if !is_repeated {
+                return Err(Error::Truncation(name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the id of an event of the target, even a hidden one. `None` if it was reclaimed.
+    async fn id_in_target(&self, stream: &str, revision: u64) -> Result<Option<Uuid>, Error> {
+        let query = Query {
+            stream: Some(stream.to_owned()),
+            after: revision.checked_sub(1).map(Place::Revision),
+            limit: Some(1),
+            hidden: true,
+            ..Query::default()
+        };
+        let target = self.target.linearizable();
+        let read = async { target.events().read(&query).await?.collect().await };
+        match read.await {
+            Ok(events) => {
+                let found = events.iter().find(|event| event.revision == revision);
+                Ok(found.map(|event| event.id))
+            }
+            Err(annals_client::Error::StreamNotFound(_)) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// Fails if the source adds to a stream that is soft-deleted in the target, and has no `$tb` for it.
     /// Its events would be hidden, and its metadata would reveal the deleted events.
     async fn reject_deleted_streams(&self) -> Result<(), Error> {
         let target = self.target.linearizable();
         for (name, stream) in &self.streams {
-            let is_written = stream.has_begun || stream.has_metadata;
+            let is_written = stream.first_id.is_some() || stream.has_metadata;
             if !is_written || stream.has_truncation || !is_of_application(name) {
                 continue;
             }
@@ -279,10 +358,11 @@ impl<'a> GapFinder<'a> {
         self.streams.get(stream)?.events_in_target
     }
 
-    /// Returns the first revision of a stream in the source, if it is known and above 0. Only for
-    /// [`Placing::Next`].
-    pub(crate) fn late_start(&self, stream: &str) -> Option<u64> {
-        self.late_starts.get(stream).copied()
+    /// Returns true if the imported events of a stream, of which the first has the revision
+    /// `first_here` in the target, come after events that the source does not continue.
+    pub(crate) fn follows_unrelated_events(&self, stream: &str, first_here: u64) -> bool {
+        let is_continued = self.late_starts.get(stream) == Some(&first_here);
+        self.expects_other_events && first_here > 0 && !is_continued
     }
 
     /// For a `$tb` that is beyond the events before it, returns the number of later events that it

@@ -146,8 +146,6 @@ pub struct Import<'a> {
     /// True if events that cannot keep their times get other ones. Otherwise the cluster rejects
     /// them.
     allows_new_times: bool,
-    /// True if the streams of the target can have events from elsewhere than this source.
-    expects_other_events: bool,
     gaps: GapFinder<'a>,
     streams: HashMap<String, StreamProgress>,
     /// Streams whose events have different revisions in the target than in the source.
@@ -181,7 +179,6 @@ impl<'a> Import<'a> {
             client,
             placing,
             allows_new_times: false,
-            expects_other_events: false,
             gaps,
             streams: HashMap::new(),
             moved,
@@ -203,13 +200,6 @@ impl<'a> Import<'a> {
     /// ends the import, and nothing of its batch is written.
     pub fn allow_new_times(&mut self) {
         self.allows_new_times = true;
-    }
-
-    /// Declares that the streams of the target can have events from elsewhere. A `$tb` for a stream
-    /// that has earlier events then ends the import, unless the source continues that stream with
-    /// exactly its next revision.
-    pub fn expect_other_events(&mut self) {
-        self.expects_other_events = true;
     }
 
     /// Returns the streams whose revisions have changed. Pass them to [`Import::new`] to resume.
@@ -410,29 +400,18 @@ impl<'a> Import<'a> {
             .moved
             .get(described)
             .is_some_and(|moved| moved.first_from(in_source) > in_source);
-        let hides_unrelated =
-            self.expects_other_events && in_source > 0 && self.follows_unrelated_events(described);
-        if !has_moved_up && !hides_unrelated {
-            return None;
-        }
-        Some(Error::Invalid(format!(
-            "stream {described:?}: its $tb could hide events that the stream had before this import; import it \
-             under another name with --rename, or omit the $tb and set it with `annals stream meta set`"
-        )))
-    }
-
-    /// Returns true if a stream has earlier events here, and the source does not start with the
-    /// revision after them.
-    fn follows_unrelated_events(&self, stream: &str) -> bool {
         let first_here = match self
             .streams
-            .get(stream)
+            .get(described)
             .and_then(|progress| progress.bounds)
         {
             Some((first, _)) => first,
-            None => self.next_here(stream),
+            None => self.next_here(described),
         };
-        first_here > 0 && self.gaps.late_start(stream) != Some(first_here)
+        if has_moved_up || self.gaps.follows_unrelated_events(described, first_here) {
+            return Some(Error::Truncation(described.to_owned()));
+        }
+        None
     }
 
     /// Makes a batch of events, in their order.

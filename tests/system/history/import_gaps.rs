@@ -176,14 +176,34 @@ fn a_truncation_hides_the_same_events_wherever_the_gap_is() {
 fn an_imported_truncation_does_not_hide_the_events_that_were_there_before() {
     let node = Node::start();
     import(&node, &[event("a", 0), event("a", 1)], &[]).exits(0);
-    let rejected = import(
-        &node,
-        &[event("a", 0), event("a", 1), truncation("a", 1)],
-        &["--append"],
-    )
-    .exits(2);
+    let source = [event("a", 0), event("a", 1), truncation("a", 1)];
+    let rejected = import(&node, &source, &["--append"]).exits(2);
+    assert!(rejected.err.contains("--rename"), "{rejected:#?}");
+    assert_eq!(visible(&node, "a"), [0, 1]);
+
+    // Standard input shows the `$tb` only after the events.
+    let rejected = import_piped(&node, &source, &["--append"]).exits(2);
     assert!(rejected.err.contains("--rename"), "{rejected:#?}");
     assert_eq!(visible(&node, "a"), [0, 1, 0, 1]);
+}
+
+#[test]
+fn an_import_with_a_truncation_can_be_repeated() {
+    let node = Node::start();
+    import(&node, &[event("continued", 0)], &[]).exits(0);
+    let source = [
+        event("new", 0),
+        event("new", 1),
+        truncation("new", 1),
+        event("continued", 1),
+        event("continued", 2),
+        truncation("continued", 2),
+    ];
+    for _ in 0..2 {
+        import(&node, &source, &["--append"]).exits(0);
+        assert_eq!(visible(&node, "new"), [1]);
+        assert_eq!(visible(&node, "continued"), [2]);
+    }
 }
 
 #[test]
@@ -196,6 +216,17 @@ fn events_are_not_appended_to_a_stream_that_stays_deleted() {
     let rejected = import(&node, &[event("a", 1)], &["--append"]).exits(4);
     assert!(rejected.err.contains("is deleted"), "{rejected:#?}");
     import_piped(&node, &[event("piped", 1)], &["--append"]).exits(4);
+
+    // Nothing is written either if the `$tb` is of an unrelated history, or a later line is invalid.
+    let log = node.run(&["export"]).exits(0).out;
+    for (source, exit_code) in [
+        ([event("a", 0), truncation("a", 1)], 2),
+        ([event("a", 0), truncation("a", 0)], 4),
+        ([event("a", 1), json!("not an event")], 2),
+    ] {
+        import(&node, &source, &["--append"]).exits(exit_code);
+        assert_eq!(node.run(&["export"]).exits(0).out, log);
+    }
 
     node.run(&["stream", "meta", "set", "a", "{}", "--yes"])
         .exits(0);
@@ -235,23 +266,21 @@ fn a_truncation_is_rejected_unless_the_source_continues_the_stream() {
             .collect();
         events.push(truncation(&stream, before));
         events.extend(later.iter().map(|revision| event(&stream, *revision)));
+        let flags = ["--append", "--allow-incomplete"];
+        let rejected = import(&node, &events, &flags).exits(2);
+        assert!(rejected.err.contains("--rename"), "{rejected:#?}");
+        assert_eq!(visible(&node, &stream), existing, "{stream}");
+
+        // Standard input is imported up to the `$tb`.
         let state = node.path(&format!("state-{case}"));
-        let rejected = import(
-            &node,
-            &events,
-            &["--append", "--allow-incomplete", "--state", &state],
-        )
-        .exits(2);
+        let flags = ["--append", "--allow-incomplete", "--state", &state];
+        let rejected = import_piped(&node, &events, &flags).exits(2);
         assert!(rejected.err.contains("--rename"), "{rejected:#?}");
 
         // The state remembers `--append`.
         if !earlier.is_empty() {
-            import(
-                &node,
-                &events,
-                &["--resume", "--allow-incomplete", "--state", &state],
-            )
-            .exits(2);
+            let flags = ["--resume", "--allow-incomplete", "--state", &state];
+            import_piped(&node, &events, &flags).exits(2);
         }
         assert_eq!(
             visible(&node, &stream),

@@ -682,7 +682,7 @@ impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let code = match &error {
             Error::NotFound(_) => Code::NotFound,
-            Error::Invalid(_) => Code::Usage,
+            Error::Invalid(_) | Error::Truncation(_) => Code::Usage,
             Error::Damaged { .. }
             | Error::Format { .. }
             | Error::Record { .. }

@@ -237,13 +237,19 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let erased = ErasedFilter::for_target(&target, placing, arguments.allow_erased_ids).await?;
 
     // Validate the whole source before anything is written, unless it is a pipe.
-    let gaps = if can_be_read_twice {
-        let mut gaps = GapFinder::for_preview(&target, placing, arguments.allow_incomplete);
-        preview(&arguments, state.after, &conventions, &erased, &mut gaps).await?;
-        gaps.restart()
+    let mut gaps = if can_be_read_twice {
+        GapFinder::for_preview(&target, placing, arguments.allow_incomplete)
     } else {
         GapFinder::new(&target, placing, arguments.allow_incomplete)
     };
+    let appends = arguments.append || state.appends;
+    if appends {
+        gaps.expect_other_events();
+    }
+    if can_be_read_twice {
+        preview(&arguments, state.after, &conventions, &erased, &mut gaps).await?;
+        gaps = gaps.restart();
+    }
 
     let lacks_events = match &arguments.from {
         Some(url) => has_removed_events(url).await?,
@@ -273,10 +279,6 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let mut import = Import::new(&target, placing, state.moved.clone(), gaps);
     if arguments.allow_new_times {
         import.allow_new_times();
-    }
-    let appends = arguments.append || state.appends;
-    if appends {
-        import.expect_other_events();
     }
 
     // Run the import, and save its progress periodically.
@@ -446,8 +448,8 @@ async fn read_source(
 /// that cannot be preserved.
 ///
 /// # Errors
-/// Events are missing or would be hidden, or a timestamp cannot be preserved (exit code 4). Or the
-/// source cannot be read.
+/// Events are missing or would be hidden, or a timestamp cannot be preserved (exit code 4). Or a
+/// `$tb` would apply to other events (exit code 2), or the source cannot be read.
 async fn preview(
     arguments: &Arguments,
     after: u64,
@@ -479,13 +481,22 @@ async fn preview(
             Code::Conflict,
             anyhow::anyhow!("{error}. Nothing was written"),
         ),
+        Error::Truncation(_) => Failure::usage(format!("{error}. Nothing was written")),
         other => Failure::from(other),
     };
     while let Some(next) = incoming.recv().await {
         let next = match next {
             Ok(next) => next,
-            // The import will end at this event too, and report it.
-            Err(Error::Invalid(_)) => return Ok(()),
+            // The import will end at this event too, and report it. But it would write the events
+            // before it, which may need a later `$tb` to be visible.
+            Err(Error::Invalid(reason)) => {
+                return match gaps.check_target().await {
+                    Err(Error::Deleted(_) | Error::Truncation(_)) => {
+                        Err(Failure::usage(format!("{reason}. Nothing was written")))
+                    }
+                    checked => checked.map_err(Failure::from),
+                };
+            }
             Err(error) => return Err(error.into()),
         };
         let place = next.place;
