@@ -12,8 +12,8 @@ use annals_core::conventions::{self, Conventions};
 use annals_core::import::{Candidate, EVENTS_MAX, NO_TIME, TimeConflict};
 use annals_core::system_streams::names;
 use annals_core::{
-    Command, Content, Import, Imported, Outcome, Rejection, Revision, StreamName, Timestamp,
-    rfc3339,
+    Actual, Command, Content, Import, Imported, Outcome, Rejection, Revision, StreamName,
+    Timestamp, rfc3339,
 };
 use annals_log::{Author, Caller, Failure, blocking};
 use annals_proto::annals::v1::import_batch;
@@ -229,10 +229,18 @@ fn rejected(rejection: &Rejection) -> Status {
     let Some(first) = rejection.violations.first() else {
         return Status::failed_precondition("the events conflict with existing events");
     };
-    Status::failed_precondition(format!(
-        "stream \"{}\" already contains other events (expected {:?}, found {:?}): import into new streams, or append to the existing ones",
-        first.stream, first.expected, first.actual
-    ))
+    let stream = &first.stream;
+    Status::failed_precondition(match first.actual {
+        Actual::Tombstoned => format!(
+            "stream \"{stream}\" is permanently deleted (tombstoned), so no event can be added to it: import it \
+             under another name with --rename"
+        ),
+        Actual::NoStream | Actual::At(_) | Actual::SoftDeleted(_) => format!(
+            "stream \"{stream}\" already contains other events (expected {:?}, found {:?}): import it under \
+             another name with --rename, or add to it with --append",
+            first.expected, first.actual
+        ),
+    })
 }
 
 #[allow(clippy::result_large_err)]
@@ -304,4 +312,31 @@ fn imported(event: import_batch::Event) -> Result<Imported, Status> {
         created: Timestamp::from_ticks(event.created),
         event: checked,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_core::{Expected, Position, Violation};
+
+    use super::*;
+
+    fn message(actual: Actual) -> String {
+        let violation = Violation {
+            target: 0,
+            stream: StreamName::new("a").expect("a valid name"),
+            expected: Expected::NoStream,
+            actual,
+        };
+        let rejection = Rejection {
+            as_of: Position::START,
+            violations: vec![violation],
+        };
+        rejected(&rejection).message().to_owned()
+    }
+
+    #[test]
+    fn appending_is_not_suggested_for_a_tombstoned_stream() {
+        assert!(message(Actual::At(Revision::FIRST)).ends_with("--append"));
+        assert!(message(Actual::Tombstoned).ends_with("another name with --rename"));
+    }
 }
