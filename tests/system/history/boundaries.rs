@@ -42,11 +42,11 @@ fn assert_cannot_be_cut(node: &Node, before: u64, after: u64) {
     }
     assert!(!Path::new(&file).exists(), "nothing is written");
 
-    // A position beyond the end is a bound, but no point in time, and the export does not reach it.
-    let beyond = node.run(&["export", "--at", "99999999"]);
-    assert!(beyond.code != 0 && beyond.out.is_empty(), "{beyond:#?}");
-    let empty = node.run(&["export", "--since", "99999999"]).exits(0);
-    assert!(!empty.err.contains("99999999"), "{empty:#?}");
+    // A position beyond the end is a bound, and the export does not reach it.
+    for bound in ["--since", "--until"] {
+        let beyond = node.run(&["export", bound, "99999999"]).exits(0);
+        assert!(!beyond.err.contains("99999999"), "{beyond:#?}");
+    }
 
     // Readers resume and page at any event, and are told.
     for command in [

@@ -78,10 +78,6 @@ pub(crate) struct Arguments {
     /// Export only events up to this point in time.
     #[arg(long, value_name = "WHEN", value_parser = when::until)]
     until: Option<Place>,
-
-    /// Like --until, but a position beyond the end of the log is rejected.
-    #[arg(long, value_name = "WHEN", value_parser = when::until, conflicts_with = "until")]
-    at: Option<Place>,
 }
 
 /// Result of an export. It goes to standard error, because the events may go to standard output.
@@ -135,10 +131,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Some(since) => Some(boundary(&client, since).await?),
         None => arguments.after_position,
     };
-    let until = match (arguments.at, arguments.until) {
-        (Some(at), _) => point_in_time(&client, at).await?,
-        (None, Some(until)) => boundary(&client, until).await?,
-        (None, None) => u64::MAX,
+    let until = match arguments.until {
+        Some(until) => boundary(&client, until).await?,
+        None => u64::MAX,
     };
     let end = last_position(&client).await.map(|last| last.min(until));
 
@@ -297,21 +292,13 @@ pub(super) fn warn_about_holds(holds: &[String]) {
 /// Returns the position of a bound of the export, which may be beyond the end of the log.
 ///
 /// # Errors
-/// As [`point_in_time`].
+/// It is inside an append (exit code 2). The message names the nearest valid positions.
 async fn boundary(client: &Client, at: Place) -> Result<u64, Failure> {
     if let Place::Position(position) = at
         && position > client.linearizable().events().end().await?
     {
         return Ok(position.min(NUMBER_MAX));
     }
-    point_in_time(client, at).await
-}
-
-/// Returns the position of a point in time. The server rejects one beyond the end of the log.
-///
-/// # Errors
-/// It is inside an append (exit code 2). The message names the nearest valid positions.
-async fn point_in_time(client: &Client, at: Place) -> Result<u64, Failure> {
     let located = client.events().locate(at, None).await?;
     match cut_of(&located) {
         Some(cut) => Err(Failure::usage(cut)),
