@@ -1,9 +1,9 @@
 //! `annals export`: writes events as newline-delimited JSON.
 
+mod file;
+
 use std::collections::BTreeSet;
-use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 
 use annals_backup::history::{self, EventSelection, Reader};
@@ -15,6 +15,7 @@ use annals_client::{Client, Place};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use self::file::ExportFile;
 use crate::Connection;
 use crate::commands::{NUMBER_MAX, cut_of, last_position, warn_scavenged};
 use crate::failure::Failure;
@@ -34,8 +35,9 @@ go to standard error.
 With --stream, --prefix or --correlation, only the events that match at least one of them are
 exported. Deleted, truncated and expired events are included until a scavenge removes them.
 
-To resume an interrupted export, pass the position of the last line to --after-position; --to
-then appends to the file. --since and --until reject a position inside an append.
+A new file is named FILE.partial until the export has succeeded. To resume an interrupted export
+or to extend a complete one, pass the position of the last line to --after-position; --to then
+appends to the file. --since and --until reject a position inside an append.
 
 Examples:
   annals export --to events.ndjson
@@ -137,28 +139,6 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     };
     let end = last_position(&client).await.map(|last| last.min(until));
 
-    // Open the output. A resumed export appends to its file.
-    let file = match &arguments.to {
-        None => None,
-        Some(path) => Some(open(path, arguments.after_position.is_some())?),
-    };
-    let out: Box<dyn Write + Send> = match &file {
-        None => Box::new(io::stdout()),
-        Some(file) => Box::new(file.try_clone()?),
-    };
-    let is_terminal = file.is_none() && io::IsTerminal::is_terminal(&io::stdout());
-    let mut out = BufWriter::with_capacity(1024 * 1024, out);
-    let continues_file = match &file {
-        Some(file) => file.metadata()?.len() > 0,
-        None => false,
-    };
-    if let Some(resumed) = arguments.after_position
-        && !continues_file
-        && end.is_some_and(|end| resumed < end)
-    {
-        warn_if_partial(&client, resumed).await;
-    }
-
     // Find out whether a scavenge affects the range. Only Annals servers support this request.
     let located = client.events().locate(Place::Position(0), None).await.ok();
     let scavenged = located
@@ -170,14 +150,40 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let erased = last_redaction.filter(|through| *through > after.unwrap_or(0));
     let holds = history::holds_in_force(&client).await.unwrap_or_default();
 
-    // Write the events. After the first one, a read error is returned only after the summary.
+    // An export that is denied, or cannot reach a node, fails here and touches no file.
     let mut reader = Reader::new(client.clone(), selection, after);
+    let mut next = Ok(reader.next().await?);
+
+    // Open the output. A resumed export appends to its file.
+    let file = match &arguments.to {
+        None => None,
+        Some(path) => Some(ExportFile::open(path, arguments.after_position.is_some())?),
+    };
+    let out: Box<dyn Write + Send> = match &file {
+        None => Box::new(io::stdout()),
+        Some(file) => Box::new(file.file().try_clone()?),
+    };
+    let is_terminal = file.is_none() && io::IsTerminal::is_terminal(&io::stdout());
+    let mut out = BufWriter::with_capacity(1024 * 1024, out);
+    let continues_file = match &file {
+        Some(file) => file.file().metadata()?.len() > 0,
+        None => false,
+    };
+    if let Some(resumed) = arguments.after_position
+        && !continues_file
+        && end.is_some_and(|end| resumed < end)
+    {
+        // The unread events of the reader can block its connection.
+        warn_if_partial(&client.with_own_connection(), resumed).await;
+    }
+
+    // Write the events. A read error is returned only after the summary.
     let mut progress = Progress::new();
     let mut hash = Rolling::new(true);
     let mut events = 0_u64;
     let mut last = after.unwrap_or(0);
-    let result = loop {
-        let event = match reader.next().await {
+    let result: Result<(), annals_backup::Error> = loop {
+        let event = match next {
             Ok(Some(event)) if event.position <= until => event,
             Ok(Some(_) | None) => break Ok(()),
             Err(error) => break Err(error),
@@ -203,18 +209,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 events as f64 / seconds.max(0.001)
             )
         });
+        next = reader.next().await;
     };
     drop(progress);
-
-    // There is nothing to resume, and an empty file would block the next attempt.
-    if result.is_err() && events == 0 {
-        if let Some(created) = &arguments.to
-            && arguments.after_position.is_none()
-        {
-            let _ = std::fs::remove_file(created);
-        }
-        return Ok(result?);
-    }
 
     // The start may be beyond the end of the log. Only Annals servers support this request.
     if events == 0
@@ -226,7 +223,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     // Keep what was read, even if the server failed.
     out.flush()?;
     if let Some(file) = &file {
-        file.sync_all()?;
+        file.file().sync_all()?;
+        if result.is_ok() {
+            file.complete()?;
+        }
     }
     match arguments.connection.format() {
         Format::Json => {
@@ -265,6 +265,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 }
             }
             eprintln!("exported {events} events, to position {last}, hash {hash}");
+            if let Some(file) = &file
+                && result.is_err()
+            {
+                eprintln!(
+                    "warning: {} is incomplete; continue with --after-position {last}",
+                    file.path().display()
+                );
+            }
         }
     }
     Ok(result?)
@@ -314,27 +322,6 @@ async fn warn_if_partial(client: &Client, after: u64) {
     {
         eprintln!("warning: the export starts in the middle of an append; {cut}");
     }
-}
-
-fn open(path: &PathBuf, append: bool) -> Result<File, Failure> {
-    let mut options = OpenOptions::new();
-    options.mode(annals_backup::FILE_MODE);
-    if append {
-        options.append(true).create(true);
-    } else {
-        options.write(true).create_new(true);
-    }
-    options.open(path).map_err(|error| {
-        let hint = match error.kind() {
-            io::ErrorKind::AlreadyExists => {
-                ": it already exists; remove it, or continue with --after-position"
-            }
-            _ => "",
-        };
-        Failure::from(
-            anyhow::Error::new(error).context(format!("cannot write {}{hint}", path.display())),
-        )
-    })
 }
 
 #[cfg(test)]
