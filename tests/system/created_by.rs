@@ -185,7 +185,8 @@ async fn projections_see_the_author() {
 #[tokio::test]
 async fn a_link_does_not_pass_for_an_event_of_its_targets_author() {
     const SCRIPT: &str = "fromCategory('account').when({ $init: () => ({ by: [] }), \
-                          T: (s, e) => { s.by.push([e.createdBy, e.link?.createdBy]) } })";
+                          T: (s, e) => { s.by.push([e.createdBy, e.link?.createdBy, \
+                          e.link?.targetCreatedBy]) } })";
     let nodes = Fixture::start(1, &[]);
     nodes.append(ANN, "account-ann");
     let link = [
@@ -197,6 +198,10 @@ async fn a_link_does_not_pass_for_an_event_of_its_targets_author() {
         "--binary",
     ];
     nodes.run(BOB, &[&link[..], &["--data", "0@account-ann"]].concat());
+
+    // As in a projection's link whose cause is not its target.
+    let passed_on = ["--data", "0@account-ann", "--metadata", r#"{"$c":0}"#];
+    nodes.run(BOB, &[&link[..], &passed_on].concat());
 
     // An index entry for a link resolves to the target of that link.
     let admin = ADMIN.client(nodes.cluster.first());
@@ -213,7 +218,8 @@ async fn a_link_does_not_pass_for_an_event_of_its_targets_author() {
     assert_eq!(resolved[1].sole_author(), None);
 
     let server = ADMIN.url(nodes.cluster.first());
-    let expected = json!({ "by": [["ann", null], [null, "bob"]] });
+    let expected =
+        json!({ "by": [["ann", null, null], [null, "bob", "ann"], [null, "bob", null]] });
     let create = ["projection", "create", "script", "--file", "-"];
     run_with_input(&[&create[..], &["--server", &server]].concat(), SCRIPT).exits(0);
     eventually("the projection has seen the link", || {

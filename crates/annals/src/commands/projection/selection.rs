@@ -11,7 +11,8 @@ use annals_client::conventions::{CategoryRule, Conventions};
 use annals_client::system_streams::metadata_keys::ORIGINAL_STREAM;
 use annals_client::system_streams::{StreamKind, is_hidden_from_projections, kind_of, names};
 use annals_client::{
-    Client, Cursor, Direction, Error, Item, ReadOptions, Recorded, Resolved, Source as ReadSource,
+    Client, Cursor, Direction, Error, Item, Place, Query, ReadOptions, Recorded, Resolved,
+    Source as ReadSource,
 };
 use annals_projector::messages::{Event, EventKind, Link, Source};
 use annals_projector::selection::Selection;
@@ -86,15 +87,53 @@ async fn read(
         direction: Direction::Forwards,
         count: u64::MAX,
     };
+    // The unread events can block the connection. Another one may reach a node that lags.
+    let link_reader = client.with_own_connection().linearizable();
     let mut reading = client.read(options).await?;
     while events.len() < limit
         && let Some(item) = reading.next().await?
     {
-        if let Item::Event(resolved) = item {
-            events.extend(event(*resolved).and_then(|event| choose(source, conventions, event)));
+        let Item::Event(resolved) = item else {
+            continue;
+        };
+        let is_indexed_link = resolved
+            .written_link()
+            .is_some_and(|link| is_index(&link.stream));
+        let mut found = event(*resolved);
+        if is_indexed_link && let Some(indexed) = found {
+            found = with_written_link(&link_reader, indexed).await?;
         }
+        events.extend(found.and_then(|event| choose(source, conventions, event)));
     }
     Ok(events)
+}
+
+/// Completes an event whose link was read through an index. The entry lacks the metadata of the link,
+/// which decides `link.targetCreatedBy`, and only that of a category names its stream. Returns `None` if
+/// the link is hidden, so that a server would omit it too.
+async fn with_written_link(client: &Client, mut event: Event) -> Result<Option<Event>, Error> {
+    let query = Query {
+        stream: event.category_stream.clone(),
+        after: Some(Place::Position(event.position.saturating_sub(1))),
+        limit: Some(1),
+        ..Query::default()
+    };
+    let found = async { client.events().read(&query).await?.collect().await };
+    let written = match found.await {
+        Ok(found) => found
+            .into_iter()
+            .find(|link| link.position == event.position),
+        Err(Error::StreamNotFound(_) | Error::StreamDeleted(_)) => None,
+        Err(error) => return Err(error),
+    };
+    let Some(written) = written else {
+        return Ok(None);
+    };
+    if let Some(link) = &mut event.link {
+        link.stream = written.stream;
+    }
+    event.link_metadata = Some(written.metadata);
+    Ok(Some(event))
 }
 
 /// Converts an event as it was read. Returns `None` for a link whose target no longer exists.
@@ -215,7 +254,7 @@ fn deletion(event: &Event) -> Option<(String, EventKind)> {
 ///
 /// # Errors
 /// A line is not a valid event. The message includes its number. Or no stream can have a category
-/// of the script.
+/// of the script, or the script would get a projection's link without its metadata.
 pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Vec<Event>, Failure> {
     let mut conventions = Conventions::default();
     let mut lengths = HashMap::new();
@@ -232,9 +271,11 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
 
         // A line with a resolved link stands for that link. Its other fields only supply the target.
         let mut is_link_in_read_index = false;
+        let mut lacks_cause = false;
         if let Some(link) = parse_link(line, number, &event, &mut lengths).map_err(invalid)? {
             is_link_in_read_index =
                 is_index(&link.stream) && source.event_lists().contains(&link.stream);
+            lacks_cause = is_of_server(&link) && link.metadata.is_empty();
             earlier.insert(address(&event), event);
             event = link;
         }
@@ -248,6 +289,12 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
         if (is_link_in_read_index || is_read(source, rule, &event))
             && let Some(resolved) = resolve(source, rule, event, &earlier)
         {
+            if lacks_cause && resolved.link.is_some() {
+                return Err(Failure::usage(format!(
+                    "line {number}: a projection has written this link, and the line lacks the link's metadata, \
+                     which decides `link.targetCreatedBy`; use a file from `annals export`, or omit --events"
+                )));
+            }
             events.extend(choose(source, &conventions, resolved));
         }
         if events.len() == limit {
@@ -343,7 +390,8 @@ fn parse_line(
 }
 
 /// Returns the link through which the event of a line was read, unless there is none or it is only an
-/// index entry for the event itself. The line does not have the link's metadata.
+/// index entry for the event itself. The line does not have the link's metadata, unless it was added by
+/// hand.
 fn parse_link(
     line: &str,
     number: u64,
@@ -376,6 +424,13 @@ fn parse_link(
 /// Returns the data of a link to an event.
 fn address(event: &Event) -> String {
     format!("{}@{}", event.revision, event.stream)
+}
+
+/// True if the author is not an account but the server, which writes links only for projections.
+fn is_of_server(link: &Event) -> bool {
+    link.created_by
+        .as_ref()
+        .is_some_and(|author| author.starts_with('$'))
 }
 
 fn is_index(stream: &str) -> bool {
@@ -441,5 +496,21 @@ mod tests {
     fn an_invalid_link_is_not_ignored() {
         assert!(selected_through(&json!("eve")).is_err());
         assert!(selected_through(&json!({ "createdBy": "eve" })).is_err());
+    }
+
+    #[test]
+    fn a_link_of_a_projection_needs_its_metadata() {
+        for stream in ["account-out", "$ce-account"] {
+            let mut link =
+                json!({ "stream": stream, "position": 12, "createdBy": "$projection:p" });
+            assert!(selected_through(&link).is_err(), "{stream}");
+
+            link["metadata"] = json!({ "$c": 11 });
+            let events = selected_through(&link).expect("a complete link");
+            assert_eq!(
+                events[0].link_metadata.as_deref(),
+                Some(&br#"{"$c":11}"#[..])
+            );
+        }
     }
 }
