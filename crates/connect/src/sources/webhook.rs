@@ -118,10 +118,12 @@ impl Webhooks {
             return Ok(Json(json!({ "challenge": challenge })).into_response());
         }
 
-        // Append the event. A delivery cannot be parked, so only the sender gets the whole reason for a rejection.
+        // Append the event. A delivery cannot be parked, so only the sender gets the details of a rejection.
+        // They may quote the whole body, so they are shortened like those of a parked event.
         let rejected = |reason: RejectionReason| {
             tracing::warn!(connector = name, %reason, "a signed delivery was rejected");
-            WebhookError::new(StatusCode::BAD_REQUEST, reason.detail())
+            let detail = definition.redact(reason.detail());
+            WebhookError::new(StatusCode::BAD_REQUEST, &detail)
         };
         let (stream, event) = map(name, scheme, target, headers, body).map_err(rejected)?;
         match self
