@@ -15,6 +15,7 @@ import java.util.HexFormat;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Objects;
 import java.util.UUID;
 import java.util.concurrent.ExecutionException;
 import javax.crypto.Mac;
@@ -22,24 +23,21 @@ import javax.crypto.spec.SecretKeySpec;
 
 /** What the application offers. */
 final class App implements AutoCloseable {
-    private static final String DEFAULT_URL = "kurrentdb://127.0.0.1:2113?tls=false";
-
     private final KurrentDBClient client;
     private final HttpApi api;
     private final Store store;
     private final SecretKeySpec emailKey;
 
     App(String url, String emailSecret) {
-        var settings = KurrentDBConnectionString.parseOrThrow(url);
-        client = KurrentDBClient.create(settings);
-        api = new HttpApi(settings.getHosts()[0]);
+        client = KurrentDBClient.create(KurrentDBConnectionString.parseOrThrow(url));
+        api = new HttpApi(url);
         store = new Store(api);
         emailKey = new SecretKeySpec(emailSecret.getBytes(UTF_8), "HmacSHA256");
     }
 
-    /** Returns the connection string in ANNALS_URL, or that of {@code annals dev}. */
-    static String url() {
-        return System.getenv().getOrDefault("ANNALS_URL", DEFAULT_URL);
+    /** Returns an environment variable that must be set. */
+    static String variable(String name) {
+        return Objects.requireNonNull(System.getenv(name), "set " + name);
     }
 
     void define(String course, String title, int capacity) throws Exception {
@@ -97,13 +95,13 @@ final class App implements AutoCloseable {
     }
 
     /** Returns the id of the erasure, which continues in the background. */
-    UUID forget(String student) throws Exception {
+    UUID forget(String student, HttpApi admin) throws Exception {
         store.execute(new Command.Forget(student));
 
         // The id depends only on the student, so a repeated request finds the same erasure.
         String stream = "student-" + student;
         UUID id = UUID.nameUUIDFromBytes(stream.getBytes(UTF_8));
-        api.post("/api/erasures", Map.of("id", id, "stream", stream, "reason", "requested by the student"));
+        admin.post("/api/erasures", Map.of("id", id, "stream", stream, "reason", "requested by the student"));
         return id;
     }
 

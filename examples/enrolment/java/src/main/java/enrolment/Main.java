@@ -1,12 +1,10 @@
 package enrolment;
 
-import java.util.Objects;
-
 /** Tries each feature once. It needs an empty log with the projection {@code courses}. */
 public final class Main {
     public static void main(String[] arguments) throws Exception {
-        String secret = Objects.requireNonNull(System.getenv("EMAIL_SECRET"), "set EMAIL_SECRET");
-        try (var app = new App(App.url(), secret)) {
+        var admin = new HttpApi(App.variable("ADMIN_URL"));
+        try (var app = new App(App.variable("ANNALS_URL"), App.variable("EMAIL_SECRET"))) {
             app.define("c1", "Logic", 1);
             app.define("c2", "Algebra", 20);
             app.define("c3", "Rhetoric", 30);
@@ -30,7 +28,7 @@ public final class Main {
                 System.out.println("Ada: " + rejection.getMessage());
             }
             System.out.println("before: " + app.history("s1"));
-            app.forget("s1");
+            app.forget("s1", admin);
             System.out.println("after: " + app.history("s1"));
             app.register("s3", "Ada", "ada@example.com");
             System.out.println("Ada has registered again");

@@ -16,7 +16,7 @@ import org.junit.jupiter.api.Test;
 
 /** Tests of the rules under concurrency. They need a server, and use new ids in each run. */
 class EnrolmentTest {
-    private final App app = new App(App.url(), "only for tests");
+    private final App app = new App(App.variable("ANNALS_URL"), "only for tests");
 
     @AfterEach
     void close() {
@@ -60,7 +60,8 @@ class EnrolmentTest {
     void forgettingCanBeRepeatedAndEndsEnrolments() throws Exception {
         String student = newStudent();
         String course = newCourse(5);
-        assertEquals(app.forget(student), app.forget(student));
+        var admin = new HttpApi(App.variable("ADMIN_URL"));
+        assertEquals(app.forget(student, admin), app.forget(student, admin));
         assertEquals(List.of("StudentForgotten"), app.history(student));
         assertThrows(Command.Rejected.class, () -> app.enrol(course, student));
         assertEquals(List.of(), app.history(newId()));

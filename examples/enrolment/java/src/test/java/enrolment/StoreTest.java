@@ -5,8 +5,6 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpServer;
-import io.kurrent.dbclient.Endpoint;
-import io.kurrent.dbclient.KurrentDBConnectionString;
 import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.util.ArrayList;
@@ -18,7 +16,7 @@ import org.junit.jupiter.api.Test;
 
 /** Tests of the cases that the store rarely meets: a conflict, a second page and a lost response. */
 class StoreTest {
-    private final HttpApi api = new HttpApi(KurrentDBConnectionString.parseOrThrow(App.url()).getHosts()[0]);
+    private final HttpApi api = new HttpApi(App.variable("ANNALS_URL"));
     private final Store store = new Store(api);
     private final String course = UUID.randomUUID().toString();
     private final String student = UUID.randomUUID().toString();
@@ -62,7 +60,7 @@ class StoreTest {
         proxy.createContext("/", this::forwardAndDropTheFirstAppendResponse);
         proxy.start();
         try {
-            var unreliable = new HttpApi(new Endpoint("127.0.0.1", proxy.getAddress().getPort()));
+            var unreliable = new HttpApi("kurrentdb://127.0.0.1:" + proxy.getAddress().getPort() + "?tls=false");
             new Store(unreliable).execute(new Command.Define(course, "A course", 1));
         } finally {
             proxy.stop(0);
