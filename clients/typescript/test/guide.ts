@@ -8,7 +8,7 @@ import { given, startAnnals } from "annals-client/testing";
 import { KurrentDBClient } from "@kurrent/kurrentdb-client";
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { type AllStreamRecordedEvent, START, streamNameFilter } from "@kurrent/kurrentdb-client";
+import { type RecordedEvent, START } from "@kurrent/kurrentdb-client";
 
 type Event = { type: "Deposited"; data: { amount: number } } | { type: "Withdrawn"; data: { amount: number } };
 type Command = { type: "Deposit" | "Withdraw"; amount: number };
@@ -33,11 +33,11 @@ test("a withdrawal needs funds", () => {
 });
 
 test("with a server", async (t) => {
-  const server = await startAnnals();
+  const server = await startAnnals({ policy: "test/policies.json" });
   t.after(server.stop);
   const annals = Annals.connect(server.url);
 
-  await followTheGuide(annals);
+  await followTheGuide(annals, server.adminUrl);
   await subscribe(annals);
   await actOnADeadline(annals);
   await shareAClient(server.url);
@@ -50,7 +50,7 @@ async function shareAClient(url: string) {
   assert.equal((await annals.read("account-ada")).events.length, 2);
 }
 
-async function followTheGuide(annals: Annals) {
+async function followTheGuide(annals: Annals, adminUrl: string) {
   const accounts = annals.repository(account);
   const deposit = await accounts.execute("ada", { type: "Deposit", amount: 100 });
   assert.equal(deposit.state, 100);
@@ -135,8 +135,9 @@ async function followTheGuide(annals: Annals) {
 
   assert.equal((await withUpcasts.load("bob")).state, 200);
 
-  const { id } = await annals.erase("guest-7f3a", { reason: "TICKET-4711" });
-  const report = await annals.erasure(id);
+  const admin = Annals.connect(adminUrl);
+  const { id } = await admin.erase("guest-7f3a", { reason: "TICKET-4711" });
+  const report = await admin.erasure(id);
   const remaining = report.copies.filter((copy) => copy.state !== "done");
 
   assert.ok(remaining.every((copy) => copy.state === "pending"));
@@ -144,22 +145,21 @@ async function followTheGuide(annals: Annals) {
 }
 
 async function subscribe(annals: Annals) {
-  type Handler = (event: AllStreamRecordedEvent) => Promise<void>;
+  type Handler = (event: RecordedEvent, checkpoint: bigint) => Promise<void>;
 
-  /** Handles the events of all accounts after a position, in order, until the signal is aborted. */
+  /** Handles the events of all accounts after a checkpoint, in order, until the signal is aborted. */
   async function followAccounts(after: bigint | undefined, handle: Handler, signal: AbortSignal) {
-    const filter = streamNameFilter({ prefixes: ["account-"] });
     while (!signal.aborted) {
-      const fromPosition = after === undefined ? START : { commit: after, prepare: after };
-      const subscription = annals.official.subscribeToAll({ fromPosition, filter }, { signal });
+      const options = { fromRevision: after ?? START, resolveLinkTos: true } as const;
+      const subscription = annals.official.subscribeToStream("$ce-account", options, { signal });
       try {
-        for await (const { event } of subscription) {
-          if (!event) continue;
-          await handle(event);
-          after = event.position.commit;
+        for await (const { event, link } of subscription) {
+          if (!event || !link) continue;
+          await handle(event, link.revision);
+          after = link.revision;
         }
       } catch (error) {
-        if (!signal.aborted) console.error(`the subscription failed after position ${after}: ${error}`);
+        if (!signal.aborted) console.error(`the subscription failed after checkpoint ${after}: ${error}`);
       }
       // This fails if the subscription never had a connection.
       await subscription.unsubscribe().catch(() => {});
@@ -168,15 +168,17 @@ async function subscribe(annals: Annals) {
   }
 
   // The log has two events of Ada and one of Bob. A fourth is written while the subscription runs.
-  const handled: AllStreamRecordedEvent[] = [];
+  const handled: RecordedEvent[] = [];
+  const checkpoints: bigint[] = [];
   const first = new AbortController();
   let hasFailed = false;
-  const failOnce: Handler = async (event) => {
+  const failOnce: Handler = async (event, checkpoint) => {
     if (event.type === "Withdrawn" && !hasFailed) {
       hasFailed = true;
       throw new Error("a failure that the test expects");
     }
     handled.push(event);
+    checkpoints.push(checkpoint);
     if (handled.length === 3) await annals.repository(account).execute("eve", { type: "Deposit", amount: 1 });
     if (event.streamId === "account-eve") first.abort();
   };
@@ -184,9 +186,9 @@ async function subscribe(annals: Annals) {
   const names = handled.map(({ streamId, revision }) => `${streamId}@${revision}`);
   assert.deepEqual(names, ["account-ada@0", "account-ada@1", "account-bob@0", "account-eve@0"]);
 
-  // After a restart, it resumes with the event after the stored position.
+  // After a restart, it resumes with the event after the stored checkpoint.
   const second = new AbortController();
-  await followAccounts(handled[2]?.position.commit, async (event) => second.abort(event.streamId), second.signal);
+  await followAccounts(checkpoints[2], async (event) => second.abort(event.streamId), second.signal);
   assert.equal(second.signal.reason, "account-eve");
 }
 

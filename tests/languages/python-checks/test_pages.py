@@ -79,8 +79,9 @@ def test_the_commands_of_the_tutorial_print_what_it_shows(start_server):
 
 
 def test_the_code_of_the_guide_runs_and_has_correct_types(start_server, tmp_path):
-    # The guide erases and changes the naming conventions with its only client, so it runs without accounts.
-    environment = start_server(None)
+    [policy] = blocks(GUIDE, "json")
+    (tmp_path / "policies.json").write_text(policy)
+    environment = start_server(tmp_path / "policies.json")
     code = blocks(GUIDE, "python")
     assert len(code) >= 10
     (tmp_path / "test_guide.py").write_text("\n\n".join(code))
