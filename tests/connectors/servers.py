@@ -178,13 +178,16 @@ class S3(Server, Parquet):
         subprocess.run(["curl", "-fsS", "-XPUT", f"{self.url}/{name}"], check=True)
         return super().target(name).replace(f"{self.directory}/{name}", f"s3://{name}/{name}")
 
-    def read(self, name):
+    def download(self, name):
         for key in re.findall(
             "<Key>(.*?)</Key>", subprocess.check_output(["curl", "-fsS", f"{self.url}/{name}"], text=True)
         ):
             subprocess.run(
                 ["curl", "-fsS", "--create-dirs", "-o", self.directory / key, f"{self.url}/{name}/{key}"], check=True
             )
+
+    def read(self, name):
+        self.download(name)
         return super().read(name)
 
 
@@ -232,7 +235,14 @@ class Http:
         return list(self.taken[name])
 
 
-class Kafka(Server):
+class Broker(Server):
+    """`bodies` returns the messages that a connector has written, as bytes."""
+
+    def read(self, name):
+        return list(map(json.loads, self.bodies(name)))
+
+
+class Kafka(Broker):
     def prepare(self):
         jars, self.address, other = Path(sys.prefix, "kafka"), f"127.0.0.1:{self.port}", f"127.0.0.1:{free_port()}"
         if not (jars / "ready").exists():
@@ -284,11 +294,11 @@ class Kafka(Server):
         consumer.close()
         return records
 
-    def read(self, name):
-        return [json.loads(record.value()) for record in self.records(name)]
+    def bodies(self, name):
+        return [record.value() for record in self.records(name)]
 
 
-class Nats(Server):
+class Nats(Broker):
     def prepare(self):
         self.url = f"nats://127.0.0.1:{self.port}"
         return ["/usr/sbin/nats-server", "-a", "127.0.0.1", "-p", str(self.port), "-js", "-sd", self.directory]
@@ -304,19 +314,23 @@ class Nats(Server):
         self.call(lambda js: js.add_stream(name=name, subjects=[f"{name}.>"]))
         return f"kind = 'nats'\nurl = '{self.url}'\nstream = '{name}'\nsubject = '\"{name}.\" + .type'"
 
-    def read(self, name):
+    def bodies(self, name):
         async def messages(js):
             count, found = (await js.stream_info(name)).state.messages, []
             subscription = await js.subscribe(f"{name}.>", ordered_consumer=True)
             while len(found) < count:
-                found.append(json.loads((await subscription.next_msg(PATIENCE)).data))
+                found.append((await subscription.next_msg(PATIENCE)).data)
             return found
 
         return self.call(messages)
 
 
-class Rabbitmq(Server):
+class Rabbitmq(Broker):
     exactly_once = False
+
+    def __init__(self, message_bytes_max=1_000_000):
+        self.message_bytes_max = message_bytes_max
+        super().__init__()
 
     def prepare(self):
         own = {
@@ -327,7 +341,7 @@ class Rabbitmq(Server):
         }
         own |= {name: self.directory / name for name in ("MNESIA_BASE", "LOG_BASE", "PID_FILE", "ENABLED_PLUGINS_FILE")}
         self.variables = {f"RABBITMQ_{name}": str(value) for name, value in own.items()} | {"HOME": str(self.directory)}
-        self.variables["RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"] = "-rabbit max_message_size 1000000"
+        self.variables["RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"] = f"-rabbit max_message_size {self.message_bytes_max}"
         self.url, self.taken = f"amqp://127.0.0.1:{self.port}/%2f", defaultdict(list)
         return ["/usr/lib/rabbitmq/bin/rabbitmq-server"]
 
@@ -339,7 +353,7 @@ class Rabbitmq(Server):
             channel.queue_bind(name, name, "*")
         return f"kind = 'rabbitmq'\nurl = '{self.url}'\nexchange = '{name}'\n"
 
-    def read(self, name):
+    def bodies(self, name):
         """Consumes the queue, up to a mark that is put behind all else."""
         with pika.BlockingConnection(pika.URLParameters(self.url)) as connection:
             channel = connection.channel()
@@ -349,4 +363,4 @@ class Rabbitmq(Server):
                     channel.basic_ack(method.delivery_tag, multiple=True)
                 if not body:
                     return self.taken[name]
-                self.taken[name].append(json.loads(body))
+                self.taken[name].append(body)

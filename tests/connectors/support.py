@@ -7,6 +7,7 @@ import os
 import re
 import subprocess
 import time
+import urllib.error
 import urllib.request
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -66,6 +67,21 @@ def rejection(definition, *options):
     done = subprocess.run(command, input=definition, capture_output=True, text=True)
     assert done.returncode != 0, definition
     return done.stderr
+
+
+def post(worker, name, body, headers):
+    """Repeats as senders do. Returns the status and the answer."""
+    data = body.encode() if isinstance(body, str) else body
+
+    def attempt():
+        request = urllib.request.Request(f"http://127.0.0.1:{worker.port}/in/{name}", data, headers)
+        try:
+            answer = urllib.request.urlopen(request)
+        except urllib.error.HTTPError as error:
+            answer = error
+        return answer.status not in (404, 429, 503) and (answer.status, json.load(answer))
+
+    return until("the delivery is answered", attempt)
 
 
 class Worker:

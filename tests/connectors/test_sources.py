@@ -4,28 +4,12 @@ import base64
 import hmac
 import json
 import time
-import urllib.error
-import urllib.request
 from datetime import UTC, datetime
 
 from confluent_kafka import Producer
 from harness import annals, parallel, until
 from servers import SECRET, Webhook
-from support import FULL, Connector, Worker, kill_leader, meanwhile, system
-
-
-def post(worker, name, body, headers):
-    """Repeats as senders do. Returns the status and the answer."""
-
-    def attempt():
-        request = urllib.request.Request(f"http://127.0.0.1:{worker.port}/in/{name}", body.encode(), headers)
-        try:
-            answer = urllib.request.urlopen(request)
-        except urllib.error.HTTPError as error:
-            answer = error
-        return answer.status not in (404, 429, 503) and (answer.status, json.load(answer))
-
-    return until("the delivery is answered", attempt)
+from support import FULL, Connector, Worker, kill_leader, meanwhile, post, system
 
 
 def signed(scheme, id, body, now):

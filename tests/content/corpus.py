@@ -4,6 +4,7 @@ To cover a new kind of document, add it to `documents`. A house rule keeps `META
 table of reserved keys.
 """
 
+import base64
 import uuid
 from dataclasses import dataclass, field
 
@@ -59,6 +60,19 @@ class Event:
     is_json: bool = True
     id: uuid.UUID = field(default_factory=uuid.uuid4)
     position: int | None = None
+
+    def is_in(self, text):
+        """Returns whether the JSON form of an event has the data and the metadata of this one."""
+        return has_content(text, b"data", self.data) and has_content(text, b"metadata", self.metadata)
+
+
+def has_content(text, field, content):
+    """Returns whether the JSON form of an event has these bytes in a field, as JSON or as base64."""
+    if not content:
+        return True
+    forms = [b'"%sBase64":"%s"' % (field, base64.b64encode(content))]
+    forms += [b'"%s":%s%s' % (field, content, end) for end in (b",", b"}")]
+    return any(form in text for form in forms)
 
 
 def nested_strings(count, key=RAW_VALUE):

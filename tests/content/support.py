@@ -24,6 +24,7 @@ TIMEOUT = 60
 # All accounts have the same password.
 PASSWORD = launcher.ADMIN_PASSWORD
 WRITER = "writer"
+READER = "reader"
 
 EVENT_ID = re.compile(rb'"id":"([0-9a-f-]{36})"')
 CRASH = re.compile(r"panicked|overflowed its stack")
@@ -149,15 +150,6 @@ def assert_is_json(text):
         json.loads(text.decode(), parse_int=str, parse_float=str, parse_constant=int)
 
 
-def has_content(text, field, content):
-    """Returns whether the JSON form of an event has these bytes in a field, as JSON or as base64."""
-    if not content:
-        return True
-    forms = [b'"%sBase64":"%s"' % (field, base64.b64encode(content))]
-    forms += [b'"%s":%s%s' % (field, content, end) for end in (b",", b"}")]
-    return any(form in text for form in forms)
-
-
 def assert_has_events(texts, expected):
     """Checks that each event is in one of the JSON objects, with the content that was written."""
     by_id = {}
@@ -166,11 +158,7 @@ def assert_has_events(texts, expected):
             by_id.setdefault(found[1].decode(), text)
     assert_none([event.name for event in expected if str(event.id) not in by_id], "events are missing")
 
-    def is_unchanged(event):
-        text = by_id[str(event.id)]
-        return has_content(text, b"data", event.data) and has_content(text, b"metadata", event.metadata)
-
-    assert_none([event.name for event in expected if not is_unchanged(event)], "events have changed")
+    assert_none([event.name for event in expected if not event.is_in(by_id[str(event.id)])], "events have changed")
 
 
 def assert_has_lines(output, expected):

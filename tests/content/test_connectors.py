@@ -1,4 +1,4 @@
-"""A connector worker, with an HTTP sink and a file sink. The sinks for other systems share their mapping."""
+"""A connector worker, with an HTTP sink and a file sink. tests/connectors/test_corpus.py has the other connectors."""
 
 import base64
 import http.server
