@@ -14,17 +14,22 @@ import launcher
 import pytest
 from annals_client import Annals, RequestError
 from kurrentdbclient import NewRecord
-from support import CRASH, PASSWORD, SERVER, WRITER, Deployment, assert_none
+from support import CRASH, PASSWORD, READER, SERVER, WRITER, Deployment, assert_none
 
 CLOSED = {"$r": [], "$w": [], "$d": [], "$mr": [], "$mw": []}
 POLICIES = {
     "streamPolicies": {
         "closed": CLOSED,
-        "writable": CLOSED | {permission: [WRITER] for permission in ("$r", "$w", "$mr", "$mw")},
+        "writable": CLOSED | {permission: [WRITER] for permission in ("$w", "$mr", "$mw")} | {"$r": [WRITER, READER]},
+        # A read model of the Rust toolkit follows the whole log, and records the events that it skips.
+        "whole-log": CLOSED | {"$r": [READER]},
+        "skips": CLOSED | {"$r": [READER], "$w": [READER]},
     },
     "streamRules": [
         {"startsWith": f"{corpus.CATEGORY}-", "policy": "writable"},
         {"startsWith": "other-", "policy": "writable", "allowStreamAcl": True},
+        {"startsWith": "$all", "policy": "whole-log"},
+        {"startsWith": "skipped-", "policy": "skips"},
     ],
     "defaultStreamRules": {"userStreams": "closed", "systemStreams": "closed"},
 }

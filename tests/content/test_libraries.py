@@ -1,5 +1,6 @@
-"""The packages for Python and TypeScript. The Rust toolkit has unit tests for this content."""
+"""The packages for Python and TypeScript, and the Rust toolkit."""
 
+import io
 import json
 import re
 import shutil
@@ -10,7 +11,7 @@ from typing import Any
 
 import corpus
 from annals_client import Codec, CodecError, Decider, Query, QueryItem, Snapshots, Upcast, tags_of
-from support import TIMEOUT, WRITER, assert_none, assert_same_bytes
+from support import PASSWORD, READER, SERVER, TIMEOUT, WRITER, assert_none, assert_same_bytes
 
 HERE = Path(__file__).parent
 REPOSITORY = HERE.parents[1]
@@ -96,3 +97,56 @@ def test_typescript(nodes, directory, written):
         env=nodes.environment(WRITER),
     )
     assert result.returncode == 0, result.stderr[-2000:]
+
+
+def run_toolkit(nodes, written):
+    """Returns the reports of tests/toolkit/src/corpus.rs by event id, each with the content that it has read."""
+    nodes.annals("user", "create", READER, "--password-stdin", stdin=PASSWORD.encode())
+    request = {
+        "sentinel": written.sentinel.position,
+        "streams": sorted({event.stream for event in written.events}),
+        "snapshots": [f"other.v{version}" for version in snapshot_versions(written)],
+    }
+    result = subprocess.run(
+        [Path(SERVER).with_name("toolkit-scenarios"), "--corpus"],
+        input=json.dumps(request).encode(),
+        capture_output=True,
+        timeout=TIMEOUT,
+        env=nodes.environment(READER),
+    )
+    assert result.returncode == 0, result.stderr[-2000:]
+
+    output = io.BytesIO(result.stdout)
+    reports = {}
+    while line := output.readline():
+        report = json.loads(line)
+        report["content"] = (output.read(report["data_bytes"]), output.read(report["metadata_bytes"]))
+        assert report["id"] not in reports, f"{report['id']} was processed twice"
+        reports[report["id"]] = report
+    return reports
+
+
+def test_a_rust_read_model_applies_an_event_or_names_it_and_can_skip_it(nodes, written):
+    reports = run_toolkit(nodes, written)
+    assert_none([event.name for event in written.events if str(event.id) not in reports], "events are missing")
+    pairs = [(event, reports[str(event.id)]) for event in written.events]
+    changed = [event.name for event, report in pairs if report["content"] != (event.data, event.metadata)]
+    assert_none(changed, "events have changed")
+
+    def is_correct(event, result):
+        if "Ok" in result:
+            return result["Ok"] == json.loads(event.data)
+        return event.name.endswith("as data") and event.stream in result["Err"] and len(result["Err"]) < 1000
+
+    for path in ("applied", "upcast"):
+        wrong = [
+            f"{event.name}: {report[path]!r:.100}" for event, report in pairs if not is_correct(event, report[path])
+        ]
+        assert_none(wrong, f"events were {path} wrongly")
+
+    tagged = [event.name for event, report in pairs if report["tags"]]
+    assert tagged == [event.name for event in written.named("beside tags", "the sentinel")], "the tags differ"
+
+    # Only a string is a correlation id.
+    correlated = {event.name for event, report in pairs if report["inherited"] != [str(event.id)]}
+    assert correlated == {"nul under $correlationId", "markup under $correlationId", "the sentinel"}, correlated

@@ -1,8 +1,11 @@
 //! The toolkit and the client against three nodes and a PostgreSQL, which `run` starts. With `--quick` there are
 //! fewer commands and shorter outages. The numbers T1 to T8 are those of docs/internals/testing.md#the-toolkit.
+//!
+//! With `--corpus`, the program does its part of a test in `tests/content` instead.
 
 mod client;
 mod commands;
+mod corpus;
 mod postgres;
 mod queries;
 
@@ -18,6 +21,10 @@ type Outcome = Result<(), BoxError>;
 async fn main() -> Outcome {
     let url = std::env::var("ANNALS_URL")?;
     let annals = Annals::connect(&url)?;
+    if std::env::args().any(|word| word == "--corpus") {
+        return corpus::run(&annals).await;
+    }
+
     let kurrent = Kurrent::connect(&url)?;
     let follower = Annals::connect(&format!("{url}&nodePreference=follower"))?;
     let scenarios = [
