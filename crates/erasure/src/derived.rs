@@ -33,9 +33,9 @@ const UUID_LENGTHS: [usize; 2] = [36, 32];
 /// The maximum distance from one of [`CAUSE_KEYS`] to the id that follows it, in bytes.
 const CAUSATION_GAP_MAX: usize = 24;
 
-/// Matches [`DERIVED_FROM`] without its `$`, which some JSON encoders escape.
-static DERIVED_FROM_KEY: LazyLock<Finder<'static>> =
-    LazyLock::new(|| Finder::new(&DERIVED_FROM[1..]));
+/// Metadata that has the key [`DERIVED_FROM`] contains its name, or an escape that may be part of it.
+static DERIVED_FROM_SIGNS: LazyLock<[Finder<'static>; 2]> =
+    LazyLock::new(|| [Finder::new(DERIVED_FROM), Finder::new("\\u")]);
 
 /// Match `$causationId` and the spellings of other frameworks, such as `CausationId` and `causation_id`,
 /// and the `$causedBy` of an emitted event that was imported from another cluster.
@@ -211,7 +211,8 @@ impl Causes {
 
     fn relation_of_application_event(&self, record: &Record) -> Option<Relation> {
         let metadata = record.metadata_slice();
-        if DERIVED_FROM_KEY.find(metadata).is_some() {
+        let mut signs = DERIVED_FROM_SIGNS.iter();
+        if signs.any(|sign| sign.find(metadata).is_some()) {
             // An append to several streams stores its metadata as Protobuf.
             let sources = derived_from(&custom_metadata(record));
             if sources.iter().any(|name| self.may_include(name, record)) {
@@ -329,12 +330,21 @@ fn derived_from(metadata: &[u8]) -> Vec<String> {
         return Vec::new();
     };
 
-    // One invalid item must not hide the others.
+    let Ok(text) = annals_json::from_str::<String>(&sources) else {
+        return strings_in(&sources);
+    };
+
+    // Some clients of protocol v2 can write a list only as JSON in a string. A name can look the same.
+    let mut names = strings_in(&text);
+    names.push(text);
+    names
+}
+
+/// Returns the strings in a JSON list. One invalid item does not hide the others.
+fn strings_in(list: &str) -> Vec<String> {
     let mut names = Vec::new();
-    let mut add_if_string = |json| names.extend(annals_json::from_str::<String>(json).ok());
-    if annals_json::for_each_element(&sources, &mut add_if_string).is_err() {
-        add_if_string(&sources);
-    }
+    let add_if_string = |json| names.extend(annals_json::from_str::<String>(json).ok());
+    let _ = annals_json::for_each_element(list, add_if_string);
     names
 }
 

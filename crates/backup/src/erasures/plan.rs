@@ -275,10 +275,17 @@ fn may_be_copy(record: &Record) -> bool {
         kind_of(stream),
         Some(StreamKind::Group | StreamKind::Projection | StreamKind::Connector)
     );
-    let mut metadata = record.metadata_slice().windows(DERIVED_FROM.len());
     record.marks().author == Author::Projection
         || (is_of_consumer && !has_server_state(stream))
-        || metadata.any(|window| window == DERIVED_FROM.as_bytes())
+        || may_declare_a_source(record.metadata_slice())
+}
+
+/// True if metadata in Protobuf or JSON may have the key [`DERIVED_FROM`], which JSON can spell with escapes.
+fn may_declare_a_source(metadata: &[u8]) -> bool {
+    let mut windows = metadata.windows(DERIVED_FROM.len());
+    let is_spelt_plainly = windows.any(|window| window == DERIVED_FROM.as_bytes());
+    let has_escape = metadata.contains(&b'\\');
+    is_spelt_plainly || (has_escape && annals_json::salvage_value(metadata, DERIVED_FROM).is_some())
 }
 
 /// True if two entries of a projection have the same generations with the same scripts.
@@ -354,4 +361,16 @@ async fn check_same_log(
         "backup {} is of another log than backup {}: their chain hashes differ at position {position}",
         newest.id, restored.id
     )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_is_declared_however_its_key_is_escaped() {
+        assert!(may_declare_a_source(br#"{"$derivedFrom":"a"}"#));
+        assert!(may_declare_a_source(br#"{"\u0024derived\u0046rom":"a"}"#));
+        assert!(!may_declare_a_source(br#"{"by":"M\u00fcller"}"#));
+    }
 }

@@ -212,6 +212,9 @@ fn unusual_declarations_of_a_source_or_a_cause_are_not_missed() {
     let copy = Some(Relation::Copy(CopyKind::DerivedEvents));
     assert_eq!(with_metadata(r#"{"$derivedFrom":["user-a-1",null]}"#), copy);
     assert_eq!(with_metadata(r#"{"\u0024derivedFrom":"user-a-1"}"#), copy);
+    assert_eq!(with_metadata(r#"{"$\u0064erivedFrom":"user-a-1"}"#), copy);
+    let list_in_a_string = r#"{"$derivedFrom":"[\"x\",\"user-a-1\"]"}"#;
+    assert_eq!(with_metadata(list_in_a_string), copy);
 
     let suspect = Some(Relation::Suspect);
     assert_eq!(with_metadata(r#"{"$derivedFrom":"$ce-user"}"#), suspect);
