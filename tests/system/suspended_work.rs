@@ -206,3 +206,32 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
         listed.out.is_empty().then_some(())
     });
 }
+
+/// It needs three nodes, because the pause must reach those that do not have the option.
+#[test]
+fn one_paused_follower_pauses_the_work_of_all_nodes() {
+    let mut cluster = furnished(TestCluster::new(3));
+    let leader = cluster.leader();
+    let operator = cluster.url_as(leader, OPERATOR);
+    let admin = cluster.admin_url(leader);
+    let create = ["projection", "create", "orders", "--file", "-"];
+    run_with_input(&[&create[..], &["--server", &admin]].concat(), SCRIPT).exits(0);
+
+    let mut ports = cluster.ports().into_iter();
+    let follower = ports.find(|port| *port != leader).expect("a follower");
+    for is_paused in [true, false] {
+        assert_eq!(cluster.terminate(follower), Some(0));
+        cluster.add_argument(follower, &format!("--set=pause_work={is_paused}"));
+        cluster.restart(follower);
+        eventually("the leader knows the option of the follower", || {
+            let listed = run_at(&operator, "work ls");
+            let is_known = listed.code == 0 && listed.err.contains("pause_work") == is_paused;
+            is_known.then_some(())
+        });
+
+        let shown = run_at(&admin, "projection show orders").exits(0);
+        assert_eq!(shown.out.contains("Running/Paused"), is_paused, "{shown:?}");
+        let consumed = run_at(&admin, "psub consume order-1 mailer --limit 1");
+        assert_eq!(consumed.out.contains("Placed"), !is_paused, "{consumed:?}");
+    }
+}

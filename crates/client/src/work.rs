@@ -7,7 +7,7 @@ use annals_proto::annals::v1::ListWorkReply;
 pub enum Halt {
     /// It is suspended or cancelled, until an operator retries it.
     Suspended,
-    /// The responding node was started with the option `pause_work`.
+    /// A member of the cluster has the option `pause_work`.
     Paused,
 }
 
@@ -27,7 +27,7 @@ impl Halt {
         let mut halted = listed.work.iter();
         if halted.any(|work| work.kind == kind && work.name == name) {
             Some(Halt::Suspended)
-        } else if listed.paused {
+        } else if !listed.paused_by.is_empty() {
             Some(Halt::Paused)
         } else {
             None
@@ -48,17 +48,17 @@ mod tests {
 
     #[test]
     fn a_pause_halts_the_work_that_is_not_listed() {
-        let halt_of = |name: &str, paused: bool| {
+        let halt_of = |name: &str, paused_by: Vec<u64>| {
             let work = vec![Work {
                 kind: "erasure".to_owned(),
                 name: "listed".to_owned(),
                 ..Work::default()
             }];
-            Halt::of_listed(&ListWorkReply { work, paused }, "erasure", name)
+            Halt::of_listed(&ListWorkReply { work, paused_by }, "erasure", name)
         };
-        assert_eq!(halt_of("other", false), None);
-        assert_eq!(halt_of("other", true), Some(Halt::Paused));
-        assert_eq!(halt_of("listed", true), Some(Halt::Suspended));
+        assert_eq!(halt_of("other", vec![]), None);
+        assert_eq!(halt_of("other", vec![2]), Some(Halt::Paused));
+        assert_eq!(halt_of("listed", vec![2]), Some(Halt::Suspended));
     }
 
     #[test]

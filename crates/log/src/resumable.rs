@@ -11,7 +11,7 @@
 //!
 //! # Invariants
 //! - Halted work is neither finished nor changed. When it is released, it resumes as it would on a new leader.
-//! - Nothing is written to the log until work is halted.
+//! - Nothing is written to the log until work is halted or paused.
 //!
 //! # Limitations
 //! A crash is attributed only to code that the attempt's future runs, in a poll or through
@@ -41,7 +41,7 @@ use crate::handle::Log;
 /// The time within which work that resumes at a checkpoint reaches the place of its last crash.
 const CHECKPOINT_PROBATION: Duration = Duration::from_secs(5 * 60);
 
-/// The delay after a suspension could not be recorded.
+/// The delay after a suspension or a pause could not be recorded.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A kind of resumable work.
@@ -143,7 +143,7 @@ pub enum Halt {
     Failed,
     /// An operator has cancelled it.
     Cancelled,
-    /// This node has the option `pause_work`, and runs no resumable work.
+    /// A member of the cluster has the option `pause_work`, so no node runs resumable work.
     Paused,
 }
 
@@ -182,7 +182,7 @@ impl fmt::Display for Halt {
             Halt::Crashed => "it is suspended, because it crashed a node repeatedly",
             Halt::Failed => "it is suspended, because it failed repeatedly",
             Halt::Cancelled => "it was cancelled",
-            Halt::Paused => return f.write_str("it is paused by the node's option pause_work"),
+            Halt::Paused => return f.write_str("it is paused by a node's option pause_work"),
         };
         write!(f, "{state}; `annals work retry` resumes it")
     }
@@ -201,7 +201,7 @@ impl Resumable {
     pub fn open(data: &Path, is_paused: bool) -> Resumable {
         if is_paused {
             tracing::warn!(
-                "pause_work is set: this node runs no erasures, scavenges, projections or consumer groups"
+                "pause_work is set: the cluster runs no erasures, scavenges, projections or consumer groups"
             );
         }
         Resumable {

@@ -472,9 +472,9 @@ options! {
     /// automatically. A start that the cluster has missed by more than an hour is skipped.
     scavenge_schedule: Option<String> = None,
 
-    /// Run no erasures, scavenges, projections or consumer groups on this node. Set it on all nodes
-    /// if such work keeps crashing them. Then cancel that work with `annals work cancel`, and remove
-    /// the option.
+    /// Pause all erasures, scavenges, projections and consumer groups of the cluster. Set it on all
+    /// nodes if such work keeps crashing them. Then cancel that work with `annals work cancel`, and
+    /// remove the option.
     pause_work: bool = false,
 
     /// Add 16 random bytes to each event that this node accepts. An erased event leaves its checksum

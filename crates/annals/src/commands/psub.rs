@@ -530,7 +530,7 @@ fn info(info: &SubscriptionInfo, format: Format) -> std::io::Result<()> {
         Some(Halt::Suspended) => {
             output::line("reason      see `annals work ls`; `annals work retry` resumes the group")?
         }
-        Some(Halt::Paused) => output::line("reason      the leader has the option pause_work")?,
+        Some(Halt::Paused) => output::line("reason      a node has the option pause_work")?,
         None => {}
     }
     output::line(&format!(

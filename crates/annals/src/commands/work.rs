@@ -67,8 +67,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let shown = match arguments.command {
         Command::Ls => {
             let listed = maintenance.list_work().await?;
-            if listed.paused {
-                eprintln!("warning: this node runs no such work, because pause_work is set");
+            for node in listed.paused_by {
+                eprintln!(
+                    "warning: no such work runs, because node {node} has the option pause_work"
+                );
             }
             listed.work
         }

@@ -164,7 +164,7 @@ impl Maintenance for Service {
             work: halted
                 .map(|(work, halt)| work_to_proto(work, Some(halt)))
                 .collect(),
-            paused: self.context.config.pause_work,
+            paused_by: halts.paused_by().to_vec(),
         }))
     }
 

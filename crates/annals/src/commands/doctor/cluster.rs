@@ -119,8 +119,7 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
         findings.push(connectors(&all));
     }
     findings.extend(erasures::check(&client).await);
-    findings.extend(work::suspended(&client).await);
-    findings.extend(work::paused(&clients).await);
+    findings.extend(work::check(&client).await);
     findings.extend(providers::check(&clients).await);
     match client.groups().list(None).await {
         Ok(groups) => {
@@ -198,8 +197,8 @@ pub(super) async fn check_from_node(
     if is_admin && let Ok(Ok(all)) = timeout(CONSOLE_TIMEOUT, client.connectors().list()).await {
         findings.push(connectors(&all));
     }
-    if is_operator && let Ok(finding) = timeout(CONSOLE_TIMEOUT, work::suspended(client)).await {
-        findings.extend(finding);
+    if is_operator && let Ok(found) = timeout(CONSOLE_TIMEOUT, work::check(client)).await {
+        findings.extend(found);
     }
     if is_operator
         && let Ok(Ok(groups)) = timeout(CONSOLE_TIMEOUT, client.groups().list(None)).await

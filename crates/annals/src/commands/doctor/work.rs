@@ -2,7 +2,6 @@
 
 use annals_client::{Client, ErrorCode};
 use annals_proto::annals::v1::Work;
-use futures::future::join_all;
 
 use super::{Check, Finding};
 
@@ -14,26 +13,20 @@ const WORK: Check = Check {
     code: ErrorCode::DoctorWork,
 };
 
-/// Checks that no work is suspended.
-pub(super) async fn suspended(client: &Client) -> Option<Finding> {
-    let listed = client.maintenance().list_work().await.ok()?;
-    Some(finding(&listed.work))
-}
-
-/// Finds the members that pause all work. `members` are the reachable ones, with their addresses.
-pub(super) async fn paused(members: &[(String, Client)]) -> Vec<Finding> {
-    let requests = members.iter().map(|(address, client)| async move {
-        let listed = client.maintenance().list_work().await.ok()?;
-        if !listed.paused {
-            return None;
-        }
-        Some(Finding::warn(
+/// Checks that no work is suspended, and that no member pauses all work.
+pub(super) async fn check(client: &Client) -> Vec<Finding> {
+    let Ok(listed) = client.maintenance().list_work().await else {
+        return Vec::new();
+    };
+    let mut findings = vec![finding(&listed.work)];
+    for node in listed.paused_by {
+        findings.push(Finding::warn(
             WORK,
-            format!("{address} runs no erasures, scavenges, projections or consumer groups"),
-            "restart it without pause_work",
-        ))
-    });
-    join_all(requests).await.into_iter().flatten().collect()
+            format!("node {node} pauses all erasures, scavenges, projections and consumer groups"),
+            "restart it without pause_work, or remove it from the cluster if it is lost",
+        ));
+    }
+    findings
 }
 
 fn finding(halted: &[Work]) -> Finding {
