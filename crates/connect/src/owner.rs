@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use crate::access::ConnectorAccess;
 use crate::definition::{ConnectorDefinition, ConnectorRoute, WebhookSettings};
 use crate::erasure::{self, RedactionHints};
-use crate::fault::{ConnectorFault, Result};
+use crate::fault::{ConnectorFault, Result, misconfigured};
 use crate::mapping::EventMapping;
 use crate::metrics::METRICS;
 use crate::monitor::ConnectorMonitor;
@@ -188,6 +188,7 @@ async fn prepare(
     entry: &ConnectorEntry,
 ) -> Result<()> {
     definition.load_conventions(&progress.client).await?;
+    definition.check_categories().map_err(misconfigured)?;
     erasure::record_system(progress, definition, entry).await
 }
 

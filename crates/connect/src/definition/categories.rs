@@ -8,7 +8,7 @@ use annals_client::connectors::EventSelection;
 use annals_client::conventions::{CategoryEnd, CategoryRule};
 use annals_client::{Client, Error};
 
-use super::{ConnectorDefinition, ConnectorRoute, LogSource};
+use super::{ConnectorDefinition, ConnectorRoute, InvalidConnector, LogSource};
 
 impl ConnectorDefinition {
     /// Adapts the definition to the naming conventions of a log. It makes a request only for a sink
@@ -24,6 +24,24 @@ impl ConnectorDefinition {
             source.select_by(in_force.conventions.category());
         }
         Ok(())
+    }
+
+    /// Checks the categories of a sink, after [`ConnectorDefinition::load_conventions`].
+    ///
+    /// # Errors
+    /// No stream can have one of them.
+    pub fn check_categories(&self) -> Result<(), InvalidConnector> {
+        let ConnectorRoute::Sink(source, _) = &self.route else {
+            return Ok(());
+        };
+        let rule = source.category_rule;
+        let mut categories = source.categories.iter();
+        match categories.find(|name| !rule.is_category(name)) {
+            Some(name) => Err(InvalidConnector(format!(
+                "invalid category {name:?}: a category is {rule}. To select streams by a prefix, use `streams`"
+            ))),
+            None => Ok(()),
+        }
     }
 }
 
@@ -74,6 +92,13 @@ mod tests {
         };
         source.select_by(CategoryRule::new("/", end).expect("a valid rule"));
         map(&definition, event(stream, "{}")).is_some()
+    }
+
+    #[test]
+    fn a_category_that_no_stream_can_have_is_rejected() {
+        let check = |source| http_sink(source, "").check_categories();
+        assert!(check("categories = ['order']").is_ok());
+        assert!(check("categories = ['order', 'order-a']").is_err());
     }
 
     #[test]

@@ -75,7 +75,8 @@ async fn respond(client: &Client, request: Request) -> Response<Value> {
             Ok(json!(warnings))
         }
         Request::Entry { definition } => {
-            let entry = parse(&definition)?.entry(client).await?;
+            let definition = parse_for_log(&definition, client).await?;
+            let entry = definition.entry(client).await?;
             Ok(json!(entry))
         }
         Request::ValidatePlace { place } => {
@@ -100,6 +101,7 @@ async fn parse_for_log(
 ) -> Result<ConnectorDefinition, CommandError> {
     let mut definition = parse(definition)?;
     definition.load_conventions(client).await?;
+    definition.check_categories().map_err(usage)?;
     Ok(definition)
 }
 
