@@ -4,17 +4,17 @@ use std::path::Path;
 
 use serde_json::Value;
 
+use crate::support::signed_in::{run, run_with_input};
 use crate::support::{
-    CommandOutput, Running, Serve, annals, eventually, free_ports, get, run, run_with_input,
-    signal, url, wait_ready,
+    CommandOutput, Running, Serve, annals, eventually, free_ports, get, signal, url, wait_ready,
 };
+
+const EXACT_POSITIONS: &str =
+    "it asserts exact positions, which accounts and audit entries would move";
 
 /// Returns the settings of a node on a data directory.
 fn node_on(data: &Path, port: u16) -> Serve {
-    Serve::new(port, data)
-        .insecure()
-        .log_level("warn")
-        .kill_on_drop()
+    Serve::new(port, data).log_level("warn").kill_on_drop()
 }
 
 fn text(path: &Path) -> &str {
@@ -86,7 +86,7 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
     let directory = tempfile::tempdir().expect("a directory");
     let place = directory.path().join("backups");
     let data = directory.path().join("restored");
-    let old = Running::dev(3, &[]);
+    let old = Running::dev_without_accounts(EXACT_POSITIONS, 3, &[]);
     let server = old.url();
     append(&server, "order-1", 300);
     append(&server, "order-2", 300);
@@ -153,7 +153,9 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
         "{again:?}"
     );
 
-    let new = node_on(&data, port).start();
+    let new = node_on(&data, port)
+        .without_accounts(EXACT_POSITIONS)
+        .start();
     assert_eq!(
         hash(&url(port), position),
         incremental["hash"].as_str().expect("a hash")
@@ -174,7 +176,9 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
     );
 
     // A second node is added, which receives everything.
-    let second = node_on(&directory.path().join("second"), port + 1).spawn();
+    let second = node_on(&directory.path().join("second"), port + 1)
+        .without_accounts(EXACT_POSITIONS)
+        .spawn();
     let address = format!("127.0.0.1:{}", port + 1);
     eventually("the node is added", || {
         (new.run(&["cluster", "add", &address]).code == 0).then_some(())
@@ -196,7 +200,7 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
 fn events_up_to_a_position_or_a_time_come_back_and_no_more() {
     let directory = tempfile::tempdir().expect("a directory");
     let place = directory.path().join("backups");
-    let old = Running::dev(1, &[]);
+    let old = Running::dev_without_accounts(EXACT_POSITIONS, 1, &[]);
     let server = old.url();
     // The first event of the log sets its cluster version, so this append ends at position 7.
     append(&server, "a", 6);
@@ -233,7 +237,9 @@ fn events_up_to_a_position_or_a_time_come_back_and_no_more() {
         run(&["verify", "--data", text(&data)]).exits(0);
 
         // Only the records of the restore follow: the old cluster, and the backups without a report.
-        let node = node_on(&data, port).start();
+        let node = node_on(&data, port)
+            .without_accounts(EXACT_POSITIONS)
+            .start();
         assert_eq!(hash(&node.url(), end), hash(&server, end));
         let mut later = node.run(&["all", "read", "-o", "json"]).exits(0).lines();
         later.retain(|event| event["position"].as_u64() > Some(end));
@@ -365,7 +371,7 @@ fn an_interrupted_backup_is_resumed_and_is_none_before_that() {
             "--to",
             text(&place),
             "--server",
-            &server,
+            &node.admin_url(),
         ])
         .spawn()
         .expect("the binary runs");

@@ -10,7 +10,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use crate::support::secure::Certs;
-use crate::support::{CommandOutput, Running, annals, run_with_input};
+use crate::support::signed_in::run_with_input;
+use crate::support::{CommandOutput, Running, annals};
 
 type Objects = Arc<Mutex<BTreeMap<String, Vec<u8>>>>;
 
@@ -173,7 +174,7 @@ fn a_bucket_is_a_place_like_any_other() {
             "-o",
             "json",
             "--server",
-            &node.url(),
+            &node.admin_url(),
         ];
         run(port, &[&arguments[..], more].concat()).exits(0).json()
     };
@@ -263,7 +264,7 @@ fn a_bucket_is_reached_over_tls_by_who_trusts_its_certificate() {
         "-o",
         "json",
         "--server",
-        &node.url(),
+        &node.admin_url(),
     ];
     let full = run_at(&endpoint, &trusting, &create).exits(0).json();
     assert!(!objects.lock().expect("nobody panics").is_empty());

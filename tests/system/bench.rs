@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::{CommandOutput, Running, annals, run, signal};
+use crate::support::{CommandOutput, Policy, Running, annals, run, signal};
 
 /// Runs a measurement of one second.
 #[track_caller]
@@ -30,7 +30,7 @@ const LATENCY: [&str; 5] = ["p50_ms", "p90_ms", "p99_ms", "p999_ms", "max_ms"];
 
 #[test]
 fn each_measurement_reports_its_figures() {
-    let node = Running::dev(1, &[]);
+    let node = Running::dev_with(Policy::WholeLog, 1, &[]);
 
     let unary = bench(
         &node,
@@ -243,7 +243,7 @@ fn an_interrupt_prints_what_was_measured_so_far() {
             "-o",
             "json",
             "--server",
-            &node.url(),
+            &node.app_url(),
         ])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())

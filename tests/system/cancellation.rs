@@ -20,7 +20,7 @@ use prost::Message;
 use uuid::Uuid;
 
 use crate::support::raw::{self, DATA, END_HEADERS, END_STREAM, HEADERS, RST_STREAM, Raw};
-use crate::support::{Running, eventually, get};
+use crate::support::{Account, Running, eventually, get};
 
 /// The HTTP/2 stream of the request. Each request has its own connection.
 const STREAM_ID: u32 = 1;
@@ -327,7 +327,7 @@ fn import(stream: &str) -> Write {
         allow_new_times: true,
     };
     // The fields before and after the events have two bytes each, so the middle is between the events.
-    grpc_write("/annals.v1.Backup/Import", &[batch])
+    grpc_write_as(Account::Administrator, "/annals.v1.Backup/Import", &[batch])
 }
 
 fn http_append(stream: &str) -> Write {
@@ -337,6 +337,7 @@ fn http_append(stream: &str) -> Write {
         raw::field(b":path", format!("/api/streams/{stream}").as_bytes()),
         raw::field(b":authority", b"localhost"),
         raw::field(b"host", b"localhost"),
+        authorization(Account::Application),
         raw::field(b"content-type", b"application/json"),
     ];
     let event = || format!(r#"{{"id":"{}","type":"T","data":{{}}}}"#, Uuid::new_v4());
@@ -347,7 +348,15 @@ fn http_append(stream: &str) -> Write {
     }
 }
 
+fn authorization(account: Account) -> Vec<u8> {
+    raw::field(b"authorization", account.authorization().as_bytes())
+}
+
 fn grpc_write(path: &str, messages: &[impl Message]) -> Write {
+    grpc_write_as(Account::Application, path, messages)
+}
+
+fn grpc_write_as(account: Account, path: &str, messages: &[impl Message]) -> Write {
     let mut frames = Vec::new();
     for message in messages {
         let encoded = message.encode_to_vec();
@@ -358,7 +367,7 @@ fn grpc_write(path: &str, messages: &[impl Message]) -> Write {
         frames.extend([prefix, first_half.to_vec(), second_half.to_vec()]);
     }
     Write {
-        headers: raw::call(path),
+        headers: [raw::call(path), authorization(account)].concat(),
         frames,
     }
 }

@@ -114,7 +114,7 @@ fn a_server_is_asked_for_what_it_has() {
             "--type",
             "T",
             "--server",
-            &node.url(),
+            &node.admin_url(),
             "--",
             stream,
         ])
@@ -122,7 +122,7 @@ fn a_server_is_asked_for_what_it_has() {
     }
     node.run(&["psub", "create", "order-1", "mailer"]).exits(0);
     node.run(&["psub", "create", "order-2", "billing"]).exits(0);
-    let person = Person::new(&node.url());
+    let person = Person::new(&node.admin_url());
     assert_eq!(
         person.offered("annals stream read order"),
         ["order-1", "order-2"]
@@ -170,7 +170,7 @@ fn a_server_is_asked_for_what_it_has() {
     assert_eq!(person.offered("annals erasure status 0f"), [id]);
     // The line takes precedence over the environment.
     let elsewhere = Person::new(&url(crate::support::free_ports(1)));
-    let line = format!("annals stream --server {} read ot", node.url());
+    let line = format!("annals stream --server {} read ot", node.admin_url());
     assert_eq!(elsewhere.offered(&line), ["other-1"]);
 }
 

@@ -81,12 +81,15 @@ async fn authors_survive_a_restore_and_a_catch_up() {
     let node_address = address(restored_port);
     let target = ["--data", text(&data), "--node-address", &node_address];
     run(&[restore, target].concat()).exits(0);
-    let _restored = Serve::new(restored_port, data).kill_on_drop().start();
+    let _restored = Serve::new(restored_port, data)
+        .own_accounts()
+        .kill_on_drop()
+        .start();
 
     // The Raft log of a restored cluster has none of these events, so a new node gets their records.
     let joined_port = restored_port + 1;
     let joining = Serve::new(joined_port, nodes.cluster.path("joined")).join([restored_port]);
-    let _joined = joining.kill_on_drop().spawn();
+    let _joined = joining.own_accounts().kill_on_drop().spawn();
     wait_ready(joined_port);
 
     for port in [restored_port, joined_port] {

@@ -11,16 +11,17 @@ use annals_proto::event_store::client::persistent_subscriptions as groups;
 use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
 use annals_proto::event_store::client::streams::read_req::options as read_options;
 use annals_proto::event_store::client::streams::streams_client::StreamsClient;
-use annals_proto::event_store::client::streams::{ReadReq, read_req};
+use annals_proto::event_store::client::streams::{BatchAppendReq, ReadReq, read_req};
 use annals_proto::event_store::client::{Empty, StreamIdentifier};
 use futures::{StreamExt as _, stream};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Response, Status, Streaming};
 
+use crate::support::signed_in::{get, run};
 use crate::support::{
-    TestCluster, WAIT_TIMEOUT, address, eventually, free_ports, get, run, url, wait_ready,
+    Account, Policy, TestCluster, WAIT_TIMEOUT, address, eventually, free_ports, url, wait_ready,
 };
 
 const STREAM: &str = "orders";
@@ -37,7 +38,7 @@ struct Fixture {
 impl Fixture {
     fn start() -> Fixture {
         let mut nodes = TestCluster::new(3)
-            .insecure()
+            .policy(Policy::WholeLog)
             // Pings would end some of the calls too, but only after half a minute.
             .options(&["keep_alive_interval_ms=600000"]);
         let first = nodes.first();
@@ -91,16 +92,16 @@ impl Fixture {
 
     fn subscribe(&self, port: u16) -> Result<OpenCall, Status> {
         let mut client = StreamsClient::new(self.channel(port));
-        self.open(
-            client.read(read_request(read_options::CountOption::Subscription(
-                Default::default(),
-            ))),
-        )
+        self.open(client.read(Account::Application.request(read_request(
+            read_options::CountOption::Subscription(Default::default()),
+        ))))
     }
 
     fn batch_append(&self, port: u16) -> Result<OpenCall, Status> {
         let mut client = StreamsClient::new(self.channel(port));
-        self.open(client.batch_append(stream::pending()))
+        self.open(
+            client.batch_append(Account::Application.request(stream::pending::<BatchAppendReq>())),
+        )
     }
 
     fn consume(&self, port: u16) -> Result<OpenCall, Status> {
@@ -117,7 +118,10 @@ impl Fixture {
             content: Some(groups::read_req::Content::Options(options)),
         };
         let mut client = PersistentSubscriptionsClient::new(self.channel(port));
-        self.open(client.read(stream::iter([first]).chain(stream::pending())))
+        self.open(
+            client
+                .read(Account::Application.request(stream::iter([first]).chain(stream::pending()))),
+        )
     }
 
     /// Waits for the response headers of a call, and then discards its messages in the background.
@@ -164,7 +168,8 @@ impl Fixture {
 
     /// Reads the stream's event, with these headers.
     fn read(&self, port: u16, headers: &[(&'static str, &'static str)]) -> Code {
-        let mut request = Request::new(read_request(read_options::CountOption::Count(1)));
+        let mut request =
+            Account::Application.request(read_request(read_options::CountOption::Count(1)));
         for (name, value) in headers {
             request
                 .metadata_mut()
@@ -288,8 +293,10 @@ fn event_source(port: u16) -> TcpStream {
     socket
         .set_read_timeout(Some(WAIT_TIMEOUT))
         .expect("a socket");
-    let request =
-        "GET /api/subscribe?from=start HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    let authorization = Account::Application.header();
+    let request = format!(
+        "GET /api/subscribe?from=start HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{authorization}\r\n\r\n"
+    );
     socket
         .write_all(request.as_bytes())
         .expect("the node reads");

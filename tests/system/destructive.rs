@@ -217,7 +217,11 @@ fn every_command_is_known_to_destroy_or_to_keep() {
 
 /// Starts a cluster that has one of everything that can be destroyed.
 fn furnished() -> Running {
-    let nodes = Running::dev(3, &[]);
+    let nodes = Running::dev_without_accounts(
+        "it changes accounts, which the key of the administrator cannot",
+        3,
+        &[],
+    );
     for data in ["1", "2"] {
         nodes
             .run(&["stream", "append", "order-1", "--type", "T", "--data", data])
@@ -388,7 +392,7 @@ fn typed(server: &str, arguments: &str, line: &str) -> (Option<i32>, String) {
 #[test]
 fn at_a_terminal_the_name_is_consent_and_nothing_else_is() {
     let node = Running::dev(1, &[]);
-    let server = node.url();
+    let server = node.app_url();
     for stream in ["order-1", "order-2"] {
         node.run(&["stream", "append", stream, "--type", "T"])
             .exits(0);

@@ -11,12 +11,13 @@ use std::process::Stdio;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{
-    CommandOutput, Running, Serve, address, annals, eventually, free_ports, run, run_with_input,
-};
+use crate::support::signed_in::{run, run_with_input};
+use crate::support::{CommandOutput, Running, Serve, address, annals, eventually, free_ports};
 
 /// The content to erase.
 const MARKER: &str = "ada-7f3a91c2@example.com";
+
+const CHANGES_ACCOUNTS: &str = "it changes accounts, which the key of the administrator cannot";
 
 /// Copies the address into a state, a result and an emitted event.
 const PROFILES: &str = "fromCategory('user').foreachStream().when({
@@ -31,6 +32,7 @@ const ORDERS: &str =
 struct Site {
     node: Running,
     directory: TempDir,
+    why_no_accounts: Option<&'static str>,
 }
 
 impl Site {
@@ -38,6 +40,16 @@ impl Site {
         Site {
             node: Running::dev(1, &[]),
             directory: tempfile::tempdir().expect("a directory"),
+            why_no_accounts: None,
+        }
+    }
+
+    /// Returns a site that has no accounts, also after a restore.
+    fn without_accounts(reason: &'static str) -> Site {
+        Site {
+            node: Running::dev_without_accounts(reason, 1, &[]),
+            directory: tempfile::tempdir().expect("a directory"),
+            why_no_accounts: Some(reason),
         }
     }
 
@@ -140,7 +152,12 @@ impl Site {
             "json",
         ];
         let ran = run(&[&restore[..], more].concat());
-        Restore { ran, data, port }
+        Restore {
+            ran,
+            data,
+            port,
+            why_no_accounts: self.why_no_accounts,
+        }
     }
 
     fn search(&self, more: &[&str]) -> CommandOutput {
@@ -157,6 +174,7 @@ struct Restore {
     ran: CommandOutput,
     data: String,
     port: u16,
+    why_no_accounts: Option<&'static str>,
 }
 
 impl Restore {
@@ -175,11 +193,11 @@ impl Restore {
     }
 
     fn start(&self) -> Running {
-        Serve::new(self.port, &self.data)
-            .insecure()
-            .log_level("warn")
-            .kill_on_drop()
-            .start()
+        let mut serve = Serve::new(self.port, &self.data);
+        if let Some(reason) = self.why_no_accounts {
+            serve = serve.without_accounts(reason);
+        }
+        serve.log_level("warn").kill_on_drop().start()
     }
 
     fn assert_rejected(&self, code: i32, message: &str) {
@@ -286,9 +304,7 @@ fn a_restore_from_before_a_redaction_never_has_the_marker() {
 
     // A node that is added later gets the same log.
     let port = free_ports(1);
-    let second = Serve::new(port, site.path("second"))
-        .insecure()
-        .log_level("warn");
+    let second = Serve::new(port, site.path("second")).log_level("warn");
     let second = second.kill_on_drop().spawn();
     eventually("the node is added", || {
         (node.run(&["cluster", "add", &address(port)]).code == 0).then_some(())
@@ -481,7 +497,7 @@ fn a_backup_that_runs_during_an_erasure_is_listed_and_can_be_restored() {
             "-o",
             "json",
         ])
-        .args(["--server", &site.node.url()])
+        .args(["--server", &site.node.admin_url()])
         .stdout(Stdio::piped())
         .spawn()
         .expect("the binary runs");
@@ -537,7 +553,7 @@ fn the_search_covers_files_that_no_manifest_lists_and_fails_on_damage() {
 
 #[test]
 fn an_import_reports_redacted_events_and_holds_and_skips_their_records() {
-    let site = Site::new();
+    let site = Site::without_accounts(CHANGES_ACCOUNTS);
     for email in ["first@example.com", MARKER, "third@example.com"] {
         site.register("user-1", email);
     }
@@ -563,7 +579,7 @@ fn an_import_reports_redacted_events_and_holds_and_skips_their_records() {
 
     let source = site.node.url();
     for origin in [["--file", &file], ["--from", &source]] {
-        let target = Running::dev(1, &[]);
+        let target = Running::dev_without_accounts(CHANGES_ACCOUNTS, 1, &[]);
         let import = [&["import", "--system"], &origin[..]].concat();
         let rejected = target.run(&import).exits(4);
         assert!(

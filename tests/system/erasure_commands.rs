@@ -4,9 +4,8 @@ use annals_client::connectors::{ConnectorEntry, REPORT, reports};
 use annals_client::{Client, Expected, NewEvent};
 use serde_json::{Value, json};
 
-use crate::support::{
-    CommandOutput, Running, Serve, free_ports, run_with_input, wait_listening, wait_ready,
-};
+use crate::support::signed_in::run_with_input;
+use crate::support::{CommandOutput, Running, Serve, free_ports, wait_listening, wait_ready};
 
 const ID: &str = "0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10";
 
@@ -92,9 +91,8 @@ fn a_manual_copy_has_an_exit_code_of_its_own() {
 #[test]
 fn an_erasure_that_waits_for_a_node_is_pending_at_the_timeout() {
     let directory = tempfile::tempdir().expect("a directory");
-    let serve = |name: &str| Serve::new(free_ports(1), directory.path().join(name)).insecure();
-    let node = serve("voter").bootstrap_alone().set("voters_max=1").spawn();
-    wait_ready(node.port);
+    let serve = |name: &str| Serve::new(free_ports(1), directory.path().join(name));
+    let node = serve("voter").bootstrap_alone().set("voters_max=1").start();
     run(&node, "stream append customer-7 --type Noted").exits(0);
 
     // The learner receives the event, and is down when it is erased.
@@ -112,7 +110,10 @@ fn an_erasure_that_waits_for_a_node_is_pending_at_the_timeout() {
 fn a_hold_rejects_an_erasure_until_it_is_lifted() {
     let node = node_with_events();
     run(&node, "hold place case-17 --prefix customer- --reason r").exits(0);
-    let info = run(&node, "stream info customer-7 -o json").exits(0).json();
+    let info = node
+        .run_as_admin(&["stream", "info", "customer-7", "-o", "json"])
+        .exits(0)
+        .json();
     assert_eq!(info["holds"], json!(["case-17"]));
     assert!(
         run(&node, "hold ls --stream order-1 -o json")
@@ -171,7 +172,7 @@ async fn a_connector_that_is_deleted_during_an_import_may_have_sent_the_next_eve
     import(&node, "customer-7", "2020-01-01T00:00:00Z");
 
     // A worker has reported that it sends all events to a target.
-    let client = Client::from_connection_string(&node.url()).expect("a client");
+    let client = Client::from_connection_string(&node.admin_url()).expect("a client");
     let connectors = client.connectors();
     let applied = connectors.apply("crm", ConnectorEntry::default()).await;
     applied.expect("the connector is created");

@@ -9,7 +9,7 @@ use annals_client::erasures::{CopyStatus, Report, Request, State, Subject};
 use annals_client::{Client, Expected, Lifetime, NewEvent, Projections};
 use serde_json::{Value, json};
 
-use crate::support::{Running, Serve, WAIT_TIMEOUT, free_ports, wait_ready};
+use crate::support::{Policy, Running, Serve, WAIT_TIMEOUT, free_ports, wait_ready};
 
 /// The content that must disappear.
 const SECRET: &str = "ada-7f3a@example.com";
@@ -59,18 +59,21 @@ async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
 struct Fixture {
     nodes: Running,
     client: Client,
+    admin: Client,
     projections: Projections,
 }
 
 impl Fixture {
     fn start(nodes: u16) -> Fixture {
-        Fixture::of(Running::dev(nodes, &[]))
+        Fixture::of(Running::dev_with(Policy::WholeLog, nodes, &[]))
     }
 
     fn of(nodes: Running) -> Fixture {
-        let client = Client::from_connection_string(&nodes.url()).expect("a valid address");
+        let client = Client::from_connection_string(&nodes.app_url()).expect("a valid address");
+        let admin = Client::from_connection_string(&nodes.admin_url()).expect("a valid address");
         Fixture {
             nodes,
+            admin,
             projections: client.projections(),
             client,
         }
@@ -155,7 +158,7 @@ impl Fixture {
     async fn erase(&self, subject: Subject, rebuild: bool) -> Report {
         let mut request = Request::new(subject, "a test");
         request.rebuild = rebuild;
-        let started = self.client.erasures().start(&request).await;
+        let started = self.admin.erasures().start(&request).await;
         self.finished(started.expect("started")).await
     }
 
@@ -164,7 +167,7 @@ impl Fixture {
     }
 
     async fn retry(&self, report: &Report, rebuild: bool) -> Report {
-        let retried = self.client.erasures().retry(report.id, rebuild).await;
+        let retried = self.admin.erasures().retry(report.id, rebuild).await;
         self.finished(retried.expect("retried")).await
     }
 
@@ -174,7 +177,7 @@ impl Fixture {
         while !report.job_finished {
             assert!(began.elapsed() < 2 * WAIT_TIMEOUT, "{:#?}", report.copies);
             tokio::time::sleep(Duration::from_millis(50)).await;
-            let status = self.client.erasures().status(report.id).await;
+            let status = self.admin.erasures().status(report.id).await;
             report = status.expect("a report");
         }
         report
@@ -304,7 +307,7 @@ async fn a_partition_that_lacks_truncated_events_is_flagged_as_incomplete() {
     truncated.await.expect("truncated");
 
     let request = Request::new(Subject::positions([secret]), "a test");
-    let preview = cluster.client.erasures().preview(&request).await;
+    let preview = cluster.admin.erasures().preview(&request).await;
     let preview = preview.expect("a preview");
     let expected = row(&preview.copies, STATES, "p").expect("a row");
     assert!(expected.detail.contains("incomplete"), "{expected:?}");
@@ -401,7 +404,14 @@ async fn an_event_is_followed_through_links_and_earlier_scripts() {
         ("team-3", "0@user-2"),
     ] {
         let link = NewEvent::new("$>", false, target);
-        last = cluster.append_event(stream, link).await;
+        // Only an administrator may link to an entry of an index.
+        let author = if target.contains("$ce-") {
+            &cluster.admin
+        } else {
+            &cluster.client
+        };
+        let appended = author.append(stream, Expected::Any, vec![link]).await;
+        last = appended.expect("appended").position.expect("a position");
     }
     cluster.wait(&["teams", "one", "unrelated"], last).await;
     assert_eq!(cluster.seen("teams", "team-2").await, json!([SECRET]));
@@ -511,7 +521,6 @@ async fn a_large_state_is_corrected_on_a_full_disk() {
     let port = free_ports(1);
     let start = |reserve: u64| {
         let node = Serve::new(port, directory.path())
-            .insecure()
             .bootstrap_alone()
             .set(&format!("disk_reserve_bytes={reserve}"))
             .spawn();
@@ -519,6 +528,7 @@ async fn a_large_state_is_corrected_on_a_full_disk() {
     };
     let cluster = start(1 << 20);
     wait_ready(port);
+    Policy::WholeLog.ensure(port);
     let large = and(&by_stream(), "s.padding = 'x'.repeat(200000);");
     cluster.create("p", &format!("{large}.outputState()")).await;
     cluster.create("whole", &collecting("fromAll()")).await;

@@ -11,7 +11,7 @@ use annals_client::{
 };
 use annals_es::{Annals, Decider, Kurrent, Repository, SavedState, Snapshot, Store as _};
 use serde::{Deserialize, Serialize};
-use tonic::metadata::MetadataMap;
+
 use tonic::transport::Endpoint;
 
 use crate::support::Running;
@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start() -> (Running, Client) {
     let node = Running::dev(1, &[]);
-    let client = Client::from_connection_string(&node.url()).expect("a valid URL");
+    let client = Client::from_connection_string(&node.app_url()).expect("a valid URL");
     (node, client)
 }
 
@@ -35,7 +35,8 @@ async fn append(client: &Client, stream: &str, data: &[&str]) -> Vec<u64> {
     positions
 }
 
-async fn redact(client: &Client, positions: &[u64]) {
+async fn redact(node: &Running, positions: &[u64]) {
+    let client = Client::from_connection_string(&node.admin_url()).expect("a valid URL");
     let request = Request::new(Subject::positions(positions.to_vec()), "ticket 12");
     client.erasures().start(&request).await.expect("accepted");
 }
@@ -97,13 +98,13 @@ async fn parked_count(client: &Client, group: &Group) -> i64 {
 
 #[tokio::test]
 async fn a_group_discards_redacted_events_and_ignores_their_nacks() {
-    let (_node, client) = start();
+    let (node, client) = start();
     for (source, stream) in [("order-1", "order-1"), ("$ce-invoice", "invoice-1")] {
         let positions = append(&client, stream, &["in flight", "waiting", "kept"]).await;
         let (group, mut consumer) = consume(&client, source).await;
         let in_flight = receive(&mut consumer, "in flight").await;
 
-        redact(&client, &positions[..2]).await;
+        redact(&node, &positions[..2]).await;
         consumer
             .nack(&in_flight, NackAction::Park, "it says: in flight")
             .await
@@ -134,7 +135,7 @@ async fn a_group_discards_redacted_events_and_ignores_their_nacks() {
 
 #[tokio::test]
 async fn a_redacted_parked_event_is_neither_counted_nor_replayed() {
-    let (_node, client) = start();
+    let (node, client) = start();
     let data = ["first", "second", "third"];
     let positions = append(&client, "order-1", &data).await;
     let (group, mut consumer) = consume(&client, "order-1").await;
@@ -150,7 +151,7 @@ async fn a_redacted_parked_event_is_neither_counted_nor_replayed() {
     })
     .await;
 
-    redact(&client, &positions[..2]).await;
+    redact(&node, &positions[..2]).await;
     eventually("their links are redacted", async || {
         parked_count(&client, &group).await == 1
     })
@@ -166,14 +167,14 @@ async fn a_redacted_parked_event_is_neither_counted_nor_replayed() {
 
 #[tokio::test]
 async fn a_load_ignores_the_snapshots_from_before_a_redaction() {
-    let (_node, client) = start();
+    let (node, client) = start();
     let snapshots = client.snapshots("cart");
     append(&client, "order-1", &["first"]).await;
     snapshots.save("order-1", 0, "early").await.expect("saved");
     let positions = append(&client, "order-1", &["secret", "third"]).await;
     snapshots.save("order-1", 2, "secret").await.expect("saved");
     let before = append(&client, "other-1", &["later"]).await[0];
-    redact(&client, &positions[..1]).await;
+    redact(&node, &positions[..1]).await;
 
     for as_of in [None, Some(Place::Position(before))] {
         let load = Query {
@@ -193,9 +194,9 @@ async fn a_load_ignores_the_snapshots_from_before_a_redaction() {
 
 #[tokio::test]
 async fn a_read_of_the_past_reports_a_redaction_only_if_it_lacks_the_event() {
-    let (_node, client) = start();
+    let (node, client) = start();
     let positions = append(&client, "order-1", &["first", "secret", "third"]).await;
-    redact(&client, &positions[1..2]).await;
+    redact(&node, &positions[1..2]).await;
 
     for (as_of, missing) in [(positions[0], None), (positions[2], Some(positions[1]))] {
         let past = Query {
@@ -227,14 +228,14 @@ async fn a_stalled_read_does_not_send_the_page_that_it_had_prepared() {
         .connect()
         .await
         .expect("connects");
-    let slow = Client::on_channel(channel, MetadataMap::new());
+    let slow = Client::on_channel(channel, client.headers());
     let mut reading = slow
         .events()
         .read(&query("order-1"))
         .await
         .expect("it exists");
     tokio::time::sleep(Duration::from_secs(1)).await;
-    redact(&client, &[positions[REDACTED]]).await;
+    redact(&node, &[positions[REDACTED]]).await;
 
     let mut received = Vec::new();
     while let Some(item) = reading.next().await.expect("the read continues") {
@@ -285,19 +286,19 @@ async fn note(notes: &Repository<Notes, Annals>, text: &'static str) -> u64 {
 
 #[tokio::test]
 async fn commands_continue_after_the_last_event_or_all_events_were_redacted() {
-    let (_node, client) = start();
+    let (node, client) = start();
 
     // Each command tries to save a snapshot, which the server rejects after a redaction.
     let notes = Repository::<Notes, _>::new(Annals::new(client.clone())).snapshots(0);
     let first = note(&notes, "first").await;
     let second = note(&notes, "second").await;
 
-    redact(&client, &[second]).await;
+    redact(&node, &[second]).await;
     let third = note(&notes, "third").await;
     let loaded = notes.load("1").await.expect("loaded");
     assert_eq!(loaded.state.0, ["first", "third"]);
 
-    redact(&client, &[first, third]).await;
+    redact(&node, &[first, third]).await;
     let done = notes.execute("1", &"fourth").await.expect("executed");
     assert_eq!(done.state.0, ["fourth"]);
     assert_eq!(done.revision, Some(3));
@@ -305,14 +306,14 @@ async fn commands_continue_after_the_last_event_or_all_events_were_redacted() {
 
 #[tokio::test]
 async fn a_view_that_an_erasure_has_redacted_is_computed_from_the_remaining_events() {
-    let (_node, client) = start();
+    let (node, client) = start();
     let store = Annals::new(client.clone());
     let notes = Repository::<Notes, _>::new(store.clone()).inline("all", Notes::clone);
     note(&notes, "first").await;
     let secret = note(&notes, "secret").await;
 
     // The only view that has the event precedes it in the log.
-    redact(&client, &[secret]).await;
+    redact(&node, &[secret]).await;
     eventually("the view is redacted", async || {
         let end = store.end("view-all-notes-1").await.expect("read");
         end.erased_through == Some(1)
@@ -324,7 +325,7 @@ async fn a_view_that_an_erasure_has_redacted_is_computed_from_the_remaining_even
 
 #[tokio::test]
 async fn a_snapshot_in_an_ordinary_stream_can_replace_a_redacted_one() {
-    let (_node, client) = start();
+    let (node, client) = start();
     let store = Kurrent::new(client.clone());
     append(&client, "order-1", &["first", "second"]).await;
     let saved = |through| SavedState {
@@ -340,7 +341,7 @@ async fn a_snapshot_in_an_ordinary_stream_can_replace_a_redacted_one() {
         .await
         .expect("read")
         .expect("a snapshot");
-    redact(&client, &[stored.position.get()]).await;
+    redact(&node, &[stored.position.get()]).await;
 
     store
         .save_snapshot("order-1", "cart", saved(0))

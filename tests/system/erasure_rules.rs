@@ -9,7 +9,8 @@ use annals_client::system_streams::{NamePattern, TABLE, UNLISTED};
 use annals_server::verify::search::{FILE_TYPES, column_families, file_type};
 use serde_json::json;
 
-use crate::support::{CommandOutput, Running, eventually, run, run_with_input};
+use crate::support::signed_in::{run, run_with_input};
+use crate::support::{CommandOutput, Running, eventually};
 
 const RULES: &str = include_str!("../../docs/reference/erasure-rules.md");
 

@@ -1,6 +1,7 @@
 //! `annals psub` on a real node. Tests with the official clients cover consumers.
 
-use crate::support::{Running, eventually, get, run, url};
+use crate::support::signed_in::{metrics_with_names, run};
+use crate::support::{Running, eventually, url};
 
 #[test]
 fn a_group_is_defined_listed_shown_and_deleted() {
@@ -32,7 +33,10 @@ fn a_group_is_defined_listed_shown_and_deleted() {
     ])
     .exits(0);
 
-    let groups = node.run(&["psub", "ls", "-o", "json"]).exits(0).lines();
+    let groups = node
+        .run_as_admin(&["psub", "ls", "-o", "json"])
+        .exits(0)
+        .lines();
     let names: Vec<_> = groups
         .iter()
         .map(|group| (group["source"].as_str(), group["group"].as_str()))
@@ -69,7 +73,7 @@ fn a_group_is_defined_listed_shown_and_deleted() {
         (info["waiting"] == 1 && info["newest"] == "0").then_some(())
     });
     eventually("the group is in the metrics", || {
-        let metrics = get(node.port, "/metrics").body;
+        let metrics = metrics_with_names(node.port);
         metrics
             .contains("annals_group_lag_events{group=\"mailer\",source=\"orders-1\"} 1")
             .then_some(())

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::support::{CommandOutput, Running, run, run_with_input, signal};
+use crate::support::signed_in::{run, run_with_input};
+use crate::support::{CommandOutput, Running, signal};
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("UTF-8")
@@ -42,7 +43,10 @@ fn events(node: &Running) -> Vec<Value> {
     };
     let mut events: Vec<Value> = read.into_iter().filter(own).collect();
     for event in &mut events {
-        event.as_object_mut().expect("an object").remove("position");
+        let fields = event.as_object_mut().expect("an object");
+        fields.remove("position");
+        // The author of an imported event is the account that has imported it.
+        fields.remove("createdBy");
     }
     events
 }
@@ -63,7 +67,7 @@ fn a_history_moves_from_one_server_to_another_with_order_ids_and_times() {
     let arguments = [
         "import",
         "--from",
-        &old.url(),
+        &old.admin_url(),
         "--state",
         text(&state),
         "-o",
@@ -90,7 +94,7 @@ fn a_history_moves_from_one_server_to_another_with_order_ids_and_times() {
     assert_eq!(events(&new), events(&old));
 
     // An import from the beginning doubles nothing.
-    let again = report(new.run(&["import", "--from", &old.url(), "-o", "json"]));
+    let again = report(new.run(&["import", "--from", &old.admin_url(), "-o", "json"]));
     assert_eq!(
         (&again["someWereThere"], &again["events"]),
         (&json!(true), &json!(moved.len() + 1))

@@ -8,8 +8,9 @@ use serde_json::Value;
 use tonic::Code;
 
 use crate::support::secure::{self, Certs, Forged};
+use crate::support::signed_in::run;
 use crate::support::{
-    CommandOutput, Serve, TestCluster, address, eventually, free_ports, http, run, url,
+    CommandOutput, Serve, TestCluster, address, eventually, free_ports, http, url,
 };
 
 /// Nodes without a list of initial members. Each is identified by the number in its name, `node-0`.
@@ -32,7 +33,7 @@ impl Fixture {
     }
 
     fn with(ports: &[u16], arguments: impl Fn(usize) -> Vec<String>) -> Fixture {
-        let cluster = TestCluster::without_bootstrap(0).insecure();
+        let cluster = TestCluster::without_bootstrap(0);
         let mut nodes = Fixture { cluster };
         for (place, port) in ports.iter().enumerate() {
             nodes.add_at(*port, &arguments(place));
@@ -907,7 +908,7 @@ fn a_node_that_started_a_second_cluster_stops_when_its_old_cluster_calls_and_can
     // Its events can be exported at another address, where no cluster calls it.
     let data = nodes.cluster.data(nodes.port(0));
     std::fs::remove_file(data.join("outdated")).expect("the directory was marked");
-    let mut moved = Serve::new(free_ports(1), &data).insecure().start();
+    let mut moved = Serve::new(free_ports(1), &data).start();
     let events = moved
         .run(&["stream", "read", "s", "-o", "json"])
         .exits(0)

@@ -11,8 +11,9 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 
 use crate::support::secure::{self, Certs};
+use crate::support::signed_in::run;
 use crate::support::{
-    CommandOutput, Running, Serve, TestCluster, address, eventually, free_ports, get, run, url,
+    Account, CommandOutput, Running, Serve, TestCluster, address, eventually, free_ports, get, url,
     wait_listening, wait_ready,
 };
 
@@ -24,7 +25,7 @@ struct Voters {
 impl Voters {
     fn start(size: u16) -> Voters {
         Voters {
-            cluster: TestCluster::new(size).insecure().start(),
+            cluster: TestCluster::new(size).start(),
         }
     }
 
@@ -140,7 +141,7 @@ fn a_drained_leader_is_out_of_the_way_until_it_is_resumed() {
             "-o",
             "json",
             "--server",
-            &voters.url(leader),
+            &Account::Application.sign_in(&voters.url(leader)),
         ])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -283,7 +284,7 @@ fn restarts_wait_for_each_other_and_for_voters_that_are_down() {
     };
     voters.drain(first, "60s").exits(0);
     // The second drain waits while the first node is restarted.
-    let url = voters.url(second);
+    let url = Account::Administrator.sign_in(&voters.url(second));
     let waiting = crate::support::annals()
         .args([
             "node",
@@ -377,7 +378,9 @@ fn a_node_that_is_told_to_terminate_keeps_others_from_being_drained() {
 fn what_is_no_member_has_nothing_to_drain() {
     let port = free_ports(1);
     let directory = tempfile::tempdir().expect("a directory");
-    let _node = Serve::new(port, directory.path()).insecure().spawn();
+    let _node = Serve::new(port, directory.path())
+        .without_accounts("a node outside a cluster has none")
+        .spawn();
     wait_listening(port);
     let ran = run(&["node", "drain", "--server", &url(port)]).exits(0);
     assert!(ran.out.contains("there is nothing to drain"), "{}", ran.out);
@@ -417,7 +420,7 @@ fn whoever_has_the_nodes_token_operates_it_over_loopback_and_no_more() {
     );
     ran(locally(&data, port, &["check"])).exits(0);
 
-    run(&["node", "drain", "--server", &url(port)]).exits(1);
+    crate::support::run(&["node", "drain", "--server", &url(port)]).exits(1);
     assert_eq!(
         get(port, "/readyz").status,
         200,

@@ -7,6 +7,7 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
+use crate::support::signed_in::metrics_with_names;
 use crate::support::{Running, Serve, annals, eventually, free_ports, get, http, signal};
 
 fn messages(lines: &[Value]) -> Vec<&str> {
@@ -112,7 +113,7 @@ fn new_lines_are_printed_as_they_come() {
             "-o",
             "json",
             "--server",
-            &node.url(),
+            &node.admin_url(),
         ])
         .stdout(Stdio::piped())
         .spawn()
@@ -141,7 +142,6 @@ fn the_level_is_read_again_on_sighup_and_what_is_wrong_changes_nothing() {
     write("log = \"info\"\n");
     let data = tempfile::tempdir().expect("a directory");
     let node = Serve::new(free_ports(1), data.path())
-        .insecure()
         .bootstrap_alone()
         .flag("--config", &config)
         .kill_on_drop()
@@ -307,7 +307,7 @@ fn dashboards_of_other_products_find_their_names() {
     node.run(&["psub", "create", "$all", "audit"]).exits(0);
     node.run(&["stream", "read", "orders-1"]).exits(0);
     let text = eventually("groups tell where they stand", || {
-        let text = get(node.port, "/metrics").body;
+        let text = metrics_with_names(node.port);
         let both = ["event_number{", "event_commit_position{"]
             .map(|name| text.contains(&format!("last_known_{name}")));
         (both == [true, true]).then_some(text)

@@ -8,7 +8,8 @@ use std::process::Stdio;
 
 use serde_json::json;
 
-use crate::support::{Running, annals, eventually, get, http, run_with_input};
+use crate::support::signed_in::{get, run_with_input};
+use crate::support::{Running, annals, eventually, http};
 
 #[test]
 fn a_stream_is_written_read_hidden_and_ended() {
@@ -223,7 +224,7 @@ fn a_tail_prints_events_as_they_come() {
             "-o",
             "json",
             "--server",
-            &node.url(),
+            &node.admin_url(),
         ])
         .stdout(Stdio::piped())
         .spawn()
@@ -304,7 +305,7 @@ fn a_subscription_is_told_when_the_node_stops() {
             "--from",
             "start",
             "--server",
-            &node.url(),
+            &node.app_url(),
         ])
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -422,7 +423,11 @@ fn what_is_no_grpc_call_is_told_so() {
 
 #[test]
 fn what_happens_is_counted() {
-    let node = Running::dev(1, &[]);
+    let node = Running::dev_without_accounts(
+        "it counts all appended events, which would include accounts and audit entries",
+        1,
+        &[],
+    );
     node.run(&["stream", "append", "s", "--type", "T", "--data", "1"])
         .exits(0);
     node.run(&["stream", "read", "s"]).exits(0);

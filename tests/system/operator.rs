@@ -11,7 +11,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::support::secure::{self, Certs, Forged, Identity};
-use crate::support::{CommandOutput, Running, annals, run, url};
+use crate::support::signed_in::run;
+use crate::support::{CommandOutput, Running, annals, url};
 
 /// A user with a configuration directory of their own.
 struct Person(TempDir);
@@ -40,7 +41,11 @@ impl Person {
 
 #[test]
 fn a_context_is_where_commands_go() {
-    let node = Running::dev(1, &[]);
+    let node = Running::dev_without_accounts(
+        "it uses bare addresses, and a context cannot have credentials in its address",
+        1,
+        &[],
+    );
     let person = Person::new();
     let nobody = url(crate::support::free_ports(1));
     person
@@ -204,10 +209,10 @@ fn is_one_failure(found: &[Value], code: &str, words: &str) {
 #[test]
 fn the_doctor_looks_at_certificates_also_at_those_that_are_rejected() {
     let directory = tempfile::tempdir().expect("a directory");
-    let certs = Certs::new("127.0.0.1", "ann");
+    let certs = Certs::new("127.0.0.1", "admin");
     let node = secure::one(&certs, directory.path());
     let (code, findings) = found(
-        &certs.url_as(node.port, &certs.of("user-ann")),
+        &certs.url_as(node.port, &certs.of("user-admin")),
         "certificate",
     );
     assert_eq!(code, 0, "{findings:#?}");

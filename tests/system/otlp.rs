@@ -31,7 +31,8 @@ use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use tokio::runtime::Runtime;
 use tonic::{Request, Response, Status};
 
-use crate::support::{TestCluster, annals, eventually, free_ports, get, run, url};
+use crate::support::signed_in::run;
+use crate::support::{Account, TestCluster, annals, eventually, free_ports, get, url};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const PARENT: &str = "b7ad6b7169203331";
@@ -132,7 +133,6 @@ struct Served {
 impl Served {
     fn start(arguments: &[&str], environment: &[(&str, &str)]) -> Served {
         let cluster = TestCluster::new(1)
-            .insecure()
             .args(arguments)
             .envs(environment)
             .start();
@@ -170,7 +170,7 @@ impl Served {
         let frames = frames.map(|content| AppendReq {
             content: Some(content),
         });
-        let mut request = Request::new(futures::stream::iter(frames));
+        let mut request = Account::Application.request(futures::stream::iter(frames));
         let parent = format!("00-{TRACE}-{PARENT}-01").parse().expect("a header");
         request.metadata_mut().insert("traceparent", parent);
         request

@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
-use crate::support::{CommandOutput, Running, eventually, run, run_with_input};
+use crate::support::signed_in::{run, run_with_input};
+use crate::support::{CommandOutput, Policy, Running, eventually};
 
 const COUNT: &str = "fromStream('s').when({\n  $init: () => ({ n: 0 }),\n  A: (s, e) => { s.n += e.data.by; },\n});\n";
 
@@ -82,7 +83,7 @@ fn the_scripts_of_the_documentation_make_what_it_says() {
 
 #[test]
 fn behaviour_111_a_server_makes_the_same_of_the_scripts_of_the_documentation() {
-    let node = Running::dev(1, &[]);
+    let node = Running::dev_with(Policy::WholeLog, 1, &[]);
     node.run(&[
         "import",
         "--file",
@@ -225,7 +226,7 @@ fn scripts_are_tried_in_the_time_zone_of_servers() {
 
 #[test]
 fn events_are_read_from_a_server_as_the_script_selects_them() {
-    let node = Running::dev(1, &[]);
+    let node = Running::dev_with(Policy::WholeLog, 1, &[]);
     for (stream, event_type) in [
         ("order-1", "A"),
         ("other-1", "A"),
@@ -303,7 +304,7 @@ fn events_are_read_from_a_server_as_the_script_selects_them() {
 
 #[test]
 fn a_dry_run_partitions_links_as_the_server_does() {
-    let node = Running::dev(1, &[]);
+    let node = Running::dev_with(Policy::WholeLog, 1, &[]);
     let directory = tempfile::tempdir().expect("a directory");
     let script = directory.path().join("script.js");
     let handlers = "{ A: (s, e) => [e.streamId, e.category, e.linkMetadata.$o] }";
@@ -316,7 +317,7 @@ fn a_dry_run_partitions_links_as_the_server_does() {
     // The same events in the node and in a file.
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
-        let client = annals_client::Client::from_connection_string(&node.url()).expect("valid");
+        let client = annals_client::Client::from_connection_string(&node.app_url()).expect("valid");
         for (stream, event_type, data) in [
             ("src", "A", "{}"),
             ("k-a", "$>", "0@src"),

@@ -97,7 +97,11 @@ fn unsupported_data_and_backups_are_rejected_unchanged() {
 fn the_exports_of_an_unsupported_program_are_imported() {
     let kept = KeptFiles::unpack(UNSUPPORTED);
     for (file, has_accounts) in [("export.ndjson", false), ("system.ndjson", true)] {
-        let node = Running::dev(1, &[]);
+        let node = Running::dev_without_accounts(
+            "it changes accounts, which the key of the administrator cannot",
+            1,
+            &[],
+        );
         let file = kept.path(file);
         // The log was scavenged.
         let mut import = vec!["import", "--allow-incomplete", "--file", &file];
@@ -125,7 +129,11 @@ fn the_data_of_every_release_is_read_raised_and_written() {
         run(&["backup", "verify", "--from", &kept.path("backups")]).exits(0);
         run(&["verify", "--data", &data]).exits(0);
 
-        let node = Running::dev(1, &["--data", &data]);
+        let node = Running::dev_without_accounts(
+            "the accounts and the policy are those of the kept data",
+            1,
+            &["--data", &data],
+        );
         check_events(&node);
         node.run(&["psub", "consume", "order-1", "mailer", "--limit", "2"])
             .exits(0);

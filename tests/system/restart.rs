@@ -15,7 +15,7 @@ const READ_BYTES_MAX: u64 = 40 * MIB;
 
 fn start(data: &Path, port: u16) -> Running {
     Serve::new(port, data)
-        .insecure()
+        .without_accounts("each lookup of an account can load a block with one large event")
         .log_level("warn")
         .bootstrap_alone()
         .start()

@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{
-    Running, Serve, eventually, get, leader, pid, run, run_with_input, signal, url,
-};
+use crate::support::signed_in::{run, run_with_input};
+use crate::support::{Running, Serve, eventually, get, leader, pid, signal, url};
 
 /// Returns the last scavenge as a node reports it.
 fn scavenge(port: u16) -> Option<Value> {
@@ -36,10 +35,13 @@ fn verified(data: &Path) -> (String, Value) {
 
 #[test]
 fn a_scavenge_goes_on_when_its_leader_is_killed_and_all_nodes_come_to_the_same() {
+    let reason =
+        "the nodes stop one by one with equal logs, which a late audit entry would prevent";
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().to_str().expect("UTF-8");
     // Slow enough to be still running when the leader is killed.
-    let nodes = Running::dev(
+    let nodes = Running::dev_without_accounts(
+        reason,
         3,
         &["--data", data, "--set", "scavenge_bytes_per_second=400000"],
     );
@@ -108,7 +110,10 @@ fn a_scavenge_goes_on_when_its_leader_is_killed_and_all_nodes_come_to_the_same()
 
     let number = first - nodes.port + 1;
     let data = directory.path().join(format!("node-{number}"));
-    let restarted = Serve::new(first, data).insecure().bootstrap(ports).start();
+    let restarted = Serve::new(first, data)
+        .without_accounts(reason)
+        .bootstrap(ports)
+        .start();
     for port in ports {
         let told = eventually("every node has applied its end", || {
             scavenge(port).filter(|status| status["phase"] == "completed")

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use jsonschema::Validator;
 use serde_json::Value;
 
+use crate::support::signed_in::{run, run_with_input};
 use crate::support::{
-    CommandOutput, Running, Serve, eventually, free_ports, run, run_with_input, url,
-    wait_listening, wait_ready,
+    CommandOutput, Policy, Running, Serve, eventually, free_ports, url, wait_listening, wait_ready,
 };
 
 /// The output of a command, as documented on the page.
@@ -217,7 +217,7 @@ impl Node {
         let port = free_ports(1);
         let data = directory.join(name);
         let mut serve = Serve::new(port, &data)
-            .insecure()
+            .without_accounts("it changes accounts, which the key of the administrator cannot")
             .node_name(name)
             .log_to(directory.join(format!("{name}.log")));
         if !more.is_empty() {
@@ -715,7 +715,7 @@ fn of_members(commands: &mut Commands, directory: &Path) {
 }
 
 fn measurements(commands: &mut Commands) {
-    let node = Running::dev(1, &[]);
+    let node = Running::dev_with(Policy::WholeLog, 1, &[]);
     let server = node.url();
     let short = ["--seconds", "1", "--warm-up", "0"];
     commands.at(

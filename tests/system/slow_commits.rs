@@ -88,8 +88,10 @@ async fn pipelined_appends_keep_their_order_while_the_leader_loses_and_regains_i
 #[tokio::test(flavor = "multi_thread")]
 async fn pipelined_appends_keep_their_order_in_a_new_cluster_and_when_forwarded() {
     const COUNT: usize = 400;
-    // With accounts, creating them would be the first append. A node without accounts ignores credentials.
-    let cluster = TestCluster::new(3).insecure().start();
+
+    let cluster = TestCluster::new(3)
+        .without_accounts("creating them would be the first append")
+        .start();
     let (leader, followers) = roles(&cluster);
     let nodes = [leader, followers[0], followers[1]];
     let calls = nodes.map(|port| tokio::spawn(pipeline(port, COUNT, Duration::ZERO)));

@@ -1,17 +1,20 @@
 //! Shared test support: runs the real binary, starts nodes and sends HTTP requests to them.
 //!
 //! [`TestCluster`] runs a cluster, and [`launcher`] single processes.
-//! [`Account`] signs in. [`secure`] adds certificates and TLS. [`oidc`] mints tokens.
+//! Nodes have the accounts of [`Account`] and a [`Policy`], and [`signed_in`] calls them.
+//! [`secure`] adds certificates and TLS. [`oidc`] mints tokens.
 //! [`raw`] writes HTTP/2 frames by hand.
 
 mod accounts;
 mod cluster;
 mod launcher;
 pub(crate) mod oidc;
+mod policy;
 mod ports;
 mod programs;
 pub(crate) mod raw;
 pub(crate) mod secure;
+pub(crate) mod signed_in;
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -27,6 +30,7 @@ pub(crate) use cluster::TestCluster;
 pub(crate) use launcher::{
     Running, Serve, address, dev_command, signal, url, wait_listening, wait_ready,
 };
+pub(crate) use policy::Policy;
 pub(crate) use ports::{free_ports, release_ports};
 pub(crate) use programs::annals_path;
 
@@ -162,7 +166,7 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) 
     }
 }
 
-/// Returns the output of `annals cluster status` for a node without TLS and accounts, if it succeeds.
+/// Returns the output of `annals cluster status` for a node without TLS, if it succeeds.
 pub(crate) fn status(port: u16) -> Option<Value> {
     let output = run(&["cluster", "status", "-o", "json", "--server", &url(port)]);
     (output.code == 0).then(|| output.json())
@@ -170,7 +174,7 @@ pub(crate) fn status(port: u16) -> Option<Value> {
 
 /// Returns the process id of a node that `annals dev` has started.
 pub(crate) fn pid(port: u16) -> u32 {
-    let pid = get(port, "/stats").json()["proc"]["id"].as_u64();
+    let pid = signed_in::get(port, "/stats").json()["proc"]["id"].as_u64();
     u32::try_from(pid.expect("a pid")).expect("a pid")
 }
 
@@ -222,24 +226,41 @@ impl HttpResponse {
 
 /// Sends a request over HTTP/1.1. Returns `None` if there is no response.
 pub(crate) fn http(port: u16, method: &str, path: &str, headers: &[&str]) -> Option<HttpResponse> {
+    send_request(connect(port)?, method, path, headers)
+}
+
+fn connect(port: u16) -> Option<TcpStream> {
     let stream = TcpStream::connect(("127.0.0.1", port)).ok()?;
     stream.set_read_timeout(Some(WAIT_TIMEOUT)).ok()?;
-    send_request(stream, method, path, headers)
+    Some(stream)
 }
 
 /// Sends a request on an open connection.
 pub(crate) fn send_request(
-    mut stream: impl Read + Write,
+    stream: impl Read + Write,
     method: &str,
     path: &str,
     headers: &[&str],
 ) -> Option<HttpResponse> {
-    let headers: String = headers
+    send_request_with_body(stream, method, path, headers, "")
+}
+
+fn send_request_with_body(
+    mut stream: impl Read + Write,
+    method: &str,
+    path: &str,
+    headers: &[&str],
+    body: &str,
+) -> Option<HttpResponse> {
+    let mut headers: String = headers
         .iter()
         .map(|header| format!("{header}\r\n"))
         .collect();
+    if !body.is_empty() {
+        headers += &format!("content-length: {}\r\n", body.len());
+    }
     let request = format!(
-        "{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{headers}\r\n"
+        "{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{headers}\r\n{body}"
     );
     stream.write_all(request.as_bytes()).ok()?;
     let mut text = Vec::new();

@@ -3,9 +3,10 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use crate::support::signed_in::run;
 use crate::support::{
-    CommandOutput, Running, Serve, TestCluster, address, annals, dev_command, eventually,
-    free_ports, get, leader, pid, run, signal, status, url, wait_listening, wait_ready,
+    Account, CommandOutput, Policy, Running, Serve, TestCluster, address, annals, dev_command,
+    eventually, free_ports, get, leader, pid, signal, status, url, wait_listening, wait_ready,
 };
 
 fn discover(ports: &[u16]) -> String {
@@ -54,11 +55,12 @@ fn every_node_takes_appends_and_all_hold_the_same_events() {
             .collect::<Vec<_>>(),
         (0..6).map(Some).collect::<Vec<_>>()
     );
+    let last = &read[5]["position"];
     let hash = eventually("all nodes at the tail", || {
         let hash = run(&["cluster", "hash", "-o", "json", "--server", &url(ports[0])])
             .exits(0)
             .json();
-        (hash["position"] == 7).then_some(hash)
+        (hash["position"].as_u64() >= last.as_u64()).then_some(hash)
     });
     assert_eq!(hash["equal"], true);
     assert_eq!(hash["nodes"].as_array().expect("a list").len(), 3);
@@ -138,7 +140,7 @@ fn the_cluster_goes_on_without_its_leader_and_takes_it_back() {
     // As `annals dev` says: its own command line starts it again.
     let number = first - nodes.port + 1;
     let data = directory.path().join(format!("node-{number}"));
-    let mut restarted = Serve::new(first, &data).insecure().bootstrap(ports).start();
+    let mut restarted = Serve::new(first, &data).bootstrap(ports).start();
     let hash = eventually("the returned node to catch up", || {
         let hash = run(&["cluster", "hash", "-o", "json", "--server", &url(first)]);
         (hash.code == 0).then(|| hash.json()).filter(|hash| {
@@ -154,10 +156,11 @@ fn the_cluster_goes_on_without_its_leader_and_takes_it_back() {
 
 #[test]
 fn a_measurement_goes_on_when_another_node_leads() {
-    let nodes = Running::dev(3, &[]);
+    let nodes = Running::dev_with(Policy::WholeLog, 3, &[]);
     let ports = [nodes.port, nodes.port + 1, nodes.port + 2];
     let first = leader(&ports);
     let everywhere = discover(&ports);
+    let as_application = Account::Application.sign_in(&everywhere);
     let measure = |arguments: &[&str], change: &dyn Fn()| {
         let length = [
             "--seconds",
@@ -167,7 +170,7 @@ fn a_measurement_goes_on_when_another_node_leads() {
             "-o",
             "json",
             "--server",
-            &everywhere,
+            &as_application,
         ];
         let bench = annals()
             .arg("bench")
@@ -230,7 +233,7 @@ fn leadership_is_handed_over_and_nodes_come_and_go() {
     let port = crate::support::free_ports(1);
     let directory = tempfile::tempdir().expect("a directory");
     let address = format!("127.0.0.1:{port}");
-    let mut fourth = Serve::new(port, directory.path()).insecure().spawn();
+    let mut fourth = Serve::new(port, directory.path()).spawn();
     wait_listening(port);
     assert_eq!(get(port, "/readyz").status, 503, "it has no cluster yet");
     let added = run(&[
@@ -285,7 +288,7 @@ fn leadership_is_handed_over_and_nodes_come_and_go() {
 /// Starts three nodes, and adds a fourth one that can be restarted.
 fn three_and_a_fourth() -> (Running, TestCluster) {
     let three = Running::dev(3, &[]);
-    let mut fourth = TestCluster::without_bootstrap(1).insecure();
+    let mut fourth = TestCluster::without_bootstrap(1);
     let port = fourth.first();
     fourth.spawn(port);
     wait_listening(port);

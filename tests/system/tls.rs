@@ -15,8 +15,9 @@ use tonic::{Code, Request, Status};
 use uuid::Uuid;
 
 use crate::support::secure::{self, Certs, Forged, Identity};
+use crate::support::signed_in::run;
 use crate::support::{
-    Serve, TestCluster, address, annals, eventually, free_ports, http, run, signal,
+    Account, Serve, TestCluster, address, annals, eventually, free_ports, http, signal,
 };
 
 const NODE: &str = "node-127.0.0.1";
@@ -251,7 +252,7 @@ fn who_listens_without_tls_all_the_same_is_warned() {
     let place = directory();
     let log = place.path().join("log");
     let _node = Serve::new(port, place.path().join("data"))
-        .insecure()
+        .without_accounts("it is about the warning of such a node")
         .listen_on_all_interfaces()
         .bootstrap_alone()
         .log_to(&log)
@@ -267,10 +268,7 @@ fn who_listens_without_tls_all_the_same_is_warned() {
 fn a_node_that_is_not_insecure_adds_nobody_elsewhere_without_tls() {
     let port = free_ports(1);
     let place = directory();
-    let node = Serve::new(port, place.path())
-        .bootstrap_alone()
-        .set("authentication=false")
-        .start();
+    let node = Serve::new(port, place.path()).bootstrap_alone().start();
     let rejected = node.run(&["cluster", "add", "node-4.example:2113"]);
     assert!(
         rejected.code != 0 && rejected.err.contains("without TLS"),
@@ -401,14 +399,9 @@ fn a_node_says_which_file_is_wrong_and_why() {
     assert!(said.contains("`tls_cert` and `tls_key`"), "{said}");
 }
 
-/// Starts three nodes over mutual TLS. Authentication is disabled, unless `options` enable it.
-fn start_three(options: &[&str]) -> TestCluster {
-    TestCluster::new(3)
-        .tls("admin")
-        .own_accounts()
-        .options(&["authentication=false"])
-        .options(options)
-        .start()
+/// Starts three nodes over mutual TLS.
+fn start_three() -> TestCluster {
+    TestCluster::new(3).tls("admin").start()
 }
 
 /// Returns a connection string that finds the leader.
@@ -423,7 +416,7 @@ fn discovery_url(cluster: &TestCluster) -> String {
 
 #[test]
 fn three_nodes_work_over_mutual_tls_and_replace_their_leader() {
-    let mut three = start_three(&[]);
+    let mut three = start_three();
     let leader = three.leader_among(&three.ports());
     for port in three.ports() {
         // A follower forwards if the client does not require the leader.
@@ -495,7 +488,7 @@ fn signed(to: &pb::ProbeReply, from: &pb::ProbeReply) -> Request<pb::GreetReques
 
 #[test]
 fn only_nodes_may_call_what_nodes_say_to_each_other() {
-    let three = start_three(&[]);
+    let three = start_three();
     let certs = three.certs();
     let port = three.first();
     let foreign = Certs::new("127.0.0.1", "admin");
@@ -683,7 +676,7 @@ fn certificates_are_exchanged_while_a_subscription_goes_on() {
     let certs = Certs::new("127.0.0.1", "admin");
     let place = directory();
     let node = secure::one(&certs, place.path());
-    let url = certs.url(node.port);
+    let url = Account::Application.sign_in(&certs.url(node.port));
     let own = certs.of(NODE);
     append(&url, "s").exits(0);
     let mut tail = annals()
@@ -758,18 +751,18 @@ fn certificates_are_exchanged_while_a_subscription_goes_on() {
 #[test]
 fn a_ca_is_exchanged_by_way_of_both() {
     let certs = Certs::new("127.0.0.1", "admin");
-    let next = Certs::new("127.0.0.1", "bob");
+    let next = Certs::new("127.0.0.1", "admin");
     let place = directory();
     let node = secure::one(&certs, place.path());
-    let bob = next.of("user-bob");
+    let renewed = next.of("user-admin");
     assert_ne!(
-        append(&certs.url_as(node.port, &bob), "s").code,
+        append(&certs.url_as(node.port, &renewed), "s").code,
         0,
         "of a CA that is not known yet"
     );
     fs::write(certs.ca(), text(&certs.ca()) + &text(&next.ca())).expect("written");
     eventually("both are known", || {
-        (append(&certs.url_as(node.port, &bob), "s").code == 0).then_some(())
+        (append(&certs.url_as(node.port, &renewed), "s").code == 0).then_some(())
     });
     // Now the node's own may come from the new one.
     exchange(&certs.of(NODE), &next.of(NODE));
@@ -782,14 +775,14 @@ fn a_ca_is_exchanged_by_way_of_both() {
     eventually("the old one is not known any more", || {
         (append(&next.url_as(node.port, &before), "s").code != 0).then_some(())
     });
-    append(&next.url_as(node.port, &bob), "s").exits(0);
+    append(&next.url_as(node.port, &renewed), "s").exits(0);
 }
 
 #[test]
 fn a_users_certificate_is_what_its_account_may_do() {
     let certs = Certs::new("127.0.0.1", "admin,eve");
     let place = directory();
-    let node = secure::one_with(&certs, place.path(), &["--set", "authentication=true"]);
+    let node = secure::one(&certs, place.path());
     let admin = certs.url_as(node.port, &certs.of("user-admin"));
     eventually("there is an administrator", || {
         run(&["user", "show", "admin", "--server", &admin])
@@ -799,7 +792,10 @@ fn a_users_certificate_is_what_its_account_may_do() {
     });
     append(&admin, "s").exits(0);
     run(&["psub", "create", "s", "group", "--server", &admin]).exits(0);
-    let ran = append(&certs.url(node.port), "s");
+    let anonymous = certs.url(node.port);
+    let ran = crate::support::run(&[
+        "stream", "append", "s", "--type", "T", "--server", &anonymous,
+    ]);
     assert!(ran.code != 0 && ran.err.contains("credentials"), "{ran:?}");
     let ran = append(&certs.url_as(node.port, &certs.of("user-eve")), "s");
     assert!(
@@ -813,7 +809,7 @@ fn a_users_certificate_is_what_its_account_may_do() {
 
 #[test]
 fn a_user_of_a_follower_is_the_same_at_the_leader() {
-    let three = start_three(&["authentication=true"]);
+    let three = start_three();
     for port in three.ports() {
         let admin = three.certs().url_as(port, &three.certs().of("user-admin"));
         eventually("the administrator makes a group through any node", || {
@@ -829,7 +825,7 @@ fn a_user_of_a_follower_is_the_same_at_the_leader() {
             .eq(&0)
             .then_some(())
         });
-        let nobody = run(&["psub", "ls", "--server", &three.url(port)]);
+        let nobody = crate::support::run(&["psub", "ls", "--server", &three.url(port)]);
         assert!(
             nobody.code != 0 && nobody.err.contains("credentials"),
             "{nobody:?}"
@@ -839,7 +835,7 @@ fn a_user_of_a_follower_is_the_same_at_the_leader() {
 
 #[test]
 fn a_cluster_gets_a_new_ca_and_keeps_its_leader() {
-    let mut three = start_three(&[]);
+    let mut three = start_three();
     three.leader_among(&three.ports());
     let term = three.status(three.first()).expect("answers")["term"].clone();
     let next = Certs::new("127.0.0.1", "admin");
@@ -880,7 +876,7 @@ fn a_cluster_gets_a_new_ca_and_keeps_its_leader() {
 
 #[test]
 fn a_node_certificate_is_an_administrator_through_every_node() {
-    let three = start_three(&["authentication=true"]);
+    let three = start_three();
     three.certs().make(&["--user", "eve"]).exits(0);
     let named_like_a_node = Forged {
         common_name: "$node",
@@ -906,7 +902,7 @@ fn a_node_certificate_is_an_administrator_through_every_node() {
             url_as(&impostor),
             node.replace("://", "://admin:wrong@"),
         ] {
-            let ran = run(&["psub", "create", "s", "stolen", "--server", &other]);
+            let ran = crate::support::run(&["psub", "create", "s", "stolen", "--server", &other]);
             assert!(
                 ran.code != 0 && ran.err.contains("credentials"),
                 "{other}: {ran:?}"

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::support::{Running, TestCluster, annals_path, eventually};
+use crate::support::{Account, Policy, Running, TestCluster, annals_path, eventually};
 
 /// A command and its expected output.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -75,12 +75,13 @@ fn type_page(page: &str, least: usize, server: &str) {
     let place = binary.parent().expect("a directory").display();
     let path = format!("{place}:{}", std::env::var("PATH").unwrap_or_default());
     for Step { command, expected } in steps {
+        let words: Vec<&str> = command.split(' ').skip(1).collect();
         let output = Command::new("bash")
             .args(["--norc", "-c", &format!("exec 2>&1; {command}")])
             // Pages name files of the repository.
             .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."))
             .env("PATH", &path)
-            .env("ANNALS_URL", server)
+            .env("ANNALS_URL", Account::for_command(&words).sign_in(server))
             .stdin(Stdio::null())
             .output()
             .expect("bash is there");
@@ -97,31 +98,35 @@ fn type_page(page: &str, least: usize, server: &str) {
 
 #[test]
 fn the_five_minutes_run_as_they_are_written() {
-    let node = Running::dev(1, &[]);
+    let node = Running::dev_without_accounts(
+        "the page starts a plain `annals dev`, and shows its positions",
+        1,
+        &[],
+    );
     type_page("tutorials/quickstart.md", 9, &node.url());
 }
 
 #[test]
 fn the_first_projection_runs_as_it_is_written() {
-    let node = Running::dev(1, &[]);
+    let node = Running::dev_with(Policy::WholeLog, 1, &[]);
     type_page("concepts/projections.md", 8, &node.url());
 }
 
 #[test]
 fn the_inline_projection_runs_as_it_is_written() {
-    let node = Running::dev(1, &[]);
+    let node = Running::dev_with(Policy::WholeLog, 1, &[]);
     type_page("concepts/inline-projections.md", 4, &node.url());
 }
 
 #[test]
 fn the_columns_and_indexes_run_as_they_are_written() {
-    let node = Running::dev(1, &[]);
+    let node = Running::dev_with(Policy::WholeLog, 1, &[]);
     type_page("guides/columns-and-indexes.md", 4, &node.url());
 }
 
 #[test]
 fn nodes_come_and_go_as_it_is_written() {
-    let mut cluster = TestCluster::new(4).insecure();
+    let mut cluster = TestCluster::new(4);
     for (number, port) in cluster.ports().into_iter().enumerate() {
         cluster.add_argument(port, &format!("--node-name=annals-{number}"));
     }

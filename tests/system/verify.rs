@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{CommandOutput, Running, run, run_with_input};
+use crate::support::signed_in::{run, run_with_input};
+use crate::support::{CommandOutput, Running};
 
 const EVENTS: u64 = 1_500;
 
@@ -66,7 +67,11 @@ fn used(content: &[u8]) -> usize {
 fn the_files_of_a_stopped_node_are_verified_and_dumped() {
     let directory = tempfile::tempdir().expect("a directory");
     let data = text(directory.path());
-    let node = Running::dev(1, &["--data", &data]);
+    let node = Running::dev_without_accounts(
+        "it asserts exact positions, which accounts and audit entries would move",
+        1,
+        &["--data", &data],
+    );
     let input: String = (0..300)
         .map(|n| format!("{{\"type\":\"T\",\"data\":{{\"n\":{n}}}}}\n"))
         .collect();

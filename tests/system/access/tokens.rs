@@ -63,7 +63,11 @@ fn an_import_omits_providers_and_revocations_and_warns_about_them() {
     let file = source.nodes.path("export.ndjson").display().to_string();
     source.admin(&["export", "--system", "--to", &file]);
 
-    let target = Running::dev(1, &[]);
+    let target = Running::dev_without_accounts(
+        "it changes accounts, which the key of the administrator cannot",
+        1,
+        &[],
+    );
     let imported = target
         .run(&["import", "--system", "--file", &file])
         .exits(0);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{ADMIN, Fixture};
 use crate::support::raw::{self, DATA, END_HEADERS, END_STREAM, HEADERS, Raw};
-use crate::support::{HttpResponse, Running, WAIT_TIMEOUT, eventually, get, http};
+use crate::support::{Account, HttpResponse, Running, WAIT_TIMEOUT, eventually, get, http};
 
 const ANN: (&str, &str) = ("ann", "a-long-password");
 const GOSSIP: &str = "/event_store.client.gossip.Gossip/Read";
@@ -102,7 +102,11 @@ fn is_grpc_served_over_http2(port: u16, authority: &str) -> bool {
 
 #[test]
 fn a_web_page_cannot_reach_a_node_without_tls_by_any_protocol() {
-    let node = Running::dev(1, &["--set", "allowed_hosts=proxy.example"]);
+    let node = Running::dev_without_accounts(
+        "it is about the protection of such a node",
+        1,
+        &["--set", "allowed_hosts=proxy.example"],
+    );
     let port = node.port;
     let paths = [
         "/",
@@ -433,8 +437,10 @@ fn readers_of_large_events_take_turns_and_each_gets_every_event() {
     // The memory for large events is enough for one at a time.
     let node = Running::dev(1, &["--set", "pages_bytes_max=1048576"]);
     let sizes = [10, 700_000, 20, 30, 900_000, 800_000, 40];
+    let key = Account::Application.key();
+    let application = (Account::Application.login(), key.as_str());
     for size in sizes {
-        append_large(node.port, ANN, "mixed-1", &"x".repeat(size));
+        append_large(node.port, application, "mixed-1", &"x".repeat(size));
     }
     let read = |arguments: &[&str]| {
         let events = node

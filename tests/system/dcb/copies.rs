@@ -5,7 +5,7 @@ use annals_proto::annals::v1::scavenge_reply::Phase;
 
 use super::api::{Api, Item, Outcome, Pending, append_if, event, probe};
 use super::nodes::{self, api_without, leader_status, with_client};
-use crate::support::{Serve, TestCluster, address, eventually, free_ports, run, users_file};
+use crate::support::{Serve, TestCluster, address, eventually, free_ports, run};
 
 /// With these settings, a few thousand events make the nodes purge their Raft logs.
 const SMALL_LOG: &[&str] = &["memtable_bytes=262144", "log_keep_entries=1"];
@@ -163,8 +163,8 @@ fn conditions_are_decided_alike_after_a_scavenge_a_catch_up_and_a_restore() {
         .exits(0);
     let restore = ["backup", "restore", "--from", storage, "--data", data];
     run(&[&restore[..], &["--node-address", &address(port)]].concat()).exits(0);
-    let users = format!("users_file={}", users_file(&cluster.path("")).display());
-    let serve = Serve::new(port, data).set(&users).log_level("error");
+
+    let serve = Serve::new(port, data).log_level("error");
     let _restored = serve.kill_on_drop().start();
     history.assert_is_decided_by(port);
 }

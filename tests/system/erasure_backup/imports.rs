@@ -7,8 +7,9 @@ use std::process::Stdio;
 use serde_json::json;
 use uuid::Uuid;
 
-use super::{MARKER, Site, read, serves_marker, wait_for_erasure};
-use crate::support::{CommandOutput, annals, eventually, run, run_with_input};
+use super::{CHANGES_ACCOUNTS, MARKER, Site, read, serves_marker, wait_for_erasure};
+use crate::support::signed_in::{run, run_with_input};
+use crate::support::{CommandOutput, annals, eventually};
 
 /// Returns a site that has imported two events of `user-1` and erased the second, and the path of the
 /// source. That now also has a snapshot of both events, and an event of `user-2` with its snapshot.
@@ -97,7 +98,7 @@ fn another_stream_name_does_not_bring_an_erased_event_back() {
 
 #[test]
 fn an_erased_event_that_is_newer_than_the_restored_backup_is_not_imported() {
-    let site = Site::new();
+    let site = Site::without_accounts("a new audit entry would force new timestamps on the import");
     site.register("user-2", "bob@example.com");
     let (old, end) = site.back_up(&[]);
     site.register("user-1", MARKER);
@@ -203,7 +204,7 @@ fn import_during_an_erasure(site: &Site, erased_id: Uuid, later_id: Uuid) -> Com
     let mut import = annals()
         .args(["import", "--file", "-", "--no-verify"])
         .args(["--state", &site.path("state.json")])
-        .args(["--server", &site.node.url()])
+        .args(["--server", &site.node.admin_url()])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
@@ -291,7 +292,7 @@ fn an_invalid_line_with_the_id_of_an_erased_event_is_not_copied_to_the_file_of_s
 
 #[test]
 fn the_records_of_a_restore_do_not_conflict_with_an_import_of_the_old_cluster() {
-    let site = Site::new();
+    let site = Site::without_accounts(CHANGES_ACCOUNTS);
     site.register("user-1", "ada@example.com");
     site.back_up(&[]);
     site.register("user-2", "bob@example.com");

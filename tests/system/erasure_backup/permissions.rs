@@ -42,6 +42,6 @@ fn exports_backups_and_data_directories_are_not_readable_by_other_users() {
 
     let data = site.path("new");
     let serve = Serve::new(free_ports(1), &data);
-    let _node = serve.bootstrap_alone().insecure().start();
+    let _node = serve.bootstrap_alone().start();
     assert_private(&data);
 }

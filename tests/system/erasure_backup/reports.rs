@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-use super::{MARKER, Site, listed_backups, state, wait_for_erasure};
-use crate::support::{Running, eventually, run_with_input};
+use super::{CHANGES_ACCOUNTS, MARKER, Site, listed_backups, state, wait_for_erasure};
+use crate::support::signed_in::run_with_input;
+use crate::support::{Running, eventually};
 
 /// Runs the job of an erasure again, and returns its final report.
 fn retry(node: &Running, id: &str, more: &[&str]) -> Value {
@@ -254,7 +255,7 @@ fn a_restored_cluster_lists_its_source_if_a_projection_state_there_has_the_conte
 
 #[test]
 fn a_restore_names_the_accounts_whose_later_changes_it_undoes() {
-    let site = Site::new();
+    let site = Site::without_accounts(CHANGES_ACCOUNTS);
     let create = |login| {
         let command = ["user", "create", login, "--service"];
         site.node.run(&command).exits(0);

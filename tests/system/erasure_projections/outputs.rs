@@ -137,8 +137,8 @@ async fn a_restore_does_not_hide_what_was_written_from_the_discarded_states() {
         &address(port),
     ])
     .exits(0);
-    let restored = Fixture::of(Serve::new(port, &data).insecure().kill_on_drop().start());
-    let erasures = restored.client.erasures();
+    let restored = Fixture::of(Serve::new(port, &data).kill_on_drop().start());
+    let erasures = restored.admin.erasures();
     until("the node answers", async || {
         erasures.status(report.id).await.is_ok()
     })

@@ -7,7 +7,8 @@ use annals_client::{Expected, StreamAppend};
 use serde_json::json;
 
 use super::node::{Node, event};
-use crate::support::{CommandOutput, run_with_input};
+use crate::support::CommandOutput;
+use crate::support::signed_in::run_with_input;
 
 const TWO_FOR_ONE: &str =
     "fromStream('in').when({ Added(s, e) { emit('x', 'X', {}); emit('y', 'Y', {}); } })";

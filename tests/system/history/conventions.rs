@@ -4,7 +4,7 @@
 use std::fs;
 
 use annals_client::scan::ScanQuery;
-use annals_client::{ErrorCode, Expected, NewEvent};
+use annals_client::{Client, ErrorCode, Expected, NewEvent};
 use serde_json::{Value, json};
 
 use super::node::Node;
@@ -64,7 +64,8 @@ fn shown(node: &Node) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_projections_and_the_console_use_the_conventions() {
-    let node = Node::start();
+    let reason = "it reads pages of the console, which would need a session";
+    let node = Node::without_accounts(reason);
     node.run(&SET).exits(0);
     node.create_projection("counted", INLINE).await;
     let (_, cause) = append(&node, "account:ACC-1", json!({ "flow": "f1" })).await;
@@ -118,7 +119,7 @@ async fn readers_projections_and_the_console_use_the_conventions() {
 
     // A restored node derives the same from the records, which `verify` checks.
     node.back_up(&[]);
-    let restored = node.restore(&[]).start();
+    let restored = node.restore(&[]).start_without_accounts(reason);
     assert_eq!(shown(&restored), shown(&node));
     append(&restored, "bank-account:8", json!({ "flow": "f2" })).await;
     assert_eq!(in_category(&restored, "bank-account").len(), 2);
@@ -128,7 +129,8 @@ async fn readers_projections_and_the_console_use_the_conventions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_built_in_projections_set_conventions_until_they_are_fixed() {
     let node = Node::start();
-    let projections = node.client.projections();
+    let admin = Client::from_connection_string(&node.running.admin_url()).expect("valid");
+    let projections = admin.projections();
     let update = async |name, source| {
         let updated = projections.update(name, source, None).await;
         updated.map_err(|error| error.code())

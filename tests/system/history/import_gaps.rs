@@ -6,7 +6,8 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::node::Node;
-use crate::support::{CommandOutput, run_with_input};
+use crate::support::CommandOutput;
+use crate::support::signed_in::run_with_input;
 
 /// An event whose data is its revision in the source.
 fn event(stream: &str, revision: u64) -> Value {
@@ -90,7 +91,7 @@ async fn every_way_to_lose_events_needs_consent() {
     });
     old.run(&["scavenge", "start", "--wait"]).exits(0);
 
-    let source = old.running.url();
+    let source = old.running.admin_url();
     for stream in streams {
         for mode in [&[][..], &["--append"], &["--allow-new-times"]] {
             let rejected = new

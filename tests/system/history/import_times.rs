@@ -6,7 +6,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::node::Node;
-use crate::support::{CommandOutput, TestCluster, eventually, run, run_with_input};
+use crate::support::signed_in::run_with_input;
+use crate::support::{CommandOutput, TestCluster, eventually, run};
 
 const PASSWORD: &str = "first-password";
 

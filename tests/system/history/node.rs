@@ -7,7 +7,9 @@ use annals_client::{Client, Expected, Lifetime, NewEvent};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{CommandOutput, Running, Serve, WAIT_TIMEOUT, eventually, free_ports, run};
+use crate::support::{
+    CommandOutput, Policy, Running, Serve, WAIT_TIMEOUT, eventually, free_ports, run,
+};
 
 pub(crate) struct Node {
     pub(crate) running: Running,
@@ -30,13 +32,21 @@ pub(crate) fn event(event_type: &str, data: &Value) -> NewEvent {
 impl Node {
     pub(crate) fn start() -> Node {
         Node::of(
-            Running::dev(1, &[]),
+            Running::dev_with(Policy::WholeLog, 1, &[]),
+            tempfile::tempdir().expect("a directory"),
+        )
+    }
+
+    /// See [`Serve::without_accounts`].
+    pub(crate) fn without_accounts(reason: &'static str) -> Node {
+        Node::of(
+            Running::dev_without_accounts(reason, 1, &[]),
             tempfile::tempdir().expect("a directory"),
         )
     }
 
     fn of(running: Running, directory: TempDir) -> Node {
-        let client = Client::from_connection_string(&running.url()).expect("valid");
+        let client = Client::from_connection_string(&running.app_url()).expect("valid");
         Node {
             running,
             client,
@@ -111,11 +121,9 @@ impl Node {
     /// Kills a node that was started from a restore, and starts it again.
     pub(crate) fn crash_and_restart(&mut self, data: &Path) {
         self.running.kill();
-        let serve = Serve::new(self.running.port, data)
-            .insecure()
-            .log_level("warn");
+        let serve = Serve::new(self.running.port, data).log_level("warn");
         self.running = serve.start();
-        self.client = Client::from_connection_string(&self.running.url()).expect("valid");
+        self.client = Client::from_connection_string(&self.running.app_url()).expect("valid");
     }
 
     pub(crate) fn read(&self, stream: &str) -> Vec<Value> {
@@ -161,10 +169,18 @@ impl Node {
 impl Restore {
     /// Verifies the restored directory, and starts a node on it.
     pub(crate) fn start(self) -> Node {
+        self.start_with(|serve| serve)
+    }
+
+    /// Like [`Restore::start`], for a backup of [`Node::without_accounts`].
+    pub(crate) fn start_without_accounts(self, reason: &'static str) -> Node {
+        self.start_with(|serve| serve.without_accounts(reason))
+    }
+
+    fn start_with(self, configure: impl FnOnce(Serve) -> Serve) -> Node {
         self.ran.exits(0);
         run(&["verify", "--data", self.data.to_str().expect("UTF-8")]).exits(0);
-        let running = Serve::new(self.port, &self.data)
-            .insecure()
+        let running = configure(Serve::new(self.port, &self.data))
             .log_level("warn")
             .start();
         Node::of(running, self.directory)

@@ -7,7 +7,8 @@ use annals_client::Expected;
 use serde_json::{Value, json};
 
 use super::node::{Node, event};
-use crate::support::{get, run, run_with_input};
+use crate::support::Account;
+use crate::support::signed_in::{get, run, run_with_input};
 
 /// The stream, type and time of each event. Its data are `{"n": index}`.
 const HISTORY: [(&str, &str, &str); 7] = [
@@ -93,10 +94,15 @@ fn all_pages(node: &Node, path: &str, cursor: &str, key: &str) -> Vec<Value> {
     }
 }
 
+fn request_for(path: &str) -> String {
+    let authorization = Account::Application.header();
+    format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n{authorization}\r\n\r\n")
+}
+
 /// Returns the body of a streamed response. HTTP/1.0 has no chunks.
 fn download(node: &Node, path: &str) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", node.running.port)).expect("connected");
-    let request = format!("GET {path} HTTP/1.0\r\nhost: localhost\r\n\r\n");
+    let request = request_for(path);
     stream.write_all(request.as_bytes()).expect("sent");
     let mut response = String::new();
     stream.read_to_string(&mut response).expect("a response");
@@ -289,7 +295,7 @@ async fn an_export_fails_if_a_truncation_overtakes_it() {
     }
 
     let mut stream = TcpStream::connect(("127.0.0.1", node.running.port)).expect("connected");
-    let request = "GET /api/streams/large-1?format=csv HTTP/1.0\r\nhost: localhost\r\n\r\n";
+    let request = request_for("/api/streams/large-1?format=csv");
     stream.write_all(request.as_bytes()).expect("sent");
     stream.read_exact(&mut [0]).expect("the export starts");
     let metadata = json!({ "$tb": EVENTS - 1 });

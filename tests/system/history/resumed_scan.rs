@@ -9,6 +9,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::node::Node;
+use crate::support::{Account, url};
 
 const EVENT_BYTES: usize = 100_000;
 const EVENTS: u64 = 60;
@@ -51,7 +52,7 @@ async fn a_scan_resumes_as_of_its_position_and_returns_each_event_once() {
             appended.expect("appended");
         }
         let (port, connections) = breaking_proxy(node.running.port).await;
-        let url = format!("kurrentdb://127.0.0.1:{port}?tls=false");
+        let url = Account::Application.sign_in(&url(port));
         let client = Client::from_connection_string(&url).expect("valid");
         let query = ScanQuery {
             streams: vec![stream.to_owned()],

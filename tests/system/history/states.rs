@@ -48,9 +48,8 @@ fn partitions(node: &Node, name: &str) -> Vec<(Value, Value)> {
         .collect()
 }
 
-/// Returns a node with five carts, of which two were deleted after the projections had folded them.
-async fn shop() -> Node {
-    let node = Node::start();
+/// Fills a node with five carts, of which two were deleted after the projections had folded them.
+async fn shop(node: Node) -> Node {
     for (name, script) in [
         ("invoices", INVOICES),
         ("inline", INLINE),
@@ -76,7 +75,7 @@ async fn shop() -> Node {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn states_over_deleted_streams_come_back_from_a_backup() {
-    let old = shop().await;
+    let old = shop(Node::start()).await;
     old.run(&["scavenge", "start", "--wait"]).exits(0);
     old.back_up(&[]);
     check_out(&old, 6).await;
@@ -114,7 +113,8 @@ async fn states_over_deleted_streams_come_back_from_a_backup() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_restore_between_backups_continues_from_saved_states_and_says_so() {
-    let old = shop().await;
+    let reason = "it asserts exact positions, which accounts and audit entries would move";
+    let old = shop(Node::without_accounts(reason)).await;
     let full = old.back_up(&[])["through"].as_u64().expect("a position");
     check_out(&old, 6).await;
     let between = old.append("other", &[1]).await;
@@ -141,7 +141,7 @@ async fn a_restore_between_backups_continues_from_saved_states_and_says_so() {
         "{:#?}",
         restore.ran
     );
-    let new = restore.start();
+    let new = restore.start_without_accounts(reason);
     check_out(&new, 8).await;
     assert_eq!(invoices(&new), [1, 2, 3, 4, 5, 6, 7]);
     eventually("the inline projection has caught up", || {
@@ -162,7 +162,7 @@ async fn a_restore_between_backups_continues_from_saved_states_and_says_so() {
     // Before the first backup there are no states to continue from.
     let new = old
         .restore(&["--to-position", &(full - 1).to_string()])
-        .start();
+        .start_without_accounts(reason);
     assert_eq!(new.state("invoices", full - 1), json!({ "n": 4 }));
     let warning = show(&new, "invoices")["warning"].to_string();
     assert!(
@@ -173,7 +173,7 @@ async fn a_restore_between_backups_continues_from_saved_states_and_says_so() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_restore_uses_the_states_of_an_earlier_full_backup() {
-    let old = shop().await;
+    let old = shop(Node::start()).await;
     let first = old.back_up(&[])["through"].as_u64().expect("a position");
     check_out(&old, 6).await;
     old.back_up(&[]);

@@ -3,7 +3,8 @@
 use std::process::{Child, Stdio};
 
 use super::{Voters, locally, ran};
-use crate::support::{eventually, get, run, wait_ready};
+use crate::support::signed_in::run;
+use crate::support::{eventually, get, wait_ready};
 
 /// A running stop hook. Dropping it kills the hook.
 struct Hook(Child);

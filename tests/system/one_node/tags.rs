@@ -2,7 +2,8 @@
 
 use serde_json::json;
 
-use crate::support::{CommandOutput, Running, run_with_input};
+use crate::support::signed_in::run_with_input;
+use crate::support::{CommandOutput, Running};
 
 /// Runs a command whose words are separated by spaces.
 fn run(node: &Running, command: &str, input: &str) -> CommandOutput {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use annals_client::{Client, Error, Expected, Lifetime, NewEvent, Place, Projections, QueryScript};
 use serde_json::{Value, json};
 
-use crate::support::{Running, Serve, WAIT_TIMEOUT, free_ports, run, signal, wait_ready};
+use crate::support::{Policy, Running, Serve, WAIT_TIMEOUT, free_ports, run, signal, wait_ready};
 
 const SUM: &str = "fromCategory('a').partitionBy(e => e.data.k).when({ $init: () => ({ n: 0 }), A(s, e) { s.n += 1; } })";
 const INLINE: &str =
@@ -27,7 +27,7 @@ struct Projected {
 
 impl Projected {
     fn of(nodes: Running) -> Projected {
-        let client = Client::from_connection_string(&nodes.url()).expect("valid");
+        let client = Client::from_connection_string(&nodes.app_url()).expect("valid");
         Projected {
             nodes,
             calls: client.projections(),
@@ -230,7 +230,7 @@ async fn behaviour_76_99_an_append_waits_for_a_projection_that_a_follower_runs()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn behaviour_100_a_query_folds_the_log_as_it_was() {
-    let p = Projected::of(Running::dev(1, &[]));
+    let p = Projected::of(Running::dev_with(Policy::WholeLog, 1, &[]));
     p.append([0; 50]).await;
     let last = p.append([0; 30]).await;
     let then = SystemTime::now();
@@ -340,7 +340,7 @@ async fn behaviour_101_102_a_rebuild_is_shown_whole_or_not_at_all() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn behaviour_104_110_history_is_folded_and_listed_while_events_come() {
     const KEYS: u64 = 12_000;
-    let p = Projected::of(Running::dev(3, &[]));
+    let p = Projected::of(Running::dev_with(Policy::WholeLog, 3, &[]));
     p.append((0..2 * KEYS).map(|n| n % KEYS)).await;
     let mut later = Vec::new();
     for (name, script) in [
@@ -391,7 +391,7 @@ async fn behaviour_104_110_history_is_folded_and_listed_while_events_come() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn behaviour_107_a_restored_projection_has_its_states_and_emits_nothing_again() {
-    let p = Projected::of(Running::dev(1, &[]));
+    let p = Projected::of(Running::dev_with(Policy::WholeLog, 1, &[]));
     let directory = tempfile::tempdir().expect("a directory");
     let path = |name: &str| directory.path().join(name).display().to_string();
     p.create(&(sum_and("emit('out', 'B', [e.sequenceNumber]);") + ".outputState()"))
@@ -423,7 +423,7 @@ async fn behaviour_107_a_restored_projection_has_its_states_and_emits_nothing_ag
         &end,
     ])
     .exits(0);
-    let node = Serve::new(port, &data).insecure().log_level("warn").spawn();
+    let node = Serve::new(port, &data).log_level("warn").spawn();
     let restored = Projected::of(node);
     wait_ready(port);
     let last = restored.append([0]).await;
@@ -450,7 +450,6 @@ async fn behaviour_94_a_full_disk_is_no_fault() {
     let port = free_ports(1);
     let start = |reserve: u64| {
         let node = Serve::new(port, directory.path())
-            .insecure()
             .bootstrap_alone()
             .set(&format!("disk_reserve_bytes={reserve}"))
             .log_level("off")
@@ -459,6 +458,7 @@ async fn behaviour_94_a_full_disk_is_no_fault() {
     };
     let p = start(1 << 28);
     wait_ready(port);
+    Policy::OwnStreams.ensure(port);
     let last = p.append([0; 3]).await;
     drop(p);
     let p = start(1 << 60);
@@ -476,5 +476,6 @@ async fn behaviour_94_a_full_disk_is_no_fault() {
     assert_eq!(p.calls.info("p").await.expect("there").status, "Running");
     drop(p);
     let p = start(1 << 28);
+    wait_ready(port);
     assert_eq!(p.n(0, last).await.expect("it goes on"), 3);
 }

@@ -7,8 +7,9 @@ use std::process::Command;
 use nix::libc;
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 
+use crate::support::signed_in::metrics_with_names;
 use crate::support::{
-    CommandOutput, Running, Serve, annals_path, eventually, free_ports, get, wait_ready,
+    CommandOutput, Policy, Running, Serve, annals_path, eventually, free_ports, get, wait_ready,
 };
 
 const COUNT: &str = "fromAll().when({ $init: () => ({ n: 0 }), T: s => { s.n++ } })";
@@ -21,13 +22,13 @@ fn start(directory: &Path, option: &str) -> Running {
         .args(["-c", "exec \"$@\" 9</dev/null", "sh"])
         .arg(annals_path());
     let node = Serve::new(port, directory.join(port.to_string()))
-        .insecure()
         .bootstrap_alone()
         .set(option)
         .envs(&[("A_SECRET", "of the node")])
         .spawn_with(shell)
         .expect("the node starts");
     wait_ready(port);
+    Policy::WholeLog.ensure(port);
     node.run(&["stream", "append", "s-1", "--type", "T", "--data", "{}"])
         .exits(0);
     node
@@ -168,7 +169,7 @@ fn the_largest_engine_is_killed_when_all_of_them_use_too_much_memory() {
             .contains('2')
             .then_some(())
     });
-    let metrics = get(node.port, "/metrics").body;
+    let metrics = metrics_with_names(node.port);
     assert!(
         metrics.contains("annals_projection_engines_killed_total{projection=\"count\"} 0"),
         "{metrics}"

@@ -12,7 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 /// An account of [`users_file`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Account {
-    /// The login `app`, which is in no group.
+    /// The login `app`, which is in no group. It has the permissions of a [`super::Policy`].
     Application,
     /// The login `root`, which is in `$admins`. Its key cannot change accounts.
     Administrator,
@@ -21,16 +21,46 @@ pub(crate) enum Account {
 impl Account {
     pub(crate) const ALL: [Account; 2] = [Account::Application, Account::Administrator];
 
-    fn login(self) -> &'static str {
+    pub(crate) fn login(self) -> &'static str {
         match self {
             Account::Application => "app",
             Account::Administrator => "root",
         }
     }
 
-    fn key(self) -> String {
+    pub(crate) fn key(self) -> String {
         let number = self as u8;
         format!("annals_{number:016x}_{number:064x}")
+    }
+
+    /// Returns the account that runs this command in production. Applications use streams, indexes,
+    /// consumer groups and projections. Operators run the rest, and use `$all` and other system streams.
+    pub(crate) fn for_command(arguments: &[&str]) -> Account {
+        let is_system_stream = |name: &str| {
+            let indexes = ["$ce-", "$et-", "$bc-", "$tag-"];
+            name.starts_with('$') && !indexes.iter().any(|prefix| name.starts_with(prefix))
+        };
+        match arguments {
+            ["stream", "erase", ..] => Account::Administrator,
+            ["stream" | "psub", _, name, ..] if is_system_stream(name) => Account::Administrator,
+            ["stream" | "psub" | "projection" | "bench", ..] => Account::Application,
+            _ => Account::Administrator,
+        }
+    }
+
+    /// Returns the whole header line for an HTTP request, without the line break.
+    pub(crate) fn header(self) -> String {
+        format!("authorization: {}", self.authorization())
+    }
+
+    /// Returns a gRPC request with the credentials.
+    pub(crate) fn request<T>(self, message: T) -> tonic::Request<T> {
+        let mut request = tonic::Request::new(message);
+        let authorization = self.authorization().parse().expect("ASCII");
+        request
+            .metadata_mut()
+            .insert("authorization", authorization);
+        request
     }
 
     /// Adds the credentials to a connection string that has none.

@@ -15,8 +15,8 @@ use tempfile::TempDir;
 use super::launcher::address_list;
 use super::secure::Certs;
 use super::{
-    Account, CommandOutput, HttpResponse, Running, Serve, agreed_leader, eventually, free_ports,
-    http, run, signal, url, users_file,
+    Account, CommandOutput, HttpResponse, Policy, Running, Serve, agreed_leader, eventually,
+    free_ports, http, run, signal, url, users_file,
 };
 
 /// The number of lines of each node's log that a failing test prints.
@@ -24,7 +24,8 @@ const LOG_LINES_SHOWN: usize = 40;
 
 /// The nodes of one cluster, with their files.
 ///
-/// It has the accounts of [`Account`], unless the test manages its own or calls [`TestCluster::insecure`].
+/// It has the accounts of [`Account`] and a [`Policy`], unless the test manages its own or calls
+/// [`TestCluster::without_accounts`].
 /// Every other setting that a test does not name has the product's default.
 ///
 /// ```ignore
@@ -48,6 +49,8 @@ pub(crate) struct TestCluster {
     admin_password: Option<String>,
     /// True if the nodes get the users file with the accounts of [`Account`].
     has_test_accounts: bool,
+    /// Applied only together with those accounts.
+    policy: Policy,
     directory: TempDir,
 }
 
@@ -75,6 +78,7 @@ impl TestCluster {
             certs: None,
             admin_password: None,
             has_test_accounts: true,
+            policy: Policy::OwnStreams,
             directory: tempfile::tempdir().expect("a directory"),
         };
         let first = free_ports(count);
@@ -107,8 +111,13 @@ impl TestCluster {
         self
     }
 
-    /// Runs without accounts, unlike production. See [`Serve::insecure`].
-    pub(crate) fn insecure(self) -> TestCluster {
+    pub(crate) fn policy(mut self, policy: Policy) -> TestCluster {
+        self.policy = policy;
+        self
+    }
+
+    /// Runs without accounts, unlike production. See [`Serve::without_accounts`].
+    pub(crate) fn without_accounts(self, _reason: &'static str) -> TestCluster {
         self.own_accounts().args(&["--insecure"])
     }
 
@@ -187,6 +196,7 @@ impl TestCluster {
             "node {port} is running"
         );
         let mut serve = Serve::new(port, self.data(port))
+            .own_accounts()
             .args(&self.shared_arguments)
             .args(&self.node_arguments[&port])
             .append_log_to(self.log_file(port))
@@ -285,11 +295,18 @@ impl TestCluster {
             .is_some_and(|response| response.status == 200)
     }
 
+    /// Waits until a node is ready, and has the policy of the test accounts.
     #[track_caller]
     pub(crate) fn wait_ready(&self, port: u16) {
         eventually(&format!("node {port} is ready"), || {
             self.is_ready(port).then_some(())
         });
+        if self.has_test_accounts {
+            match &self.certs {
+                Some(certs) => self.policy.ensure_through(|| certs.connect(port)),
+                None => self.policy.ensure(port),
+            }
+        }
     }
 
     /// Waits until a running node reports that it leads, and returns it.
@@ -352,9 +369,14 @@ impl TestCluster {
         Client::from_connection_string(&self.admin_url(port)).expect("a connection string")
     }
 
-    /// Runs a command against [`TestCluster::admin_url`].
+    /// Runs a command as the account of [`Account::for_command`], or else against [`TestCluster::admin_url`].
     pub(crate) fn run(&self, port: u16, arguments: &[&str]) -> CommandOutput {
-        run(&[arguments, &["--server", &self.admin_url(port)]].concat())
+        let server = if self.has_test_accounts {
+            Account::for_command(arguments).sign_in(&self.url(port))
+        } else {
+            self.admin_url(port)
+        };
+        run(&[arguments, &["--server", &server]].concat())
     }
 
     /// Returns the output of `annals cluster status`, or `None` if that fails.

@@ -5,6 +5,8 @@
 //!   lifetime. To restart a node, stop it and spawn it again with the same port and data directory.
 //! - [`super::TestCluster`] owns several of those, with their ports and files.
 //!
+//! A node has the accounts of [`Account`] and a [`Policy`], unless the test states why it does not.
+//!
 //! A process is stopped when its [`Running`] is dropped. In a struct, declare that field before the
 //! temporary directory, so that the node stops before its files are removed.
 
@@ -19,7 +21,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::secure::Identity;
-use super::{CommandOutput, annals, eventually, free_ports, http, run};
+use super::{
+    Account, CommandOutput, Policy, annals, eventually, free_ports, http, signed_in, users_file,
+};
 
 /// How long a dropped process may take to shut down before it is killed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -62,12 +66,11 @@ impl LogOutput {
 
 /// A builder for an `annals serve` process.
 ///
-/// It sets only the listen address and the data directory. Everything else has the product's default,
-/// so authentication is enabled and an empty node waits to be added to a cluster.
+/// It sets only the listen address, the data directory and the accounts. Everything else has the
+/// product's default, so an empty node waits to be added to a cluster.
 ///
 /// ```ignore
 /// let node = Serve::new(free_ports(1), directory.path())
-///     .insecure()
 ///     .bootstrap_alone()
 ///     .set("voters_max=1")
 ///     .start();
@@ -79,6 +82,8 @@ pub(crate) struct Serve {
     arguments: Vec<OsString>,
     environment: Vec<(String, String)>,
     log: LogOutput,
+    /// `None` if the node does not get the accounts of [`Account`].
+    policy: Option<Policy>,
     kill_on_drop: bool,
 }
 
@@ -90,6 +95,7 @@ impl Serve {
             arguments: vec!["--data".into(), data.as_ref().into()],
             environment: Vec::new(),
             log: LogOutput::Inherit,
+            policy: Some(Policy::OwnStreams),
             kill_on_drop: false,
         }
     }
@@ -147,14 +153,22 @@ impl Serve {
         self.flag("--join", address_list(seeds))
     }
 
-    /// Disables authentication, and allows connections from other machines without TLS.
-    pub(crate) fn insecure(self) -> Serve {
-        self.args(["--insecure"])
+    /// Disables authentication, and allows connections from other machines without TLS. This
+    /// is the exception, so the caller says why it cannot run as production does.
+    pub(crate) fn without_accounts(self, _reason: &'static str) -> Serve {
+        self.own_accounts().args(["--insecure"])
     }
 
-    /// Reads the initial password of the `admin` account from a file.
+    /// Declares no account and applies no policy, for a test that manages its own.
+    pub(crate) fn own_accounts(mut self) -> Serve {
+        self.policy = None;
+        self
+    }
+
+    /// Reads the initial password of the `admin` account from a file. Implies [`Serve::own_accounts`].
     pub(crate) fn admin_password_file(self, file: &Path) -> Serve {
-        self.set(&format!("admin_password_file={}", file.display()))
+        self.own_accounts()
+            .set(&format!("admin_password_file={}", file.display()))
     }
 
     /// Enables TLS. To wait for such a node, use [`super::secure::Certs::wait_ready`].
@@ -186,30 +200,46 @@ impl Serve {
         self
     }
 
-    /// Spawns a node without TLS and waits until it is ready.
+    /// Spawns a node without TLS, and waits until it is ready and has a policy.
     pub(crate) fn start(&self) -> Running {
         let node = self.spawn();
         wait_ready(node.port);
+        if let Some(policy) = self.policy {
+            policy.ensure(node.port);
+        }
         node
     }
 
-    /// Spawns the node and returns without waiting for it.
+    /// Spawns the node and returns without waiting for it. A new cluster then needs [`Policy::ensure`].
     pub(crate) fn spawn(&self) -> Running {
         self.spawn_with(annals()).expect("the binary runs")
     }
 
     /// Like [`Serve::spawn`], with another build of the binary or with a wrapper around it.
     pub(crate) fn spawn_with(&self, mut program: Command) -> io::Result<Running> {
+        program.args(["serve", "--listen", &self.listen]);
+        let mut accounts = None;
+        if self.policy.is_some() {
+            accounts = Some(declare_accounts(&mut program)?);
+        }
         let child = program
-            .args(["serve", "--listen", &self.listen])
             .args(&self.arguments)
             .envs(self.environment.clone())
             .stderr(self.log.open()?)
             .spawn()?;
         let mut running = Running::new(child, self.port);
         running.kill_on_drop = self.kill_on_drop;
+        running.accounts = accounts;
         Ok(running)
     }
+}
+
+/// Gives a node the accounts of [`Account`]. Returns the directory of their files, which must outlive it.
+fn declare_accounts(command: &mut Command) -> io::Result<TempDir> {
+    let directory = tempfile::tempdir()?;
+    let option = format!("users_file={}", users_file(directory.path()).display());
+    command.args(["--set", &option]);
+    Ok(directory)
 }
 
 /// Returns the command for `annals dev` with `nodes` nodes on consecutive ports, starting at `port`.
@@ -230,6 +260,8 @@ pub(crate) struct Running {
     kill_on_drop: bool,
     /// Contains the temporary directory of `annals dev`, which a killed process does not remove.
     temporary: Option<TempDir>,
+    /// Contains the users file.
+    accounts: Option<TempDir>,
 }
 
 impl Running {
@@ -240,29 +272,58 @@ impl Running {
             port,
             kill_on_drop: false,
             temporary: None,
+            accounts: None,
         }
     }
 
     /// Runs `annals dev` with these arguments on free ports, and waits until `nodes` nodes are ready.
     pub(crate) fn dev(nodes: u16, arguments: &[&str]) -> Running {
-        let port = free_ports(nodes);
-        Self::dev_at(port, nodes, arguments)
+        Self::dev_with(Policy::OwnStreams, nodes, arguments)
+    }
+
+    /// Like [`Running::dev`], with another policy.
+    pub(crate) fn dev_with(policy: Policy, nodes: u16, arguments: &[&str]) -> Running {
+        Self::start_dev(Some(policy), free_ports(nodes), nodes, arguments)
+    }
+
+    /// Like [`Running::dev`], but the nodes ignore credentials. See [`Serve::without_accounts`].
+    pub(crate) fn dev_without_accounts(
+        _reason: &'static str,
+        nodes: u16,
+        arguments: &[&str],
+    ) -> Running {
+        Self::start_dev(None, free_ports(nodes), nodes, arguments)
     }
 
     /// Like [`Running::dev`], on consecutive ports that start at `port`.
     pub(crate) fn dev_at(port: u16, nodes: u16, arguments: &[&str]) -> Running {
+        Self::start_dev(Some(Policy::OwnStreams), port, nodes, arguments)
+    }
+
+    fn start_dev(policy: Option<Policy>, port: u16, nodes: u16, arguments: &[&str]) -> Running {
+        let mut command = dev_command(port, nodes);
+        let mut accounts = None;
+        if policy.is_some() {
+            // `--accounts` would also enable TLS, which has its own tests.
+            command.args(["--set", "authentication=true"]);
+            accounts = Some(declare_accounts(&mut command).expect("a directory"));
+        }
         let temporary = tempfile::tempdir().expect("a directory");
-        let child = dev_command(port, nodes)
+        let child = command
             .args(arguments)
             .env("TMPDIR", temporary.path())
             .spawn()
             .expect("the binary runs");
         let mut running = Running::new(child, port);
         running.temporary = Some(temporary);
+        running.accounts = accounts;
         // Only a test that names the data directory can observe what a shutdown writes.
         running.kill_on_drop = !arguments.contains(&"--data");
         for offset in 0..nodes {
             wait_ready(port + offset);
+            if let Some(policy) = policy {
+                policy.ensure(port + offset);
+            }
         }
         running
     }
@@ -273,14 +334,29 @@ impl Running {
         self
     }
 
+    /// Returns the connection string of the first node, without credentials.
     pub(crate) fn url(&self) -> String {
         url(self.port)
     }
 
-    /// Runs a command against the first node.
+    pub(crate) fn app_url(&self) -> String {
+        Account::Application.sign_in(&self.url())
+    }
+
+    pub(crate) fn admin_url(&self) -> String {
+        Account::Administrator.sign_in(&self.url())
+    }
+
+    /// Runs a command against the first node, as the account of [`Account::for_command`].
     pub(crate) fn run(&self, arguments: &[&str]) -> CommandOutput {
         let url = self.url();
-        run(&[arguments, &["--server", &url]].concat())
+        signed_in::run(&[arguments, &["--server", &url]].concat())
+    }
+
+    /// Like [`Running::run`], for an application's command that shows an operator more.
+    pub(crate) fn run_as_admin(&self, arguments: &[&str]) -> CommandOutput {
+        let url = self.admin_url();
+        signed_in::run(&[arguments, &["--server", &url]].concat())
     }
 
     /// Sends SIGKILL and waits until the process has exited.

@@ -12,7 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tempfile::TempDir;
 
-use super::{HttpResponse, Running, Serve, WAIT_TIMEOUT, eventually, run, send_request};
+use super::{HttpResponse, Policy, Running, Serve, WAIT_TIMEOUT, eventually, run, send_request};
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
@@ -177,13 +177,8 @@ pub(crate) fn is_key(file: &Path) -> bool {
 }
 
 /// Returns the usual settings of a node with TLS. Its log is appended to a file.
-///
-/// Authentication is disabled, because it has separate tests. `.set("authentication=true")` enables it.
 pub(crate) fn serve(ca: &Path, identity: &Identity, port: u16, data: &Path, log: &Path) -> Serve {
-    Serve::new(port, data)
-        .set("authentication=false")
-        .tls(ca, identity)
-        .append_log_to(log)
+    Serve::new(port, data).tls(ca, identity).append_log_to(log)
 }
 
 /// Starts a single-node cluster on a free port and waits until it is ready.
@@ -202,5 +197,6 @@ pub(crate) fn one_with(certs: &Certs, directory: &Path, arguments: &[&str]) -> R
         .args(arguments)
         .spawn();
     certs.wait_ready(port);
+    Policy::OwnStreams.ensure_through(|| certs.connect(port));
     node
 }
