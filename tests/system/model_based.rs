@@ -236,6 +236,20 @@ mod regressions {
     }
 
     #[test]
+    fn the_retry_of_a_partly_imported_append_does_not_bring_back_its_redacted_event() {
+        assert_agrees(&[
+            FOUR_EVENTS,
+            Redact {
+                stream: CART,
+                back: 1,
+                rebuild: false,
+            },
+            ExportImport,
+            Retry { back: 0 },
+        ]);
+    }
+
+    #[test]
     fn a_restore_keeps_the_state_over_deleted_streams() {
         assert_agrees(&[
             CreateProjection(Projection::Invoices),

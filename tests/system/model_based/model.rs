@@ -248,11 +248,17 @@ impl Model {
             }
         }
         let first = &parts[0];
-        let is_retry = self
-            .events(&first.stream)
-            .any(|event| event.draft.id == first.events[0].id);
-        if is_retry {
-            return Outcome::Accepted;
+        let is_stored = |draft: &Draft| {
+            let mut events = self.events(&first.stream);
+            events.any(|event| event.draft.id == draft.id)
+        };
+        if is_stored(&first.events[0]) {
+            // An export omits reclaimed events, so an import can bring only a part of an append.
+            return if first.events.iter().all(is_stored) {
+                Outcome::Accepted
+            } else {
+                Outcome::Rejected
+            };
         }
 
         let mut written: Vec<(&Part, u64)> = parts
