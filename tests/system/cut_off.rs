@@ -194,6 +194,11 @@ impl Fixture {
         // It attracts no new ones.
         assert_eq!(get(port, "/readyz").status, 503);
         assert_eq!(get(port, "/health/live").status, 503);
+
+        // If it lacked an entry at its last contact, it counts as lagging until that contact has expired too.
+        eventually("the node does not count as lagging", || {
+            (state(port) != "catchingup").then_some(())
+        });
         assert_eq!(state(port), "unknown");
         let members = get(port, "/gossip").json()["members"].take();
         assert!(
