@@ -189,7 +189,7 @@ fn groups_whose_names_are_alike_have_their_own_parked_events() {
         .exits(0);
     node.run(&["stream", "append", "X", "--type", "T", "--data", "{}"])
         .exits(0);
-    let parked = "$persistentsubscription-X::Invoice::mailer::2-parked";
+    let parked = "$persistentsubscription-X::Invoice%3A%3Amailer-parked";
     node.run(&[
         "stream", "append", parked, "--type", "$>", "--data", "0@X", "--binary",
     ])

@@ -2,7 +2,6 @@
 
 mod allowed;
 pub(crate) mod consumer;
-mod parked;
 mod update;
 
 use annals_proto::event_store::client::Empty;
@@ -222,12 +221,22 @@ impl Groups {
 }
 
 impl Group {
-    /// Returns the default name of the stream with its parked messages, which are links with the
-    /// reason in their metadata. The names of two groups can collide, such as `b::c` on `a` and `c`
-    /// on `a::b`. The name then belongs to the group that was created first, and
-    /// [`Groups::parked_stream`] returns that of the other.
+    /// Returns the name of the stream with its parked messages, which are links with the reason in
+    /// their metadata.
     pub fn parked(&self) -> String {
-        format!("{}{}::{}-parked", names::GROUP, self.source, self.name)
+        // As in the server: `b::c` on `a` and `c` on `a::b` must not share a stream.
+        let name = &self.name;
+        let is_ambiguous = name.contains("::") || name.starts_with(':') || name.contains('%');
+        let name = if is_ambiguous {
+            self.escaped_name()
+        } else {
+            name.clone()
+        };
+        format!("{}{}::{name}-parked", names::GROUP, self.source)
+    }
+
+    fn escaped_name(&self) -> String {
+        self.name.replace('%', "%25").replace(':', "%3A")
     }
 }
 

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use annals_client::Client;
 use annals_client::identities::WhoAmI;
-use annals_client::{Client, Group};
 use annals_proto::annals::v1::StatusReply;
 use http::HeaderMap;
 use parking_lot::Mutex;
@@ -133,16 +133,6 @@ impl RequestContext {
             return false;
         };
         user.groups.iter().any(|group| group == role)
-    }
-
-    /// Returns the name of the stream that contains a group's parked messages.
-    pub(crate) async fn parked_stream(&self, group: &Group) -> Result<String> {
-        // The exact name is in the group's definition, which only administrators may read.
-        if self.is_admin() {
-            Ok(self.client.groups().parked_stream(group).await?)
-        } else {
-            Ok(group.parked())
-        }
     }
 
     /// Returns the URL of this page with some parameters replaced. An empty value removes a parameter.

@@ -1,7 +1,6 @@
 //! Group definitions: source, start position, filter and settings. As in KurrentDB, all definitions
 //! are stored as one JSON document, the latest event of `$persistentSubscriptionConfig`.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use annals_core::StreamName;
@@ -26,14 +25,31 @@ pub(crate) struct GroupStreams {
 }
 
 impl GroupStreams {
-    /// Returns the streams whose names contain `name`, or `None` if those names would be too long.
-    pub(crate) fn for_group(name: &str) -> Option<GroupStreams> {
-        let stream = |kind| StreamName::new(format!("{}{name}-{kind}", names::GROUP)).ok();
+    /// Returns the streams of a group, or `None` if their names would be too long.
+    ///
+    /// They contain `SOURCE::GROUP` as in KurrentDB, because applications rely on that. But `mailer` on
+    /// `X::Invoice` and `Invoice::mailer` on `X` must not share them, so such a `GROUP` is escaped. The
+    /// client's `Group::parked` has the same rule.
+    fn of(name: &GroupName) -> Option<GroupStreams> {
+        let GroupName { source, group } = name;
+        let is_ambiguous = group.contains("::") || group.starts_with(':') || group.contains('%');
+        let group = if is_ambiguous {
+            escaped(group)
+        } else {
+            group.clone()
+        };
+        let prefix = format!("{}{source}::{group}", names::GROUP);
+        let stream = |kind| StreamName::new(format!("{prefix}-{kind}")).ok();
         Some(GroupStreams {
             checkpoints: stream("checkpoint")?,
             parked: stream("parked")?,
         })
     }
+}
+
+/// Percent-encodes the colons in the name of a group, so that the source before it ends at the last `::`.
+fn escaped(group: &str) -> String {
+    group.replace('%', "%25").replace(':', "%3A")
 }
 
 /// The filter of a group on `$all`.
@@ -60,10 +76,6 @@ pub struct Definition {
     /// Distinguishes groups of the same name. A group that is deleted and created again gets a new
     /// incarnation, and so parks its messages under different event ids.
     pub incarnation: uuid::Uuid,
-    /// The name used in the group's checkpoint and parked streams, if it differs from the full
-    /// name. See `Definitions::called`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub called: Option<String>,
     /// The revision or position after which the group starts. `None` starts at the first event. A
     /// start at the end is resolved to a fixed value when the group is created.
     pub after: Option<u64>,
@@ -81,24 +93,18 @@ impl Definition {
     /// Returns the streams that the group writes, or `None` if their names would be too long. Such
     /// a group is rejected when it is created.
     pub(crate) fn streams(&self) -> Option<GroupStreams> {
-        GroupStreams::for_group(&self.called())
+        GroupStreams::of(&self.name)
     }
 
     /// Returns the work as which the group is suspended, cancelled and retried. Colons in the name of the
     /// group are escaped, so the source ends at the last `::`, and no two groups have the same name.
     pub(crate) fn work(&self) -> Work {
-        let group = self.name.group.replace('%', "%25").replace(':', "%3A");
+        let group = escaped(&self.name.group);
         Work {
             kind: WorkKind::Group,
             name: format!("{}::{group}", self.name.source),
             incarnation: self.incarnation,
         }
-    }
-
-    fn called(&self) -> Cow<'_, str> {
-        self.called
-            .as_deref()
-            .map_or_else(|| Cow::Owned(self.name.to_string()), Cow::Borrowed)
     }
 
     /// Returns the definition that results from an update. The filter cannot be changed.
@@ -115,7 +121,6 @@ impl Definition {
             },
             selection: self.selection.clone(),
             incarnation: self.incarnation,
-            called: self.called.clone(),
             ..requested
         }
     }
@@ -147,22 +152,6 @@ pub(crate) enum DecodeError {
 }
 
 impl Definitions {
-    /// Returns the name to use in the streams of a new group, or `None` for its full name. The full
-    /// name is what KurrentDB uses, and applications rely on it.
-    ///
-    /// `mailer` on `X::Invoice` and `Invoice::mailer` on `X` have the same full name. The second of
-    /// them gets a number appended, so that they do not write to the same streams.
-    pub(crate) fn called(&self, name: &GroupName) -> Option<String> {
-        let plain = name.to_string();
-        let is_free = |called: &String| self.0.values().all(|other| other.called() != *called);
-        if is_free(&plain) {
-            return None;
-        }
-        (2_u64..)
-            .map(|number| format!("{plain}::{number}"))
-            .find(is_free)
-    }
-
     /// Returns the definitions as a document.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let document = Document {
@@ -201,7 +190,6 @@ mod tests {
                 group: group.into(),
             },
             incarnation: uuid::Uuid::from_u128(9),
-            called: None,
             after: Some(7),
             from_end: false,
             selection: (source == "$all").then(|| Selection {
@@ -313,36 +301,23 @@ mod tests {
         let names = [
             ("X::Invoice", "mailer"),
             ("X", "Invoice::mailer"),
-            ("X", "Invoice::mailer::2"),
+            ("X", "Invoice%3A%3Amailer"),
+            ("X", "Invoice:mailer"),
+            ("X:", "a"),
+            ("X", ":a"),
             ("X:", ":a"),
             ("X", "::a"),
         ];
-        let mut definitions = Definitions::default();
-        for (source, group) in names {
-            let new = definition(source, group);
-            let called = definitions.called(&new.name);
-            definitions
-                .0
-                .insert(new.name.clone(), Definition { called, ..new });
-            let streams = definitions
-                .0
-                .values()
-                .map(|one| one.streams().expect("valid").parked);
-            let different: std::collections::BTreeSet<StreamName> = streams.collect();
-            assert_eq!(different.len(), definitions.0.len(), "{source} {group}");
-            // The next leader reads the same.
-            assert_eq!(
-                Definitions::decode(&definitions.encode()).expect("readable"),
-                definitions
-            );
-        }
-        let first = GroupName {
-            source: "X::Invoice".into(),
-            group: "mailer".into(),
-        };
-        assert_eq!(
-            definitions.0[&first].called, None,
-            "the first has the name that applications expect"
-        );
+        let parked = names.map(|(source, group)| {
+            let streams = definition(source, group).streams();
+            streams.expect("valid").parked
+        });
+        let different = std::collections::BTreeSet::from(parked.clone());
+        assert_eq!(different.len(), names.len(), "{parked:?}");
+
+        // Ordinary groups have the names that applications expect.
+        let plain = |name| format!("$persistentsubscription-{name}-parked");
+        assert_eq!(parked[0].as_str(), plain("X::Invoice::mailer"));
+        assert_eq!(parked[3].as_str(), plain("X::Invoice:mailer"));
     }
 }

@@ -107,10 +107,6 @@ impl Leading {
                 why: format!("the limit of {GROUPS_MAX} groups is reached"),
             });
         }
-        let definition = Definition {
-            called: stored.definitions.called(&name),
-            ..definition
-        };
         if definition.streams().is_none() {
             return Err(Failure::GroupFailed {
                 name,

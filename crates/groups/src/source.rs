@@ -445,7 +445,6 @@ mod tests {
                 group: "g".into(),
             },
             incarnation: uuid::Uuid::nil(),
-            called: None,
             after: None,
             from_end: false,
             selection: None,

@@ -371,9 +371,8 @@ fn print_change(group_name: &GroupName, what: &str, format: Format) -> std::io::
 
 /// Reads a group's parked messages, oldest first, with links resolved.
 async fn parked(client: &Client, group: &Group, limit: u64) -> Result<Vec<Resolved>, Failure> {
-    let name = client.groups().parked_stream(group).await?;
     let source = Source::Stream {
-        name,
+        name: group.parked(),
         from: Cursor::Start,
         resolve_links: true,
     };

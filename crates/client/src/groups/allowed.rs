@@ -52,7 +52,7 @@ impl Groups {
 
 impl Group {
     fn consumers_stream(&self) -> String {
-        let escaped = self.name.replace('%', "%25").replace(':', "%3A");
+        let escaped = self.escaped_name();
         format!("{GROUP}{}::{escaped}-consumers", self.source)
     }
 }

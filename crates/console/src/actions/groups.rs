@@ -144,7 +144,7 @@ async fn count_parked(context: &RequestContext, group: &Group, before: Option<u6
         let info = context.client.groups().info(group).await?;
         return Ok(info.parked_message_count.unsigned_abs());
     };
-    let stream = context.parked_stream(group).await?;
+    let stream = group.parked();
     let Some((first, last)) = visible_revisions(context, &stream).await? else {
         return Ok(0);
     };

@@ -82,7 +82,7 @@ pub(super) async fn page(context: &RequestContext, source: &str, name: &str) -> 
     let parked = if info.parked_message_count == 0 {
         html! { p.empty { "Nothing is parked." } }
     } else {
-        let stream = context.parked_stream(&group).await?;
+        let stream = group.parked();
         parked_table(context, &stream, &BTreeSet::new(), &row_buttons).await
     };
 

@@ -88,7 +88,6 @@ impl RequestedGroup {
         Ok(Definition {
             name,
             incarnation: uuid::Uuid::new_v4(),
-            called: None,
             after,
             from_end,
             selection,
