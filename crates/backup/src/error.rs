@@ -33,10 +33,10 @@ pub enum Error {
          Recreate it with `annals stream meta set`, or import it under another name with --rename"
     )]
     Deleted(String),
-    /// The source of an import has a `$tb` for this stream, which has other events in the target.
+    /// The source of an import changes the `$tb` of this stream, which has other events in the target.
     #[error(
-        "stream {0:?}: its $tb could hide or reveal events that the stream had before this import; import it under \
-         another name with --rename, or omit the $tb and set it with `annals stream meta set`"
+        "stream {0:?}: its metadata would change $tb, which could hide or reveal events that the stream had before this import; import it under \
+         another name with --rename, or omit the metadata and set it with `annals stream meta set`"
     )]
     Truncation(String),
     /// A restore cannot apply the erasures of a backup. The string has the reason and the remedy.

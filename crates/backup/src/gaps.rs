@@ -66,6 +66,8 @@ struct SourceStream {
     has_metadata: bool,
     /// True if that metadata has a `$tb`, which may be that of a deletion.
     has_truncation: bool,
+    /// True if that metadata would remove a `$tb` of the target.
+    removes_truncation: bool,
     /// Each `$tb` beyond `next`, with its place in the source.
     open_truncations: Vec<(u64, u64)>,
     /// Those that hide the event after them, so that they can span a later gap.
@@ -224,6 +226,9 @@ impl<'a> GapFinder<'a> {
         self.stream(&event.stream);
 
         let metadata = Metadata::parse(&event.data);
+        if metadata.truncate_before.is_none() {
+            self.observe_lack_of_truncation(described).await?;
+        }
         let stream = self.stream(described);
         stream.has_metadata = true;
         stream.has_truncation |= metadata.truncate_before.is_some();
@@ -236,6 +241,40 @@ impl<'a> GapFinder<'a> {
             stream.open_truncations.push((before, incoming.place));
         }
         Ok(())
+    }
+
+    /// Handles metadata without a `$tb`. It replaces that of the target, and so reveals what that has hidden.
+    async fn observe_lack_of_truncation(&mut self, name: &str) -> Result<(), Error> {
+        let is_checked = self.previewed.is_some() || self.stream(name).has_truncation;
+        if is_checked || !self.expects_other_events || !is_of_application(name) {
+            return Ok(());
+        }
+        if self
+            .metadata_in_target(name)
+            .await?
+            .truncate_before
+            .is_none()
+        {
+            return Ok(());
+        }
+        if self.is_preview {
+            self.stream(name).removes_truncation = true;
+            return Ok(());
+        }
+        let next = self.events_before(name).await?;
+        if self.follows_unrelated_events(name, next) {
+            return Err(Error::Truncation(name.to_owned()));
+        }
+        Ok(())
+    }
+
+    async fn metadata_in_target(&self, name: &str) -> Result<Metadata, Error> {
+        match self.target.linearizable().metadata(name).await {
+            Ok(Some((_, json))) => Ok(Metadata::parse(&json)),
+            // The cluster itself rejects events after a tombstone.
+            Ok(None) | Err(annals_client::Error::StreamDeleted(_)) => Ok(Metadata::default()),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Finds the streams of which no event is left. Call it at the end of the source.
@@ -278,11 +317,11 @@ impl<'a> GapFinder<'a> {
         Ok(())
     }
 
-    /// Fails if the source has a `$tb` for a stream in which its events would follow unrelated ones.
+    /// Fails if the source changes the `$tb` of a stream in which its events would follow unrelated ones.
     async fn reject_truncations(&mut self) -> Result<(), Error> {
         let mut truncated = Vec::new();
         for (name, stream) in &self.streams {
-            if stream.has_truncation {
+            if stream.has_truncation || stream.removes_truncation {
                 truncated.push((name.clone(), stream.first_id));
             }
         }
@@ -333,19 +372,12 @@ impl<'a> GapFinder<'a> {
     /// Fails if the source adds to a stream that is soft-deleted in the target, and has no `$tb` for it.
     /// Its events would be hidden, and its metadata would reveal the deleted events.
     async fn reject_deleted_streams(&self) -> Result<(), Error> {
-        let target = self.target.linearizable();
         for (name, stream) in &self.streams {
             let is_written = stream.first_id.is_some() || stream.has_metadata;
             if !is_written || stream.has_truncation || !is_of_application(name) {
                 continue;
             }
-            let is_deleted = match target.metadata(name).await {
-                Ok(Some((_, json))) => Metadata::parse(&json).hides_everything(),
-                // The cluster itself rejects events after a tombstone.
-                Ok(None) | Err(annals_client::Error::StreamDeleted(_)) => false,
-                Err(error) => return Err(error.into()),
-            };
-            if is_deleted {
+            if self.metadata_in_target(name).await?.hides_everything() {
                 return Err(Error::Deleted(name.clone()));
             }
         }

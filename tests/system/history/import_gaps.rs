@@ -208,6 +208,22 @@ fn an_import_with_a_truncation_can_be_repeated() {
 }
 
 #[test]
+fn imported_metadata_does_not_reveal_what_the_target_has_truncated() {
+    let node = Node::start();
+    let history = [event("a", 0), event("a", 1), truncation("a", 1)];
+    import(&node, &history, &[]).exits(0);
+
+    let mut without_truncation = truncation("a", 0);
+    without_truncation["data"] = json!({ "owner": "ada" });
+    for metadata in [truncation("a", 0), without_truncation] {
+        let source = [metadata];
+        import(&node, &source, &["--append"]).exits(2);
+        import_piped(&node, &source, &["--append"]).exits(2);
+        assert_eq!(visible(&node, "a"), [1]);
+    }
+}
+
+#[test]
 fn events_are_not_appended_to_a_stream_that_stays_deleted() {
     let node = Node::start();
     for stream in ["a", "piped", "continued"] {
