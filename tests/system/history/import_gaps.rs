@@ -221,6 +221,10 @@ fn imported_metadata_does_not_reveal_what_the_target_has_truncated() {
         import_piped(&node, &source, &["--append"]).exits(2);
         assert_eq!(visible(&node, "a"), [1]);
     }
+
+    // Appending to the stream of an account would change its password in the same way.
+    let rejected = import(&node, &[event("b", 0)], &["--append", "--system"]).exits(2);
+    assert!(rejected.err.contains("passwords"), "{rejected:#?}");
 }
 
 #[test]

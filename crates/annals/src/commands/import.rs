@@ -209,6 +209,12 @@ pub(crate) struct Imported {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+    if arguments.system && arguments.append {
+        return Err(Failure::usage(
+            "--system with --append would replace the passwords of existing accounts, such as admin. Import the \
+             accounts into a new cluster before you turn its authentication on, or omit --system",
+        ));
+    }
     let target = arguments.connection.client()?;
     let source = match (&arguments.from, &arguments.file) {
         (Some(url), _) => annals_client::connection_string::without_credentials(url),
