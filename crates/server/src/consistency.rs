@@ -19,8 +19,8 @@
 use std::time::{Duration, Instant};
 
 use annals_core::Position;
-use annals_log::Failure;
-use annals_raft::{BarrierError, Phase, Role, Route};
+use annals_log::{Failure, LEADERLESS_MAX};
+use annals_raft::{BarrierError, Contact, Phase, Role, Route};
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Response, Status};
 
@@ -145,6 +145,9 @@ impl Freshness {
         if context.stopping.is_cancelled() {
             return Err(Failure::ShuttingDown);
         }
+        if self.requires_leader && redirects(context) {
+            await_election(context, self.client_timeout).await;
+        }
         {
             let status = context.node.watch_status();
             let status = status.borrow();
@@ -205,6 +208,18 @@ impl Freshness {
         }
         Ok(Stamp::now(context))
     }
+}
+
+/// Waits for a leader as long as a write does, so that a read can be redirected to it. A handover leaves
+/// no leader for some milliseconds, and the official clients retry only once, at once.
+async fn await_election(context: &Context, client_timeout: Option<Duration>) {
+    // Give up early enough for the client to receive the reason.
+    let patience = client_timeout.map_or(LEADERLESS_MAX, |timeout| LEADERLESS_MAX.min(timeout / 2));
+    let mut status = context.node.watch_status();
+    let is_decided = status.wait_for(|status| {
+        status.leader.is_some() || status.contact == Contact::Lost || status.phase != Phase::Ready
+    });
+    let _ = tokio::time::timeout(patience, is_decided).await;
 }
 
 /// Returns the failure of a wait for a position.
