@@ -83,6 +83,10 @@ def roll(program, nodes):
 def upgrade(old_version):
     """Upgrades all nodes. The version cannot be raised before the last one."""
     roll(NEWER, cluster().nodes[:-1])
+    if cluster().leader().url == cluster().nodes[-1].url:
+        # An older leader does not know the next version, so it reports the current one as the highest.
+        assert annals("cluster", "raise")["version"] == old_version
+        subprocess.run([NEWER, "cluster", "transfer-leader", "--server", URL], check=True, stdout=subprocess.DEVNULL)
     rejected = subprocess.run([NEWER, "cluster", "raise", "--server", URL], capture_output=True, text=True)
     assert rejected.returncode != 0, rejected
     assert cluster_version(cluster().leader()) == old_version
