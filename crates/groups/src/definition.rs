@@ -284,14 +284,14 @@ mod tests {
 
     #[test]
     fn streams_of_a_group_have_the_names_of_the_protocol() {
-        let streams = definition("$all", "b::c").streams().expect("valid");
+        let streams = definition("$all", "b:c").streams().expect("valid");
         assert_eq!(
             streams.parked.as_str(),
-            "$persistentsubscription-$all::b::c-parked"
+            "$persistentsubscription-$all::b:c-parked"
         );
         assert_eq!(
             streams.checkpoints.as_str(),
-            "$persistentsubscription-$all::b::c-checkpoint"
+            "$persistentsubscription-$all::b:c-checkpoint"
         );
         assert_eq!(definition(&"x".repeat(500), "g").streams(), None);
     }
