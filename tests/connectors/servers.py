@@ -167,6 +167,8 @@ class S3(Server, Parquet):
             "-ip=127.0.0.1",
             f"-dir={self.directory}",
             "-master.volumeSizeLimitMB=64",
+            # Each bucket takes up to seven volumes. With the default of eight, writes to a later bucket hang.
+            "-volume.max=100",
             "-s3",
             f"-s3.config={self.directory}/s3.json",
             f"-s3.port={self.port}",
