@@ -54,7 +54,7 @@ jobs:
         if: always()
         with:
           name: logs
-          path: /var/cache/annals/target/test-logs
+          path: /var/cache/annals/target/test-logs/*.log
 
       - uses: actions/upload-artifact@v4
         if: always()

@@ -81,11 +81,13 @@ class Process:
         self.stopped_at = None
 
         command = ["bash", "-euo", "pipefail", "-c", step.run]
+        # Steps run at the same time, and two of them may run the same scenario. PATH cannot hold a colon.
+        own_directory = self.result.log.with_name(step.name.replace(":", "-"))
         with open(self.result.log, "w") as log:
             self.child = subprocess.Popen(
                 command,
                 cwd=ROOT,
-                env={**environment, "TEST_SKIPS": str(self.result.skips_file)},
+                env={**environment, "TEST_SKIPS": str(self.result.skips_file), "out": str(own_directory)},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

@@ -52,6 +52,10 @@ class Queue(WithDirectory):
         self.assertEqual([skip.test for skip in skips.unlisted(results["one"], entries)], ["test_b"])
         self.assertEqual(len(skips.unlisted(results["two"], entries)), 2)
 
+    def test_no_two_steps_share_a_directory(self):
+        results = self.run_steps(step("smoke", 'mkdir "$out"'), step("smoke:kill", 'mkdir "$out"'))
+        self.assertEqual({result.verdict for result in results.values()}, {Verdict.PASSED})
+
     def test_a_test_that_cargo_ignores_is_a_skip(self):
         results = self.run_steps(step("unit", "echo 'test a::b ... ok'; echo 'test a::c ... ignored, slow'"))
         self.assertEqual([skip.test for skip in skips.of(results["unit"])], ["a::c"])
