@@ -42,7 +42,7 @@ export interface Selected<State> {
   next: string | undefined;
   /** The states include all events up to this position, except in failed partitions. */
   asOf: bigint;
-  /** False if the projection is stopped, or it or a partition has failed. */
+  /** False if the projection is stopped or suspended, or it or a partition has failed. */
   healthy: boolean;
   /** True if the projection has missed events. */
   incomplete: boolean;

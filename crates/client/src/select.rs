@@ -272,12 +272,47 @@ pub struct Summary {
     pub sorts: bool,
     /// Empty, or the reason why the projection is stalled. See [`StateQuery::allow_stalled`].
     pub stalled: String,
-    /// False if the projection is stopped, faulted or completed.
+    /// As in [`StateHealth`].
     pub running: bool,
     /// The number of partitions that have failed.
     pub failed_partitions: u32,
     /// The position of the first event that was removed before it could be folded.
     pub first_missing: Option<u64>,
+}
+
+/// Whether the states in a response are current and complete. Every response that lists states has one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StateHealth {
+    /// The states reflect all events up to this position, except in failed partitions.
+    pub as_of: u64,
+    /// False if the projection is stopped, faulted, completed, suspended, cancelled or paused.
+    pub running: bool,
+    /// The number of partitions that have failed, in the whole projection.
+    pub failed_partitions: u32,
+    /// The position of the first event that was removed before it could be folded.
+    pub first_missing: Option<u64>,
+}
+
+impl From<&Summary> for StateHealth {
+    fn from(summary: &Summary) -> Self {
+        StateHealth {
+            as_of: summary.as_of,
+            running: summary.running,
+            failed_partitions: summary.failed_partitions,
+            first_missing: summary.first_missing,
+        }
+    }
+}
+
+impl From<&pb::PartitionsReply> for StateHealth {
+    fn from(page: &pb::PartitionsReply) -> Self {
+        StateHealth {
+            as_of: page.as_of,
+            running: page.running,
+            failed_partitions: page.failed_partitions,
+            first_missing: Some(page.first_missing).filter(|position| *position > 0),
+        }
+    }
 }
 
 /// A select in progress. All rows are from one snapshot of the node's store, so it cannot resume on

@@ -14,12 +14,12 @@ mod subscribe;
 use std::sync::Arc;
 
 use annals_client::event_json::EventJson;
-use annals_client::select::Summary;
+use annals_client::select::StateHealth;
 use annals_client::{Client, Direction, Place};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use http::request::Parts;
-use http::{HeaderMap, Method, header};
+use http::{HeaderMap, HeaderValue, Method, header};
 use serde::Serialize;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
@@ -286,7 +286,7 @@ async fn read_state(
         }
     };
     let response = respond(console, client, state.as_of, &state)?;
-    Ok(mark_incomplete(response, page.first_missing))
+    Ok(mark_states(response, StateHealth::from(&page)))
 }
 
 /// Returns the position of the event at which a partition has failed.
@@ -309,13 +309,15 @@ pub(crate) fn mark_incomplete(mut response: Response, first_missing: u64) -> Res
     response
 }
 
-/// Adds the headers that report why selected states are incomplete or out of date.
-pub(crate) fn mark_selected(response: Response, summary: &Summary) -> Response {
-    let mut response = mark_incomplete(response, summary.first_missing.unwrap_or(0));
-    if summary.failed_partitions > 0 {
-        response
-            .headers_mut()
-            .insert("annals-failed-partitions", summary.failed_partitions.into());
+/// Adds the headers that report why states are incomplete or out of date.
+pub(crate) fn mark_states(response: Response, health: StateHealth) -> Response {
+    let mut response = mark_incomplete(response, health.first_missing.unwrap_or(0));
+    let headers = response.headers_mut();
+    if !health.running {
+        headers.insert("annals-running", HeaderValue::from_static("false"));
+    }
+    if health.failed_partitions > 0 {
+        headers.insert("annals-failed-partitions", health.failed_partitions.into());
     }
     response
 }

@@ -11,7 +11,7 @@
 use std::io;
 use std::sync::Arc;
 
-use annals_client::select::{Selecting, StateQuery};
+use annals_client::select::{Selecting, StateHealth, StateQuery};
 use annals_client::{Client, Direction, Place, csv};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -20,7 +20,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::api::{mark_incomplete, mark_selected};
+use crate::api::{mark_incomplete, mark_states};
 use crate::budget::{FairPermit, render_blocking};
 use crate::context::Console;
 use crate::problem::{HttpProblem, Result};
@@ -200,7 +200,7 @@ pub(crate) async fn states(
     let chunks = stream::try_unfold(export, StateExport::next_chunk).boxed();
     let header = csv::state_header(&summary.columns, query.with_state);
     let response = respond(console, slot, summary.as_of, &header, chunks);
-    Ok(mark_selected(response, &summary))
+    Ok(mark_states(response, StateHealth::from(&summary)))
 }
 
 struct StateExport {

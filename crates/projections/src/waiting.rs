@@ -53,6 +53,11 @@ pub fn halt_of(projections: &Projections, projection: &Projection) -> Option<Hal
     projections.log.halt_of(&work_of(projection))
 }
 
+/// Returns true if the states of a projection follow the log. Every response with states reports this.
+pub fn is_folding(projections: &Projections, projection: &Projection) -> bool {
+    projection.is_running() && halt_of(projections, projection).is_none()
+}
+
 /// Returns the view of a partition. Its position is that of the partition, even if that has failed.
 ///
 /// # Errors
@@ -289,9 +294,8 @@ fn position_of(
     failure: &FailedPartition,
     wanted: AtLeast,
 ) -> Result<Position, Failure> {
-    let is_folding = projection.is_running() && halt_of(projections, projection).is_none();
     if failure.through >= wanted.position
-        || (failure.is_retried(projection.definition) && is_folding)
+        || (failure.is_retried(projection.definition) && is_folding(projections, projection))
     {
         return Ok(failure.through);
     }

@@ -6,6 +6,7 @@ use annals_client::{Client, Error, Expected, Place};
 use serde_json::json;
 
 use super::node::{Node, event};
+use crate::support::{Account, http};
 
 const SCRIPT: &str = "options({ columns: COLUMNS, indexes: INDEXES });
 fromCategory('cart').foreachStream().when({
@@ -210,6 +211,53 @@ async fn a_stalled_projection_is_an_error_unless_the_caller_allows_it() {
     let (summary, rows) = select(&node.client, "p", &tolerant).await.expect("allowed");
     assert!(!summary.running && summary.as_of < missed, "{summary:?}");
     assert_eq!(rows.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn every_read_of_states_says_whether_the_projection_runs() {
+    let node = Node::start();
+    node.create_projection("p", &declaring(SCRIPT, SUM, BY_SUM))
+        .await;
+    node.append("cart-1", &[5]).await;
+    select(&node.client, "p", &large_sums(None))
+        .await
+        .expect("the event is folded");
+
+    let assert_warns = |expected: bool| {
+        let commands: [&[&str]; 4] = [
+            &["projection", "state", "p", "--partition", "cart-1"],
+            &["projection", "result", "p", "--partition", "cart-1"],
+            &["projection", "partitions", "p"],
+            &["projection", "find", "p"],
+        ];
+        for command in commands {
+            let ran = node.run(command).exits(0);
+            assert_eq!(ran.err.contains("warning:"), expected, "{ran:?}");
+        }
+        let authorization = Account::Application.header();
+        let headers = [authorization.as_str(), "annals-consistency: local"];
+        for read in [
+            "state?partition=cart-1",
+            "states",
+            "states?order=partition",
+            "states?count=true",
+            "states?format=csv",
+        ] {
+            let path = format!("/api/projections/p/{read}");
+            let response = http(node.running.port, "GET", &path, &headers).expect("a response");
+            assert_eq!(response.status, 200, "{read}: {}", response.body);
+            let is_marked = response.head.contains("annals-running: false");
+            assert_eq!(is_marked, expected, "{read}: {}", response.head);
+        }
+    };
+
+    assert_warns(false);
+    node.run(&["work", "cancel", "projection", "p"]).exits(0);
+    assert_warns(true);
+    node.run(&["work", "retry", "projection", "p"]).exits(0);
+    assert_warns(false);
+    node.run(&["projection", "disable", "p"]).exits(0);
+    assert_warns(true);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

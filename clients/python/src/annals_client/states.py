@@ -37,7 +37,7 @@ class Selection:
     next: bytes | None
     """Pass this as `after` to get the next page. None if no other row matches."""
     running: bool
-    """False if the projection is stopped, faulted or completed."""
+    """False if the projection is stopped, faulted, completed, suspended, cancelled or paused."""
     failed_partitions: int
     """The number of partitions that are stalled at an event on which the script failed."""
     first_missing: int | None

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use annals_client::Client;
-use annals_client::select::{Column, Row, StateQuery};
+use annals_client::select::{Column, Row, StateHealth, StateQuery};
 use axum::response::Response;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -15,7 +15,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::json::{ApiState, ApiStates};
-use super::{BodyFormat, limit, mark_incomplete, mark_selected, respond};
+use super::{BodyFormat, limit, mark_states, respond};
 use crate::context::Console;
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
@@ -125,7 +125,7 @@ async fn list(
         as_of: page.as_of,
     });
     let response = respond(console, client, page.as_of, &body)?;
-    Ok(mark_incomplete(response, page.first_missing))
+    Ok(mark_states(response, StateHealth::from(&page)))
 }
 
 async fn find(
@@ -147,7 +147,7 @@ async fn find(
         as_of: summary.as_of,
     });
     let response = respond(console, client, summary.as_of, &body)?;
-    Ok(mark_selected(response, summary))
+    Ok(mark_states(response, StateHealth::from(summary)))
 }
 
 fn found<'a>(columns: &'a [Column], row: &'a Row) -> ApiFoundState<'a> {
@@ -189,5 +189,5 @@ async fn count(
         as_of,
     });
     let response = respond(console, client, as_of, &body)?;
-    Ok(mark_selected(response, &page.summary))
+    Ok(mark_states(response, StateHealth::from(&page.summary)))
 }

@@ -35,6 +35,8 @@ struct StateReading {
     found: Option<PartitionState>,
     /// The position of the first event that the state lacks because it has been removed, or 0.
     first_missing: u64,
+    /// True if the state is stored, and its projection is stopped, halted or has ended.
+    is_not_updated: bool,
     /// True if the state was computed with other permissions than those of the projection's owner.
     has_other_permissions: bool,
 }
@@ -200,6 +202,7 @@ async fn read_stored(
     Ok(StateReading {
         found: states.find(|state| state.partition == partition),
         first_missing: page.first_missing,
+        is_not_updated: !page.running,
         has_other_permissions: false,
     })
 }
@@ -232,6 +235,9 @@ async fn compute(
 fn show(reading: &StateReading, at: Option<Place>) -> Markup {
     html! {
         @if reading.first_missing > 0 { (parts::incomplete(reading.first_missing)) }
+        @if reading.is_not_updated {
+            p.notice.warning { "The projection is not running, so this state is not updated." }
+        }
         @if reading.has_other_permissions {
             p.notice.warning {
                 "This state was computed from the events that you may read. The projection's owner may read others."

@@ -68,16 +68,20 @@ class PartitionsRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ..., prefix: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class PartitionsReply(_message.Message):
-    __slots__ = ("partitions", "as_of", "next", "first_missing")
+    __slots__ = ("partitions", "as_of", "next", "first_missing", "running", "failed_partitions")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     AS_OF_FIELD_NUMBER: _ClassVar[int]
     NEXT_FIELD_NUMBER: _ClassVar[int]
     FIRST_MISSING_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_FIELD_NUMBER: _ClassVar[int]
+    FAILED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionState]
     as_of: int
     next: str
     first_missing: int
-    def __init__(self, partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., as_of: _Optional[int] = ..., next: _Optional[str] = ..., first_missing: _Optional[int] = ...) -> None: ...
+    running: bool
+    failed_partitions: int
+    def __init__(self, partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., as_of: _Optional[int] = ..., next: _Optional[str] = ..., first_missing: _Optional[int] = ..., running: bool = ..., failed_partitions: _Optional[int] = ...) -> None: ...
 
 class PartitionState(_message.Message):
     __slots__ = ("partition", "state", "result", "as_of", "values")

@@ -83,7 +83,7 @@ pub(super) async fn list(
     Ok(())
 }
 
-/// Warns if a printed state is stale because of a failed event or a halt. Errors are ignored.
+/// Warns if a printed state is stale because of a failed event, or because the projection does not run. Errors are ignored.
 pub(super) async fn warn(projections: &Projections, name: &str, partition: &str) {
     let Ok(info) = projections.info(name).await else {
         return;
@@ -93,6 +93,8 @@ pub(super) async fn warn(projections: &Projections, name: &str, partition: &str)
             "warning: this state may be stale, because the projection does not run: {}",
             info.reason
         );
+    } else if !info.is_running() && !info.is_faulted() {
+        eprintln!("warning: projection {name} is not running: {}", info.status);
     }
     let failed = if info.reason.is_empty() {
         Vec::new()

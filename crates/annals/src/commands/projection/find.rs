@@ -4,14 +4,16 @@ use std::io;
 
 use annals_client::Client;
 use annals_client::csv::{state, state_header};
-use annals_client::printable::shell_name;
-use annals_client::select::{Condition, Order, PageToken, Row, Selecting, StateQuery, Summary};
+use annals_client::select::{
+    Condition, Order, PageToken, Row, Selecting, StateHealth, StateQuery, Summary,
+};
 use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use super::states::warn_if_out_of_date;
 use crate::commands::warn_incomplete;
 use crate::failure::Failure;
 use crate::output::{self, Output};
@@ -126,7 +128,11 @@ pub(super) async fn run(client: &Client, flags: Flags, output: Output) -> Result
     if flags.verbose {
         report_plan(&selecting);
     }
-    warn_if_out_of_date(&flags.name, selecting.summary());
+    let health = StateHealth::from(selecting.summary());
+    warn_if_out_of_date(&flags.name, health);
+    if let Some(first) = health.first_missing {
+        warn_incomplete(first);
+    }
     Ok(())
 }
 
@@ -204,22 +210,4 @@ fn report_plan(selecting: &Selecting) {
         selecting.count(),
         summary.as_of
     );
-}
-
-fn warn_if_out_of_date(name: &str, summary: &Summary) {
-    if !summary.running {
-        eprintln!(
-            "warning: projection {name} is not running; its states are as of position {}",
-            summary.as_of
-        );
-    }
-    if summary.failed_partitions > 0 {
-        eprintln!(
-            "warning: the states of failed partitions are out of date; see: annals projection failed {}",
-            shell_name(name)
-        );
-    }
-    if let Some(first) = summary.first_missing {
-        warn_incomplete(first);
-    }
 }

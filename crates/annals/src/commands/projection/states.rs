@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use annals_client::printable::shell_name;
+use annals_client::select::StateHealth;
 use annals_client::{Place, Projections, QueryScript};
 use annals_proto::annals::v1::PartitionState;
 use anyhow::Context as _;
@@ -79,11 +81,13 @@ pub(super) async fn list(
     let mut after = None;
     let mut left = listing.limit.unwrap_or(u32::MAX);
     let mut rows = Vec::new();
+    let mut health = None;
     start(output)?;
     while left > 0 {
         let page = projections
             .partitions(&listing.name, &listing.prefix, after, left)
             .await?;
+        health = Some(StateHealth::from(&page));
         left = left.saturating_sub(u32::try_from(page.partitions.len()).unwrap_or(u32::MAX));
         print(page.partitions, page.first_missing, output, &mut rows)?;
         after = page.next;
@@ -92,8 +96,27 @@ pub(super) async fn list(
         }
     }
     finish(rows, output)?;
+    if let Some(health) = health {
+        warn_if_out_of_date(&listing.name, health);
+    }
     warn_about_history_of(projections, &listing.name).await;
     Ok(())
+}
+
+/// Warns if the printed states do not follow the log.
+pub(super) fn warn_if_out_of_date(name: &str, health: StateHealth) {
+    if !health.running {
+        eprintln!(
+            "warning: projection {name} is not running; its states are as of position {}",
+            health.as_of
+        );
+    }
+    if health.failed_partitions > 0 {
+        eprintln!(
+            "warning: the states of failed partitions are out of date; see: annals projection failed {}",
+            shell_name(name)
+        );
+    }
 }
 
 pub(super) async fn query(

@@ -285,6 +285,8 @@ async fn partitions(
         as_of: page.as_of.get(),
         next,
         first_missing,
+        running: waiting::is_folding(&context.projections, &projection),
+        failed_partitions: projection.live.failed,
     })
 }
 

@@ -13,6 +13,7 @@ use annals_log::{Caller, Failure, blocking};
 use annals_projections::changes::run_as;
 use annals_projections::permissions::{self, Visibility};
 use annals_projections::select::Select;
+use annals_projections::waiting::is_folding;
 use annals_proto::annals::v1::{
     Condition, Row, SelectReply, SelectRequest, Table, TablesRequest, condition,
 };
@@ -154,7 +155,7 @@ impl RunningSelect {
             columns: returned.map(columns::column).collect(),
             sorts: summary.sorts,
             stalled: self.select.stalled().unwrap_or_default().to_owned(),
-            running: projection.is_running(),
+            running: is_folding(&self.context.projections, projection),
             failed_partitions: projection.live.failed,
             first_missing: projection.live.first_missing.map_or(0, Position::get),
             ..self.reply(page)

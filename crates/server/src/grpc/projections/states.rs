@@ -10,6 +10,7 @@ use annals_projections::waiting::{self, AtLeast};
 use annals_proto::OMIT_STATE;
 use bytes::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
+use tonic::metadata::MetadataValue;
 use tonic::{Request, Response};
 
 use super::encoded::{EncodedResponse, PIECE_BYTES};
@@ -23,6 +24,9 @@ use crate::grpc::streams::open::INCOMPLETE;
 
 /// Bytes of large responses with a state that a node holds at once.
 pub(crate) const RESPONSES_BYTES_MAX: usize = 96 * 1024 * 1024;
+
+/// The response header that is `false` if the state does not follow the log, and absent otherwise.
+const RUNNING: &str = "annals-running";
 
 /// The prefix of a name that specifies the minimum position of a state, for clients that cannot
 /// send headers: `$atleast-4711@totals`.
@@ -109,13 +113,14 @@ pub(super) async fn read<T, R: Default>(
         .extensions_mut()
         .insert(EncodedResponse::new(frame, memory, patience));
     let registry = context.log.store().projections();
-    if let Some(first) = registry
-        .named(name)
-        .and_then(|projection| projection.live.first_missing)
-    {
-        response
-            .metadata_mut()
-            .insert(INCOMPLETE, first.get().into());
+    if let Some(projection) = registry.named(name) {
+        let headers = response.metadata_mut();
+        if let Some(first) = projection.live.first_missing {
+            headers.insert(INCOMPLETE, first.get().into());
+        }
+        if !waiting::is_folding(&context.projections, projection) {
+            headers.insert(RUNNING, MetadataValue::from_static("false"));
+        }
     }
     Ok(response)
 }
