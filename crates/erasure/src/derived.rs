@@ -30,12 +30,13 @@ const RESULT_TYPES: [&str; 2] = ["Result", "ResultRemoved"];
 /// The lengths of a UUID with and without hyphens.
 const UUID_LENGTHS: [usize; 2] = [36, 32];
 
-/// The maximum distance from one of [`CAUSE_KEYS`] to the id that follows it, in bytes.
+/// The maximum distance from one of [`CAUSE_KEYS`] to the id that follows it, in bytes other than whitespace.
 const CAUSATION_GAP_MAX: usize = 24;
 
-/// Metadata that has the key [`DERIVED_FROM`] contains its name, or an escape that may be part of it.
-static DERIVED_FROM_SIGNS: LazyLock<[Finder<'static>; 2]> =
-    LazyLock::new(|| [Finder::new(DERIVED_FROM), Finder::new("\\u")]);
+static DERIVED_FROM_KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(DERIVED_FROM));
+
+/// JSON can spell any character of a key or an id with this escape.
+static UNICODE_ESCAPE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\\u"));
 
 /// Match `$causationId` and the spellings of other frameworks, such as `CausationId` and `causation_id`,
 /// and the `$causedBy` of an emitted event that was imported from another cluster.
@@ -211,8 +212,8 @@ impl Causes {
 
     fn relation_of_application_event(&self, record: &Record) -> Option<Relation> {
         let metadata = record.metadata_slice();
-        let mut signs = DERIVED_FROM_SIGNS.iter();
-        if signs.any(|sign| sign.find(metadata).is_some()) {
+        let has_escapes = UNICODE_ESCAPE.find(metadata).is_some();
+        if has_escapes || DERIVED_FROM_KEY.find(metadata).is_some() {
             // An append to several streams stores its metadata as Protobuf.
             let sources = derived_from(&custom_metadata(record));
             if sources.iter().any(|name| self.may_include(name, record)) {
@@ -225,7 +226,9 @@ impl Causes {
                 return Some(Relation::Suspect);
             }
         }
-        let is_suspect = self.is_process_step(record) || self.names_cause(metadata);
+        let is_suspect = self.is_process_step(record)
+            || self.names_cause(metadata)
+            || (has_escapes && self.names_cause(&annals_json::without_unicode_escapes(metadata)));
         is_suspect.then_some(Relation::Suspect)
     }
 
@@ -277,7 +280,8 @@ impl Causes {
     }
 
     fn has_erased_id_near_start(&self, bytes: &[u8]) -> bool {
-        for start in 0..CAUSATION_GAP_MAX {
+        let starts = (0..bytes.len()).filter(|start| !bytes[*start].is_ascii_whitespace());
+        for start in starts.take(CAUSATION_GAP_MAX) {
             for length in UUID_LENGTHS {
                 let candidate = bytes.get(start..start + length).unwrap_or_default();
                 // Most candidates are rejected at their first byte, without parsing.
@@ -324,19 +328,19 @@ pub(crate) fn describe(record: &Record) -> RedactedEvent {
     }
 }
 
-/// Returns the streams that [`DERIVED_FROM`] names in JSON metadata.
+/// Returns the streams that [`DERIVED_FROM`] names in JSON metadata. The key may be repeated.
 fn derived_from(metadata: &[u8]) -> Vec<String> {
-    let Some(sources) = annals_json::salvage_value(metadata, DERIVED_FROM) else {
-        return Vec::new();
-    };
-
-    let Ok(text) = annals_json::from_str::<String>(&sources) else {
-        return strings_in(&sources);
-    };
-
-    // Some clients of protocol v2 can write a list only as JSON in a string. A name can look the same.
-    let mut names = strings_in(&text);
-    names.push(text);
+    let mut names = Vec::new();
+    annals_json::salvage_each(metadata, DERIVED_FROM, |sources| {
+        match annals_json::from_str::<String>(sources) {
+            // Some clients of protocol v2 can write a list only as JSON in a string. A name can look the same.
+            Ok(text) => {
+                names.extend(strings_in(&text));
+                names.push(text);
+            }
+            Err(_) => names.extend(strings_in(sources)),
+        }
+    });
     names
 }
 

@@ -46,14 +46,51 @@ pub fn last_value<'a>(json: &'a [u8], wanted: &str) -> Option<&'a str> {
 /// Like [`last_value`], but for an object that may be damaged: bytes that are not UTF-8 are replaced, and
 /// a field before a syntax error counts. Use it where overlooking a field is worse than finding one in invalid JSON.
 pub fn salvage_value(json: &[u8], wanted: &str) -> Option<String> {
+    let mut last = None;
+    salvage_each(json, wanted, |value| last = Some(value.to_owned()));
+    last
+}
+
+/// Like [`salvage_value`], but calls `visit` with the JSON text of every field that has this key.
+pub fn salvage_each(json: &[u8], wanted: &str, visit: impl FnMut(&str)) {
     let text = String::from_utf8_lossy(json);
-    let mut found = None;
-    let salvager = Salvager {
-        wanted,
-        found: &mut found,
-    };
+    let salvager = Salvager { wanted, visit };
     let _ = serde_json::Deserializer::from_str(&text).deserialize_map(salvager);
-    found.map(str::to_owned)
+}
+
+/// Replaces each `\uXXXX` by its character, so that a search for bytes finds it. The result is no longer
+/// JSON. Half a surrogate pair becomes U+FFFD, and all other bytes are kept.
+pub fn without_unicode_escapes(json: &[u8]) -> Vec<u8> {
+    let mut plain = Vec::with_capacity(json.len());
+    let mut rest = json;
+    loop {
+        // Consecutive escapes are decoded together, because two of them can form one character.
+        let units = std::iter::from_fn(|| take_unicode_escape(&mut rest));
+        for decoded in char::decode_utf16(units) {
+            let character = decoded.unwrap_or(char::REPLACEMENT_CHARACTER);
+            plain.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+
+        // The second byte of an escaped backslash starts no escape.
+        let length = match rest {
+            [] => return plain,
+            [b'\\', b'\\', ..] => 2,
+            _ => 1,
+        };
+        plain.extend_from_slice(&rest[..length]);
+        rest = &rest[length..];
+    }
+}
+
+/// Removes `\uXXXX` from the start of a text, and returns its UTF-16 code unit.
+fn take_unicode_escape(text: &mut &[u8]) -> Option<u16> {
+    let (digits, rest) = text.strip_prefix(b"\\u")?.split_first_chunk::<4>()?;
+    let mut unit = 0;
+    for digit in digits {
+        unit = unit * 16 + char::from(*digit).to_digit(16)?;
+    }
+    *text = rest;
+    Some(u16::try_from(unit).expect("four hexadecimal digits have 16 bits"))
 }
 
 /// Calls `visit` with the JSON text of each element, in their order.
@@ -118,22 +155,22 @@ impl<'a, F: FnMut(&str, &'a str)> Visitor<'a> for FieldVisitor<F> {
     }
 }
 
-struct Salvager<'s, 'a> {
+struct Salvager<'s, F> {
     wanted: &'s str,
-    found: &'s mut Option<&'a str>,
+    visit: F,
 }
 
-impl<'a> Visitor<'a> for Salvager<'_, 'a> {
+impl<'a, F: FnMut(&str)> Visitor<'a> for Salvager<'_, F> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a JSON object")
     }
 
-    fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<(), A::Error> {
+    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<(), A::Error> {
         while let Some(is_wanted) = map.next_key_seed(KeyEquals(self.wanted))? {
             if is_wanted {
-                *self.found = Some(map.next_value::<&'a RawValue>()?.get());
+                (self.visit)(map.next_value::<&'a RawValue>()?.get());
             } else {
                 map.next_value::<IgnoredAny>()?;
             }
@@ -201,6 +238,17 @@ mod tests {
             assert_eq!(last_value(json, "a"), None);
             assert_eq!(salvage_value(json, "a").as_deref(), Some("1"));
             assert_eq!(salvage_value(json, "c"), None);
+        }
+    }
+
+    #[test]
+    fn only_unicode_escapes_are_replaced() {
+        for (json, plain) in [
+            (r#"{"\u0061b":"M\u00FCller"}"#, r#"{"ab":"Müller"}"#),
+            (r"\ud83d\ude00 \ud800x", "\u{1f600} \u{fffd}x"),
+            (r"\\u0061 \n \u+061 \u00", r"\\u0061 \n \u+061 \u00"),
+        ] {
+            assert_eq!(without_unicode_escapes(json.as_bytes()), plain.as_bytes());
         }
     }
 

@@ -215,6 +215,8 @@ fn unusual_declarations_of_a_source_or_a_cause_are_not_missed() {
     assert_eq!(with_metadata(r#"{"$\u0064erivedFrom":"user-a-1"}"#), copy);
     let list_in_a_string = r#"{"$derivedFrom":"[\"x\",\"user-a-1\"]"}"#;
     assert_eq!(with_metadata(list_in_a_string), copy);
+    let repeated_key = r#"{"$derivedFrom":"user-a-1","$derivedFrom":"x"}"#;
+    assert_eq!(with_metadata(repeated_key), copy);
 
     let suspect = Some(Relation::Suspect);
     assert_eq!(with_metadata(r#"{"$derivedFrom":"$ce-user"}"#), suspect);
@@ -229,6 +231,14 @@ fn unusual_declarations_of_a_source_or_a_cause_are_not_missed() {
         with_metadata(&format!(r#"{{"$causationId":"{without_hyphens}"}}"#)),
         suspect
     );
+    let escaped_id = ERASED_ID.to_string().replace('-', r"\u002d");
+    for metadata in [
+        format!(r#"{{"$c\u0061usationId":"{ERASED_ID}"}}"#),
+        format!(r#"{{"$causationId":"{escaped_id}"}}"#),
+        format!(r#"{{"$causationId":{}"{ERASED_ID}"}}"#, " ".repeat(100)),
+    ] {
+        assert_eq!(with_metadata(&metadata), suspect, "{metadata}");
+    }
 }
 
 #[test]
