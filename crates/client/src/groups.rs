@@ -11,7 +11,7 @@ use annals_proto::event_store::client::persistent_subscriptions::{
     TruncateParkedReq, create_req, delete_req, get_info_req, list_req, replay_parked_req,
     truncate_parked_req,
 };
-use annals_system_streams::names;
+use annals_system_streams::group_streams;
 use tonic::transport::Channel;
 
 use crate::client::{Deadline, identifier};
@@ -224,19 +224,7 @@ impl Group {
     /// Returns the name of the stream with its parked messages, which are links with the reason in
     /// their metadata.
     pub fn parked(&self) -> String {
-        // As in the server: `b::c` on `a` and `c` on `a::b` must not share a stream.
-        let name = &self.name;
-        let is_ambiguous = name.contains("::") || name.starts_with(':') || name.contains('%');
-        let name = if is_ambiguous {
-            self.escaped_name()
-        } else {
-            name.clone()
-        };
-        format!("{}{}::{name}-parked", names::GROUP, self.source)
-    }
-
-    fn escaped_name(&self) -> String {
-        self.name.replace('%', "%25").replace(':', "%3A")
+        group_streams::parked(&self.source, &self.name)
     }
 }
 

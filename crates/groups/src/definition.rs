@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use annals_core::StreamName;
 use annals_core::group::{GroupName, Settings};
-use annals_core::system_streams::names;
+use annals_core::system_streams::group_streams;
 use annals_log::resumable::{Work, WorkKind};
 use serde::{Deserialize, Serialize};
 
@@ -26,30 +26,13 @@ pub(crate) struct GroupStreams {
 
 impl GroupStreams {
     /// Returns the streams of a group, or `None` if their names would be too long.
-    ///
-    /// They contain `SOURCE::GROUP` as in KurrentDB, because applications rely on that. But `mailer` on
-    /// `X::Invoice` and `Invoice::mailer` on `X` must not share them, so such a `GROUP` is escaped. The
-    /// client's `Group::parked` has the same rule.
     fn of(name: &GroupName) -> Option<GroupStreams> {
         let GroupName { source, group } = name;
-        let is_ambiguous = group.contains("::") || group.starts_with(':') || group.contains('%');
-        let group = if is_ambiguous {
-            escaped(group)
-        } else {
-            group.clone()
-        };
-        let prefix = format!("{}{source}::{group}", names::GROUP);
-        let stream = |kind| StreamName::new(format!("{prefix}-{kind}")).ok();
         Some(GroupStreams {
-            checkpoints: stream("checkpoint")?,
-            parked: stream("parked")?,
+            checkpoints: StreamName::new(group_streams::checkpoints(source, group)).ok()?,
+            parked: StreamName::new(group_streams::parked(source, group)).ok()?,
         })
     }
-}
-
-/// Percent-encodes the colons in the name of a group, so that the source before it ends at the last `::`.
-fn escaped(group: &str) -> String {
-    group.replace('%', "%25").replace(':', "%3A")
 }
 
 /// The filter of a group on `$all`.
@@ -99,7 +82,7 @@ impl Definition {
     /// Returns the work as which the group is suspended, cancelled and retried. Colons in the name of the
     /// group are escaped, so the source ends at the last `::`, and no two groups have the same name.
     pub(crate) fn work(&self) -> Work {
-        let group = escaped(&self.name.group);
+        let group = group_streams::escaped(&self.name.group);
         Work {
             kind: WorkKind::Group,
             name: format!("{}::{group}", self.name.source),

@@ -21,8 +21,8 @@ use annals_access::{possible_identities, register};
 use annals_core::access::policies::Privilege;
 use annals_core::access::{self, OPS, Source, Verdict};
 use annals_core::group::GroupName;
-use annals_core::system_streams::CONNECTOR_WORKERS;
 use annals_core::system_streams::names::{CONNECTOR_OWNERS, GROUP};
+use annals_core::system_streams::{CONNECTOR_WORKERS, group_streams};
 use annals_core::{Permission, Principal, StreamName};
 use annals_log::{Caller, Failure, Log, broken};
 use annals_reading::{RecordedEvent, ResolvedEvent, link_target, permits, verdict};
@@ -259,7 +259,7 @@ pub fn consumer_verdict(
 /// Returns the name of the stream with a group's list. Colons in the group's name are escaped, so that
 /// `c` on `a::b` and `b::c` on `a` have different lists.
 fn consumers_stream(group: &GroupName) -> String {
-    let escaped = group.group.replace('%', "%25").replace(':', "%3A");
+    let escaped = group_streams::escaped(&group.group);
     format!("{GROUP}{}::{escaped}-consumers", group.source)
 }
 

@@ -21,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 pub mod conventions;
+pub mod group_streams;
 pub mod metadata_keys;
 pub mod names;
 

@@ -1,5 +1,6 @@
 //! The list of accounts that may consume from a group. It is the `$r` in the `$acl` of a system stream.
 
+use annals_system_streams::group_streams;
 use annals_system_streams::names::GROUP;
 use serde_json::{Value, json};
 
@@ -52,7 +53,7 @@ impl Groups {
 
 impl Group {
     fn consumers_stream(&self) -> String {
-        let escaped = self.escaped_name();
+        let escaped = group_streams::escaped(&self.name);
         format!("{GROUP}{}::{escaped}-consumers", self.source)
     }
 }
