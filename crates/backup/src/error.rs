@@ -33,12 +33,18 @@ pub enum Error {
          Recreate it with `annals stream meta set`, or import it under another name with --rename"
     )]
     Deleted(String),
-    /// The source of an import changes the `$tb` of this stream, which has other events in the target.
+    /// The source of an import has metadata or a tombstone for this stream, which has other events in the target.
     #[error(
-        "stream {0:?}: its metadata would change $tb, which could hide or reveal events that the stream had before this import; import it under \
-         another name with --rename, or omit the metadata and set it with `annals stream meta set`"
+        "stream {0:?}: its metadata or deletion would also apply to the events that the stream had before this import; \
+         import it under another name with --rename, or omit the metadata and set it with `annals stream meta set`"
     )]
     Truncation(String),
+    /// This stream has events in the target that the source of an import neither repeats nor continues.
+    #[error(
+        "stream {0:?} has events in this cluster that are not from this source, and the import would replace them, \
+         hide them or mix with them; leave that stream out, or import it under another name with --rename"
+    )]
+    Overlap(String),
     /// A restore cannot apply the erasures of a backup. The string has the reason and the remedy.
     #[error("cannot apply the erasures: {0}")]
     Erasures(String),

@@ -9,8 +9,8 @@
 //!
 //! Unlike an append, an import does not recreate a soft-deleted stream, because a history has its own
 //! `$tb` for that. So it is also an error to add to such a stream from a source without that `$tb`.
-//! And a `$tb` of the source must not hide events that came from elsewhere. A preview detects both
-//! before anything is written.
+//! And metadata or a tombstone of the source must not act on events that came from elsewhere. A preview
+//! detects both before anything is written.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -19,9 +19,10 @@ use annals_core::Metadata;
 use uuid::Uuid;
 
 use crate::error::Error;
-use crate::history::{METADATA_TYPE, TOMBSTONE, snapshot_parts};
+use crate::history::{TOMBSTONE, snapshot_parts};
 use crate::import::{Incoming, Placing};
 use crate::line::PortableEvent;
+use crate::overlap::{Overlap, OverlapCheck};
 
 /// For each `$tb` that is beyond the events before it, by its line or position in the source: the
 /// revision with which its stream continues. `None` if that event has no revision. There is no
@@ -36,6 +37,7 @@ pub struct GapFinder<'a> {
     allows_gaps: bool,
     /// True if the streams of the target can have events from elsewhere than this source.
     expects_other_events: bool,
+    overlap: OverlapCheck,
     /// The last position of the target before the first lookup. No stream is looked up after events
     /// of it were sent.
     target_tail: Option<u64>,
@@ -66,8 +68,8 @@ struct SourceStream {
     has_metadata: bool,
     /// True if that metadata has a `$tb`, which may be that of a deletion.
     has_truncation: bool,
-    /// True if that metadata would remove a `$tb` of the target.
-    removes_truncation: bool,
+    /// True if the source has its tombstone.
+    has_tombstone: bool,
     /// Each `$tb` beyond `next`, with its place in the source.
     open_truncations: Vec<(u64, u64)>,
     /// Those that hide the event after them, so that they can span a later gap.
@@ -77,12 +79,13 @@ struct SourceStream {
 impl<'a> GapFinder<'a> {
     /// Returns a finder that has seen no event. With `allows_gaps` it only collects the incomplete
     /// streams.
-    pub fn new(target: &'a Client, placing: Placing, allows_gaps: bool) -> Self {
+    pub fn new(target: &'a Client, overlap: Overlap, allows_gaps: bool) -> Self {
         GapFinder {
             target,
-            placing,
+            placing: overlap.placing,
             allows_gaps,
-            expects_other_events: false,
+            expects_other_events: overlap.appends,
+            overlap: OverlapCheck::new(target, overlap),
             target_tail: None,
             streams: HashMap::new(),
             is_preview: false,
@@ -95,10 +98,10 @@ impl<'a> GapFinder<'a> {
 
     /// As [`GapFinder::new`], for a pass that imports nothing. Call [`GapFinder::restart`] after
     /// it.
-    pub fn for_preview(target: &'a Client, placing: Placing, allows_gaps: bool) -> Self {
+    pub fn for_preview(target: &'a Client, overlap: Overlap, allows_gaps: bool) -> Self {
         GapFinder {
             is_preview: true,
-            ..GapFinder::new(target, placing, allows_gaps)
+            ..GapFinder::new(target, overlap, allows_gaps)
         }
     }
 
@@ -106,20 +109,19 @@ impl<'a> GapFinder<'a> {
     /// ahead.
     #[must_use]
     pub fn restart(self) -> Self {
-        let fresh = GapFinder::new(self.target, self.placing, self.allows_gaps);
+        let fresh = GapFinder::new(self.target, self.overlap.into_overlap(), self.allows_gaps);
         GapFinder {
             previewed: Some(self.continuations),
             late_starts: self.late_starts,
-            expects_other_events: self.expects_other_events,
             ..fresh
         }
     }
 
-    /// Declares that the streams of the target can have events from elsewhere. A `$tb` for a stream
-    /// that has earlier events is then an error, unless the source continues that stream with
-    /// exactly its next revision.
-    pub fn expect_other_events(&mut self) {
-        self.expects_other_events = true;
+    /// Returns true if an event can act on unrelated events of the target, which
+    /// [`GapFinder::follows_unrelated_events`] must then rule out.
+    pub(crate) fn may_act_on_other_events(&self, event: &PortableEvent) -> bool {
+        let acts_on_stream = subject_of(event).is_some_and(is_of_application);
+        self.expects_other_events && acts_on_stream && !self.overlap.is_repeat(event)
     }
 
     /// Returns the application streams that lack events, or may lack them, in alphabetical order.
@@ -130,15 +132,29 @@ impl<'a> GapFinder<'a> {
     /// Examines the next event of the source. Call it before the event is sent.
     ///
     /// # Errors
-    /// [`Error::Incomplete`] if events before it are missing and gaps are not allowed, or the
-    /// target fails.
+    /// [`Error::Incomplete`] if events before it are missing and gaps are not allowed,
+    /// [`Error::Overlap`], or the target fails.
     pub async fn observe(&mut self, incoming: &Incoming) -> Result<(), Error> {
         let event = &incoming.event;
+        self.overlap.check_continuation(event).await?;
+        if let Some(subject) = subject_of(event) {
+            let stream = self.stream(subject);
+            if stream.first_id.is_none() && !stream.has_metadata {
+                self.overlap.check_subject(subject, event).await?;
+            }
+            if truncation_or_deletion(event).is_some() || self.may_act_on_other_events(event) {
+                self.look_up(subject).await?;
+            }
+        }
+
         if let Some(described) = event.stream.strip_prefix("$$") {
-            return self.observe_metadata(described, incoming).await;
+            self.observe_metadata(described, incoming);
+            return Ok(());
         }
         if event.is_tombstone() {
-            self.stream(&event.stream).had_retention = true;
+            let stream = self.stream(&event.stream);
+            stream.had_retention = true;
+            stream.has_tombstone = true;
             return Ok(());
         }
         if let Some((_, covered)) = snapshot_parts(&event.stream) {
@@ -206,19 +222,10 @@ impl<'a> GapFinder<'a> {
         self.stream(name).spanning_truncations = truncations;
     }
 
-    async fn observe_metadata(
-        &mut self,
-        described: &str,
-        incoming: &Incoming,
-    ) -> Result<(), Error> {
+    /// As in the server, every event of a metadata stream counts, whatever its type.
+    fn observe_metadata(&mut self, described: &str, incoming: &Incoming) {
         let event = &incoming.event;
-        if event.event_type != METADATA_TYPE {
-            return Ok(());
-        }
         let before = truncation(event);
-        if truncation_or_deletion(event).is_some() {
-            self.look_up(described).await?;
-        }
 
         // Earlier metadata that are not in the source may have had any retention.
         let is_first_seen = !self.streams.contains_key(&event.stream);
@@ -226,9 +233,6 @@ impl<'a> GapFinder<'a> {
         self.stream(&event.stream);
 
         let metadata = Metadata::parse(&event.data);
-        if metadata.truncate_before.is_none() {
-            self.observe_lack_of_truncation(described).await?;
-        }
         let stream = self.stream(described);
         stream.has_metadata = true;
         stream.has_truncation |= metadata.truncate_before.is_some();
@@ -240,32 +244,6 @@ impl<'a> GapFinder<'a> {
         {
             stream.open_truncations.push((before, incoming.place));
         }
-        Ok(())
-    }
-
-    /// Handles metadata without a `$tb`. It replaces that of the target, and so reveals what that has hidden.
-    async fn observe_lack_of_truncation(&mut self, name: &str) -> Result<(), Error> {
-        let is_checked = self.previewed.is_some() || self.stream(name).has_truncation;
-        if is_checked || !self.expects_other_events || !is_of_application(name) {
-            return Ok(());
-        }
-        if self
-            .metadata_in_target(name)
-            .await?
-            .truncate_before
-            .is_none()
-        {
-            return Ok(());
-        }
-        if self.is_preview {
-            self.stream(name).removes_truncation = true;
-            return Ok(());
-        }
-        let next = self.events_before(name).await?;
-        if self.follows_unrelated_events(name, next) {
-            return Err(Error::Truncation(name.to_owned()));
-        }
-        Ok(())
     }
 
     async fn metadata_in_target(&self, name: &str) -> Result<Metadata, Error> {
@@ -317,11 +295,12 @@ impl<'a> GapFinder<'a> {
         Ok(())
     }
 
-    /// Fails if the source changes the `$tb` of a stream in which its events would follow unrelated ones.
+    /// Fails if the source has metadata or a tombstone for a stream in which its events would follow unrelated ones.
     async fn reject_truncations(&mut self) -> Result<(), Error> {
         let mut truncated = Vec::new();
         for (name, stream) in &self.streams {
-            if stream.has_truncation || stream.removes_truncation {
+            let is_governed = stream.has_metadata || stream.has_tombstone;
+            if stream.has_truncation || (is_governed && is_of_application(name)) {
                 truncated.push((name.clone(), stream.first_id));
             }
         }
@@ -471,10 +450,19 @@ pub(crate) fn truncation(event: &PortableEvent) -> Option<u64> {
 
 /// Returns the `$tb` of a metadata event, including that of a deletion.
 pub(crate) fn truncation_or_deletion(event: &PortableEvent) -> Option<u64> {
-    if !event.stream.starts_with("$$") || event.event_type != METADATA_TYPE {
+    if !event.stream.starts_with("$$") {
         return None;
     }
     Some(Metadata::parse(&event.data).truncate_before?.get())
+}
+
+/// Returns the stream on all of whose events an event acts, if it is metadata or a tombstone.
+pub(crate) fn subject_of(event: &PortableEvent) -> Option<&str> {
+    match event.stream.strip_prefix("$$") {
+        Some(described) => Some(described),
+        None if event.is_tombstone() => Some(&event.stream),
+        None => None,
+    }
 }
 
 fn is_of_application(stream: &str) -> bool {

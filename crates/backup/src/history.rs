@@ -24,8 +24,6 @@ const PAUSE: Duration = Duration::from_millis(250);
 pub const TOMBSTONE: u64 = i64::MAX as u64;
 /// Its type.
 pub const TOMBSTONE_TYPE: &str = "$streamDeleted";
-/// The type of a stream's metadata.
-pub const METADATA_TYPE: &str = "$metadata";
 
 /// A selection of events: those that match any of `streams`, `prefixes` and `correlations`, or all
 /// if these are empty.

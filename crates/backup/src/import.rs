@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 
 use crate::admission::link_target;
 use crate::error::Error;
-use crate::gaps::{GapFinder, truncation, truncation_or_deletion};
+use crate::gaps::{GapFinder, subject_of, truncation, truncation_or_deletion};
 use crate::history::{EventSelection, Reader, TOMBSTONE, snapshot_parts};
 use crate::line::{PortableEvent, Rolling};
 use crate::moved::Moved;
@@ -151,7 +151,7 @@ pub struct Import<'a> {
     /// Streams whose events have different revisions in the target than in the source.
     moved: HashMap<String, Moved>,
     links: Links,
-    /// An event that [names a revision](names_a_revision), and waits until the cluster has assigned
+    /// An event that [needs revisions](Import::needs_revisions), and waits until the cluster has assigned
     /// revisions to all events before it.
     awaits_revisions: Option<Incoming>,
     unusable_snapshots: u64,
@@ -200,6 +200,11 @@ impl<'a> Import<'a> {
     /// ends the import, and nothing of its batch is written.
     pub fn allow_new_times(&mut self) {
         self.allows_new_times = true;
+    }
+
+    /// Returns true if this import started from the beginning, and has found events of an earlier one.
+    pub fn repeats_earlier_import(&self) -> bool {
+        self.placing == Placing::FromTheBeginning && self.repeated_some
     }
 
     /// Returns the streams whose revisions have changed. Pass them to [`Import::new`] to resume.
@@ -363,7 +368,7 @@ impl<'a> Import<'a> {
                         self.stopped = Some(error);
                         *is_done = true;
                     }
-                    Some(Ok(next)) if self.placing == Placing::Next && names_a_revision(&next.event) => {
+                    Some(Ok(next)) if self.needs_revisions(&next.event) => {
                         self.awaits_revisions = Some(next);
                     }
                     Some(Ok(next)) => {
@@ -391,15 +396,21 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// Returns an error for a `$tb` that could hide events which did not come from this source. All
+    /// Returns true if an event can be translated or checked only when the cluster has assigned revisions
+    /// to the events before it.
+    fn needs_revisions(&self, event: &PortableEvent) -> bool {
+        let depends_on_them = names_a_revision(event) || self.gaps.may_act_on_other_events(event);
+        self.placing == Placing::Next && depends_on_them
+    }
+
+    /// Returns an error for metadata or a tombstone that could act on events from elsewhere. All
     /// earlier events must have been acknowledged.
     fn hides_other_events(&self, event: &PortableEvent) -> Option<Error> {
-        let in_source = truncation_or_deletion(event)?;
-        let described = event.stream.strip_prefix("$$")?;
-        let has_moved_up = self
-            .moved
-            .get(described)
-            .is_some_and(|moved| moved.first_from(in_source) > in_source);
+        let described = subject_of(event)?;
+        let has_moved_up = match (truncation_or_deletion(event), self.moved.get(described)) {
+            (Some(in_source), Some(moved)) => moved.first_from(in_source) > in_source,
+            _ => false,
+        };
         let first_here = match self
             .streams
             .get(described)
@@ -716,7 +727,13 @@ mod tests {
     fn links_to_events_that_have_other_revisions_here_are_counted() {
         let client =
             Client::from_connection_string("kurrentdb://127.0.0.1:1?tls=false").expect("valid");
-        let gaps = GapFinder::new(&client, Placing::FromTheBeginning, true);
+        let overlap = crate::overlap::Overlap {
+            placing: Placing::FromTheBeginning,
+            appends: false,
+            foreign_through: 0,
+            moved: HashMap::new(),
+        };
+        let gaps = GapFinder::new(&client, overlap, true);
         let mut import = Import::new(&client, Placing::FromTheBeginning, HashMap::new(), gaps);
         let mut take_in = |events| {
             let batch = import.batch(events);

@@ -31,6 +31,7 @@ pub mod import;
 pub mod line;
 pub mod manifest;
 mod moved;
+pub mod overlap;
 pub mod place;
 pub mod restore;
 pub mod search;

@@ -19,6 +19,14 @@ fn truncation(stream: &str, before: u64) -> Value {
     json!({ "stream": format!("$${stream}"), "revision": 0, "id": id, "type": "$metadata", "data": { "$tb": before } })
 }
 
+/// Metadata with this revision in the source.
+fn metadata(stream: &str, revision: u64, data: Value) -> Value {
+    let mut event = truncation(stream, 0);
+    event["revision"] = revision.into();
+    event["data"] = data;
+    event
+}
+
 fn lines(events: &[Value]) -> String {
     events.iter().map(|event| format!("{event}\n")).collect()
 }
@@ -193,6 +201,8 @@ fn an_import_with_a_truncation_can_be_repeated() {
     let node = Node::start();
     import(&node, &[event("continued", 0)], &[]).exits(0);
     let source = [
+        metadata("owned", 0, json!({ "owner": "ada" })),
+        event("owned", 0),
         event("new", 0),
         event("new", 1),
         truncation("new", 1),
@@ -213,18 +223,81 @@ fn imported_metadata_does_not_reveal_what_the_target_has_truncated() {
     let history = [event("a", 0), event("a", 1), truncation("a", 1)];
     import(&node, &history, &[]).exits(0);
 
-    let mut without_truncation = truncation("a", 0);
-    without_truncation["data"] = json!({ "owner": "ada" });
-    for metadata in [truncation("a", 0), without_truncation] {
-        let source = [metadata];
-        import(&node, &source, &["--append"]).exits(2);
-        import_piped(&node, &source, &["--append"]).exits(2);
-        assert_eq!(visible(&node, "a"), [1]);
+    // The server obeys an event of any type in a metadata stream.
+    let owner = metadata("a", 0, json!({ "owner": "ada" }));
+    let mut of_another_type = owner.clone();
+    of_another_type["type"] = "X".into();
+    for replacement in [truncation("a", 0), owner, of_another_type] {
+        let alone = [replacement.clone()];
+        let repeating = [history[0].clone(), history[1].clone(), replacement];
+        for source in [&alone[..], &repeating] {
+            import(&node, source, &["--append"]).exits(4);
+            import_piped(&node, source, &["--append"]).exits(4);
+            assert_eq!(visible(&node, "a"), [1]);
+        }
     }
+    let continuing = [event("a", 2), metadata("a", 0, json!({}))];
+    import(&node, &continuing, &["--append"]).exits(4);
+    import_piped(&node, &continuing, &["--append"]).exits(4);
+    assert_eq!(visible(&node, "a"), [1, 2]);
 
     // Appending to the stream of an account would change its password in the same way.
     let rejected = import(&node, &[event("b", 0)], &["--append", "--system"]).exits(2);
     assert!(rejected.err.contains("passwords"), "{rejected:#?}");
+}
+
+#[test]
+fn imported_metadata_and_tombstones_do_not_act_on_unrelated_events() {
+    let node = Node::start();
+    import(&node, &[event("a", 0), event("a", 1)], &[]).exits(0);
+    let log = node.run(&["export"]).exits(0).out;
+
+    let mut tombstone = event("a", u64::MAX / 2);
+    tombstone["type"] = "$streamDeleted".into();
+    let retention = metadata("a", 0, json!({ "$maxCount": 1 }));
+    let permissions = metadata("a", 0, json!({ "$acl": { "$r": "$all" } }));
+    for line in [retention, permissions, tombstone] {
+        let source = [line];
+        for (flag, exit_code) in [("--append", 2), ("--allow-incomplete", 4)] {
+            import(&node, &source, &[flag]).exits(exit_code);
+            import_piped(&node, &source, &[flag]).exits(exit_code);
+        }
+    }
+    assert_eq!(node.run(&["export"]).exits(0).out, log);
+}
+
+#[test]
+fn a_resumed_import_repeats_or_continues_each_stream() {
+    let node = Node::start();
+    import(&node, &[event("taken", 0)], &[]).exits(0);
+    let state = node.path("state");
+    let resume = ["--system", "--state", &state, "--resume"];
+    let mut source = vec![event("a", 0)];
+    import(&node, &source, &resume).exits(0);
+
+    // A run that was killed has written more than its state says.
+    let outdated = fs::read(&state).expect("saved");
+    source.extend([event("a", 1), metadata("a", 0, json!({ "owner": "ada" }))]);
+    import(&node, &source, &resume).exits(0);
+    fs::write(&state, &outdated).expect("written");
+    source.extend([event("a", 2), metadata("a", 1, json!({ "owner": "bob" }))]);
+    import(&node, &source, &resume).exits(0);
+
+    node.run(&["stream", "meta", "set", "a", r#"{"$tb": 1}"#, "--yes"])
+        .exits(0);
+    for line in [
+        event("taken", 0),
+        event("$user-admin", 0),
+        metadata("a", 2, json!({})),
+    ] {
+        let longer = [&source[..], &[line]].concat();
+        let rejected = import(&node, &longer, &resume).exits(4);
+        assert!(
+            rejected.err.contains("not from this source"),
+            "{rejected:#?}"
+        );
+    }
+    assert_eq!(visible(&node, "a"), [1, 2]);
 }
 
 #[test]
@@ -241,7 +314,8 @@ fn events_are_not_appended_to_a_stream_that_stays_deleted() {
     // Nothing is written either if the `$tb` is of an unrelated history, or a later line is invalid.
     let log = node.run(&["export"]).exits(0).out;
     for (source, exit_code) in [
-        ([event("a", 0), truncation("a", 1)], 2),
+        ([event("a", 0), truncation("a", 1)], 4),
+        ([event("a", 0), metadata("a", 1, json!({ "$tb": 1 }))], 2),
         ([event("a", 0), truncation("a", 0)], 4),
         ([event("a", 1), json!("not an event")], 2),
     ] {
@@ -255,7 +329,8 @@ fn events_are_not_appended_to_a_stream_that_stays_deleted() {
     assert_eq!(visible(&node, "a"), [1]);
 
     // A history recreates the stream with its own `$tb`.
-    let recreation = [event("continued", 1), truncation("continued", 1)];
+    let after_deletion = metadata("continued", 1, json!({ "$tb": 1 }));
+    let recreation = [event("continued", 1), after_deletion];
     import(&node, &recreation, &["--append"]).exits(0);
     assert_eq!(visible(&node, "continued"), [1]);
 }

@@ -689,6 +689,7 @@ impl From<Error> for Failure {
             | Error::Diverged { .. }
             | Error::Erasures(_)
             | Error::Deleted(_)
+            | Error::Overlap(_)
             | Error::Incomplete(_) => Code::Conflict,
             Error::Cluster(error) => Code::of(error),
             Error::Place { .. } | Error::Restore(_) | Error::Cancelled => Code::Failed,

@@ -19,6 +19,7 @@ use annals_backup::gaps::GapFinder;
 use annals_backup::history::{self, EventSelection, Reader};
 use annals_backup::import::{Import, Incoming, Placing, Report};
 use annals_backup::line::{self, LINE_BYTES_MAX, PortableEvent};
+use annals_backup::overlap::Overlap;
 use annals_backup::{Error, Moved, Timestamp, rfc3339};
 use annals_client::event_json::EventJson;
 use annals_client::{Client, Place};
@@ -170,6 +171,9 @@ struct SavedState {
     /// The end of the target's log when the import first started.
     #[serde(default)]
     target_start: Option<u64>,
+    /// True if the import has found some of its events in the target, so that they may precede `target_start`.
+    #[serde(default)]
+    has_repeated: bool,
 }
 
 /// Result of an import.
@@ -243,15 +247,18 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let erased = ErasedFilter::for_target(&target, placing, arguments.allow_erased_ids).await?;
 
     // Validate the whole source before anything is written, unless it is a pipe.
-    let mut gaps = if can_be_read_twice {
-        GapFinder::for_preview(&target, placing, arguments.allow_incomplete)
-    } else {
-        GapFinder::new(&target, placing, arguments.allow_incomplete)
-    };
     let appends = arguments.append || state.appends;
-    if appends {
-        gaps.expect_other_events();
-    }
+    let overlap = Overlap {
+        placing,
+        appends,
+        foreign_through: if state.has_repeated { 0 } else { target_start },
+        moved: state.moved.clone(),
+    };
+    let mut gaps = if can_be_read_twice {
+        GapFinder::for_preview(&target, overlap, arguments.allow_incomplete)
+    } else {
+        GapFinder::new(&target, overlap, arguments.allow_incomplete)
+    };
     if can_be_read_twice {
         preview(&arguments, state.after, &conventions, &erased, &mut gaps).await?;
         gaps = gaps.restart();
@@ -483,7 +490,7 @@ async fn preview(
     let mut progress = Progress::new();
     let mut latest = Timestamp::default();
     let rejected = |error: Error| match error {
-        Error::Incomplete(_) | Error::Deleted(_) => Failure::new(
+        Error::Incomplete(_) | Error::Deleted(_) | Error::Overlap(_) => Failure::new(
             Code::Conflict,
             anyhow::anyhow!("{error}. Nothing was written"),
         ),
@@ -849,6 +856,7 @@ impl StateWriter {
     fn record(&mut self, import: &Import<'_>, events: u64, place: u64) -> Result<(), Error> {
         self.state.events = events;
         self.state.after = place;
+        self.state.has_repeated |= import.repeats_earlier_import();
         if self.path.is_some() && self.written.elapsed() >= SAVE_INTERVAL {
             self.state.moved.clone_from(import.moved());
             self.write()

@@ -1,0 +1,235 @@
+//! Keeps an import from changing what the target has from elsewhere.
+//!
+//! A first import names the revision of each event, so the cluster rejects a stream that has other events.
+//! This module checks the two cases that the cluster cannot see:
+//!
+//! - With [`Placing::Next`], the cluster appends to any stream. So the source must repeat or continue the
+//!   latest event of the stream. An import that appends is exempt only for application streams and snapshots:
+//!   in metadata and other system streams, a new event replaces a `$tb`, an ACL or a password.
+//! - Metadata and a tombstone act on a whole stream, of which the source may have no event. That stream must
+//!   have no older events. For an import that appends, [`crate::gaps`] has that rule.
+
+use std::collections::{HashMap, HashSet};
+use std::ops::ControlFlow;
+
+use annals_client::{Client, Direction, Item, Query, Recorded};
+use annals_core::system_streams::names;
+use uuid::Uuid;
+
+use crate::error::Error;
+use crate::history::{EventSelection, Reader, TOMBSTONE, snapshot_parts};
+use crate::import::Placing;
+use crate::line::PortableEvent;
+use crate::moved::Moved;
+
+/// How a run of an import relates to the events that its target already has.
+#[derive(Clone, Debug)]
+pub struct Overlap {
+    /// The revisions that its events get.
+    pub placing: Placing,
+    /// True if it may add to application streams that have unrelated events.
+    pub appends: bool,
+    /// The events of the target up to this position are not from an earlier run of this import.
+    pub foreign_through: u64,
+    /// The streams to whose events earlier runs have given other revisions.
+    pub moved: HashMap<String, Moved>,
+}
+
+/// Checks one pass over a source.
+pub(crate) struct OverlapCheck {
+    target: Client,
+    overlap: Overlap,
+    /// True if the target has application events from elsewhere, once that is known.
+    has_foreign_events: Option<bool>,
+    /// For each stream that was looked up, what the source must repeat before it continues the stream.
+    repeats: HashMap<String, Repeats>,
+}
+
+/// The end of a stream in the target.
+#[derive(Default)]
+struct Repeats {
+    /// The ids of its events, from the first that the source repeats. Empty if it repeats none.
+    ids: HashSet<Uuid>,
+    /// The id of the latest event. `None` once the source has repeated it, and may continue the stream.
+    latest: Option<Uuid>,
+}
+
+impl OverlapCheck {
+    pub(crate) fn new(target: &Client, overlap: Overlap) -> Self {
+        OverlapCheck {
+            target: target.linearizable(),
+            overlap,
+            has_foreign_events: None,
+            repeats: HashMap::new(),
+        }
+    }
+
+    pub(crate) fn into_overlap(self) -> Overlap {
+        self.overlap
+    }
+
+    /// Checks that an event repeats or continues its stream. Call it before the event is sent.
+    ///
+    /// # Errors
+    /// [`Error::Overlap`], or the target fails.
+    pub(crate) async fn check_continuation(&mut self, event: &PortableEvent) -> Result<(), Error> {
+        if !self.must_continue(event) {
+            return Ok(());
+        }
+        if !self.repeats.contains_key(&event.stream) {
+            let repeats = self.look_up(event).await?;
+            self.repeats.insert(event.stream.clone(), repeats);
+        }
+
+        let repeats = self.repeats.get_mut(&event.stream).expect("inserted");
+        if repeats.latest == Some(event.id) {
+            repeats.latest = None;
+        }
+        if repeats.latest.is_some() && !repeats.ids.contains(&event.id) {
+            return Err(Error::Overlap(event.stream.clone()));
+        }
+        Ok(())
+    }
+
+    /// Returns true if [`OverlapCheck::check_continuation`] has found an event in the target, so that it changes nothing.
+    pub(crate) fn is_repeat(&self, event: &PortableEvent) -> bool {
+        let repeats = self.repeats.get(&event.stream);
+        repeats.is_some_and(|repeats| repeats.ids.contains(&event.id))
+    }
+
+    /// Checks metadata or a tombstone for a stream of which the source has had nothing so far.
+    ///
+    /// # Errors
+    /// [`Error::Overlap`], or the target fails.
+    pub(crate) async fn check_subject(
+        &mut self,
+        subject: &str,
+        event: &PortableEvent,
+    ) -> Result<(), Error> {
+        if self.overlap.appends || subject.starts_with('$') || !self.has_foreign_events().await? {
+            return Ok(());
+        }
+        let Some(latest) = self.latest(subject).await? else {
+            return Ok(());
+        };
+        if latest.position > self.overlap.foreign_through {
+            return Ok(());
+        }
+
+        // An import from the start may repeat metadata that precedes its stream.
+        if !event.is_tombstone() && self.ids_from(event).await?.is_some() {
+            return Ok(());
+        }
+        Err(Error::Overlap(subject.to_owned()))
+    }
+
+    fn must_continue(&self, event: &PortableEvent) -> bool {
+        let stream = event.stream.as_str();
+        let described = stream.strip_prefix("$$").unwrap_or(stream);
+
+        // Snapshots that do not fit, and conventions that the target has set, have rules of their own.
+        let is_exempt = snapshot_parts(described).is_some()
+            || stream == names::CONVENTIONS
+            || (self.overlap.appends && !stream.starts_with('$'));
+        self.overlap.placing == Placing::Next && !event.is_tombstone() && !is_exempt
+    }
+
+    /// Returns what the source must repeat of a stream, given its first event for that stream.
+    async fn look_up(&self, first: &PortableEvent) -> Result<Repeats, Error> {
+        let Some(latest) = self.latest(&first.stream).await? else {
+            return Ok(Repeats::default());
+        };
+        if self.follows(first, &latest) {
+            return Ok(Repeats::default());
+        }
+        Ok(Repeats {
+            ids: self.ids_from(first).await?.unwrap_or_default(),
+            latest: Some(latest.id),
+        })
+    }
+
+    /// Returns true if an event of the source comes after the latest event of its stream in the target.
+    fn follows(&self, event: &PortableEvent, latest: &Recorded) -> bool {
+        let Some(in_source) = event.revision else {
+            return latest.position > self.overlap.foreign_through;
+        };
+        let moved = self.overlap.moved.get(&event.stream);
+        let in_target = moved.map_or(in_source, |moved| moved.first_from(in_source));
+
+        // A source that is resumed may have been scavenged since. Any other must fit exactly.
+        if self.overlap.appends || latest.position <= self.overlap.foreign_through {
+            in_target == latest.revision + 1
+        } else {
+            in_target > latest.revision
+        }
+    }
+
+    /// Returns false if no stream needs to be looked up for [`OverlapCheck::check_subject`], as in a migration.
+    async fn has_foreign_events(&mut self) -> Result<bool, Error> {
+        if let Some(known) = self.has_foreign_events {
+            return Ok(known);
+        }
+        let mut reader = Reader::new(self.target.clone(), EventSelection::default(), None);
+        let first = reader.next().await?;
+        let found = first.is_some_and(|first| first.position <= self.overlap.foreign_through);
+        self.has_foreign_events = Some(found);
+        Ok(found)
+    }
+
+    /// Returns the latest event of a stream in the target. `None` also after a tombstone, because the cluster
+    /// rejects whatever follows it.
+    async fn latest(&self, stream: &str) -> Result<Option<Recorded>, Error> {
+        let latest = self
+            .read_backwards(stream, Some(1), ControlFlow::Break)
+            .await?;
+        Ok(latest.filter(|latest| latest.revision != TOMBSTONE))
+    }
+
+    /// Returns the ids of an event and of all later ones in its stream. `None` if the target lacks the event.
+    async fn ids_from(&self, event: &PortableEvent) -> Result<Option<HashSet<Uuid>>, Error> {
+        let mut ids = HashSet::new();
+        let collect = |stored: Recorded| {
+            ids.insert(stored.id);
+            if stored.id == event.id {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        };
+        let found = self.read_backwards(&event.stream, None, collect).await?;
+        Ok(found.map(|()| ids))
+    }
+
+    /// Visits the events of a stream in the target, even hidden ones, until `visit` breaks.
+    async fn read_backwards<T>(
+        &self,
+        stream: &str,
+        limit: Option<u64>,
+        mut visit: impl FnMut(Recorded) -> ControlFlow<T>,
+    ) -> Result<Option<T>, Error> {
+        let query = Query {
+            stream: Some(stream.to_owned()),
+            direction: Direction::Backwards,
+            limit,
+            hidden: true,
+            ..Query::default()
+        };
+        let read = async {
+            let mut reading = self.target.events().read(&query).await?;
+            while let Some(item) = reading.next().await? {
+                if let Item::Event(resolved) = item
+                    && let Some(event) = resolved.event
+                    && let ControlFlow::Break(found) = visit(event)
+                {
+                    return Ok(Some(found));
+                }
+            }
+            Ok::<_, annals_client::Error>(None)
+        };
+        match read.await {
+            Err(
+                annals_client::Error::StreamNotFound(_) | annals_client::Error::StreamDeleted(_),
+            ) => Ok(None),
+            read => Ok(read?),
+        }
+    }
+}
