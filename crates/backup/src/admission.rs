@@ -41,6 +41,9 @@ impl Renames {
                     "rename the stream itself; its metadata is renamed with it",
                 ));
             }
+            if new.starts_with('$') && !old.starts_with('$') {
+                return Err(invalid("the new name is that of a system stream"));
+            }
             if renames.values().any(|other| other == new) {
                 return Err(invalid("another stream is already renamed to this name"));
             }

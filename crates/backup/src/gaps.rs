@@ -138,9 +138,11 @@ impl<'a> GapFinder<'a> {
         let event = &incoming.event;
         self.overlap.check_continuation(event).await?;
         if let Some(subject) = subject_of(event) {
-            let stream = self.stream(subject);
-            if stream.first_id.is_none() && !stream.has_metadata {
-                self.overlap.check_subject(subject, event).await?;
+            if self.previewed.is_none() {
+                let is_in_source = self.stream(subject).first_id.is_some();
+                self.overlap
+                    .check_subject(subject, is_in_source, event)
+                    .await?;
             }
             if truncation_or_deletion(event).is_some() || self.may_act_on_other_events(event) {
                 self.look_up(subject).await?;

@@ -14,7 +14,7 @@
 //! and [`restore`], which applies later [`erasures`]. [`forget`] and [`forget_nodes`] record that
 //! a copy outside the cluster was deleted.
 //! Export and import of single events are in [`history`], [`line`], [`admission`],
-//! [`gaps`] and [`import`].
+//! [`gaps`], [`overlap`] and [`import`].
 #![forbid(unsafe_code)]
 
 pub mod access;

@@ -6,13 +6,17 @@
 //! - With [`Placing::Next`], the cluster appends to any stream. So the source must repeat or continue the
 //!   latest event of the stream. An import that appends is exempt only for application streams and snapshots:
 //!   in metadata and other system streams, a new event replaces a `$tb`, an ACL or a password.
-//! - Metadata and a tombstone act on a whole stream, of which the source may have no event. That stream must
-//!   have no older events. For an import that appends, [`crate::gaps`] has that rule.
+//! - Metadata and a tombstone act on a whole stream, whose events must therefore be from this import. For an
+//!   import that appends, [`crate::gaps`] has that rule.
+//!
+//! The target records which events an import wrote, but not which import. Revisions and positions tell those
+//! apart. An import that appends may continue what applications wrote, as after a restore, so there only
+//! revisions count.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
-use annals_client::{Client, Direction, Item, Query, Recorded};
+use annals_client::{Client, Direction, Item, Place, Query, Recorded};
 use annals_core::system_streams::names;
 use uuid::Uuid;
 
@@ -39,8 +43,8 @@ pub struct Overlap {
 pub(crate) struct OverlapCheck {
     target: Client,
     overlap: Overlap,
-    /// True if the target has application events from elsewhere, once that is known.
-    has_foreign_events: Option<bool>,
+    /// True if the target has application events, once that is known.
+    has_events: Option<bool>,
     /// For each stream that was looked up, what the source must repeat before it continues the stream.
     repeats: HashMap<String, Repeats>,
 }
@@ -59,7 +63,7 @@ impl OverlapCheck {
         OverlapCheck {
             target: target.linearizable(),
             overlap,
-            has_foreign_events: None,
+            has_events: None,
             repeats: HashMap::new(),
         }
     }
@@ -97,26 +101,29 @@ impl OverlapCheck {
         repeats.is_some_and(|repeats| repeats.ids.contains(&event.id))
     }
 
-    /// Checks metadata or a tombstone for a stream of which the source has had nothing so far.
+    /// Checks metadata or a tombstone for the stream `subject`. `is_in_source` is true if an event of that stream
+    /// has preceded it in this pass.
     ///
     /// # Errors
     /// [`Error::Overlap`], or the target fails.
     pub(crate) async fn check_subject(
         &mut self,
         subject: &str,
+        is_in_source: bool,
         event: &PortableEvent,
     ) -> Result<(), Error> {
-        if self.overlap.appends || subject.starts_with('$') || !self.has_foreign_events().await? {
+        if self.overlap.appends || subject.starts_with('$') || !self.has_events().await? {
             return Ok(());
         }
         let Some(latest) = self.latest(subject).await? else {
             return Ok(());
         };
-        if latest.position > self.overlap.foreign_through {
+        let may_be_own = is_in_source || latest.position > self.overlap.foreign_through;
+        if may_be_own && self.is_imported(&latest).await? {
             return Ok(());
         }
 
-        // An import from the start may repeat metadata that precedes its stream.
+        // Metadata that the target already has changes nothing.
         if !event.is_tombstone() && self.ids_from(event).await?.is_some() {
             return Ok(());
         }
@@ -139,7 +146,7 @@ impl OverlapCheck {
         let Some(latest) = self.latest(&first.stream).await? else {
             return Ok(Repeats::default());
         };
-        if self.follows(first, &latest) {
+        if self.follows(first, &latest).await? {
             return Ok(Repeats::default());
         }
         Ok(Repeats {
@@ -149,31 +156,37 @@ impl OverlapCheck {
     }
 
     /// Returns true if an event of the source comes after the latest event of its stream in the target.
-    fn follows(&self, event: &PortableEvent, latest: &Recorded) -> bool {
+    async fn follows(&self, event: &PortableEvent, latest: &Recorded) -> Result<bool, Error> {
+        let is_older = latest.position <= self.overlap.foreign_through;
         let Some(in_source) = event.revision else {
-            return latest.position > self.overlap.foreign_through;
+            return Ok(!is_older && self.is_imported(latest).await?);
         };
         let moved = self.overlap.moved.get(&event.stream);
         let in_target = moved.map_or(in_source, |moved| moved.first_from(in_source));
-
-        // A source that is resumed may have been scavenged since. Any other must fit exactly.
-        if self.overlap.appends || latest.position <= self.overlap.foreign_through {
-            in_target == latest.revision + 1
-        } else {
-            in_target > latest.revision
+        let is_next = in_target == latest.revision + 1;
+        if self.overlap.appends {
+            return Ok(is_next);
         }
+
+        // The source may have been scavenged since an earlier run.
+        let is_later = !is_older && in_target > latest.revision;
+        Ok((is_next || is_later) && self.is_imported(latest).await?)
     }
 
     /// Returns false if no stream needs to be looked up for [`OverlapCheck::check_subject`], as in a migration.
-    async fn has_foreign_events(&mut self) -> Result<bool, Error> {
-        if let Some(known) = self.has_foreign_events {
+    async fn has_events(&mut self) -> Result<bool, Error> {
+        if let Some(known) = self.has_events {
             return Ok(known);
         }
         let mut reader = Reader::new(self.target.clone(), EventSelection::default(), None);
-        let first = reader.next().await?;
-        let found = first.is_some_and(|first| first.position <= self.overlap.foreign_through);
-        self.has_foreign_events = Some(found);
+        let found = reader.next().await?.is_some();
+        self.has_events = Some(found);
         Ok(found)
+    }
+
+    async fn is_imported(&self, stored: &Recorded) -> Result<bool, Error> {
+        let place = Place::Position(stored.position);
+        Ok(self.target.events().locate(place, None).await?.is_imported)
     }
 
     /// Returns the latest event of a stream in the target. `None` also after a tombstone, because the cluster

@@ -100,6 +100,8 @@ pub struct Located {
     pub scavenged: Option<u64>,
     /// Set if the position is inside an append or a step of a projection.
     pub cut: Option<pb::locate_reply::Cut>,
+    /// True if an import wrote the event at that position. Only operators and administrators learn this.
+    pub is_imported: bool,
 }
 
 impl Events {
@@ -233,6 +235,7 @@ impl Events {
             revision: reply.revision,
             scavenged: Some(reply.scavenged).filter(|position| *position > 0),
             cut: reply.cut,
+            is_imported: reply.imported,
         })
     }
 }

@@ -27,6 +27,12 @@ fn metadata(stream: &str, revision: u64, data: Value) -> Value {
     event
 }
 
+fn tombstone(stream: &str) -> Value {
+    let mut event = event(stream, u64::MAX / 2);
+    event["type"] = "$streamDeleted".into();
+    event
+}
+
 fn lines(events: &[Value]) -> String {
     events.iter().map(|event| format!("{event}\n")).collect()
 }
@@ -244,6 +250,9 @@ fn imported_metadata_does_not_reveal_what_the_target_has_truncated() {
     // Appending to the stream of an account would change its password in the same way.
     let rejected = import(&node, &[event("b", 0)], &["--append", "--system"]).exits(2);
     assert!(rejected.err.contains("passwords"), "{rejected:#?}");
+    let renaming = ["--append", "--rename", "b=$user-admin"];
+    let rejected = import(&node, &[event("b", 1)], &renaming).exits(2);
+    assert!(rejected.err.contains("system stream"), "{rejected:#?}");
 }
 
 #[test]
@@ -252,11 +261,9 @@ fn imported_metadata_and_tombstones_do_not_act_on_unrelated_events() {
     import(&node, &[event("a", 0), event("a", 1)], &[]).exits(0);
     let log = node.run(&["export"]).exits(0).out;
 
-    let mut tombstone = event("a", u64::MAX / 2);
-    tombstone["type"] = "$streamDeleted".into();
     let retention = metadata("a", 0, json!({ "$maxCount": 1 }));
     let permissions = metadata("a", 0, json!({ "$acl": { "$r": "$all" } }));
-    for line in [retention, permissions, tombstone] {
+    for line in [retention, permissions, tombstone("a")] {
         let source = [line];
         for (flag, exit_code) in [("--append", 2), ("--allow-incomplete", 4)] {
             import(&node, &source, &[flag]).exits(exit_code);
@@ -285,15 +292,29 @@ fn a_resumed_import_repeats_or_continues_each_stream() {
 
     node.run(&["stream", "meta", "set", "a", r#"{"$tb": 1}"#, "--yes"])
         .exits(0);
+    // An application writes to the target between two runs.
+    node.run(&["stream", "append", "own", "--type", "T", "--data", "0"])
+        .exits(0);
+    let mut without_revision = event("own", 0);
+    without_revision
+        .as_object_mut()
+        .expect("an object")
+        .remove("revision");
     for line in [
         event("taken", 0),
         event("$user-admin", 0),
+        event("$user-admin", 1),
         metadata("a", 2, json!({})),
+        metadata("a", 3, json!({})),
+        event("own", 1),
+        without_revision,
+        metadata("own", 0, json!({ "$maxCount": 1 })),
+        tombstone("own"),
     ] {
         let longer = [&source[..], &[line]].concat();
         let rejected = import(&node, &longer, &resume).exits(4);
         assert!(
-            rejected.err.contains("not from this source"),
+            rejected.err.contains("neither repeats nor continues"),
             "{rejected:#?}"
         );
     }

@@ -19,7 +19,7 @@ use annals_proto::annals::v1::{
     SearchReply, SearchRequest, locate_reply,
 };
 use annals_reading::{ReadOptions, ReadScope, Source, Start, visible_len};
-use annals_store::{Direction, IndexName, Located};
+use annals_store::{Author, Direction, IndexName, Located, Store};
 use tonic::{Request, Response, Status};
 
 use super::streams::ANSWER_BYTES_MAX;
@@ -404,7 +404,8 @@ async fn locate(
         context.log.permit(&caller, Permission::Read, name)?;
     }
     // Operators need the real number, because a group that they create starts there.
-    let scope = if context.log.is_operator(&caller)? {
+    let is_operator = context.log.is_operator(&caller)?;
+    let scope = if is_operator {
         ReadScope::ALL
     } else {
         context.log.read_scope(&caller)?
@@ -415,6 +416,7 @@ async fn locate(
         let Located { position, is_final } = span::locate(&store, moment)?;
         // An event that a scavenge has reclaimed still has its time.
         let created = store.created(position)?.map_or(0, Timestamp::ticks);
+        let imported = is_operator && is_imported(&store, position)?;
         let len = match name.as_ref().map(|name| (name, IndexName::parse(name))) {
             None => 0,
             Some((_, Some(index))) => visible_len(
@@ -447,9 +449,16 @@ async fn locate(
             revision,
             scavenged,
             cut,
+            imported,
         })
     });
     Ok((stamp, reply.await?))
+}
+
+/// Returns true if an import wrote the event at a position, even if it has been reclaimed.
+fn is_imported(store: &Store, position: Position) -> Result<bool, Failure> {
+    let record = store.stored_record(position)?;
+    Ok(record.is_some_and(|record| record.marks().author == Author::Import))
 }
 
 #[cfg(test)]

@@ -130,7 +130,7 @@ class LocateRequest(_message.Message):
     def __init__(self, at: _Optional[_Union[Place, _Mapping]] = ..., stream: _Optional[str] = ...) -> None: ...
 
 class LocateReply(_message.Message):
-    __slots__ = ("position", "created", "final", "revision", "scavenged", "cut")
+    __slots__ = ("position", "created", "final", "revision", "scavenged", "cut", "imported")
     class Cut(_message.Message):
         __slots__ = ("before", "after")
         BEFORE_FIELD_NUMBER: _ClassVar[int]
@@ -144,13 +144,15 @@ class LocateReply(_message.Message):
     REVISION_FIELD_NUMBER: _ClassVar[int]
     SCAVENGED_FIELD_NUMBER: _ClassVar[int]
     CUT_FIELD_NUMBER: _ClassVar[int]
+    IMPORTED_FIELD_NUMBER: _ClassVar[int]
     position: int
     created: int
     final: bool
     revision: int
     scavenged: int
     cut: LocateReply.Cut
-    def __init__(self, position: _Optional[int] = ..., created: _Optional[int] = ..., final: bool = ..., revision: _Optional[int] = ..., scavenged: _Optional[int] = ..., cut: _Optional[_Union[LocateReply.Cut, _Mapping]] = ...) -> None: ...
+    imported: bool
+    def __init__(self, position: _Optional[int] = ..., created: _Optional[int] = ..., final: bool = ..., revision: _Optional[int] = ..., scavenged: _Optional[int] = ..., cut: _Optional[_Union[LocateReply.Cut, _Mapping]] = ..., imported: bool = ...) -> None: ...
 
 class GetConventionsRequest(_message.Message):
     __slots__ = ()
