@@ -17,6 +17,7 @@ use std::collections::{HashMap, HashSet};
 use std::ops::ControlFlow;
 
 use annals_client::{Client, Direction, Item, Place, Query, Recorded};
+use annals_core::Metadata;
 use annals_core::system_streams::names;
 use uuid::Uuid;
 
@@ -146,7 +147,7 @@ impl OverlapCheck {
         let Some(latest) = self.latest(&first.stream).await? else {
             return Ok(Repeats::default());
         };
-        if self.follows(first, &latest).await? {
+        if self.follows(first, &latest).await? || self.is_deletion_of_nothing(&latest).await? {
             return Ok(Repeats::default());
         }
         Ok(Repeats {
@@ -171,6 +172,18 @@ impl OverlapCheck {
         // The source may have been scavenged since an earlier run.
         let is_later = !is_older && in_target > latest.revision;
         Ok((is_next || is_later) && self.is_imported(latest).await?)
+    }
+
+    /// Returns true if an event is the soft deletion of a stream of which no event is left, so that other
+    /// metadata can reveal nothing. An erasure in both source and target leaves a different one in each.
+    async fn is_deletion_of_nothing(&self, stored: &Recorded) -> Result<bool, Error> {
+        let Some(described) = stored.stream.strip_prefix("$$") else {
+            return Ok(false);
+        };
+        if !Metadata::parse(&stored.data).hides_everything() {
+            return Ok(false);
+        }
+        Ok(self.latest(described).await?.is_none())
     }
 
     /// Returns false if no stream needs to be looked up for [`OverlapCheck::check_subject`], as in a migration.

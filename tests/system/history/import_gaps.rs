@@ -322,6 +322,23 @@ fn a_resumed_import_repeats_or_continues_each_stream() {
 }
 
 #[test]
+fn an_import_is_resumed_after_an_erasure_in_source_and_target() {
+    let node = Node::start();
+    let state = node.path("state");
+    let resume = ["--state", &state, "--resume"];
+    let mut source = vec![event("erased", 0)];
+    import(&node, &source, &resume).exits(0);
+
+    node.run(&[
+        "stream", "erase", "erased", "--reason", "r", "--yes", "--wait",
+    ])
+    .exits(0);
+    source.extend([truncation("erased", u64::MAX / 2), event("other", 0)]);
+    import(&node, &source, &resume).exits(0);
+    assert_eq!(visible(&node, "other"), [0]);
+}
+
+#[test]
 fn events_are_not_appended_to_a_stream_that_stays_deleted() {
     let node = Node::start();
     for stream in ["a", "piped", "continued"] {
