@@ -41,7 +41,7 @@ impl Renames {
                     "rename the stream itself; its metadata is renamed with it",
                 ));
             }
-            if new.starts_with('$') && !old.starts_with('$') {
+            if new.starts_with('$') {
                 return Err(invalid("the new name is that of a system stream"));
             }
             if renames.values().any(|other| other == new) {

@@ -250,9 +250,12 @@ fn imported_metadata_does_not_reveal_what_the_target_has_truncated() {
     // Appending to the stream of an account would change its password in the same way.
     let rejected = import(&node, &[event("b", 0)], &["--append", "--system"]).exits(2);
     assert!(rejected.err.contains("passwords"), "{rejected:#?}");
-    let renaming = ["--append", "--rename", "b=$user-admin"];
-    let rejected = import(&node, &[event("b", 1)], &renaming).exits(2);
-    assert!(rejected.err.contains("system stream"), "{rejected:#?}");
+    for stream in ["b", "$snapshot-state@b"] {
+        let rename = format!("{stream}=$user-admin");
+        let flags = ["--append", "--rename", &rename];
+        let rejected = import(&node, &[event(stream, 1)], &flags).exits(2);
+        assert!(rejected.err.contains("system stream"), "{rejected:#?}");
+    }
 }
 
 #[test]
