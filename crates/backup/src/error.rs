@@ -42,7 +42,7 @@ pub enum Error {
     /// This stream has events in the target that the source of an import neither repeats nor continues.
     #[error(
         "stream {0:?} has events in this cluster that the source neither repeats nor continues, and the import would \
-         replace them, hide them or mix with them; leave that stream out, or import it under another name with --rename"
+         replace them, hide them or mix with them; import it under another name with --rename, or remove it from the source"
     )]
     Overlap(String),
     /// A restore cannot apply the erasures of a backup. The string has the reason and the remedy.
