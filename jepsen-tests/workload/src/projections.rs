@@ -252,29 +252,46 @@ impl Projections {
         let deadline = Instant::now() + timeout;
         self.released.send_replace(true);
         while self.changing.join_next().await.is_some() {}
-        for projecting in &self.projections {
-            let mut rng = keeper::rng(&self.shared, 100 + u64::from(projecting.number));
-            projecting.spared.store(u64::MAX, Ordering::Relaxed);
-            let run = async |wire: Wire| {
-                if projecting.style == Style::Rebuilt {
-                    calls::cancel_rebuild(wire.clone(), projecting).await?;
-                } else if projecting.script.loops_at.is_some() {
-                    calls::update(wire.clone(), projecting).await?;
-                }
-                calls::enable(wire, projecting).await?;
-                self.version(projecting).await
-            };
-            let runs = self.shared.insist(&mut rng, deadline, run).await;
-            let version = runs.with_context(|| {
+
+        // The time limit is for each projection, so none may wait for the others.
+        let projections = self.projections.iter();
+        let releases = projections.map(|projecting| self.release_one(projecting, deadline));
+        let results = futures::future::join_all(releases).await;
+        for (projecting, result) in self.projections.iter().zip(results) {
+            result.with_context(|| {
                 format!("the projection {} cannot be enabled", projecting.name())
             })?;
-            let released = Released {
-                time: self.shared.recorder.now(),
-                version,
-            };
-            self.shared
-                .record(projecting, ProjectionStep::Released(released));
         }
+        Ok(())
+    }
+
+    async fn release_one(&self, projecting: &Projecting, deadline: Instant) -> Result<()> {
+        let mut rng = keeper::rng(&self.shared, 100 + u64::from(projecting.number));
+        projecting.spared.store(u64::MAX, Ordering::Relaxed);
+        let run = async |wire: Wire| {
+            if projecting.style == Style::Rebuilt {
+                calls::cancel_rebuild(wire.clone(), projecting).await?;
+            } else if projecting.script.loops_at.is_some() {
+                calls::update(wire.clone(), projecting).await?;
+            }
+            calls::enable(wire, projecting).await
+        };
+
+        // Reading the version takes a call to each node, and each call has its own timeout.
+        let version = loop {
+            self.shared.insist(&mut rng, deadline, run).await?;
+            match self.version(projecting).await {
+                Ok(version) => break version,
+                Err(error) if Instant::now() >= deadline => return Err(error),
+                Err(_) => tokio::time::sleep(PAUSE).await,
+            }
+        };
+        let released = Released {
+            time: self.shared.recorder.now(),
+            version,
+        };
+        self.shared
+            .record(projecting, ProjectionStep::Released(released));
         Ok(())
     }
 
