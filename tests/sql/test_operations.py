@@ -1,5 +1,6 @@
 """Starting, limiting and stopping annals-sql, and the loss of nodes."""
 
+import contextlib
 import os
 import re
 import shutil
@@ -205,7 +206,10 @@ def test_logins_fail_while_no_node_is_available():
 
 def connected_ports(pid):
     """Returns the remote ports of the TCP connections of a process."""
-    targets = {os.readlink(entry) for entry in Path(f"/proc/{pid}/fd").iterdir()}
+    targets = set()
+    for entry in Path(f"/proc/{pid}/fd").iterdir():
+        with contextlib.suppress(FileNotFoundError):  # The process has closed it since the listing.
+            targets.add(os.readlink(entry))
     sockets = [line.split() for line in Path(f"/proc/{pid}/net/tcp").read_text().splitlines()[1:]]
     return {int(fields[2].split(":")[1], 16) for fields in sockets if f"socket:[{fields[9]}]" in targets}
 
