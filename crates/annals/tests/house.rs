@@ -19,6 +19,7 @@ fn root() -> PathBuf {
 fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
     BTreeMap::from([
         ("annals-json", BTreeSet::from([])),
+        ("annals-quota", BTreeSet::from([])),
         ("annals-system-streams", BTreeSet::from([])),
         ("annals-time", BTreeSet::from([])),
         (
@@ -298,6 +299,10 @@ fn dependencies_point_one_way() {
                 continue;
             }
             let other = dependency["name"].as_str().expect("a name");
+            // Every crate of the product limits its callers through this one.
+            if other == "annals-quota" && name.starts_with("annals") {
+                continue;
+            }
             // Every crate of the product parses through this one.
             if other == "annals-json" && Path::new(manifest).starts_with(root().join("crates")) {
                 continue;
