@@ -28,6 +28,8 @@ POLICIES = {
     "streamRules": [
         {"startsWith": f"{corpus.CATEGORY}-", "policy": "writable"},
         {"startsWith": "other-", "policy": "writable", "allowStreamAcl": True},
+        {"startsWith": f"$tag-{corpus.TAG}", "policy": "writable"},
+        {"startsWith": f"$et-{corpus.TYPE}", "policy": "writable"},
         {"startsWith": "$all", "policy": "whole-log"},
         {"startsWith": "skipped-", "policy": "skips"},
     ],

@@ -13,6 +13,8 @@
 //! - An `$acl` that cannot be parsed admits only administrators.
 //! - No permission can be escalated to another: see [`judge`] for metadata and [`needed`] for
 //!   snapshots.
+//! - A tag has the permissions of its index, `$tag-X`: see [`judge_tagging`] and
+//!   [`crate::query::Query::permissions`].
 //! - The table of system streams limits what ACLs and defaults can grant ([`grant`]). That is
 //!   checked before a command is proposed.
 
@@ -21,6 +23,7 @@ mod acl;
 mod authority;
 pub mod external;
 pub mod policies;
+mod tags;
 mod verdict;
 
 pub use self::account::{
@@ -28,12 +31,13 @@ pub use self::account::{
 };
 pub use self::acl::{Acl, Defaults};
 pub use self::authority::{Grant, grant, holds_secrets, is_implied};
+pub use self::tags::judge_tagging;
 pub use self::verdict::{Guarded, Source, Verdict, judge};
 
 use std::sync::{Arc, LazyLock};
 
 use self::policies::Applicable;
-use crate::command::{Append, Command, Role};
+use crate::command::{Command, Role};
 use crate::decide::Heads;
 use crate::head::State;
 use crate::{Position, Revision, StreamName};
@@ -307,7 +311,10 @@ pub(crate) fn denies<H: Heads>(
         return Ok(None);
     }
 
-    let lacks = |stream: &StreamName, permission: Permission| -> Result<Option<Denied>, H::Error> {
+    let lacks_by = |stream: &StreamName,
+                    permission: Permission,
+                    grant: Grant|
+     -> Result<Option<Denied>, H::Error> {
         if is_implied(principal, stream, permission) {
             return Ok(None);
         }
@@ -319,14 +326,7 @@ pub(crate) fn denies<H: Heads>(
             acl: stream_acl.as_deref(),
             policies: Applicable::of(policies.as_deref(), &stream),
         };
-        // Whoever may read an index may check it. An index cannot be written.
-        let is_index = crate::query::is_index(&stream);
         for &permission in permissions {
-            let grant = if is_index && permission == Permission::Read {
-                Grant::AclOrAnyAccount
-            } else {
-                Grant::AclOrDefaults
-            };
             let settings = || default_permissions(heads);
             let verdict = judge(principal, guarded, permission, grant, settings)?;
             if !verdict.is_allowed {
@@ -340,29 +340,37 @@ pub(crate) fn denies<H: Heads>(
         }
         Ok(None)
     };
+    let lacks = |stream: &StreamName, permission: Permission| {
+        lacks_by(stream, permission, Grant::AclOrDefaults)
+    };
     match command {
-        Command::Append(Append {
-            targets, condition, ..
-        }) => {
+        Command::Append(append) => {
             // A failed condition reveals that an index has an entry.
-            if let Some(condition) = condition {
-                for index in condition.query.indexes() {
-                    if let Some(denied) = lacks(&index, Permission::Read)? {
+            if let Some(condition) = &append.condition {
+                for (index, grant) in condition.query.permissions() {
+                    if let Some(denied) = lacks_by(&index, Permission::Read, grant)? {
                         return Ok(Some(denied));
                     }
                 }
             }
-            for target in targets {
-                let permission = match target.role {
-                    Role::Write => Permission::Write,
-                    // A failed check reveals the state of the stream.
-                    Role::Check => Permission::Read,
+            for target in &append.targets {
+                let stream = &target.stream;
+                let denied = match target.role {
+                    Role::Write => lacks(stream, Permission::Write)?,
+                    // A failed check reveals the state of the index or of the stream.
+                    Role::Check if crate::query::is_index(stream) => {
+                        lacks_by(stream, Permission::Read, Grant::AclOrApplicationDefaults)?
+                    }
+                    Role::Check => lacks(stream, Permission::Read)?,
                 };
-                if let Some(denied) = lacks(&target.stream, permission)? {
-                    return Ok(Some(denied));
+                if denied.is_some() {
+                    return Ok(denied);
                 }
             }
-            Ok(None)
+            let events = append.events.iter();
+            let events =
+                events.map(|(target, event)| (&append.targets[*target as usize].stream, event));
+            tags::denies(heads, principal, events)
         }
         Command::Project(step) => {
             let registry = heads.projections();
@@ -374,7 +382,8 @@ pub(crate) fn denies<H: Heads>(
                     return Ok(Some(denied));
                 }
             }
-            Ok(None)
+            let events = step.emitted.iter().map(|(stream, event)| (stream, event));
+            tags::denies(heads, principal, events)
         }
         Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => {
             lacks(stream, Permission::Delete)

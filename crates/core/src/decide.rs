@@ -26,6 +26,7 @@ use crate::event::{Content, Event, EventId, EventType, Properties};
 use crate::head::{Head, State};
 use crate::metadata::{self, Metadata};
 use crate::scavenge::Facts;
+use crate::tag::TagList;
 use crate::{
     Actual, Append, Appended, Command, Expected, Outcome, Position, Proposal, Registers, Rejection,
     Revision, Role, StreamName, Target, Timestamp, Violation,
@@ -81,6 +82,10 @@ pub trait Heads {
         }
         let data = self.newest_data(&policies::stream())?;
         Ok(Some(Arc::new(Policies::parse_stored(&data))))
+    }
+    /// The tags of an event that is about to be written. The default finds only those in JSON metadata.
+    fn tags_of(&self, event: &Event) -> TagList {
+        TagList::in_json(event.metadata())
     }
     /// The indexes, for conditions and for checks on indexes. The default panics when it is used.
     fn indexes(&self) -> &dyn query::Indexes<Self::Error> {

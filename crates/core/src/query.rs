@@ -16,6 +16,7 @@ pub use self::condition::{Condition, SEEKS_MAX, Unsatisfied};
 pub(crate) use self::condition::{index_state, unsatisfied};
 pub(crate) use self::search::NoIndexes;
 pub use self::search::{Indexes, Search, SearchStep};
+use crate::access::Grant;
 use crate::tag::Tag;
 use crate::{EventType, StreamName};
 
@@ -110,21 +111,34 @@ impl Query {
         })
     }
 
-    /// Returns the indexes that the query is about, each once. A condition reveals
-    /// whether they have an entry, so it needs the permission to read each of them. An item that names
-    /// nothing is about `$all`.
-    pub fn indexes(&self) -> Vec<StreamName> {
-        let mut indexes = Vec::new();
+    /// Returns the indexes that a reader of the query, or the author of a condition, must be permitted to read,
+    /// each with the sources of that permission. There is at least one.
+    ///
+    /// The result of a query depends on every match, including those that the caller may not read. So the
+    /// tags of an item, or its types if it has no tags, follow the defaults for application streams. A type
+    /// beside a tag only selects from the events of that tag. An item that names nothing is about `$all`.
+    pub fn permissions(&self) -> Vec<(StreamName, Grant)> {
+        let mut needed = Vec::new();
         for item in &self.items {
             if item.types.is_empty() && item.tags.is_empty() {
-                indexes.push(StreamName::new(names::ALL).expect("our own names are valid"));
+                let log = StreamName::new(names::ALL).expect("our own names are valid");
+                needed.push((log, Grant::AclOrDefaults));
             }
-            indexes.extend(item.tags.iter().map(Tag::stream));
-            indexes.extend(item.types.iter().filter_map(type_index));
+            for tag in &item.tags {
+                needed.push((tag.stream(), Grant::AclOrApplicationDefaults));
+            }
+            let grant = if item.tags.is_empty() {
+                Grant::AclOrApplicationDefaults
+            } else {
+                Grant::AclOrAnyAccount
+            };
+            for index in item.types.iter().filter_map(type_index) {
+                needed.push((index, grant));
+            }
         }
-        indexes.sort_unstable_by(|a, b| a.as_str().cmp(b.as_str()));
-        indexes.dedup();
-        indexes
+        needed.sort_by(|(a, _), (b, _)| a.as_str().cmp(b.as_str()));
+        needed.dedup();
+        needed
     }
 
     /// Returns the total length of the types and tags.

@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
-use annals_core::access::{ADMINS, OPS, asked};
+use annals_core::access::{ADMINS, Grant, OPS, asked};
+use annals_core::query::Query;
 use annals_core::{Permission, Principal, StreamName};
-use annals_reading::{ReadScope, permits, verdict};
+use annals_reading::{ReadScope, index_verdict, permits, verdict};
 
 use crate::caller::{Caller, Identity};
 use crate::failure::Failure;
@@ -65,6 +66,40 @@ impl Log {
         }
         let (stream, permission) = asked(stream, permission);
         Err(self.denied(caller, &stream, permission, &verdict.to_string()))
+    }
+
+    /// Checks that a caller may read a query, or use it as a condition. The events in the log do not matter.
+    ///
+    /// # Errors
+    /// As [`Log::permit`].
+    pub fn permit_query(&self, caller: &Caller, query: &Query) -> Result<(), Failure> {
+        let principal = self.principal(caller)?;
+        if principal.is_admin() {
+            return Ok(());
+        }
+        for (index, grant) in query.permissions() {
+            self.permit_index(caller, &principal, &index, grant)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the principal of a caller may read an index, according to these sources.
+    pub(crate) fn permit_index(
+        &self,
+        caller: &Caller,
+        principal: &Principal,
+        index: &StreamName,
+        grant: Grant,
+    ) -> Result<(), Failure> {
+        if principal.is_admin() {
+            return Ok(());
+        }
+        let decision = index_verdict(self.store(), principal, index, grant)?;
+        if decision.is_allowed {
+            Ok(())
+        } else {
+            Err(self.denied(caller, index, Permission::Read, &decision.to_string()))
+        }
     }
 
     /// Returns true if [`Log::permit`] would succeed. A missing permission is not audited.

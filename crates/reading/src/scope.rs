@@ -131,6 +131,40 @@ pub fn verdict(
     Ok(verdict)
 }
 
+/// Decides the permission to read an index for a query or a check. `grant` has its sources.
+///
+/// # Errors
+/// [`Error::Store`].
+pub fn index_verdict(
+    store: &Store,
+    principal: &Principal,
+    index: &StreamName,
+    grant: Grant,
+) -> Result<Verdict, Error> {
+    let head = store.head(index)?;
+    let policies = store.policies()?;
+    let guarded = Guarded {
+        stream: index,
+        acl: head.metadata.acl.as_deref(),
+        policies: Applicable::of(policies.as_deref(), index),
+    };
+    let settings = || defaults(store);
+    access::judge(principal, guarded, Permission::Read, grant, settings)
+}
+
+/// Decides the permission to use the tag whose index has this name.
+///
+/// # Errors
+/// [`Error::Store`].
+pub fn tagging_verdict(
+    store: &Store,
+    principal: &Principal,
+    index: &StreamName,
+) -> Result<Verdict, Error> {
+    let policies = store.policies()?;
+    access::judge_tagging(principal, policies.as_deref(), index, || defaults(store))
+}
+
 /// Decides a read of a stream that may belong to a projection. `plain` is the verdict if it belongs to none.
 /// The reason for a denial does not depend on whether the projection exists.
 fn verdict_through_projections(

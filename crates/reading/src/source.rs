@@ -101,28 +101,15 @@ impl Source {
         }
     }
 
-    /// Returns the streams on which the reader needs read permission when it starts, besides
-    /// [`Source::guarded`].
-    pub fn also_guarded(&self) -> Vec<StreamName> {
-        match self {
-            Source::Query { query, .. } => query.indexes().split_off(1),
-            Source::Stream { .. }
-            | Source::Loaded { .. }
-            | Source::Index { .. }
-            | Source::Tag { .. }
-            | Source::All { .. }
-            | Source::Merged { .. } => Vec::new(),
-        }
-    }
-
     /// Returns the stream on which the reader needs read permission. For merged streams this is
-    /// `$all`; a reader without that permission must be checked for each stream.
+    /// `$all`; a reader without that permission must be checked for each stream. A query also needs
+    /// all of [`Query::permissions`].
     pub fn guarded(&self) -> StreamName {
         match self {
             Source::Stream { name, .. } | Source::Loaded { stream: name, .. } => name.clone(),
             Source::Index { index, .. } => index.name(),
             Source::Tag { tag, .. } => tag.stream(),
-            Source::Query { query, .. } => query.indexes().swap_remove(0),
+            Source::Query { query, .. } => query.permissions().swap_remove(0).0,
             Source::All { .. } | Source::Merged { .. } => {
                 StreamName::new(names::ALL).expect("our own names are valid")
             }

@@ -481,6 +481,10 @@ impl Heads for LogHeads<'_, '_> {
         Ok(facts)
     }
 
+    fn tags_of(&self, event: &annals_core::Event) -> TagList {
+        tags::tags_of(event)
+    }
+
     fn id_and_type(&self, at: Position) -> Result<(EventId, String), Error> {
         let record = self.effects.borrow().record(at)?;
         Ok((record.id(), record.event_type().to_owned()))

@@ -120,6 +120,9 @@ pub enum Readers {
     /// Every account, unless the stream's own ACL names readers. Each reader gets only the entries
     /// that lead to events which it may read.
     Accounts,
+    /// Those whom the stream's own ACL names, or else those who may read application streams by default.
+    /// A read reveals that there are events which the reader may not read.
+    Applications,
     /// The readers of the stream whose name is part of this one.
     OfSubject,
 }
@@ -172,7 +175,7 @@ mod rows {
         row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(CORRELATION),          StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(TAG),                  StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
+        row(Prefix(TAG),                  StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Exact(STREAMS),               StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(INDEX_FILTER),         StreamKind::Index,                Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
         row(Prefix(AT),                   StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED),

@@ -1,8 +1,8 @@
 //! The permissions of [`Account::Application`], as `docs/guides/permissions.md` recommends them.
 //!
 //! Everything is closed by default. The application owns the streams whose names start with a letter,
-//! with their consumer groups, and may create projections. A prefix cannot be empty, so that takes one
-//! rule for each letter.
+//! with their consumer groups, and may use every tag and create projections. A prefix cannot be empty, so
+//! that takes one rule for each letter.
 
 use std::io::{Read, Write};
 
@@ -60,6 +60,7 @@ impl Policy {
         let mut rules = vec![
             rule("$projections-", "manage"),
             rule("$persistentsubscription-", "read"),
+            rule("$tag-", "tags"),
         ];
         for letter in ('a'..='z').chain('A'..='Z') {
             rules.push(rule(&letter.to_string(), "own"));
@@ -70,6 +71,7 @@ impl Policy {
         json!({
             "streamPolicies": {
                 "own": granting(&["$r", "$w", "$d", "$mr", "$mw", "$manage"]),
+                "tags": granting(&["$r", "$w"]),
                 "manage": granting(&["$manage"]),
                 "read": granting(&["$r"]),
                 "closed": granting(&[]),

@@ -23,6 +23,9 @@ pub enum Grant {
     AclOrDefaults,
     /// A rule, or the stream's own ACL. If neither mentions the permission, every account has it.
     AclOrAnyAccount,
+    /// A rule, the stream's own ACL, or else the defaults for application streams. This is for each use of
+    /// an index whose result depends on all its entries, including those that the principal may not read.
+    AclOrApplicationDefaults,
 }
 
 /// Returns the sources from which a principal other than an administrator can have a permission.
@@ -37,7 +40,12 @@ pub fn grant(principal: &Principal, stream: &StreamName, permission: Permission)
             Readers::Admins | Readers::OfSubject => Grant::Never,
             Readers::Acl => Grant::Acl,
             Readers::Accounts if permission == Permission::Read => Grant::AclOrAnyAccount,
-            Readers::AclOrDefaults | Readers::Accounts => Grant::AclOrDefaults,
+            Readers::Applications if permission == Permission::Read => {
+                Grant::AclOrApplicationDefaults
+            }
+            Readers::AclOrDefaults | Readers::Accounts | Readers::Applications => {
+                Grant::AclOrDefaults
+            }
         },
         Permission::Write | Permission::WriteMetadata => match row.writers {
             Writers::Group(group) if principal.is_in(group) => Grant::Acl,
@@ -176,6 +184,7 @@ mod tests {
             ("$all", Grant::AclOrDefaults),
             ("$persistentsubscription-s::g-parked", Grant::AclOrDefaults),
             ("$ce-order", Grant::AclOrAnyAccount),
+            ("$tag-course:c1", Grant::AclOrApplicationDefaults),
             ("$settings", Grant::Acl),
             ("$audit", Grant::Acl),
             ("$connectors", Grant::Acl),

@@ -186,6 +186,8 @@ pub struct Applicable<'a> {
     pub rule: Option<&'a Arc<Rule>>,
     /// The policy that `defaultStreamRules` names for its kind. It replaces the defaults in `$settings`.
     pub default: Option<&'a Arc<Policy>>,
+    /// The policy that `defaultStreamRules` names for application streams, whatever the stream's kind is.
+    pub application_default: Option<&'a Arc<Policy>>,
 }
 
 impl<'a> Applicable<'a> {
@@ -203,6 +205,7 @@ impl<'a> Applicable<'a> {
         Applicable {
             rule: policies.rule_for(stream.as_str()),
             default: default.as_ref(),
+            application_default: policies.user_default.as_ref(),
         }
     }
 
@@ -316,6 +319,7 @@ impl Policies {
         Applicable {
             rule: None,
             default: self.user_default.as_ref(),
+            application_default: self.user_default.as_ref(),
         }
     }
 

@@ -9,6 +9,9 @@
 //! 4. The stream's own `$acl`.
 //! 5. The defaults: `defaultStreamRules` in `$policies`, or else `$settings`.
 //! 6. Every account has every permission on application streams, and none on system streams.
+//!
+//! A stream's own `$acl` shows that the stream exists. So a denial names it only if the rule or the defaults
+//! would have granted the permission.
 
 use std::fmt;
 use std::sync::Arc;
@@ -169,17 +172,28 @@ pub fn judge<E>(
         Grant::Never => return verdict(false, Source::SystemStream),
         Grant::Acl => Applicable::default(),
         Grant::AclOrDefaults | Grant::AclOrAnyAccount => guarded.policies,
+        Grant::AclOrApplicationDefaults => Applicable {
+            default: guarded.policies.application_default,
+            ..guarded.policies
+        },
     };
 
     // The stream's own ACL decides what it mentions, unless a rule overrides it.
     let stream_acl = policies.effective(guarded.acl);
-    if let Some(names) = stream_acl.and_then(|acl| acl.names(permission)) {
-        return verdict(principal.is_among(names), Source::StreamAcl);
-    }
     let writes_metadata = permission == Permission::WriteMetadata;
-    if writes_metadata && stream_acl.is_some_and(|acl| restricts(acl, principal, None)) {
-        return verdict(false, Source::StreamAcl);
-    }
+    let is_denied_by_acl = match stream_acl.and_then(|acl| acl.names(permission)) {
+        Some(names) if principal.is_among(names) => return verdict(true, Source::StreamAcl),
+        Some(_) => true,
+        None => writes_metadata && stream_acl.is_some_and(|acl| restricts(acl, principal, None)),
+    };
+    // The remaining sources cannot grant what the ACL denies, but they may be the reason for the denial.
+    let verdict = |is_allowed: bool, source: Source| {
+        if is_allowed && is_denied_by_acl {
+            verdict(false, Source::StreamAcl)
+        } else {
+            verdict(is_allowed, source)
+        }
+    };
 
     // A policy mentions every permission.
     let is_listed_in = |policy: &Policy| {
@@ -193,7 +207,7 @@ pub fn judge<E>(
         Grant::Never | Grant::Acl => return verdict(false, Source::SystemStream),
         // An index shows each reader only the entries that it may read.
         Grant::AclOrAnyAccount => return verdict(true, Source::BuiltIn),
-        Grant::AclOrDefaults => {}
+        Grant::AclOrDefaults | Grant::AclOrApplicationDefaults => {}
     }
     if let Some(policy) = policies.default {
         return verdict(is_listed_in(policy), Source::DefaultPolicy(policy.clone()));
@@ -201,7 +215,7 @@ pub fn judge<E>(
 
     // The defaults in `$settings` may be silent too.
     let settings = settings()?;
-    let is_system = guarded.stream.is_system();
+    let is_system = guarded.stream.is_system() && grant != Grant::AclOrApplicationDefaults;
     let inherited = if is_system {
         &settings.system
     } else {

@@ -3,6 +3,7 @@
 mod erasure;
 mod import;
 mod model;
+mod permissions;
 mod projection;
 mod proposal;
 mod scavenge;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use annals_core::access::{self, Grant, account_stream, asked};
 use annals_core::projection::Step;
+use annals_core::query::is_index;
 use annals_core::system_streams::{StreamKind, SystemStream, Writers};
 use annals_core::{Command, Permission, Principal, Proof, Role, StreamName};
 
@@ -77,17 +78,18 @@ fn check_caller(log: &Log, caller: &Caller, command: &Command) -> Result<Arc<Pri
             for target in &append.targets {
                 match target.role {
                     Role::Write => check(&target.stream, Permission::Write)?,
+                    // `apply` checks this too, but the gate looks at the entries of the index first.
+                    Role::Check if is_index(&target.stream) => {
+                        let grant = Grant::AclOrApplicationDefaults;
+                        log.permit_index(caller, &principal, &target.stream, grant)?;
+                    }
                     // A check that fails reveals the state of the stream.
                     Role::Check => check(&target.stream, Permission::Read)?,
                 }
             }
             // `apply` checks this too, but the search for the condition comes first, and may be costly.
-            if let Some(condition) = &append.condition
-                && !principal.is_admin()
-            {
-                for index in condition.query.indexes() {
-                    log.permit(caller, Permission::Read, &index)?;
-                }
+            if let Some(condition) = &append.condition {
+                log.permit_query(caller, &condition.query)?;
             }
         }
         Command::Delete { stream, .. } => {

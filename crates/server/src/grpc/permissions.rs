@@ -13,6 +13,7 @@ use annals_core::access::policies::{self, Privilege};
 use annals_core::access::{Source, Verdict};
 use annals_core::group::GroupName;
 use annals_core::projection::{self, Name};
+use annals_core::tag::Tag;
 use annals_core::{Permission, Principal, Revision, StreamName, moment, snapshot};
 use annals_log::{Caller, Failure, blocking, broken, is_closed_to_all};
 use annals_proto::annals::v1;
@@ -42,6 +43,8 @@ pub(crate) struct Service {
 /// The operation about which a request asks.
 enum Question {
     Stream(StreamName, Permission),
+    /// Put the tag on an event whose index has this name.
+    UseTag(StreamName),
     Consume(GroupName),
     ManageGroups(StreamName),
     ManageProjection(Name),
@@ -192,6 +195,7 @@ impl Question {
         // Name the stream as a request would, so that it is resolved in the same way.
         Ok(match permission {
             Permission::Read => Question::Stream(viewed_stream(stream)?, permission),
+            Permission::Write if Tag::of_stream(&stream).is_some() => Question::UseTag(stream),
             Permission::Write | Permission::Delete => Question::Stream(stream, permission),
             Permission::ReadMetadata => Question::Stream(stream.metastream(), Permission::Read),
             Permission::WriteMetadata => Question::Stream(stream.metastream(), Permission::Write),
@@ -205,9 +209,10 @@ impl Question {
                 is_closed_to_all(stream, *permission)
                     || (*permission == Permission::Delete && is_permanent)
             }
-            Question::Consume(_) | Question::ManageGroups(_) | Question::ManageProjection(_) => {
-                false
-            }
+            Question::UseTag(_)
+            | Question::Consume(_)
+            | Question::ManageGroups(_)
+            | Question::ManageProjection(_) => false,
         }
     }
 
@@ -225,6 +230,9 @@ impl Question {
                 *permission,
                 stream,
             )?),
+            Question::UseTag(index) => {
+                Ok(annals_reading::tagging_verdict(store, principal, index)?)
+            }
             Question::Consume(group) => annals_groups::consumer_verdict(store, principal, group),
             Question::ManageGroups(source) => {
                 annals_groups::manager_verdict(store, principal, source)

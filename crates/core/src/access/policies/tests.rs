@@ -204,7 +204,10 @@ fn the_most_generous_document_opens_no_reserved_stream_and_no_system_stream_for_
     let names = TABLE.iter().map(|row| row.pattern.as_str());
     for name in names.chain(["$mine", "$allowed", "$category-order"]) {
         let readers = SystemStream::of(name).expect("a system stream").readers;
-        let is_open = matches!(readers, Readers::AclOrDefaults | Readers::Accounts);
+        let is_open = matches!(
+            readers,
+            Readers::AclOrDefaults | Readers::Accounts | Readers::Applications
+        );
         assert_eq!(
             cluster.allows("bob", Permission::Read, name),
             is_open,

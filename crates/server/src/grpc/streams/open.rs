@@ -136,8 +136,8 @@ async fn open<T>(
     let guarded = query.source.guarded();
     let stamp = wanted.reach(context).await?;
     context.log.permit(&caller, Permission::Read, &guarded)?;
-    for index in query.source.also_guarded() {
-        context.log.permit(&caller, Permission::Read, &index)?;
+    if let Source::Query { query, .. } = &query.source {
+        context.log.permit_query(&caller, query)?;
     }
     // Resolve the bounds of the read to positions.
     let mut span = Span::default();

@@ -55,6 +55,10 @@ pub(crate) struct Reference {
 impl Heads for Reference {
     type Error = Infallible;
 
+    fn tags_of(&self, event: &Event) -> annals_core::tag::TagList {
+        annals_store::tags_of(event)
+    }
+
     fn tail(&self) -> Position {
         Position::new(self.events.len() as u64)
     }

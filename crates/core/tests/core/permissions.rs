@@ -1,0 +1,232 @@
+//! The permissions on tags, conditions and checks, as `apply` decides them.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use annals_core::access::policies::Policies;
+use annals_core::decide::{Heads, decide};
+use annals_core::projection::Registry;
+use annals_core::query::{Condition, Query, QueryItem};
+use annals_core::scavenge::Facts;
+use annals_core::tag::Tag;
+use annals_core::{
+    Acl, Append, Command, Content, Denied, Event, EventId, EventType, Expected, Head, Outcome,
+    Permission, Position, Principal, Proof, Properties, Proposal, Registers, Revision, Role,
+    StreamName, Target, Timestamp,
+};
+use bytes::Bytes;
+use serde_json::json;
+use uuid::Uuid;
+
+/// An empty log in which Ann owns the streams `order-…` and the tags `order:…`, and may query `shared:…`.
+/// It has no indexes, so a condition that is not denied must not have to search.
+struct Log {
+    /// The policy for everything else: `open` or `closed`.
+    defaults: &'static str,
+}
+
+const OPEN: Log = Log { defaults: "open" };
+const CLOSED: Log = Log { defaults: "closed" };
+
+impl Heads for Log {
+    type Error = Infallible;
+
+    fn tail(&self) -> Position {
+        Position::START
+    }
+    fn head(&self, stream: &StreamName) -> Result<Head, Infallible> {
+        let mut head = Head::default();
+        if stream.as_str() == "$user-ann" {
+            head.last = Some(Revision::FIRST);
+        }
+        if stream.as_str() == "with-acl" {
+            head.metadata.acl = Some(Acl::parse(r#"{"$w":"bob"}"#).into());
+        }
+        Ok(head)
+    }
+    fn event_at(
+        &self,
+        _: &StreamName,
+        _: Revision,
+    ) -> Result<Option<(EventId, Position)>, Infallible> {
+        Ok(None)
+    }
+    fn remembered(
+        &self,
+        _: &StreamName,
+        _: EventId,
+    ) -> Result<Option<(Revision, Position)>, Infallible> {
+        Ok(None)
+    }
+    fn newest_data(&self, _: &StreamName) -> Result<Bytes, Infallible> {
+        Ok(Bytes::new())
+    }
+    fn last_node(&self) -> u64 {
+        0
+    }
+    fn time(&self) -> Timestamp {
+        Timestamp::default()
+    }
+    fn registers(&self) -> Registers {
+        Registers::default()
+    }
+    fn projections(&self) -> Registry {
+        Registry::default()
+    }
+    fn event(&self, _: Position) -> Result<Facts, Infallible> {
+        unreachable!("nobody scavenges here")
+    }
+    fn id_and_type(&self, _: Position) -> Result<(EventId, String), Infallible> {
+        unreachable!("nothing is redacted")
+    }
+    fn policies(&self) -> Result<Option<Arc<Policies>>, Infallible> {
+        let policy = |readers: &[&str], writers: &[&str]| json!({"$r": readers, "$w": writers, "$d": [], "$mr": [], "$mw": []});
+        let document = json!({
+            "streamPolicies": {
+                "own": policy(&["ann"], &["ann"]),
+                "read": policy(&["ann"], &[]),
+                "open": policy(&["$all"], &["$all"]),
+                "closed": policy(&[], &[]),
+            },
+            "streamRules": [
+                {"startsWith": "order-", "policy": "own"},
+                {"startsWith": "$tag-order:", "policy": "own"},
+                {"startsWith": "$tag-shared:", "policy": "read"},
+                {"startsWith": "$et-Order", "policy": "read"},
+            ],
+            "defaultStreamRules": {"userStreams": self.defaults, "systemStreams": "closed"},
+        });
+        let policies = Policies::parse(document.to_string().as_bytes()).expect("a valid document");
+        Ok(Some(Arc::new(policies)))
+    }
+}
+
+impl Log {
+    /// Returns the denial of Ann's append, if there is one.
+    fn denial(&self, append: Append) -> Option<(String, Permission, String)> {
+        let ann = Principal {
+            name: "ann".into(),
+            groups: Vec::new(),
+            proof: Proof::Account(Revision::FIRST),
+        };
+        let proposal = Proposal {
+            principal: Arc::new(ann),
+            seed: None,
+            command: Command::Append(append),
+        };
+        let Ok(decision) = decide(self, &proposal);
+        let Outcome::Denied(denied) = decision.outcome else {
+            return None;
+        };
+        let Denied::Permission {
+            stream,
+            permission,
+            reason,
+            ..
+        } = denied
+        else {
+            panic!("the account has not changed");
+        };
+        Some((stream.to_string(), permission, reason.into()))
+    }
+
+    /// Returns the stream on which Ann lacks this permission for an append, if there is one.
+    fn lacks(&self, wanted: Permission, append: Append) -> Option<String> {
+        let (stream, permission, _) = self.denial(append)?;
+        assert_eq!(permission, wanted);
+        Some(stream)
+    }
+}
+
+fn name(stream: &str) -> StreamName {
+    StreamName::new(stream.to_owned()).expect("a valid name")
+}
+
+/// Returns an append of one event for each metadata.
+fn append(stream: &str, metadata: &[&str]) -> Append {
+    let mut events = Vec::new();
+    for (id, metadata) in (1..).zip(metadata) {
+        events.push(Event::new(
+            EventId::new(Uuid::from_u128(id)).expect("not nil"),
+            EventType::new("T").expect("a type"),
+            Content::Json,
+            Properties::Opaque,
+            Bytes::from((*metadata).to_owned()),
+            Bytes::new(),
+        ));
+    }
+    Append::single(name(stream), Expected::Any, events)
+}
+
+#[test]
+fn every_tag_of_every_event_needs_the_permission_to_write_its_index() {
+    let own = r#"{"$tags":["order:1"]}"#;
+    for (log, metadata, lacking) in [
+        (CLOSED, r#"{"$tags":["order:2"]}"#, None),
+        (CLOSED, r#"{"$other":["x"]}"#, None),
+        (CLOSED, r#"{"$tags":["order:2","x"]}"#, Some("$tag-x")),
+        (CLOSED, r#"{"\u0024tags":["x"]}"#, Some("$tag-x")),
+        (OPEN, r#"{"$tags":["order:2","x"]}"#, None),
+        (OPEN, r#"{"$tags":["x","shared:1"]}"#, Some("$tag-shared:1")),
+    ] {
+        let found = log.lacks(Permission::Write, append("order-1", &[own, "", metadata]));
+        assert_eq!(found.as_deref(), lacking, "{metadata}");
+    }
+}
+
+#[test]
+fn a_condition_needs_its_tags_or_else_its_types() {
+    type Names = &'static [&'static str];
+    let cases: [(Log, Names, Names, Option<&str>); 8] = [
+        (CLOSED, &[], &["x"], Some("$tag-x")),
+        (CLOSED, &[], &["order:1", "x"], Some("$tag-x")),
+        (CLOSED, &["Suspected"], &[], Some("$et-Suspected")),
+        (CLOSED, &["OrderPaid"], &[], None),
+        (CLOSED, &["Suspected"], &["shared:1"], None),
+        (OPEN, &["Suspected"], &[], None),
+        (OPEN, &[], &["x"], None),
+        (OPEN, &[], &[], Some("$all")),
+    ];
+    for (log, types, tags, lacking) in cases {
+        let mut item = QueryItem::default();
+        for name in types {
+            item.types.push(EventType::new(*name).expect("a type"));
+        }
+        for tag in tags {
+            item.tags.push(Tag::new(*tag).expect("a tag"));
+        }
+        // A condition that is ahead of the log fails before it searches.
+        let query = Query::new(vec![item]).expect("a query");
+        let mut append = append("order-1", &[""]);
+        append.condition = Some(Box::new(Condition::new(query, Position::new(1))));
+        let found = log.lacks(Permission::Read, append);
+        assert_eq!(found.as_deref(), lacking, "{types:?} {tags:?}");
+    }
+}
+
+#[test]
+fn closed_defaults_deny_a_check_on_every_kind_of_index() {
+    for index in ["$tag-x", "$et-T", "$ce-customer", "$bc-1", "$streams"] {
+        let mut append = append("order-1", &[""]);
+        append.targets.push(Target {
+            stream: name(index),
+            expected: Expected::NoStream,
+            role: Role::Check,
+        });
+        let found = CLOSED.lacks(Permission::Read, append);
+        assert_eq!(found.as_deref(), Some(index));
+    }
+}
+
+#[test]
+fn a_denial_names_the_acl_of_a_stream_only_if_the_defaults_are_open() {
+    let reason = |log: Log, stream: &str| {
+        let (_, _, reason) = log.denial(append(stream, &[""])).expect("a denial");
+        reason
+    };
+    assert_eq!(reason(CLOSED, "with-acl"), reason(CLOSED, "absent"));
+    assert_eq!(
+        reason(OPEN, "with-acl"),
+        "the $acl of the stream does not grant $w"
+    );
+}
