@@ -1,7 +1,4 @@
-//! Group definitions: source, start position, filter and settings. As in KurrentDB, all definitions
-//! are stored as one JSON document, the latest event of `$persistentSubscriptionConfig`.
-
-use std::collections::BTreeMap;
+//! The definition of a group: source, start position, filter and settings. `definition_log` stores them.
 
 use annals_core::StreamName;
 use annals_core::group::{GroupName, Settings};
@@ -26,7 +23,7 @@ pub(crate) struct GroupStreams {
 
 impl GroupStreams {
     /// Returns the streams of a group, or `None` if their names would be too long.
-    fn of(name: &GroupName) -> Option<GroupStreams> {
+    pub(crate) fn of(name: &GroupName) -> Option<GroupStreams> {
         let GroupName { source, group } = name;
         Some(GroupStreams {
             checkpoints: StreamName::new(group_streams::checkpoints(source, group)).ok()?,
@@ -109,64 +106,10 @@ impl Definition {
     }
 }
 
-/// All groups.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Definitions(pub(crate) BTreeMap<GroupName, Definition>);
-
-#[derive(Serialize, Deserialize)]
-struct Document {
-    version: u32,
-    entries: Vec<Definition>,
-}
-
-const VERSION: u32 = 1;
-
-/// An error when reading a document with definitions.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum DecodeError {
-    /// It is not a valid document.
-    #[error("cannot parse the consumer group definitions")]
-    Json(#[from] serde_json::Error),
-    /// A later release wrote it.
-    #[error(
-        "the consumer group definitions have version {0}, but this release supports version {VERSION}"
-    )]
-    Version(u32),
-}
-
-impl Definitions {
-    /// Returns the definitions as a document.
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let document = Document {
-            version: VERSION,
-            entries: self.0.values().cloned().collect(),
-        };
-        serde_json::to_vec(&document).expect("a definition has text keys only")
-    }
-
-    /// Returns the definitions in a document.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Definitions, DecodeError> {
-        let document: Document = annals_json::from_slice(bytes)?;
-        if document.version != VERSION {
-            return Err(DecodeError::Version(document.version));
-        }
-        Ok(Definitions(
-            document
-                .entries
-                .into_iter()
-                .map(|entry| (entry.name.clone(), entry))
-                .collect(),
-        ))
-    }
-}
-
 #[cfg(test)]
-mod tests {
-    use annals_core::group::Strategy;
-
-    use super::*;
-
-    fn definition(source: &str, group: &str) -> Definition {
+impl Definition {
+    /// Returns a definition for tests.
+    pub(crate) fn example(source: &str, group: &str) -> Definition {
         Definition {
             name: GroupName {
                 source: source.into(),
@@ -181,10 +124,20 @@ mod tests {
                 regex: String::new(),
             }),
             settings: Settings {
-                strategy: Strategy::PinnedByCorrelation,
+                strategy: annals_core::group::Strategy::PinnedByCorrelation,
                 ..Settings::default()
             },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::definition_log::{Change, Definitions};
+
+    fn definition(source: &str, group: &str) -> Definition {
+        Definition::example(source, group)
     }
 
     #[test]
@@ -210,17 +163,10 @@ mod tests {
 
     #[test]
     fn definitions_are_read_back() {
-        let all = [definition("orders", "a"), definition("$all", "b::c")];
-        let definitions = Definitions(all.into_iter().map(|one| (one.name.clone(), one)).collect());
-        assert_eq!(
-            Definitions::decode(&definitions.encode()).expect("readable"),
-            definitions
-        );
-        assert!(Definitions::decode(b"{}").is_err());
-        assert!(matches!(
-            Definitions::decode(br#"{"version":2,"entries":[]}"#),
-            Err(DecodeError::Version(2))
-        ));
+        for definition in [definition("orders", "a"), definition("$all", "b::c")] {
+            let change = Definitions::default().defining(definition);
+            assert_eq!(Change::decode(&change.encode()).expect("readable"), change);
+        }
     }
 
     #[test]

@@ -1,14 +1,18 @@
 //! Entry points for the fuzz targets (`fuzz/`). Not a public interface.
 
-use crate::definition::Definitions;
+use annals_core::Revision;
 
-/// Checks that group definitions that can be decoded survive a round trip.
+use crate::definition_log::{Change, Definitions};
+
+/// Checks that a change of group definitions that can be decoded survives a round trip.
 pub fn definitions(bytes: &[u8]) -> String {
-    match Definitions::decode(bytes) {
-        Ok(definitions) => {
-            let again = Definitions::decode(&definitions.encode()).expect("as it was encoded");
-            assert_eq!(again, definitions);
-            format!("{} groups", definitions.0.len().min(3))
+    match Change::decode(bytes) {
+        Ok(change) => {
+            let again = Change::decode(&change.encode()).expect("as it was encoded");
+            assert_eq!(again, change);
+            let mut definitions = Definitions::default();
+            definitions.apply(Revision::FIRST, change);
+            format!("{} groups", definitions.iter().count().min(3))
         }
         Err(error) => error.to_string(),
     }

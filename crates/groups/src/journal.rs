@@ -6,7 +6,7 @@
 
 use std::time::SystemTime;
 
-use annals_core::group::Origin;
+use annals_core::group::{GroupName, Origin};
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision, State,
     StreamName, Timestamp, rfc3339,
@@ -14,17 +14,23 @@ use annals_core::{
 use annals_log::{Author, Caller, Component, Deadline, Failure, Log, blocking, broken};
 use annals_raft::Route;
 use annals_reading::view;
-use annals_store::{Record, Store};
+use annals_store::{Direction, PageLimit, Record, Store};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::definition::{CONFIGURATION, CONFIGURATION_TYPE, Definition, Definitions, GroupStreams};
+use crate::definition::{CONFIGURATION, CONFIGURATION_TYPE, Definition, GroupStreams};
+use crate::definition_log::{Change, DecodeError, Definitions, SLACK_EVENTS};
 use crate::redactions::RedactionMark;
 use crate::source::{self, EventLinks, ParkedMetadata};
 
 const AUTHOR: Author<'static> = Author::Component(Component::Groups);
 const CHECKPOINT_TYPE: &str = "$SubscriptionCheckpoint";
 const METADATA_TYPE: &str = "$metadata";
+
+const DEFINITIONS_PAGE: PageLimit = PageLimit {
+    records: 1_000,
+    bytes: 1024 * 1024,
+};
 
 /// Returns the streams that a group writes. Names that are too long are rejected when it is defined.
 pub(crate) fn streams_of(definition: &Definition) -> Result<GroupStreams, Failure> {
@@ -123,36 +129,73 @@ fn latest_event(
 
 // ---------------------------------------------------------- definitions ----
 
-/// Returns all definitions, and the revision to expect when they are replaced. Blocking.
-pub(crate) fn load_definitions(store: &Store) -> Result<(Option<Revision>, Definitions), Failure> {
+/// Returns all definitions. Blocking.
+pub(crate) fn load_definitions(store: &Store) -> Result<Definitions, Failure> {
     let stream = StreamName::new(CONFIGURATION.to_owned())?;
-    let (revision, document) = latest_event(store, &stream)?;
-    let definitions = document
-        .map(|document| Definitions::decode(&document.data()))
-        .transpose();
-    let definitions = definitions.map_err(|error| Failure::broken("reading groups", &error))?;
-    Ok((revision, definitions.unwrap_or_default()))
+    let view = view(store, &stream, Timestamp::from(SystemTime::now()))?;
+    let mut definitions = Definitions::default();
+    let State::Live(last) = view.state else {
+        return Ok(definitions);
+    };
+
+    let mut next = Some(view.first_visible);
+    while let Some(from) = next {
+        let page = store.read_stream(&view, from, Direction::Forward, DEFINITIONS_PAGE)?;
+        for record in &page.records {
+            match Change::decode(record.data_slice()) {
+                Ok(change) => definitions.apply(record.revision(), change),
+                // No later event could repair the stream, so a foreign event must not stop all groups.
+                Err(error @ DecodeError::Json(_)) => {
+                    let revision = record.revision().get();
+                    tracing::error!(%stream, revision, %error, "ignoring an event that is no change of a group");
+                }
+                Err(error @ DecodeError::Version(_)) => {
+                    return Err(Failure::broken("reading groups", &error));
+                }
+            }
+        }
+        next = page.next;
+    }
+    definitions.revision = Some(last);
+    Ok(definitions)
 }
 
-/// Replaces all definitions. The caller who has requested the change is the author of the event.
-pub(crate) async fn save_definitions(
+/// Commits a change, and then applies it to `definitions`. The caller who has requested it is the
+/// author of the event.
+pub(crate) async fn save_change(
     log: &Log,
-    caller: Option<&Caller>,
-    before: Option<Revision>,
-    definitions: &Definitions,
-) -> Result<Revision, Failure> {
+    caller: &Caller,
+    definitions: &mut Definitions,
+    change: Change,
+) -> Result<(), Failure> {
     let stream = StreamName::new(CONFIGURATION.to_owned())?;
-    let expected = before.map_or(Expected::NoStream, Expected::Exactly);
+    let expected = definitions
+        .revision
+        .map_or(Expected::NoStream, Expected::Exactly);
     let event = json(
         new_id(),
         CONFIGURATION_TYPE,
         &serde_json::Value::Null,
-        definitions.encode(),
+        change.encode(),
     )?;
-    let author = caller.map_or(AUTHOR, |caller| {
-        Author::ComponentFor(Component::Groups, caller)
-    });
-    propose(log, author, Append::single(stream, expected, vec![event])).await
+    let author = Author::ComponentFor(Component::Groups, caller);
+    let revision = propose(log, author, Append::single(stream, expected, vec![event])).await?;
+    definitions.apply(revision, change);
+    Ok(())
+}
+
+/// Truncates the events before the revision `first_needed`, unless there are only a few.
+pub(crate) async fn truncate_definitions(log: &Log, first_needed: u64) -> Result<(), Failure> {
+    let stream = StreamName::new(CONFIGURATION.to_owned())?;
+    let (first_visible, _) = {
+        let store = log.store().clone();
+        let stream = stream.clone();
+        blocking(move || visible_range(&store, &stream)).await?
+    };
+    if first_needed < first_visible + SLACK_EVENTS {
+        return Ok(());
+    }
+    truncate(log, stream, first_needed).await
 }
 
 // ----------------------------------------------------------- checkpoints ----
@@ -351,18 +394,7 @@ pub(crate) async fn park(
 /// Returns the range of parked messages that are neither replayed nor dropped: the first revision
 /// and the one after the last. Blocking.
 pub(crate) fn parked(store: &Store, definition: &Definition) -> Result<(u64, u64), Failure> {
-    let view = view(
-        store,
-        &streams_of(definition)?.parked,
-        Timestamp::from(SystemTime::now()),
-    )?;
-    match view.state {
-        State::Live(last) => {
-            let end = last.get() + 1;
-            Ok((view.first_visible.get().min(end), end))
-        }
-        _ => Ok((0, 0)),
-    }
+    visible_range(store, &streams_of(definition)?.parked)
 }
 
 /// Drops the parked messages before this revision. Never restores dropped messages, even if a
@@ -372,57 +404,75 @@ pub(crate) async fn drop_parked(
     definition: &Definition,
     before: u64,
 ) -> Result<(), Failure> {
-    let metastream = StreamName::new(format!("$${}", streams_of(definition)?.parked))?;
-    let metadata = serde_json::json!({ "$tb": before }).to_string();
+    truncate(log, streams_of(definition)?.parked, before).await
+}
+
+// ------------------------------------------------------------- retention ----
+
+/// Returns the first visible revision of a stream, and the one after its last. Blocking.
+fn visible_range(store: &Store, stream: &StreamName) -> Result<(u64, u64), Failure> {
+    let view = view(store, stream, Timestamp::from(SystemTime::now()))?;
+    match view.state {
+        State::Live(last) => {
+            let end = last.get() + 1;
+            Ok((view.first_visible.get().min(end), end))
+        }
+        _ => Ok((0, 0)),
+    }
+}
+
+/// Hides the events of a stream before this revision, unless they are hidden. The rest of its
+/// metadata, such as an ACL, is kept.
+async fn truncate(log: &Log, stream: StreamName, before: u64) -> Result<(), Failure> {
     loop {
-        // The revision is read first, so that any later change of `$tb` makes the append conflict.
-        let store = log.store().clone();
-        let (expected, first_parked) = {
-            let metastream = metastream.clone();
-            let definition = definition.clone();
+        // The metadata is read first, so that any later change of `$tb` makes the append conflict.
+        let (revision, current, first_visible) = {
+            let store = log.store().clone();
+            let stream = stream.clone();
             blocking(move || {
-                let last = store.head(&metastream)?.last;
-                let (first_parked, _) = parked(&store, &definition)?;
-                Ok::<_, Failure>((
-                    last.map_or(Expected::NoStream, Expected::Exactly),
-                    first_parked,
-                ))
+                let (revision, current) = latest_event(&store, &stream.metastream())?;
+                let (first_visible, _) = visible_range(&store, &stream)?;
+                Ok::<_, Failure>((revision, current, first_visible))
             })
             .await?
         };
-        if first_parked >= before {
+        if first_visible >= before {
             return Ok(());
         }
 
-        let event = json(
-            new_id(),
-            METADATA_TYPE,
-            &serde_json::Value::Null,
-            metadata.clone().into_bytes(),
-        )?;
-        match append(log, metastream.clone(), expected, event).await {
+        let metadata = with_truncation(current.as_ref().map(Record::data_slice), before);
+        let event = json(new_id(), METADATA_TYPE, &serde_json::Value::Null, metadata)?;
+        let expected = revision.map_or(Expected::NoStream, Expected::Exactly);
+        match append(log, stream.metastream(), expected, event).await {
             Err(Failure::Decided { failure, .. }) if matches!(*failure, Failure::Conflict(_)) => {}
             result => return result.map(|_| ()),
         }
     }
 }
 
-/// Deletes the streams that a group has written.
-pub(crate) async fn remove(log: &Log, definition: &Definition) -> Result<(), Failure> {
-    let GroupStreams {
-        checkpoints,
-        parked,
-    } = streams_of(definition)?;
-    for stream in [checkpoints, parked] {
+/// Returns the metadata of a stream with `$tb` set to `before`.
+fn with_truncation(metadata: Option<&[u8]>, before: u64) -> Vec<u8> {
+    let parsed = metadata.and_then(|json| annals_json::from_slice(json).ok());
+    let mut keys: serde_json::Map<String, serde_json::Value> = parsed.unwrap_or_default();
+    keys.insert("$tb".to_owned(), before.into());
+    serde_json::Value::Object(keys).to_string().into_bytes()
+}
+
+/// Deletes the streams that a group has written. Idempotent.
+pub(crate) async fn remove(log: &Log, name: &GroupName) -> Result<(), Failure> {
+    let Some(streams) = GroupStreams::of(name) else {
+        return Ok(());
+    };
+    for stream in [streams.checkpoints, streams.parked] {
         let command = Command::Delete {
             stream,
-            expected: Expected::Any,
+            expected: Expected::Exists,
         };
         let patience = log.patience(Deadline::NONE);
         let outcome = log
             .propose(AUTHOR, command, Route::LeaderOnly, patience)
             .await?;
-        // Deleting a stream that was never written is rejected, which is harmless.
+        // Deleting a stream that does not exist is rejected, which is harmless.
         let _deleted_or_rejected = outcome.into_append()?;
     }
     Ok(())
@@ -439,6 +489,13 @@ mod tests {
             assert_eq!(parse_place(is_all, "x"), None);
         }
         assert_eq!(written(true, 5), "C:5/P:5");
+    }
+
+    #[test]
+    fn a_truncation_keeps_the_acl() {
+        let truncated = with_truncation(Some(&br#"{"$acl":{"$r":"ann"},"$tb":3}"#[..]), 7);
+        assert_eq!(truncated, br#"{"$acl":{"$r":"ann"},"$tb":7}"#);
+        assert_eq!(with_truncation(None, 7), br#"{"$tb":7}"#);
     }
 
     #[test]

@@ -8,12 +8,13 @@ use annals_core::group::GroupName;
 use annals_log::{Caller, Failure, Log, blocking};
 use annals_raft::{LeaderTask, Leadership};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{OwnedMutexGuard, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::definition::{Definition, Definitions};
+use crate::definition::Definition;
+use crate::definition_log::{Change, Definitions};
 use crate::handle::Handle;
-use crate::registry::{Groups, Leading, StoredDefinitions};
+use crate::registry::{Groups, Leading};
 use crate::{journal, runner};
 
 /// The maximum number of groups in a cluster. Each has a task and a buffer.
@@ -70,20 +71,23 @@ impl Leading {
         let log = &groups.log;
         log.read_barrier(Instant::now() + BARRIER_TIMEOUT).await?;
         let store = log.store().clone();
-        let (revision, definitions) = blocking(move || journal::load_definitions(&store)).await?;
+        let definitions = blocking(move || journal::load_definitions(&store)).await?;
+
+        // An earlier leader may have stopped in the middle of a deletion.
+        if let Some(name) = &definitions.last_deleted
+            && let Err(failure) = journal::remove(log, name).await
+        {
+            tracing::warn!(group = %name, failure = failure.message(), "cannot delete the streams of a deleted group");
+        }
 
         let stop = leadership.lost.child_token();
         let handles = start_runners(log, &definitions, &stop);
-        let stored = StoredDefinitions {
-            revision,
-            definitions,
-        };
         Ok(Arc::new(Leading {
             log: log.clone(),
             reload: groups.reload.clone(),
             term: leadership.term,
             stop,
-            definitions: tokio::sync::Mutex::new(stored),
+            definitions: Arc::new(tokio::sync::Mutex::new(definitions)),
             handles: Mutex::new(handles),
         }))
     }
@@ -93,15 +97,19 @@ impl Leading {
     /// # Errors
     /// [`Failure::GroupExists`], [`Failure::GroupFailed`] if there are too many groups or the names
     /// are too long, or a failure to write the definition.
-    pub async fn create(&self, caller: &Caller, definition: Definition) -> Result<(), Failure> {
+    pub async fn create(
+        self: &Arc<Self>,
+        caller: &Caller,
+        definition: Definition,
+    ) -> Result<(), Failure> {
         let name = definition.name.clone();
-        let mut stored = self.definitions.lock().await;
+        let mut stored = self.lock_definitions().await;
 
         // Validate the new group against the existing ones.
-        if stored.definitions.0.contains_key(&name) {
+        if stored.get(&name).is_some() {
             return Err(Failure::GroupExists(name));
         }
-        if stored.definitions.0.len() >= GROUPS_MAX {
+        if stored.iter().count() >= GROUPS_MAX {
             return Err(Failure::GroupFailed {
                 name,
                 why: format!("the limit of {GROUPS_MAX} groups is reached"),
@@ -115,55 +123,76 @@ impl Leading {
         }
 
         // Commit the definition before the group is served.
-        let mut next = stored.definitions.clone();
-        next.0.insert(name.clone(), definition.clone());
-        self.save(caller, &mut stored, next).await?;
-        limit_checkpoint_stream(&self.log, &definition).await;
-        self.start_runner(name, definition);
-        Ok(())
+        let change = stored.defining(definition.clone());
+        let leading = self.clone();
+        let caller = caller.clone();
+        to_completion(async move {
+            leading.save(&caller, &mut stored, change).await?;
+            limit_checkpoint_stream(&leading.log, &definition).await;
+            leading.start_runner(name, definition);
+            Ok(())
+        })
+        .await
     }
 
-    /// Replaces the definition of a group with the result of `change`, and restarts the group. Its
+    /// Replaces the definition of a group with the result of `update`, and restarts the group. Its
     /// consumers are disconnected.
     ///
     /// # Errors
     /// [`Failure::GroupNotFound`], or a failure to write the definition.
     pub async fn update(
-        &self,
+        self: &Arc<Self>,
         caller: &Caller,
         name: &GroupName,
-        change: impl FnOnce(&Definition) -> Definition,
+        update: impl FnOnce(&Definition) -> Definition,
     ) -> Result<(), Failure> {
-        let mut stored = self.definitions.lock().await;
-        let Some(current) = stored.definitions.0.get(name) else {
+        let mut stored = self.lock_definitions().await;
+        let Some(current) = stored.get(name) else {
             return Err(Failure::GroupNotFound(name.clone()));
         };
-        let definition = change(current);
-        let mut next = stored.definitions.clone();
-        next.0.insert(name.clone(), definition.clone());
-        self.save(caller, &mut stored, next).await?;
+        let definition = update(current);
 
-        // The old runner writes its final checkpoint before the new one loads it.
-        self.close_runner(name).await;
-        self.start_runner(name.clone(), definition);
-        Ok(())
+        let change = stored.defining(definition.clone());
+        let leading = self.clone();
+        let caller = caller.clone();
+        let name = name.clone();
+        to_completion(async move {
+            leading.save(&caller, &mut stored, change).await?;
+
+            // The old runner writes its final checkpoint before the new one loads it.
+            leading.close_runner(&name).await;
+            leading.start_runner(name, definition);
+            Ok(())
+        })
+        .await
     }
 
     /// Removes a group with its checkpoints and parked messages. Its consumers are disconnected.
     ///
     /// # Errors
     /// [`Failure::GroupNotFound`], or a failure to write the definitions or to delete the streams.
-    pub async fn delete(&self, caller: &Caller, name: &GroupName) -> Result<(), Failure> {
-        let mut stored = self.definitions.lock().await;
-        let mut next = stored.definitions.clone();
-        let Some(definition) = next.0.remove(name) else {
+    pub async fn delete(
+        self: &Arc<Self>,
+        caller: &Caller,
+        name: &GroupName,
+    ) -> Result<(), Failure> {
+        let mut stored = self.lock_definitions().await;
+        if stored.get(name).is_none() {
             return Err(Failure::GroupNotFound(name.clone()));
-        };
-        self.save(caller, &mut stored, next).await?;
+        }
 
-        // Close the runner first, so that its final checkpoint is deleted too.
-        self.close_runner(name).await;
-        journal::remove(&self.log, &definition).await
+        let change = stored.deleting(name);
+        let leading = self.clone();
+        let caller = caller.clone();
+        let name = name.clone();
+        to_completion(async move {
+            leading.save(&caller, &mut stored, change).await?;
+
+            // Close the runner first, so that its final checkpoint is deleted too.
+            leading.close_runner(&name).await;
+            journal::remove(&leading.log, &name).await
+        })
+        .await
     }
 
     /// Restarts all groups. Their consumers are disconnected.
@@ -171,7 +200,7 @@ impl Leading {
         let stored = self.definitions.lock().await;
         self.close_all(|name| Failure::GroupDropped(name.clone()))
             .await;
-        let handles = start_runners(&self.log, &stored.definitions, &self.stop);
+        let handles = start_runners(&self.log, &stored, &self.stop);
         *self.handles.lock() = handles;
     }
 
@@ -188,25 +217,46 @@ impl Leading {
         }
     }
 
-    /// Commits `next` and, if that succeeds, makes it the content of `stored`.
+    async fn lock_definitions(&self) -> OwnedMutexGuard<Definitions> {
+        self.definitions.clone().lock_owned().await
+    }
+
+    /// Commits a change and, if that succeeds, applies it to `stored`.
     async fn save(
         &self,
         caller: &Caller,
-        stored: &mut StoredDefinitions,
-        next: Definitions,
+        stored: &mut Definitions,
+        change: Change,
     ) -> Result<(), Failure> {
-        match journal::save_definitions(&self.log, Some(caller), stored.revision, &next).await {
-            Ok(revision) => {
-                stored.revision = Some(revision);
-                stored.definitions = next;
-                Ok(())
-            }
-            Err(failure) => {
-                // The append may have committed anyway, so reload the definitions from the log.
+        if let Err(failure) = journal::save_change(&self.log, caller, stored, change).await {
+            // The append may have committed anyway. A reload disconnects the consumers of all groups,
+            // so it is avoided after the rejections that a caller can provoke.
+            if !matches!(failure, Failure::DiskFull { .. } | Failure::Overloaded) {
                 self.reload.notify_one();
-                Err(failure)
             }
+            return Err(failure);
         }
+
+        // If this fails, the next change tries again.
+        if let Err(failure) = journal::truncate_definitions(&self.log, stored.first_needed()).await
+        {
+            tracing::warn!(
+                failure = failure.message(),
+                "cannot truncate the superseded definitions of groups"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Runs a change of a group to its end, even if its caller cancels the request. Otherwise the log could
+/// have a change that this node does not know, and the next change would restart all groups.
+async fn to_completion(
+    change: impl Future<Output = Result<(), Failure>> + Send + 'static,
+) -> Result<(), Failure> {
+    match tokio::spawn(change).await {
+        Ok(result) => result,
+        Err(error) => Err(Failure::broken("changing a group", &error)),
     }
 }
 
@@ -217,9 +267,9 @@ fn start_runners(
     stop: &CancellationToken,
 ) -> BTreeMap<GroupName, Handle> {
     let mut handles = BTreeMap::new();
-    for (name, definition) in &definitions.0 {
+    for definition in definitions.iter() {
         let handle = runner::start(log.clone(), definition.clone(), stop.clone());
-        handles.insert(name.clone(), handle);
+        handles.insert(definition.name.clone(), handle);
     }
     handles
 }

@@ -24,6 +24,7 @@
 mod backlog;
 mod consumers;
 mod definition;
+mod definition_log;
 mod feed;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use annals_core::Revision;
 use annals_core::group::GroupName;
 use annals_log::resumable::Work;
 use annals_log::{Failure, Log};
@@ -15,7 +14,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::definition::{Definition, Definitions};
+use crate::definition::Definition;
+use crate::definition_log::Definitions;
 use crate::handle::Handle;
 use crate::journal;
 use crate::stats::GroupStats;
@@ -39,15 +39,8 @@ pub struct Leading {
     pub(crate) term: u64,
     pub(crate) stop: CancellationToken,
     /// Locked for the whole of each change, so that changes are serialized.
-    pub(crate) definitions: tokio::sync::Mutex<StoredDefinitions>,
+    pub(crate) definitions: Arc<tokio::sync::Mutex<Definitions>>,
     pub(crate) handles: Mutex<BTreeMap<GroupName, Handle>>,
-}
-
-/// The definitions as they were last read from or written to the log.
-pub(crate) struct StoredDefinitions {
-    /// The revision that the next write expects. `None` if the stream does not exist.
-    pub(crate) revision: Option<Revision>,
-    pub(crate) definitions: Definitions,
 }
 
 impl Groups {
@@ -70,8 +63,8 @@ impl Groups {
     /// # Errors
     /// The failure of a read.
     pub fn defined_work(&self) -> Result<BTreeSet<Work>, Failure> {
-        let (_, definitions) = journal::load_definitions(self.log.store())?;
-        Ok(definitions.0.values().map(Definition::work).collect())
+        let definitions = journal::load_definitions(self.log.store())?;
+        Ok(definitions.iter().map(Definition::work).collect())
     }
 
     /// Returns the progress of each group, if this node serves them.

@@ -71,7 +71,7 @@ pub const SCRUBS: &str = "$scrubs";
 /// The legal holds. The latest event lists all that are in force.
 pub const HOLDS: &str = "$holds";
 
-/// The definitions of all consumer groups.
+/// The changes of consumer groups. The definitions are the result of all its visible events.
 pub const GROUP_DEFINITIONS: &str = "$persistentSubscriptionConfig";
 /// The prefix of the checkpoints and the parked (dead-lettered) events of a consumer group.
 pub const GROUP: &str = "$persistentsubscription-";
