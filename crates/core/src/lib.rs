@@ -42,6 +42,7 @@ pub mod query;
 pub mod registers;
 pub mod revision;
 pub mod scavenge;
+pub mod share;
 pub mod snapshot;
 pub mod stream_name;
 pub mod tag;

@@ -31,6 +31,7 @@
 //! - No decision depends on a view.
 
 mod change;
+mod charge;
 mod emitted;
 mod failed;
 mod fault;
@@ -48,6 +49,7 @@ use bytes::{BufMut, BytesMut};
 
 pub(crate) use self::change::decide_change;
 pub use self::change::{Change, DELETED, Ending, UPDATED};
+pub use self::charge::Charge;
 pub use self::emitted::{cause_of, claimed_cause, emitted_id};
 pub use self::failed::{FAILED_PARTITIONS_MAX, FailedPartition};
 pub use self::inline::Inline;
@@ -63,6 +65,7 @@ pub use self::schema::{IndexKeys, KeyChange, Schema};
 pub(crate) use self::step::decide_step;
 pub use self::step::{OwnStream, ResultEvent, Step, View};
 
+use crate::share::Exhausted;
 use crate::wire::{DecodeError, Input};
 use crate::{Position, command::put_bytes};
 
@@ -101,6 +104,8 @@ pub enum Answer {
     Assigned,
     /// The new definition has other indexes than the generation, whose views an update would keep.
     IndexesChanged,
+    /// The owner cannot have another projection of this kind.
+    ShareExhausted(Exhausted),
 }
 
 /// The effects of a command on projections, besides its events.
@@ -155,6 +160,10 @@ impl Answer {
             Answer::Runs => out.put_u8(8),
             Answer::Assigned => out.put_u8(10),
             Answer::IndexesChanged => out.put_u8(11),
+            Answer::ShareExhausted(exhausted) => {
+                out.put_u8(12);
+                exhausted.put(out);
+            }
         }
     }
 
@@ -170,6 +179,7 @@ impl Answer {
             8 => Answer::Runs,
             10 => Answer::Assigned,
             11 => Answer::IndexesChanged,
+            12 => Answer::ShareExhausted(Exhausted::read(input)?),
             other => return Err(DecodeError::tag("projection outcome", other)),
         })
     }

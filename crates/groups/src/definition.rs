@@ -67,6 +67,10 @@ pub struct Definition {
     /// Timeouts, retry and checkpoint limits, buffer sizes and the consumer strategy.
     #[serde(with = "super::settings")]
     pub settings: Settings,
+    /// The [share](annals_core::share) of the account that has created it, whoever changes it later.
+    /// `None` if an administrator has. It grants no permission.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
 }
 
 impl Definition {
@@ -101,6 +105,7 @@ impl Definition {
             },
             selection: self.selection.clone(),
             incarnation: self.incarnation,
+            account: self.account.clone(),
             ..requested
         }
     }
@@ -127,6 +132,7 @@ impl Definition {
                 strategy: annals_core::group::Strategy::PinnedByCorrelation,
                 ..Settings::default()
             },
+            account: Some("ann".into()),
         }
     }
 }
@@ -155,10 +161,13 @@ mod tests {
         let deleted = definition("a", "b");
         let created_again = Definition {
             incarnation: uuid::Uuid::from_u128(10),
+            account: None,
             ..deleted.clone()
         };
         assert_ne!(created_again.work(), deleted.work());
-        assert_eq!(deleted.updated(created_again).work(), deleted.work());
+        let updated = deleted.updated(created_again);
+        assert_eq!(updated.work(), deleted.work());
+        assert_eq!(updated.account, deleted.account);
     }
 
     #[test]

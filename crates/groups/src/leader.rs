@@ -5,20 +5,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::group::GroupName;
+use annals_core::share::{self, Kind};
 use annals_log::{Caller, Failure, Log, blocking};
 use annals_raft::{LeaderTask, Leadership};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::buffers::Buffers;
 use crate::definition::Definition;
 use crate::definition_log::{Change, Definitions};
 use crate::handle::Handle;
 use crate::registry::{Groups, Leading};
 use crate::{journal, runner};
 
-/// The maximum number of groups in a cluster. Each has a task and a buffer.
-const GROUPS_MAX: usize = 1_000;
+/// The maximum number of groups in a cluster.
+const GROUPS_MAX: usize = Kind::Group.limits().cluster;
 
 /// The timeout of a new leader's read barrier, after which it retries.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -81,12 +83,14 @@ impl Leading {
         }
 
         let stop = leadership.lost.child_token();
-        let handles = start_runners(log, &definitions, &stop);
+        let buffers = Arc::new(Buffers::default());
+        let handles = start_runners(log, &buffers, &definitions, &stop);
         Ok(Arc::new(Leading {
             log: log.clone(),
             reload: groups.reload.clone(),
             term: leadership.term,
             stop,
+            buffers,
             definitions: Arc::new(tokio::sync::Mutex::new(definitions)),
             handles: Mutex::new(handles),
         }))
@@ -96,18 +100,27 @@ impl Leading {
     ///
     /// # Errors
     /// [`Failure::GroupExists`], [`Failure::GroupFailed`] if there are too many groups or the names
-    /// are too long, or a failure to write the definition.
+    /// are too long, [`share::Exhausted`] as a failure, or a failure to write the definition.
     pub async fn create(
         self: &Arc<Self>,
         caller: &Caller,
         definition: Definition,
     ) -> Result<(), Failure> {
+        let principal = self.log.principal(caller)?;
+        let definition = Definition {
+            account: share::account_of(&principal),
+            ..definition
+        };
         let name = definition.name.clone();
         let mut stored = self.lock_definitions().await;
 
         // Validate the new group against the existing ones.
         if stored.get(&name).is_some() {
             return Err(Failure::GroupExists(name));
+        }
+        if let Some(account) = &definition.account {
+            let others = stored.iter().filter_map(|other| other.account.as_deref());
+            Kind::Group.admit(account, others)?;
         }
         if stored.iter().count() >= GROUPS_MAX {
             return Err(Failure::GroupFailed {
@@ -200,12 +213,17 @@ impl Leading {
         let stored = self.definitions.lock().await;
         self.close_all(|name| Failure::GroupDropped(name.clone()))
             .await;
-        let handles = start_runners(&self.log, &stored, &self.stop);
+        let handles = start_runners(&self.log, &self.buffers, &stored, &self.stop);
         *self.handles.lock() = handles;
     }
 
     fn start_runner(&self, name: GroupName, definition: Definition) {
-        let handle = runner::start(self.log.clone(), definition, self.stop.clone());
+        let handle = runner::start(
+            self.log.clone(),
+            self.buffers.clone(),
+            definition,
+            self.stop.clone(),
+        );
         self.handles.lock().insert(name, handle);
     }
 
@@ -263,12 +281,18 @@ async fn to_completion(
 /// Starts a runner for each group.
 fn start_runners(
     log: &Arc<Log>,
+    buffers: &Arc<Buffers>,
     definitions: &Definitions,
     stop: &CancellationToken,
 ) -> BTreeMap<GroupName, Handle> {
     let mut handles = BTreeMap::new();
     for definition in definitions.iter() {
-        let handle = runner::start(log.clone(), definition.clone(), stop.clone());
+        let handle = runner::start(
+            log.clone(),
+            buffers.clone(),
+            definition.clone(),
+            stop.clone(),
+        );
         handles.insert(definition.name.clone(), handle);
     }
     handles

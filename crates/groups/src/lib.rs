@@ -22,6 +22,7 @@
 #![forbid(unsafe_code)]
 
 mod backlog;
+mod buffers;
 mod consumers;
 mod definition;
 mod definition_log;
@@ -43,6 +44,7 @@ mod settings;
 mod source;
 mod stats;
 
+pub use buffers::ACCOUNT_BYTES_MAX;
 pub use definition::{Definition, Selection};
 pub use handle::{ConsumerInfo, Deliveries, Delivery, Handle, Info, Who};
 pub use journal::written;

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use crate::buffers::Buffers;
 use crate::definition::Definition;
 use crate::definition_log::Definitions;
 use crate::handle::Handle;
@@ -38,6 +39,7 @@ pub struct Leading {
     pub(crate) reload: Arc<Notify>,
     pub(crate) term: u64,
     pub(crate) stop: CancellationToken,
+    pub(crate) buffers: Arc<Buffers>,
     /// Locked for the whole of each change, so that changes are serialized.
     pub(crate) definitions: Arc<tokio::sync::Mutex<Definitions>>,
     pub(crate) handles: Mutex<BTreeMap<GroupName, Handle>>,

@@ -43,6 +43,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::backlog::Backlog;
+use crate::buffers::{Buffer, Buffers};
 use crate::consumers::Consumers;
 use crate::definition::Definition;
 use crate::feed::{Attempt, Feed};
@@ -122,6 +123,8 @@ struct Runner {
     loaded: HashMap<Origin, Loaded>,
     /// The total size of `loaded`.
     loaded_bytes: usize,
+    /// `loaded_bytes` as it is charged to the account of the group.
+    buffer: Buffer,
     /// No redaction up to this mark affects an event in `loaded`.
     redactions: RedactionMark,
     reading_redactions: bool,
@@ -154,12 +157,17 @@ struct Runner {
 
 /// Spawns the runner of a group. This node must be the leader. Cancelling `stop` ends the runner
 /// immediately, without a final checkpoint.
-pub(crate) fn start(log: Arc<Log>, definition: Definition, stop: CancellationToken) -> Handle {
+pub(crate) fn start(
+    log: Arc<Log>,
+    buffers: Arc<Buffers>,
+    definition: Definition,
+    stop: CancellationToken,
+) -> Handle {
     let (handle, requests, stats) = Handle::new();
     tokio::spawn(async move {
         tokio::select! {
             () = stop.cancelled() => {}
-            () = keep_serving(log, definition, requests, stats) => {}
+            () = keep_serving(log, buffers, definition, requests, stats) => {}
         }
     });
     handle
@@ -168,6 +176,7 @@ pub(crate) fn start(log: Arc<Log>, definition: Definition, stop: CancellationTok
 /// Serves a group until it is closed. After a failure, restarts it from the last checkpoint.
 async fn keep_serving(
     log: Arc<Log>,
+    buffers: Arc<Buffers>,
     definition: Definition,
     requests: mpsc::Receiver<Request>,
     stats: watch::Sender<GroupStats>,
@@ -176,7 +185,9 @@ async fn keep_serving(
     let work = definition.work();
     loop {
         let serve = async {
-            let runner = Runner::load(log.clone(), definition.clone(), stats.clone()).await?;
+            let buffer = buffers.open(definition.account.as_deref());
+            let runner =
+                Runner::load(log.clone(), definition.clone(), buffer, stats.clone()).await?;
             runner.run(&mut requests).await
         };
         let attempted = log.attempt(&work, serve).await;
@@ -209,6 +220,7 @@ impl Runner {
     async fn load(
         log: Arc<Log>,
         definition: Definition,
+        buffer: Buffer,
         stats: watch::Sender<GroupStats>,
     ) -> Result<Runner, Failure> {
         let (checkpoint_revision, checkpoint) = {
@@ -244,6 +256,7 @@ impl Runner {
             feed: Feed::new(read_after),
             loaded: HashMap::new(),
             loaded_bytes: 0,
+            buffer,
             redactions,
             reading_redactions: false,
             consumers: Consumers::new(settings.extra_statistics),
@@ -281,6 +294,7 @@ impl Runner {
                 self.read_redactions();
             }
             self.deliver();
+            self.buffer.set(self.loaded_bytes);
             self.start_read();
             self.advance_replay();
             self.start_checkpoint();
@@ -353,7 +367,9 @@ impl Runner {
         } else {
             LOADED_BYTES
         };
-        self.group.room() >= self.definition.settings.read_batch && self.loaded_bytes < bytes_max
+        self.group.room() >= self.definition.settings.read_batch
+            && self.loaded_bytes < bytes_max
+            && self.buffer.has_room(self.consumers.len() > 0)
     }
 
     /// Starts to read the next batch, if there is one and the group can buffer it.

@@ -452,6 +452,7 @@ mod tests {
                 resolve_links,
                 ..Settings::default()
             },
+            account: None,
         }
     }
 

@@ -541,6 +541,12 @@ impl From<annals_store::SelectError> for Failure {
     }
 }
 
+impl From<annals_core::share::Exhausted> for Failure {
+    fn from(exhausted: annals_core::share::Exhausted) -> Self {
+        Failure::ProjectionLimit(exhausted.to_string())
+    }
+}
+
 impl From<select::Rejection> for Failure {
     fn from(rejection: select::Rejection) -> Self {
         use select::Rejection;

@@ -38,6 +38,7 @@ pub async fn check(
 ) -> Result<Bytes, Failure> {
     let definition = Definition {
         emit_enabled: emits,
+        charged: has_share(projections, definition.run_as.as_deref())?,
         ..definition
     };
     check_length(&definition)?;
@@ -90,6 +91,15 @@ pub async fn check(
     let owner = owner(projections, definition.run_as.as_deref())?;
     blocking(move || filter.check(&store, &owner)).await?;
     Ok(definition.encode())
+}
+
+/// Returns true if the projections of this owner count against a share.
+fn has_share(projections: &Projections, owner: Option<&str>) -> Result<bool, Failure> {
+    let Some(owner) = owner else {
+        return Ok(false);
+    };
+    let account = projections.access.principal_named(owner)?;
+    Ok(account.is_none_or(|account| !account.is_admin()))
 }
 
 /// Checks that streams can have the categories of a new script.
@@ -222,6 +232,7 @@ pub async fn apply(
         Answer::TooMany => Err(Failure::ProjectionLimit(format!(
             "The limit of {PROJECTIONS_MAX} projections is reached."
         ))),
+        Answer::ShareExhausted(exhausted) => Err(exhausted.into()),
         Answer::Stepped(_) | Answer::Assigned => Err(Failure::Broken),
     }
 }

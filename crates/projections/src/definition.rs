@@ -46,6 +46,10 @@ pub struct Definition {
     /// The login name of the owner, with whose permissions it reads and writes. None without authentication.
     #[serde(default)]
     pub run_as: Option<String>,
+    /// True if it counts against the shares of its owner ([`annals_core::projection::Charge`]), who was no
+    /// administrator when it was saved.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub charged: bool,
     /// The rate limit of a rebuild with this definition, in events per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebuild_rate: Option<NonZero<u32>>,

@@ -370,6 +370,7 @@ async fn change(
         Answer::Stepped(_)
         | Answer::NameTaken
         | Answer::TooMany
+        | Answer::ShareExhausted(_)
         | Answer::Runs
         | Answer::Assigned
         | Answer::IndexesChanged => {

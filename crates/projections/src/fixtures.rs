@@ -42,6 +42,7 @@ pub(crate) fn projection() -> Projection {
         node: None,
         last_generation: 1,
         schema: None,
+        charge: None,
     }
 }
 

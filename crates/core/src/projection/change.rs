@@ -8,8 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{
-    ALL, Answer, Effects, FailedPartition, Folded, Generation, Id, Mode, Name, PROJECTIONS_MAX,
-    Partition, Projection, REGISTRY, Reason, Rebuild, RunStatus, Schema,
+    ALL, Answer, Charge, Effects, FailedPartition, Folded, Generation, Id, Mode, Name,
+    PROJECTIONS_MAX, Partition, Projection, REGISTRY, Reason, Rebuild, RunStatus, Schema, charge,
 };
 use crate::decide::{Decision, Heads, Placing, own_event, rejection, violation};
 use crate::event::Content;
@@ -34,7 +34,7 @@ pub enum Change {
         mode: Mode,
         /// True if its script may emit events.
         emits: bool,
-        /// Its definition, as JSON. The rules look only at its [`Schema`].
+        /// Its definition, as JSON. The rules look only at its [`Schema`] and its [`Charge`].
         definition: Bytes,
     },
     /// Replace its definition. The views and the checkpoint are kept, so the new script folds only
@@ -280,7 +280,10 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
         (
             None,
             Change::Create {
-                name, mode, emits, ..
+                name,
+                mode,
+                emits,
+                definition,
             },
         ) => {
             write(&mut place, heads, ALL, CREATED, name.as_bytes().clone())?;
@@ -292,11 +295,15 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
             );
             Projection {
                 schema,
+                charge: Charge::of(definition),
                 ..created(id, name.clone(), defined, *mode, *emits)
             }
         }
         (None, _) => return unchanged(Answer::NotFound),
     };
+    if let Err(exhausted) = charge::admit(&registry, &next) {
+        return unchanged(Answer::ShareExhausted(exhausted));
+    }
     let next = Arc::new(next);
 
     // Record the change as events, from which a restore can rebuild the registry.
@@ -356,6 +363,7 @@ fn created(id: Id, name: Name, definition: Revision, mode: Mode, emits: bool) ->
         node: None,
         last_generation: 1,
         schema: None,
+        charge: None,
     }
 }
 
@@ -382,7 +390,9 @@ fn changed(
     match change {
         Change::Create { .. } => return Err(Answer::NameTaken),
         Change::Assign(_) | Change::IfDefined { .. } => return same(),
-        Change::Update { emits, .. } => {
+        Change::Update {
+            emits, definition, ..
+        } => {
             // The views are kept, and with them their index entries.
             let no_schema = Schema::default();
             let old_schema = before.schema.as_deref().unwrap_or(&no_schema);
@@ -391,6 +401,7 @@ fn changed(
                 return Err(Answer::IndexesChanged);
             }
             next.schema = schema;
+            next.charge = Charge::of(definition);
             next.definition = defined;
             next.emits = emits.unwrap_or(before.emits);
             next.rebuild = None;
@@ -413,7 +424,10 @@ fn changed(
         Change::Reset { .. } => reset(&mut next),
         Change::Delete { .. } if before.is_running() => return Err(Answer::Runs),
         Change::Delete { .. } => next.version = before.version,
-        Change::Rebuild { .. } => {
+        Change::Rebuild { definition, .. } => {
+            if let Some(charge) = &mut next.charge {
+                charge.start_rebuild(definition);
+            }
             next.rebuild = Some(Rebuild {
                 generation: next_generation(&mut next),
                 definition: defined,
@@ -459,6 +473,9 @@ fn changed(
             };
             next.definition = new.definition;
             next.schema = new.schema.clone();
+            if let Some(charge) = &mut next.charge {
+                charge.switch();
+            }
             next.rebuild = None;
             next.status = RunStatus::Running;
         }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
 
-use super::{Inline, Name, Partition, Schema};
+use super::{Charge, Inline, Name, Partition, Schema};
 use crate::command::{put_bytes, put_len};
 use crate::wire::{DecodeError, Input};
 use crate::{Position, Revision, StreamName};
@@ -364,6 +364,8 @@ pub struct Projection {
     pub last_generation: u32,
     /// The columns and indexes of the live generation.
     pub schema: Option<Arc<Schema>>,
+    /// The account against whose shares it counts. `None` if its owner is an administrator.
+    pub charge: Option<Charge>,
 }
 
 /// The format of an entry.
@@ -465,6 +467,9 @@ impl Projection {
         });
         put_optional(&mut out, self.schema.as_deref(), Schema::put);
         put_optional(&mut out, rebuilt_schema, Schema::put);
+        if let Some(charge) = &self.charge {
+            charge.put(&mut out);
+        }
         out.freeze()
     }
 
@@ -493,6 +498,11 @@ impl Projection {
         if let Some(rebuild) = &mut rebuild {
             rebuild.schema = rebuilt_schema;
         }
+        let charge = if input.is_at_end() {
+            None
+        } else {
+            Some(Charge::read(&mut input)?)
+        };
         input.end()?;
         Ok(Projection {
             id,
@@ -509,6 +519,7 @@ impl Projection {
             node,
             last_generation,
             schema,
+            charge,
         })
     }
 }
@@ -749,6 +760,7 @@ mod tests {
             node: (id > 2).then_some(14),
             last_generation: 7,
             schema: (id == 5).then_some(schema),
+            charge: Charge::of(format!(r#"{{"runAs":"ann","charged":{}}}"#, id > 3).as_bytes()),
         }
     }
 

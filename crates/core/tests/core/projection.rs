@@ -1045,3 +1045,127 @@ fn an_owners_change_has_no_effect_once_the_projection_has_another_definition() {
     assert_eq!(both.change(reset_if(1, 0)), Answer::NotFound);
     assert!(matches!(both.change(reset_if(1, 1)), Answer::Changed(reset) if reset.epoch == 2));
 }
+
+// ------------------------------------------------------- shares of accounts
+
+mod shares {
+    use annals_core::projection::{Answer, Change, Mode, Name};
+    use annals_core::share::{Exhausted, Kind};
+    use annals_core::{Command, Housekeeping, Outcome};
+    use bytes::Bytes;
+
+    use super::Log;
+
+    const SCRIPT: &str = "fromAll()";
+    const INLINE: &str = r#"{"inline": {}}"#;
+
+    fn named(name: &str) -> Name {
+        Name::new(name).expect("a name")
+    }
+
+    fn defined_by(owner: &str, query: &str) -> Bytes {
+        let json =
+            serde_json::json!({ "query": query, "runAs": owner, "charged": owner != "admin" });
+        json.to_string().into()
+    }
+
+    /// Applies a change, which only a share may prevent.
+    fn apply(log: &mut Log, change: Change) -> Result<(), Exhausted> {
+        let outcome = log.run(&Command::Housekeeping(Housekeeping::ChangeProjection(
+            change,
+        )));
+        match outcome {
+            Outcome::Projection(Answer::Changed(_)) => Ok(()),
+            Outcome::Projection(Answer::ShareExhausted(exhausted)) => Err(exhausted),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn create(log: &mut Log, name: &str, owner: &str, query: &str) -> Result<(), Exhausted> {
+        let change = Change::Create {
+            name: named(name),
+            mode: Mode::Continuous,
+            emits: false,
+            definition: defined_by(owner, query),
+        };
+        apply(log, change)
+    }
+
+    fn update(log: &mut Log, name: &str, owner: &str, query: &str) -> Result<(), Exhausted> {
+        let change = Change::Update {
+            name: named(name),
+            definition: defined_by(owner, query),
+            emits: None,
+        };
+        apply(log, change)
+    }
+
+    fn rebuild_inline(log: &mut Log, name: &str) -> Result<(), Exhausted> {
+        let change = Change::Rebuild {
+            name: named(name),
+            definition: defined_by("ann", INLINE),
+        };
+        apply(log, change)
+    }
+
+    #[test]
+    fn an_account_has_a_share_of_the_projections_until_it_deletes_one() {
+        let log = &mut Log::default();
+        for number in 0..Kind::Projection.limits().account {
+            assert_eq!(create(log, &format!("p{number}"), "ann", SCRIPT), Ok(()));
+        }
+        let exhausted = Err(Exhausted::Account(Kind::Projection));
+        assert_eq!(create(log, "more", "ann", SCRIPT), exhausted);
+        assert_eq!(update(log, "p0", "ann", SCRIPT), Ok(()));
+        assert_eq!(create(log, "other", "bob", SCRIPT), Ok(()));
+        assert_eq!(update(log, "other", "ann", SCRIPT), exhausted);
+
+        // The charges are part of the stored registry.
+        let stored = annals_core::projection::Registry::decode(log.registry.encode());
+        assert_eq!(stored.as_ref(), Ok(&log.registry));
+
+        let disable = Change::Disable {
+            name: named("p0"),
+            abort: false,
+        };
+        assert_eq!(apply(log, disable), Ok(()));
+        assert_eq!(create(log, "more", "ann", SCRIPT), exhausted);
+        assert_eq!(apply(log, Change::Delete { name: named("p0") }), Ok(()));
+        assert_eq!(create(log, "more", "ann", SCRIPT), Ok(()));
+    }
+
+    #[test]
+    fn no_edit_or_rebuild_exceeds_the_share_of_inline_projections() {
+        let log = &mut Log::default();
+        for number in 1..Kind::InlineProjection.limits().account {
+            assert_eq!(create(log, &format!("p{number}"), "ann", INLINE), Ok(()));
+        }
+        assert_eq!(create(log, "a", "ann", SCRIPT), Ok(()));
+        assert_eq!(create(log, "b", "ann", SCRIPT), Ok(()));
+        assert_eq!(rebuild_inline(log, "a"), Ok(()));
+
+        let exhausted = Err(Exhausted::Account(Kind::InlineProjection));
+        assert_eq!(create(log, "c", "ann", INLINE), exhausted);
+        assert_eq!(update(log, "b", "ann", INLINE), exhausted);
+        assert_eq!(rebuild_inline(log, "b"), exhausted);
+        assert_eq!(rebuild_inline(log, "p1"), Ok(()));
+
+        let cancel = Change::CancelRebuild { name: named("a") };
+        assert_eq!(apply(log, cancel), Ok(()));
+        assert_eq!(update(log, "b", "ann", INLINE), Ok(()));
+    }
+
+    #[test]
+    fn all_accounts_together_leave_a_reserve_for_administrators() {
+        let log = &mut Log::default();
+        for number in 0..Kind::InlineProjection.limits().all_accounts {
+            let name = format!("team{number}");
+            assert_eq!(create(log, &name, &name, INLINE), Ok(()));
+        }
+        assert_eq!(
+            create(log, "late", "ann", INLINE),
+            Err(Exhausted::AllAccounts(Kind::InlineProjection))
+        );
+        assert_eq!(create(log, "late", "admin", INLINE), Ok(()));
+    }
+}

@@ -876,12 +876,45 @@ fn projections(config: &Config) -> Vec<Limit> {
 
     use crate::grpc::projections::{awaited, states};
     use annals_core::projection::{FAILED_PARTITIONS_MAX, PROJECTIONS_MAX, inline};
+    use annals_core::share::Kind;
     let exhausted = "RESOURCE_EXHAUSTED";
     let invalid = "INVALID_ARGUMENT";
     let fails = "the event fails";
     let volume =
         |volume: limits::Volume| format!("{}, with {}", count(volume.events), bytes(volume.bytes));
+    let share = |what, kind: Kind, at| {
+        let limits = kind.limits();
+        let account = count(limits.account as u64);
+        let all_accounts = count(limits.all_accounts as u64);
+        let value = format!("{account}, and {all_accounts} of all such accounts together");
+        limit(what, value, None, at, exhausted)
+    };
     vec![
+        limit(
+            "consumer groups",
+            count(Kind::Group.limits().cluster as u64),
+            None,
+            "the leader",
+            "INTERNAL",
+        ),
+        share(
+            "consumer groups of an account that is no administrator",
+            Kind::Group,
+            "the leader",
+        ),
+        limit(
+            "events that all groups of such an account have loaded",
+            bytes(annals_groups::ACCOUNT_BYTES_MAX as u64),
+            None,
+            "`groups/buffers`",
+            "its groups stop reading ahead of their consumers",
+        ),
+        share("projections of such an account", Kind::Projection, "apply"),
+        share(
+            "inline projections of such an account",
+            Kind::InlineProjection,
+            "apply",
+        ),
         limit(
             "projections",
             count(PROJECTIONS_MAX as u64),

@@ -92,6 +92,8 @@ impl RequestedGroup {
             from_end,
             selection,
             settings,
+            // The leader sets it when it creates the group.
+            account: None,
         })
     }
 }

@@ -179,6 +179,61 @@ impl User {
         Ok(shown)
     }
 
+    /// Creates a consumer group on `order-1`.
+    async fn create_group(&self, name: &str) -> Result<(), Status> {
+        let settings = groups::create_req::Settings {
+            max_retry_count: 1,
+            min_checkpoint_count: 1,
+            max_checkpoint_count: 10,
+            live_buffer_size: 500,
+            read_batch_size: 20,
+            history_buffer_size: 500,
+            consumer_strategy: "RoundRobin".into(),
+            message_timeout: Some(
+                groups::create_req::settings::MessageTimeout::MessageTimeoutMs(30_000),
+            ),
+            checkpoint_after: Some(
+                groups::create_req::settings::CheckpointAfter::CheckpointAfterMs(1_000),
+            ),
+            ..groups::create_req::Settings::default()
+        };
+        let source = groups::create_req::StreamOptions {
+            stream_identifier: identifier("order-1"),
+            revision_option: Some(groups::create_req::stream_options::RevisionOption::Start(
+                Empty {},
+            )),
+        };
+        let options = groups::create_req::Options {
+            group_name: name.into(),
+            settings: Some(settings),
+            stream_option: Some(groups::create_req::options::StreamOption::Stream(source)),
+            ..groups::create_req::Options::default()
+        };
+        let create = groups::CreateReq {
+            options: Some(options),
+        };
+        PersistentSubscriptionsClient::new(self.0.clone())
+            .create(create)
+            .await
+            .map(|_| ())
+    }
+
+    /// Deletes a consumer group on `order-1`.
+    async fn delete_group(&self, name: &str) -> Result<(), Status> {
+        use groups::delete_req::{Options, options::StreamOption};
+        let options = Options {
+            stream_option: identifier("order-1").map(StreamOption::StreamIdentifier),
+            group_name: name.into(),
+        };
+        let delete = groups::DeleteReq {
+            options: Some(options),
+        };
+        PersistentSubscriptionsClient::new(self.0.clone())
+            .delete(delete)
+            .await
+            .map(|_| ())
+    }
+
     /// Returns the groups of an account.
     async fn groups_of(&self, login: &str) -> Result<Vec<String>, Status> {
         let options = Some(users::details_req::Options {
@@ -274,41 +329,7 @@ async fn node_with_users() -> (Node, User, User) {
         .create(create)
         .await
         .expect("an account");
-    let settings = groups::create_req::Settings {
-        max_retry_count: 1,
-        min_checkpoint_count: 1,
-        max_checkpoint_count: 10,
-        live_buffer_size: 500,
-        read_batch_size: 20,
-        history_buffer_size: 500,
-        consumer_strategy: "RoundRobin".into(),
-        message_timeout: Some(
-            groups::create_req::settings::MessageTimeout::MessageTimeoutMs(30_000),
-        ),
-        checkpoint_after: Some(
-            groups::create_req::settings::CheckpointAfter::CheckpointAfterMs(1_000),
-        ),
-        ..groups::create_req::Settings::default()
-    };
-    let source = groups::create_req::StreamOptions {
-        stream_identifier: identifier("order-1"),
-        revision_option: Some(groups::create_req::stream_options::RevisionOption::Start(
-            Empty {},
-        )),
-    };
-    let options = groups::create_req::Options {
-        group_name: "mailer".into(),
-        settings: Some(settings),
-        stream_option: Some(groups::create_req::options::StreamOption::Stream(source)),
-        ..groups::create_req::Options::default()
-    };
-    let create = groups::CreateReq {
-        options: Some(options),
-    };
-    PersistentSubscriptionsClient::new(admin.0.clone())
-        .create(create)
-        .await
-        .expect("a group");
+    admin.create_group("mailer").await.expect("a group");
     OperationsClient::new(admin.0.clone())
         .start_scavenge(StartScavengeReq::default())
         .await
@@ -431,4 +452,50 @@ async fn whatever_the_defaults_allow_an_ordinary_account_ends_with_the_permissio
             .contains("$argon2id$")
     );
     node.stop.cancel();
+}
+
+/// Needs a node, because the leader orders the creations and truncates the stream of definitions.
+#[tokio::test]
+async fn an_account_has_a_share_of_the_groups_and_their_history_is_truncated() {
+    const POLICIES: &str = r#"{
+        "streamPolicies": {"own": {"$r": ["ann"], "$w": [], "$d": [], "$mr": [], "$mw": [], "$manage": ["ann"]}},
+        "streamRules": [{"startsWith": "order-", "policy": "own"}]
+    }"#;
+    let (_node, admin, ann) = node_with_users().await;
+    let policies = append_req::ProposedMessage {
+        data: Bytes::from_static(POLICIES.as_bytes()),
+        ..event("$policy-updated")
+    };
+    admin.append("$policies", policies).await.expect("rules");
+
+    // Groups that are gone use no share, and leave few visible events.
+    for _ in 0..60 {
+        ann.create_group("brief").await.expect("created");
+        ann.delete_group("brief").await.expect("deleted");
+    }
+    let stored = admin.read(forwards("$persistentSubscriptionConfig")).await;
+    let stored = stored.expect("the definitions");
+    assert!(stored.contains("mailer"), "{stored}");
+    assert!(stored.matches(r#""version""#).count() < 50, "{stored}");
+
+    // Concurrent requests do not exceed the share.
+    let share = annals_core::share::Kind::Group.limits().account;
+    for number in 1..share {
+        let created = ann.create_group(&format!("g{number}")).await;
+        created.expect("within the share");
+    }
+    let racing = ["a", "b", "c"].map(|name| ann.create_group(name));
+    let rejected: Vec<Code> = futures::future::join_all(racing)
+        .await
+        .into_iter()
+        .filter_map(|result| Some(result.err()?.code()))
+        .collect();
+    assert_eq!(rejected, [Code::ResourceExhausted; 2]);
+
+    // Others are not affected, and only the deletion of its own group frees the share.
+    admin.create_group("other").await.expect("not charged");
+    ann.delete_group("other").await.expect("deleted");
+    ann.create_group("d").await.expect_err("the share is used");
+    ann.delete_group("g1").await.expect("deleted");
+    ann.create_group("d").await.expect("the share is free");
 }
