@@ -94,7 +94,7 @@ pub enum Answer {
     Superseded(Option<Checkpoint>),
     /// There is no projection with this name.
     NotFound,
-    /// There is a projection with this name.
+    /// There is a projection with this name, or another account has one whose name overlaps with it.
     NameTaken,
     /// There are [`PROJECTIONS_MAX`] projections.
     TooMany,

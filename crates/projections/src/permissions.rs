@@ -372,6 +372,25 @@ pub async fn permit_name(
         .await?;
     permit_deployer_of(projections, caller, &author, "projections:create", name)?;
 
+    // A projection `shop` would keep every other account from using `shop-…`, even after its deletion.
+    if usage == NameUsage::NewProjection && !author.is_admin() {
+        let policies = projections.log.store().policies();
+        let policies = policies.map_err(|error| broken(&error))?;
+        let longer_names = format!("{}-", name.definitions());
+        if policies.is_some_and(|policies| policies.has_other_manager_below(&longer_names, &author))
+        {
+            let why =
+                format!("a rule reserves names that start with \"{name}-\" for other accounts");
+            return Err(denied(
+                projections,
+                caller,
+                "projections:create",
+                name.as_str(),
+                &why,
+            ));
+        }
+    }
+
     // The owner can read the projection's streams, whoever has created it.
     let principal = self::owner(projections, owner)?;
     let projections = projections.clone();

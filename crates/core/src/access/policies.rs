@@ -314,6 +314,15 @@ impl Policies {
         })
     }
 
+    /// True if a rule whose prefix starts with `prefix` has a `$manage` list without this principal.
+    pub fn has_other_manager_below(&self, prefix: &str, principal: &Principal) -> bool {
+        self.rules.iter().any(|IndexedRule { rule, .. }| {
+            rule.prefix.starts_with(prefix)
+                && rule.policy.names(Privilege::Manage).is_some()
+                && !rule.grants(principal, Privilege::Manage)
+        })
+    }
+
     /// Returns what applies to the application streams that no rule matches.
     pub fn for_unmatched_application_streams(&self) -> Applicable<'_> {
         Applicable {

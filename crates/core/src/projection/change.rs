@@ -301,6 +301,9 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
         }
         (None, _) => return unchanged(Answer::NotFound),
     };
+    if before.is_none() && charge::overlaps_other_account(&registry, &next) {
+        return unchanged(Answer::NameTaken);
+    }
     if let Err(exhausted) = charge::admit(&registry, &next) {
         return unchanged(Answer::ShareExhausted(exhausted));
     }

@@ -96,6 +96,18 @@ pub(super) fn admit(registry: &Registry, changed: &Projection) -> Result<(), Exh
     Ok(())
 }
 
+/// True if a new projection could have streams in common with one of another account. The node that
+/// accepts a request checks this more thoroughly, but cannot see a concurrent request.
+pub(super) fn overlaps_other_account(registry: &Registry, created: &Projection) -> bool {
+    let Some(account) = account_charged(created, Kind::Projection) else {
+        return false;
+    };
+    registry.iter().any(|other| {
+        other.name.overlaps(&created.name)
+            && account_charged(other, Kind::Projection).is_some_and(|other| other != account)
+    })
+}
+
 /// Returns the account whose share of this kind a projection uses.
 fn account_charged(projection: &Projection, kind: Kind) -> Option<&str> {
     let charge = projection.charge.as_ref()?;

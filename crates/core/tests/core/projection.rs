@@ -1156,6 +1156,21 @@ mod shares {
     }
 
     #[test]
+    fn two_accounts_cannot_race_for_names_that_share_streams() {
+        let log = &mut Log::default();
+        assert_eq!(create(log, "shop", "ann", SCRIPT), Ok(()));
+        assert_eq!(create(log, "shop-daily", "ann", SCRIPT), Ok(()));
+        let of_bob = Change::Create {
+            name: named("shop-weekly"),
+            mode: Mode::Continuous,
+            emits: false,
+            definition: defined_by("bob", SCRIPT),
+        };
+        let outcome = log.run(&Housekeeping::ChangeProjection(of_bob).into());
+        assert_eq!(outcome, Outcome::Projection(Answer::NameTaken));
+    }
+
+    #[test]
     fn all_accounts_together_leave_a_reserve_for_administrators() {
         let log = &mut Log::default();
         for number in 0..Kind::InlineProjection.limits().all_accounts {

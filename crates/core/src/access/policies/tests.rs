@@ -271,6 +271,20 @@ fn the_rule_of_a_category_covers_the_groups_of_exactly_its_index() {
     assert!(!policies.has_projections_managed_by(&principal("ann", &[])));
 }
 
+#[test]
+fn a_prefix_can_contain_the_projections_of_another_team() {
+    let mut document = document(&["$projections-shop-"], "ann");
+    let bob = principal("bob", &[]);
+    let without_managers = parse(&document).expect("valid");
+    assert!(!without_managers.has_other_manager_below("$projections-shop-", &bob));
+
+    document["streamPolicies"]["ann"]["$manage"] = json!(["ann"]);
+    let policies = parse(&document).expect("valid");
+    assert!(policies.has_other_manager_below("$projections-shop-", &bob));
+    assert!(!policies.has_other_manager_below("$projections-shop-", &principal("ann", &[])));
+    assert!(!policies.has_other_manager_below("$projections-sho-", &bob));
+}
+
 proptest! {
     /// The model is KurrentDB's rule: the first match in the order of the document.
     #[test]
