@@ -7,6 +7,7 @@ use annals_core::erasure::{
     self, Change, EVENTS_MAX, Protection, REASON_BYTES_MAX, Rejection, Request,
     SNAPSHOT_PAUSE_SECONDS, Subject,
 };
+use annals_core::system_streams::names::GROUP_DEFINITIONS;
 use annals_core::{Event, Import, Metadata, Position, Revision, StreamName, Timestamp};
 use annals_store::{Record, Store};
 
@@ -84,6 +85,10 @@ fn check_count(positions: &[Position]) -> Result<(), Failure> {
 /// True if the record is the latest event of a system stream from which the server reads its state.
 /// An event that is not the latest now never will be, so `apply` need not check this again.
 fn is_in_use(store: &Store, record: &Record) -> Result<bool, Failure> {
+    // The definitions of groups are the result of all visible events.
+    if record.stream() == GROUP_DEFINITIONS {
+        return Ok(record.revision() >= store.head(&record.stream_name())?.first_visible());
+    }
     let has_state = erasure::has_server_state(record.stream());
     Ok(has_state && store.head(&record.stream_name())?.last == Some(record.revision()))
 }
