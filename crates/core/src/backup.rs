@@ -3,8 +3,6 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::Timestamp;
-
 /// A complete backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -55,11 +53,6 @@ pub struct Inherited {
 impl Completed {
     /// The type of the event.
     pub const TYPE: &str = "$backup-completed";
-
-    /// Returns the time at which it ended, in Unix seconds.
-    pub fn ended_seconds(&self) -> f64 {
-        self.ended as f64 / Timestamp::TICKS_PER_SECOND as f64
-    }
 }
 
 /// An administrator's statement that a backup no longer exists.

@@ -10,7 +10,6 @@ use annals_log::Failure;
 use annals_store::Store;
 
 use crate::definition::Definition;
-use crate::stats::age;
 use crate::{journal, source};
 
 /// Backlog statistics, which the runner refreshes about once per second.
@@ -61,7 +60,7 @@ impl Backlog {
         Ok(Backlog {
             known: source::end(store, &definition.name)?,
             parked: gaps.messages_in(first..end),
-            oldest_parked: oldest.map_or(Duration::ZERO, |record| age(record.created())),
+            oldest_parked: oldest.map_or(Duration::ZERO, |record| store.age(record.created())),
             gaps,
         })
     }

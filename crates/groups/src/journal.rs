@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use annals_core::group::{GroupName, Origin};
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision, State,
-    StreamName, Timestamp, rfc3339,
+    StreamName, rfc3339,
 };
 use annals_log::{Author, Caller, Component, Deadline, Failure, Log, blocking, broken};
 use annals_raft::Route;
@@ -114,7 +114,7 @@ fn latest_event(
     store: &Store,
     stream: &StreamName,
 ) -> Result<(Option<Revision>, Option<Record>), Failure> {
-    let view = view(store, stream, Timestamp::from(SystemTime::now()))?;
+    let view = view(store, stream, store.now())?;
     let State::Live(last) = view.state else {
         return Ok((None, None));
     };
@@ -132,7 +132,7 @@ fn latest_event(
 /// Returns all definitions. Blocking.
 pub(crate) fn load_definitions(store: &Store) -> Result<Definitions, Failure> {
     let stream = StreamName::new(CONFIGURATION.to_owned())?;
-    let view = view(store, &stream, Timestamp::from(SystemTime::now()))?;
+    let view = view(store, &stream, store.now())?;
     let mut definitions = Definitions::default();
     let State::Live(last) = view.state else {
         return Ok(definitions);
@@ -411,7 +411,7 @@ pub(crate) async fn drop_parked(
 
 /// Returns the first visible revision of a stream, and the one after its last. Blocking.
 fn visible_range(store: &Store, stream: &StreamName) -> Result<(u64, u64), Failure> {
-    let view = view(store, stream, Timestamp::from(SystemTime::now()))?;
+    let view = view(store, stream, store.now())?;
     match view.state {
         State::Live(last) => {
             let end = last.get() + 1;

@@ -1,8 +1,7 @@
 //! The progress of a group, for metrics and alerts.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use annals_core::Timestamp;
 use annals_core::group::Counts;
 
 /// The lag of a group and the sizes of its queues.
@@ -28,11 +27,4 @@ pub struct GroupStats {
     pub checkpoint: Option<u64>,
     /// Counters since this node started to serve the group.
     pub counts: Counts,
-}
-
-/// Returns the age of an event that was written at this time.
-pub(crate) fn age(then: Timestamp) -> Duration {
-    let now = Timestamp::from(SystemTime::now());
-    // Ticks of 100 ns.
-    Duration::from_nanos(now.ticks().saturating_sub(then.ticks()).saturating_mul(100))
 }

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
-use std::time::SystemTime;
 
 use annals_core::projection::{Id, OwnStream, Projection, STREAMS, Step, cause_of};
 use annals_core::system_streams::metadata_keys::VERSION;
@@ -98,7 +97,7 @@ pub(crate) fn reset_point(
     let Some(last) = last_if_own(store, projection, 0..projection.epoch, stream)? else {
         return Ok(None);
     };
-    let is_truncated = store.view(stream, SystemTime::now().into())?.first_visible > last;
+    let is_truncated = store.view(stream, store.now())?.first_visible > last;
     Ok(if is_truncated {
         None
     } else {
@@ -134,7 +133,7 @@ pub(crate) fn deletable(
     projection: &Projection,
     from: Revision,
 ) -> Result<Deletable, Failure> {
-    let list = store.view(&projection.name.emitted_streams(), SystemTime::now().into())?;
+    let list = store.view(&projection.name.emitted_streams(), store.now())?;
     let page = store.read_stream(&list, from, Direction::Forward, PAGE)?;
     let mut streams = Vec::new();
     for stream in page
@@ -159,7 +158,7 @@ fn last_if_own(
     epochs: Range<u32>,
     stream: &StreamName,
 ) -> Result<Option<Revision>, Failure> {
-    let view = store.view(stream, SystemTime::now().into())?;
+    let view = store.view(stream, store.now())?;
     let State::Live(last) = view.state else {
         return Ok(None);
     };

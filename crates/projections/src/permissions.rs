@@ -20,7 +20,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
 use annals_core::access::policies::Privilege;
 use annals_core::access::{DEPLOYERS, OPS, Source, Verdict};
@@ -444,7 +444,7 @@ pub async fn permit_name(
 
 /// Returns the names of all projections ever created that overlap with this one. Blocking.
 fn overlapping_in_history(store: &Store, name: &Name) -> Result<BTreeSet<Name>, Failure> {
-    let list = store.view(&StreamName::new(ALL)?, SystemTime::now().into())?;
+    let list = store.view(&StreamName::new(ALL)?, store.now())?;
     let mut names = BTreeSet::new();
     let mut next = Some(list.first_visible);
     while let Some(from) = next {

@@ -5,7 +5,7 @@
 //! node that runs the projection.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use annals_core::projection::{Projection, RunStatus};
 use annals_core::{Position, Timestamp};
@@ -47,7 +47,7 @@ pub fn progress(
         projections.log.store().created(through.next())?
     };
     let lag = next
-        .and_then(|created| SystemTime::from(created).elapsed().ok())
+        .map(|created| projections.log.store().age(created))
         .unwrap_or_default();
     Ok(ProjectionProgress { through, lag })
 }

@@ -6,7 +6,6 @@
 //! start over.
 
 use std::collections::BTreeSet;
-use std::time::SystemTime;
 
 use annals_core::Revision;
 use annals_core::projection::{Partition, Projection, Step, View};
@@ -59,7 +58,7 @@ pub(crate) fn compare(
             }
         }
         ResultCursor::Partitions(from) => {
-            let stream = store.view(&projection.name.partitions(), SystemTime::now().into())?;
+            let stream = store.view(&projection.name.partitions(), store.now())?;
             let page = store.read_stream(&stream, from, Direction::Forward, PAGE)?;
             for partition in page.records.iter().filter_map(partition_in) {
                 if views.iter().any(|(listed, _)| *listed == partition) {
@@ -147,7 +146,7 @@ pub(crate) fn truncate(
 
     // Partitions that get no new result must not keep their old one, so all known partitions are visited.
     if from > Revision::FIRST || emitted::reset_point(store, projection, &list)?.is_some() {
-        let view = store.view(&list, SystemTime::now().into())?;
+        let view = store.view(&list, store.now())?;
         let page = store.read_stream(
             &view,
             from.max(view.first_visible),

@@ -12,12 +12,11 @@ mod erasure;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use annals_core::conventions::CategoryRule;
 use annals_core::system_streams::names;
 use annals_core::tag::Tag;
-use annals_core::{EventType, Permission, Position, Principal, Revision, StreamName, Timestamp};
+use annals_core::{EventType, Permission, Position, Principal, Revision, StreamName};
 use annals_log::Failure;
 use annals_projector::messages::{Event, EventKind, Link, Partitions, Source};
 use annals_projector::selection::Selection;
@@ -456,7 +455,7 @@ impl Collector<'_> {
         let view = match self.views.entry(record.stream_name()) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let view = view(self.store, new.key(), Timestamp::from(SystemTime::now()))?;
+                let view = view(self.store, new.key(), self.store.now())?;
                 new.insert(view)
             }
         };

@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use annals_background::Budget;
 use annals_core::Timestamp;
@@ -125,7 +125,7 @@ impl Config {
             disk_reserve_bytes: 1024 * 1024 * 1024,
             connect: Arc::new(ClearText),
             priority: 0,
-            clock: || Timestamp::from(SystemTime::now()),
+            clock: annals_store::ClockSource::default().machine,
             clock_ahead_max: Duration::from_secs(5),
             observer: Arc::new(()),
         }

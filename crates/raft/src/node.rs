@@ -440,7 +440,7 @@ impl Node {
             expect: u32::try_from(config.expect).unwrap_or(u32::MAX),
             version: config.version.clone(),
             applied,
-            clock: (config.clock)().ticks(),
+            clock: self.store().steady_time().ticks(),
             disk: Some(self.disk().status().into()),
             cluster_version: config.store.newest_cluster_version.get().into(),
             announcement: None,

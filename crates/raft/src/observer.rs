@@ -22,8 +22,6 @@ pub trait Observer: Send + Sync + 'static {
     fn proposal_failed(&self) {}
     /// Commands were proposed as one entry.
     fn proposed(&self, commands: usize, bytes: usize) {}
-    /// An entry got the time of the other voters, because this node's clock is ahead.
-    fn clock_ahead(&self) {}
     /// The outcome of a proposed entry is known, or will never be.
     fn settled(&self) {}
     /// A request to a peer failed.

@@ -5,7 +5,6 @@
 //! link can resolve to a large event.
 
 use std::collections::HashMap;
-use std::time::SystemTime;
 
 use annals_core::filter::TooCostly;
 use annals_core::tag::Tag;
@@ -98,7 +97,7 @@ impl<'a, S: Sink> Page<'a, S> {
         limit: PageLimit,
         sink: S,
     ) -> Self {
-        let now = Timestamp::from(SystemTime::now());
+        let now = store.now();
         Page {
             store,
             options,

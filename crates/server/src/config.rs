@@ -387,10 +387,9 @@ options! {
     /// minimum and the maximum.
     election_max_ms: u64 = 2_000,
 
-    /// The maximum clock skew, in milliseconds, by which the leader may be ahead of the median of
-    /// the voters' clocks. Beyond that, events are timestamped with the median. Timestamps in the
-    /// log never decrease, so one timestamp in the future would be repeated on all later events
-    /// until the clocks catch up. Has no effect on a single node.
+    /// The maximum clock skew, in milliseconds, by which a node may be ahead of the median of the
+    /// voters' clocks. Beyond that, it uses the median. A larger forward step of its own clock counts
+    /// only once the voters confirm it, or after up to five minutes.
     clock_ahead_max_ms: u64 = 5_000,
 
     /// The latency, in milliseconds, at which an overloaded node keeps its appends. If appends stay

@@ -1,7 +1,7 @@
 //! Scavenging (compaction): reclaims the disk space of deleted events.
 //!
 //! There are two tasks. On the leader, [`drive`] continues a running scavenge, whichever node
-//! started it: it scans for reclaimable records ([`annals_store::Store::find_gone`]) and proposes
+//! started it: it scans for reclaimable records ([`annals_store::Store::find_certainly_gone`]) and proposes
 //! one step at a time. Its whole state is replicated, so a new leader resumes after the last step.
 //! Steps of a deposed leader have no effect. On every node, [`compact_reclaimed`] rewrites the files
 //! that the scavenge has passed.
@@ -12,11 +12,11 @@
 
 pub(crate) mod schedule;
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use annals_background::{Ceiling, Kind, Permit, Progress, StepSize, Task};
 use annals_core::scavenge::Answer;
-use annals_core::{Command, Housekeeping, Scavenge};
+use annals_core::{Command, Housekeeping, Scavenge, Timestamp};
 use annals_log::resumable::{Work, WorkKind};
 use annals_log::{Author, Caller, Component, Failure, blocking, broken};
 use annals_raft::{LeaderTask, Leadership, Route, Status};
@@ -221,7 +221,7 @@ async fn step(context: &Shared, scavenge: &Scavenge, permit: Permit) -> Result<u
     };
     let store = context.log.store().clone();
     let at = *scavenge;
-    let gone = blocking(move || permit.run(|| store.find_gone(&at, limit))).await;
+    let gone = blocking(move || permit.run(|| store.find_certainly_gone(&at, limit))).await;
     let gone = gone.map_err(|error| broken(&error))?;
     // Commit the step, which reclaims the records that were found.
     let reclaim = Command::Housekeeping(Housekeeping::Reclaim(gone.step));
@@ -251,7 +251,7 @@ async fn step(context: &Shared, scavenge: &Scavenge, permit: Permit) -> Result<u
 pub(crate) async fn compact_reclaimed(context: Shared) {
     let mut registers = context.log.store().watch_registers();
     loop {
-        let wait = until_turn(&context.node.status());
+        let wait = until_turn(&context.node.status(), context.log.store().wall_time());
         if !wait.is_zero() {
             tokio::select! {
                 () = context.stopping.cancelled() => return,
@@ -297,7 +297,7 @@ pub(crate) async fn compact_reclaimed(context: Shared) {
 
 /// Returns the time until it is this node's turn; zero during its turn. The members take turns by
 /// the clock. Clocks that disagree only cost some latency.
-fn until_turn(status: &Status) -> Duration {
+fn until_turn(status: &Status, now: Timestamp) -> Duration {
     let members = status.members.len().max(1) as u64;
     let Some(index) = status
         .members
@@ -306,10 +306,7 @@ fn until_turn(status: &Status) -> Duration {
     else {
         return Duration::ZERO;
     };
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    until_turn_of(now, index as u64, members)
+    until_turn_of(now.since(Timestamp::default()), index as u64, members)
 }
 
 fn until_turn_of(now: Duration, index: u64, members: u64) -> Duration {

@@ -366,6 +366,10 @@ impl CatchUp {
         drop(writer);
 
         // Notify all watchers, because anything may have changed.
+        let adopted = self.state.totals();
+        self.store
+            .clock
+            .note(adopted.newest_time, &adopted.registers);
         self.store.tail.send_replace(self.state.tail());
         self.store
             .registers

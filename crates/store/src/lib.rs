@@ -3,7 +3,7 @@
 //! It knows no Raft: it applies one entry of the replicated log after another and returns the
 //! outcome of each command. All calls may block, except watches and those named `try_…`.
 //!
-//! Reading order: the handle ([`store`]); the stored data (`keys`, [`record`], [`chain`], `runs`,
+//! Reading order: the handle ([`store`]) and its `clock`; the stored data (`keys`, [`record`], [`chain`], `runs`,
 //! `heads`, [`views`], `view_index`, `applied_state`) and its storage (`delta`, `database`, `directory`, `state`,
 //! `open`); writing (`effects`, `idempotency_window`, `saved_ids`, `apply`, [`catch_up`]) and
 //! removing data ([`reclaim`], `scrub`, `table`); reading (`recent`, [`read`], `stream_snapshot`, `moments`,
@@ -25,6 +25,7 @@ mod apply;
 mod boundaries;
 pub mod catch_up;
 pub mod chain;
+mod clock;
 mod conventions;
 mod correlation;
 mod database;
@@ -73,6 +74,7 @@ pub mod views;
 
 pub use catch_up::{CatchUp, CatchUpError};
 pub use chain::ChainHash;
+pub use clock::{ClockReading, ClockSource};
 pub use error::{Error, OpenError};
 pub use index::{IndexName, Link};
 pub use keys::{Key, ListId, ListKind};

@@ -9,6 +9,7 @@ use rocksdb::Cache;
 use tokio::sync::watch;
 
 use crate::apply::Writer;
+use crate::clock::Clock;
 use crate::directory::Directory;
 use crate::error::OpenError;
 use crate::list_watch::ListWatches;
@@ -48,6 +49,8 @@ pub(crate) fn open(data: &Path, options: Options) -> Result<Store, OpenError> {
     let (tail, _) = watch::channel(state.tail());
     let registers = watch::Sender::new(state.totals().registers);
     let projections = watch::Sender::new(state.totals().projections);
+    let clock = Clock::new();
+    clock.note(state.totals().newest_time, &state.totals().registers);
     Ok(Store {
         inner: Arc::new(Inner {
             directory,
@@ -61,6 +64,7 @@ pub(crate) fn open(data: &Path, options: Options) -> Result<Store, OpenError> {
             resent,
             compacting: Mutex::new(()),
             watches,
+            clock,
         }),
     })
 }

@@ -27,6 +27,7 @@ use crate::apply::Writer;
 
 use crate::catch_up::{CatchUp, CatchUpError};
 use crate::chain::ChainHash;
+use crate::clock::Clock;
 use crate::database::Reach;
 use crate::directory::Directory;
 use crate::error::{Error, OpenError};
@@ -66,6 +67,7 @@ pub(crate) struct Inner {
     /// Held while reclaimed events are compacted, and during each step of a scrub.
     pub(crate) compacting: Mutex<()>,
     pub(crate) watches: Arc<ListWatches>,
+    pub(crate) clock: Clock,
 }
 
 impl fmt::Debug for Store {
@@ -157,14 +159,16 @@ impl Store {
                 .resent
                 .send_modify(|notice| resent.add_to(notice));
         }
-        self.inner
-            .tail
-            .send_if_modified(|tail| std::mem::replace(tail, state.tail()) != state.tail());
         let Totals {
+            newest_time,
             registers,
             projections,
             ..
         } = state.totals();
+        self.inner.clock.note(newest_time, &registers);
+        self.inner
+            .tail
+            .send_if_modified(|tail| std::mem::replace(tail, state.tail()) != state.tail());
         self.inner
             .registers
             .send_if_modified(|last| std::mem::replace(last, registers) != registers);
@@ -660,7 +664,7 @@ impl Store {
         self.state().scan_all(from, limit, visit)
     }
 
-    /// The visible part of a stream at a time. `now` is the reader's clock; if it is behind the
+    /// The visible part of a stream at a time. `now` comes from [`Store::now`]; if it is behind the
     /// latest event, that event's time counts.
     ///
     /// # Errors

@@ -36,6 +36,28 @@ impl Timestamp {
                 .saturating_sub(seconds.saturating_mul(Self::TICKS_PER_SECOND)),
         )
     }
+
+    /// This much later; the latest possible time if that is out of range.
+    pub fn plus(self, span: Duration) -> Self {
+        Timestamp(self.0.saturating_add(ticks_in(span)))
+    }
+
+    /// This much earlier, not before 1970.
+    pub fn minus(self, span: Duration) -> Self {
+        Timestamp(self.0.saturating_sub(ticks_in(span)))
+    }
+
+    /// The time since `earlier`; zero if that is later.
+    pub fn since(self, earlier: Timestamp) -> Duration {
+        let ticks = self.0.saturating_sub(earlier.0);
+        let fraction = Duration::from_nanos(ticks % Self::TICKS_PER_SECOND * 100);
+        Duration::from_secs(ticks / Self::TICKS_PER_SECOND) + fraction
+    }
+}
+
+fn ticks_in(span: Duration) -> u64 {
+    let whole = span.as_secs().saturating_mul(Timestamp::TICKS_PER_SECOND);
+    whole.saturating_add(u64::from(span.subsec_nanos()) / 100)
 }
 
 impl From<SystemTime> for Timestamp {

@@ -74,6 +74,17 @@ groups:
             The nodes have been running different builds for an hour. A rolling upgrade may be stuck.
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsVersionSkew.md
 
+      - alert: AnnalsClockWrong
+        expr: abs(annals_clock_offset_seconds{cluster=~".*"}) > 60
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from the log's time"
+          description: >-
+            The difference is {{ $value | humanizeDuration }}. A clock is wrong, or was wrong earlier.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsClockWrong.md
+
       - alert: AnnalsRestarting
         expr: changes(annals_start_timestamp_seconds{cluster=~".*"}[15m]) > 2
         for: 0m

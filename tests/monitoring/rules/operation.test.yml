@@ -98,6 +98,23 @@ tests:
           - labels: 'ALERTS{alertname="AnnalsVersionSkew",alertstate="firing",severity="warning",cluster="c",job="annals"}'
             value: 1
 
+  - name: a clock that is a little behind, and one that jumps ahead
+    interval: 1m
+    input_series:
+      - series: 'annals_clock_offset_seconds{cluster="c",job="annals",instance="n1"}'
+        values: '0x10 -86400x10'
+      - series: 'annals_clock_offset_seconds{cluster="c",job="annals",instance="n2"}'
+        values: '2x21'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsClockWrong",severity="warning",alertstate="firing"}
+        eval_time: 10m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsClockWrong",severity="warning",alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsClockWrong",alertstate="firing",severity="warning",cluster="c",job="annals",instance="n1"}'
+            value: 1
+
   - name: a process that does not stay
     interval: 1m
     input_series:

@@ -8,7 +8,7 @@ use annals_log::{Failure, blocking};
 use super::{Completion, Runner};
 use crate::backlog::Backlog;
 use crate::handle::Info;
-use crate::stats::{GroupStats, age};
+use crate::stats::GroupStats;
 
 impl Runner {
     /// Publishes the progress of the group, and starts to refresh the backlog statistics.
@@ -23,7 +23,7 @@ impl Runner {
             .first_unfinished()
             .and_then(|at| self.loaded.get(&Origin::Source(at)));
         let lag = match first_unfinished {
-            Some(loaded) => age(loaded.event.original().created()),
+            Some(loaded) => self.log.store().age(loaded.event.original().created()),
             None => Duration::ZERO,
         };
 

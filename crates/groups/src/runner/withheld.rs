@@ -9,10 +9,9 @@
 //!   the group and is not connected.
 
 use std::collections::HashSet;
-use std::time::SystemTime;
 
+use annals_core::StreamName;
 use annals_core::group::{ConsumerId, Origin, WITHHELD_MAX};
-use annals_core::{StreamName, Timestamp};
 use annals_log::{Caller, Failure, blocking};
 use annals_reading::{RecordedEvent, shows, view};
 
@@ -127,7 +126,7 @@ impl Runner {
         let stream = view(
             self.log.store(),
             &target.stream_name(),
-            Timestamp::from(SystemTime::now()),
+            self.log.store().now(),
         )?;
         if !shows(&stream, target) {
             loaded.event.event = None;

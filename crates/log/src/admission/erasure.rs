@@ -1,14 +1,12 @@
 //! The checks of erasures and legal holds that need the table of system streams, or that keep erased
 //! content out of the Raft log. `apply` checks the rest ([`annals_core::erasure`]).
 
-use std::time::SystemTime;
-
 use annals_core::erasure::{
     self, Change, EVENTS_MAX, Protection, REASON_BYTES_MAX, Rejection, Request,
     SNAPSHOT_PAUSE_SECONDS, Subject,
 };
 use annals_core::system_streams::names::GROUP_DEFINITIONS;
-use annals_core::{Event, Import, Metadata, Position, Revision, StreamName, Timestamp};
+use annals_core::{Event, Import, Metadata, Position, Revision, StreamName};
 use annals_store::{Record, Store};
 
 use super::accounts;
@@ -118,7 +116,7 @@ pub(super) async fn check_snapshot(log: &Log, covered: &StreamName) -> Result<()
             return Ok(());
         };
         let redacted = store.created(redaction)?.unwrap_or_default();
-        let now = Timestamp::from(SystemTime::now());
+        let now = store.now();
         if now >= redacted.plus_seconds(SNAPSHOT_PAUSE_SECONDS) {
             return Ok(());
         }

@@ -15,7 +15,7 @@
 use std::time::{Duration, Instant};
 
 use annals_core::lease::{Acquire, Answer};
-use annals_core::{Command, Housekeeping, Lease, Proposal, Timestamp};
+use annals_core::{Command, Housekeeping, Lease, Proposal};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftStateMachine;
 use uuid::Uuid;
@@ -256,13 +256,13 @@ impl Node {
             .carried_out)
     }
 
-    /// The lease, if it has not expired by this machine's clock. Use it for display, not for
+    /// The lease, if it has not expired by this node's time. Use it for display, not for
     /// decisions.
     pub fn held_lease(&self) -> Option<Lease> {
         self.store()
             .registers()
             .lease
-            .filter(|lease| lease.is_held(Timestamp::from(std::time::SystemTime::now())))
+            .filter(|lease| lease.is_held(self.store().now()))
     }
 
     /// If this node is the leader, transfers leadership to the best other voter and returns its id.

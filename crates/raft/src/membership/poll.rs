@@ -2,11 +2,12 @@
 //!
 //! Consensus messages travel only between the leader and each follower, and carry none of this.
 //! Each node therefore polls all members every few seconds. As a result any node can report the
-//! cluster's health, and a leader notices if its clock is ahead ([`crate::request::wall_clock`]).
+//! cluster's health, and each node notices if its clock is ahead ([`crate::request::wall_clock`]).
 
 use std::time::{Duration, Instant};
 
 use annals_core::Timestamp;
+use annals_store::ClockReading;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use uuid::Uuid;
@@ -14,7 +15,6 @@ use uuid::Uuid;
 use crate::membership::bootstrap;
 use crate::membership::reports::MemberReport;
 use crate::node::Node;
-use crate::request::wall_clock::ClockReading;
 use crate::status::{Disk, Member, Status};
 
 /// The interval between two rounds.
@@ -98,11 +98,7 @@ async fn poll_member(node: &Node, cluster: Uuid, member: &Member) -> Option<(u64
 
 /// Compares this node's clock with the recent readings of the other voters.
 fn compare_clocks(node: &Node, status: &Status) {
-    if !status
-        .members
-        .iter()
-        .any(|member| member.id == status.node && member.voter)
-    {
+    if !status.members.iter().any(|member| member.id == status.node) {
         return;
     }
     let others: Vec<u64> = status
@@ -111,6 +107,8 @@ fn compare_clocks(node: &Node, status: &Status) {
         .filter(|member| member.voter && member.id != status.node)
         .map(|voter| voter.id)
         .collect();
-    node.clock()
-        .compare(&node.member_reports().clocks(&others), others.len());
+    let readings = node.member_reports().clocks(&others);
+    if node.store().compare_clocks(&readings, others.len()) {
+        node.clock().note_comparison();
+    }
 }

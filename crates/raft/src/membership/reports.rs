@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use annals_store::ClockReading;
 use parking_lot::Mutex;
 
-use crate::request::wall_clock::ClockReading;
 use crate::status::{Disk, Member};
 
 /// A report older than this is stale.

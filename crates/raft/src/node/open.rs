@@ -81,6 +81,14 @@ impl Node {
                 source,
             })?;
 
+        let store = disks.store.clone();
+        store.set_clock(annals_store::ClockSource {
+            machine: config.clock,
+            ahead_max: config.clock_ahead_max,
+            is_restart: disks.identity.is_some(),
+        });
+        let clock = WallClock::new(move || store.now());
+
         let connector = Connector::new(&config, incarnation);
         let channels = Arc::new(Channels::new(connector.clone()));
         let stopping = CancellationToken::new();
@@ -97,11 +105,7 @@ impl Node {
                 member_reports: MemberReports::default(),
                 last_heard: LastHeard::default(),
                 stop_intent: StopIntent::default(),
-                clock: WallClock::new(
-                    config.clock,
-                    config.clock_ahead_max,
-                    config.observer.clone(),
-                ),
+                clock,
                 outdated: watch::Sender::new(None),
                 turned_away: Mutex::new(None),
                 adoption: Semaphore::new(1),

@@ -17,7 +17,6 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use annals_core::projection::{Id, Registry};
 use annals_core::{Append, Batch, Command, Outcome, Position, Proposal, Timestamp};
@@ -270,7 +269,7 @@ impl RestoredState {
     /// # Errors
     /// [`RestoreError`]: this attempt has failed and cannot continue.
     pub fn apply(&mut self, proposal: Proposal) -> Result<Outcome, RestoreError> {
-        self.apply_stamped(proposal, Timestamp::from(SystemTime::now()))
+        self.apply_stamped(proposal, self.store.now())
     }
 
     /// Like [`RestoredState::apply`], but the events get the time of the latest event. So they do not

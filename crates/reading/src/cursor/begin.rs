@@ -1,8 +1,6 @@
 //! Creation of cursors: the starting point of a read or a subscription.
 
-use std::time::SystemTime;
-
-use annals_core::{Position, Revision, State, StreamName, Timestamp};
+use annals_core::{Position, Revision, State, StreamName};
 use annals_store::{Direction, Store, StreamView};
 
 use super::{Cursor, List, LoadedSnapshot, Matching, Progress};
@@ -40,7 +38,7 @@ impl Cursor {
     ) -> Result<Cursor, Error> {
         let (now, list, next, bounds) = match source {
             Source::Stream { name, start } => {
-                let (tail, mut view) = view_as_of(store, &name, now())?;
+                let (tail, mut view) = view_as_of(store, &name, store.now())?;
                 if view.state == State::Tombstoned && !span.hidden {
                     return Err(Error::Deleted {
                         stream: name,
@@ -198,7 +196,7 @@ impl Cursor {
         else {
             return Ok(self);
         };
-        let snapshots = store.view(snapshots, now())?;
+        let snapshots = store.view(snapshots, store.now())?;
         if let Some(Usable { position, through }) =
             snapshots::furthest(store, &snapshots, view, as_of)?
         {
@@ -232,7 +230,7 @@ impl Cursor {
         let Source::Stream { name, start } = source else {
             return None;
         };
-        let (as_of, view) = try_view_as_of(store, name, now())?;
+        let (as_of, view) = try_view_as_of(store, name, store.now())?;
         let State::Live(_) = view.state else {
             return None;
         };
@@ -292,7 +290,7 @@ impl Cursor {
     pub fn subscription(store: &Store, source: Source) -> Result<Cursor, Error> {
         let (list, next, progress) = match source {
             Source::Stream { name, start } => {
-                let (as_of, view) = view_as_of(store, &name, now())?;
+                let (as_of, view) = view_as_of(store, &name, store.now())?;
                 if view.state == State::Tombstoned {
                     return Err(Error::Deleted {
                         stream: name,
@@ -431,10 +429,6 @@ impl Matching {
         let next = first_position(start, last, direction).map(Position::get);
         Ok((tail, List::Matching(self), next, bounds))
     }
-}
-
-fn now() -> Timestamp {
-    Timestamp::from(SystemTime::now())
 }
 
 /// Returns the first number after the start of a subscription.

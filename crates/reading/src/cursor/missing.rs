@@ -1,8 +1,6 @@
 //! Events that a point-in-time read omits, although they existed at that time.
 
-use std::time::SystemTime;
-
-use annals_core::{Position, Revision, State, Timestamp};
+use annals_core::{Position, Revision, State};
 use annals_store::{Direction, PageLimit, Store, StreamView};
 
 use super::{Cursor, List};
@@ -32,7 +30,7 @@ impl Cursor {
         let List::Stream { name, .. } = &self.list else {
             return Ok(None);
         };
-        let present = view(store, name, Timestamp::from(SystemTime::now()))?;
+        let present = view(store, name, store.now())?;
         let len = Revision::after(present.head.last).get();
         let wanted = span.of_stream(store, name, len)?;
         let covered = self

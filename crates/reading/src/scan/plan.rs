@@ -8,12 +8,11 @@
 //! The lists of a candidate contain every event of the range that meets its condition.
 
 use std::collections::BTreeSet;
-use std::time::SystemTime;
 
 use annals_core::conventions::CategoryRule;
 use annals_core::system_streams::names;
 use annals_core::tag::Tag;
-use annals_core::{State, StreamName, Timestamp};
+use annals_core::{State, StreamName};
 use annals_store::{Direction, IndexName, Store};
 
 use super::{Conditions, ScanRange};
@@ -228,7 +227,7 @@ fn stream_slice(
 
     // Skip a hidden beginning without reading it.
     if !conditions.hidden {
-        let view = view(store, &name, Timestamp::from(SystemTime::now()))?;
+        let view = view(store, &name, store.now())?;
         let State::Live(_) = view.state else {
             return Ok(None);
         };

@@ -8,7 +8,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use annals_core::access::policies::Policies;
 use annals_core::{Revision, State, StreamName, Timestamp, query};
@@ -144,7 +144,7 @@ impl<'a> Visibility<'a> {
             scope,
             includes_hidden,
             shortcut,
-            now: Timestamp::from(SystemTime::now()),
+            now: store.now(),
             views: HashMap::new(),
         }
     }

@@ -1,6 +1,8 @@
 //! The last complete backups, as recorded in the log.
 
-use annals_core::Revision;
+use std::collections::BTreeMap;
+
+use annals_core::{Revision, Timestamp};
 use annals_store::Store;
 use parking_lot::Mutex;
 use prometheus::{GaugeVec, IntGaugeVec};
@@ -15,6 +17,8 @@ pub(super) struct BackupGauges {
     position: IntGaugeVec,
     /// The latest event of `$backups` that was read.
     seen: Mutex<Option<Revision>>,
+    /// When the last backup of each kind ended.
+    ended: Mutex<BTreeMap<&'static str, Timestamp>>,
 }
 
 impl BackupGauges {
@@ -33,6 +37,7 @@ impl BackupGauges {
                 "The position of the last event in the last complete backup.",
             ),
             seen: Mutex::new(None),
+            ended: Mutex::default(),
         };
         for kind in KINDS {
             gauges.last_success.with_label_values(&[kind]).set(0.0);
@@ -43,20 +48,23 @@ impl BackupGauges {
     }
 
     pub(super) fn refresh(&self, store: &Store) {
-        let Some(newest) = backup::newest(store, &mut self.seen.lock()) else {
-            return;
-        };
+        let newest = backup::newest(store, &mut self.seen.lock()).unwrap_or_default();
+        let mut ended = self.ended.lock();
         for kind in KINDS {
             let Some(last) = newest.iter().find(|completed| completed.kind == kind) else {
                 continue;
             };
-            self.last_success
-                .with_label_values(&[kind])
-                .set(last.ended_seconds());
+            ended.insert(kind, Timestamp::from_ticks(last.ended));
             self.bytes.with_label_values(&[kind]).set(gauge(last.bytes));
             self.position
                 .with_label_values(&[kind])
                 .set(gauge(last.through));
+        }
+
+        // The real time of a timestamp changes when a wrong clock is corrected.
+        for (&kind, &time) in &*ended {
+            let seconds = crate::time::wall_seconds(store, time);
+            self.last_success.with_label_values(&[kind]).set(seconds);
         }
     }
 }

@@ -77,10 +77,6 @@ impl Observer for Metrics {
         self.0.raft.proposals_pending.inc();
     }
 
-    fn clock_ahead(&self) {
-        self.0.raft.clock_ahead.inc();
-    }
-
     fn settled(&self) {
         self.0.raft.proposals_pending.dec();
     }

@@ -16,7 +16,7 @@ pub(super) struct RaftMetrics {
     pub(super) proposals: IntCounter,
     pub(super) proposals_failed: IntCounter,
     pub(super) proposals_pending: IntGauge,
-    pub(super) clock_ahead: IntCounter,
+    pub(super) clock_offset: Gauge,
     pub(super) commit_index: IntGauge,
     pub(super) applied_index: IntGauge,
     pub(super) last_log_index: IntGauge,
@@ -55,10 +55,10 @@ impl RaftMetrics {
             ),
             proposals_pending: d
                 .gauge("annals_raft_proposals_pending", "Entries this node proposed that are not applied yet."),
-            clock_ahead: d.counter(
-                "annals_raft_clock_ahead_total",
-                "Entries timestamped with the other voters' time because this node's clock was too \
-                 far ahead.",
+            clock_offset: d.real_gauge(
+                "annals_clock_offset_seconds",
+                "Seconds by which the log's time is ahead of this machine's clock; negative while \
+                 that clock is ahead and is not used.",
             ),
             commit_index: d.gauge("annals_raft_commit_index", "Index of the last committed entry."),
             applied_index: d.gauge("annals_raft_applied_index", "Index of the last applied entry."),

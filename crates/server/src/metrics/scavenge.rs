@@ -1,6 +1,5 @@
 //! Metrics of the last scavenge, as this node has applied it.
 
-use annals_core::Timestamp;
 use annals_store::Store;
 use prometheus::{Gauge, IntGauge};
 
@@ -55,7 +54,7 @@ impl Scavenges {
         if let Ok(positions) = store.pending_compaction() {
             self.to_give_back.set(gauge(positions));
         }
-        let seconds = |time: Timestamp| time.ticks() as f64 / Timestamp::TICKS_PER_SECOND as f64;
+        let seconds = |time| crate::time::wall_seconds(store, time);
         self.running.set(i64::from(last.is_running()));
         self.point.set(gauge(last.point.get()));
         self.position.set(gauge(last.cursor.get()));

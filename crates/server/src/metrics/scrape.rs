@@ -73,6 +73,8 @@ impl Metrics {
                     .map(|progress| (progress.through, progress.lag))
             });
         inner.raft.refresh(&status);
+        let clock_offset = node.store().clock_offset_seconds();
+        inner.raft.clock_offset.set(clock_offset);
         inner.raft.position.set(gauge(node.store().tail().get()));
         inner.disk.refresh(
             &context.config.data,

@@ -5,7 +5,7 @@
 //! [`LATENESS_MAX`] is skipped, so that a scavenge meant for the night does not run at noon.
 
 use std::str::FromStr;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use annals_core::{Housekeeping, Timestamp};
 use annals_log::{Author, Component, Failure};
@@ -132,12 +132,12 @@ pub(crate) async fn run(context: Shared) {
 
 async fn follow(context: &Context, schedule: Schedule) -> Result<(), Failure> {
     loop {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs();
+        // People choose the start times, so they are real times even while the log's time is ahead.
+        let store = context.log.store();
+        let seconds = |time: Timestamp| time.ticks() / Timestamp::TICKS_PER_SECOND;
+        let now = seconds(store.wall_time());
         let last = super::last(context);
-        let last_started = last.map(|last| last.started.ticks() / Timestamp::TICKS_PER_SECOND);
+        let last_started = last.map(|last| seconds(store.wall_time_of(last.started)));
         let is_running = last.is_some_and(|last| last.is_running());
 
         if !is_running && let Some(start_time) = schedule.due(now, last_started) {

@@ -1,6 +1,7 @@
 //! The integration tests of `annals-store`, on a real RocksDB.
 
 mod catch_up;
+mod clock;
 mod cluster_version;
 mod common;
 mod corruption;

@@ -1122,6 +1122,17 @@ spec:
         labels:
           namespace: annals
           severity: warning
+      - alert: AnnalsClockWrong
+        annotations:
+          description: The difference is {{ $value | humanizeDuration }}. A clock is wrong,
+            or was wrong earlier.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsClockWrong.md
+          summary: The clock of {{ $labels.instance }} differs from the log's time
+        expr: abs(annals_clock_offset_seconds{cluster="annals/annals"}) > 60
+        for: 1m
+        labels:
+          namespace: annals
+          severity: warning
       - alert: AnnalsRestarting
         annotations:
           description: The process was started {{ $value | humanize }} times in 15 minutes.

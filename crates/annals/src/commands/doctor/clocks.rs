@@ -121,7 +121,7 @@ pub(super) fn latest_event(
         return Some(Finding::pass(CHECK, "its timestamp is not in the future"));
     }
     let found = format!("its timestamp is {ahead:.0} s ahead of every clock");
-    const ADVICE: &str = "until the clocks catch up, new events get the same timestamp and $maxAge expires no further events";
+    const ADVICE: &str = "a clock was ahead: until the lead has shrunk, timestamps are too late and reads by a recent time are rejected";
     Some(if ahead > FAIL_SKEW_SECONDS {
         Finding::fail(CHECK, found, ADVICE)
     } else {

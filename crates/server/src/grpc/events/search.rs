@@ -4,10 +4,10 @@
 //! response reveals nothing about streams that the caller may not read. A search runs in steps,
 //! which are background work.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use annals_background::{Kind, Permit, Task};
-use annals_core::{Position, State, StreamName, Timestamp};
+use annals_core::{Position, State, StreamName};
 use annals_log::{Caller, Failure, Log, PagePermit, blocking};
 use annals_proto::annals::v1::search_reply::Match;
 use annals_proto::annals::v1::{EventHeader, FindReply, FindRequest, SearchReply, SearchRequest};
@@ -156,11 +156,7 @@ fn find_in_page(
 /// Returns true if the caller may see a record. Events that their stream hides require permission
 /// to read `$all`.
 fn may_see(store: &Store, scope: &ReadScope, record: &Record) -> Result<bool, Failure> {
-    let view = view(
-        store,
-        &record.stream_name(),
-        Timestamp::from(SystemTime::now()),
-    )?;
+    let view = view(store, &record.stream_name(), store.now())?;
     let is_visible = matches!(view.state, State::Live(_))
         && record.revision() >= view.first_visible
         && Some(record.created()) >= view.not_before;
@@ -287,7 +283,7 @@ fn stream(store: &Store, scope: &ReadScope, name: &str) -> Result<Option<Match>,
     if !scope.includes(store, &stream)? {
         return Ok(None);
     }
-    let view = view(store, &stream, Timestamp::from(SystemTime::now()))?;
+    let view = view(store, &stream, store.now())?;
     let category = store.category_rule().category_of(name);
     let mut found = Match {
         category: category.unwrap_or_default().to_owned(),

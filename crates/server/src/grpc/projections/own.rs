@@ -1,7 +1,6 @@
 //! `annals.v1.Projections`: operations that the KurrentDB protocol cannot express.
 
 use std::num::NonZero;
-use std::time::SystemTime;
 
 use annals_core::Position;
 use annals_core::projection::{Change, Mode, Partition, Reason, View};
@@ -534,7 +533,7 @@ async fn read_versions(context: &Shared, name: &str) -> Result<VersionsReply, Fa
     let store = context.log.store().clone();
     let projection = named(&context.projections, name)?;
     blocking(move || {
-        let stream = store.view(&projection.name.definitions(), SystemTime::now().into())?;
+        let stream = store.view(&projection.name.definitions(), store.now())?;
         let limit = PageLimit {
             records: VERSIONS_MAX,
             bytes: PAGE_BYTES,

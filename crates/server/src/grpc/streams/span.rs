@@ -16,6 +16,7 @@ use std::time::SystemTime;
 use annals_core::decide::own_id;
 use annals_core::{Cut, PointInTime, Position};
 use annals_log::Failure;
+use annals_proto::ErrorCode;
 use annals_reading::{Bound, Source, Span};
 use annals_store::{Located, Store};
 
@@ -170,7 +171,8 @@ fn only_undeletes(store: &Store, cut: &Cut) -> Result<bool, Failure> {
 /// Returns the position of a point in time. Blocking.
 ///
 /// # Errors
-/// [`Failure::Invalid`] for a position beyond the end of the log, or the store cannot be read.
+/// [`Failure::Invalid`] for a position beyond the end of the log or a time that a wrong clock has made
+/// ambiguous, or the store cannot be read.
 pub(crate) fn locate(store: &Store, moment: PointInTime) -> Result<Located, Failure> {
     check_reached(moment, store.tail(), "as_of")?;
     match moment {
@@ -178,6 +180,15 @@ pub(crate) fn locate(store: &Store, moment: PointInTime) -> Result<Located, Fail
             position,
             is_final: true,
         }),
+        PointInTime::Time(time) if store.is_ambiguous(time)? => Err(Failure::invalid(
+            "as_of",
+            format!(
+                "the events at {moment} cannot be found, because a clock was wrong and their \
+                 timestamps differ from the real time: specify a position or the timestamp of an \
+                 event (annals explain {})",
+                ErrorCode::DoctorLatestEvent
+            ),
+        )),
         PointInTime::Time(time) => Ok(store.locate(time)?),
     }
 }
