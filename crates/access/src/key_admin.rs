@@ -9,7 +9,6 @@ use zeroize::Zeroizing;
 
 use crate::api_key::{self, ApiKey};
 use crate::providers::ATTEMPTS_MAX;
-use crate::session_token::unix_seconds;
 use crate::{Access, Account, StoredAccount, register};
 
 /// The maximum lifetime of a key that expires, in days.
@@ -57,7 +56,8 @@ impl Access {
         }
 
         let secret = api_key::generate();
-        let now = unix_seconds();
+        // A jump of the clock must not extend the life of the key.
+        let now = self.log.store().wall_time().ticks() / annals_core::Timestamp::TICKS_PER_SECOND;
         let key = ApiKey {
             description,
             created: now,

@@ -211,7 +211,10 @@ impl Directory {
             Some(record) => record,
             None => stored_session(log, id)?.ok_or(Failure::Unauthenticated)?,
         };
-        if unix_seconds() >= record.expires || record.cluster != cluster_id(log) {
+        // A session that ends later than any can was started by a clock that was ahead.
+        let now = unix_seconds();
+        let plausible = now + 1..now + 2 * LIFETIME.as_secs();
+        if !plausible.contains(&record.expires) || record.cluster != cluster_id(log) {
             return Err(Failure::Unauthenticated);
         }
 

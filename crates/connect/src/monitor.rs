@@ -1,6 +1,6 @@
 //! Observes a connector while this worker owns it: exports its gauges, and reports a stalled request.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use annals_client::connectors::{ConnectorReport, ConnectorState, millis};
 
@@ -20,6 +20,8 @@ pub(crate) struct ConnectorMonitor<'a> {
     exported_state: String,
     /// True if the last attempt to count the parked events succeeded.
     is_parked_known: bool,
+    /// The creation time of the oldest unprocessed event, and since when it has been the oldest.
+    oldest: Option<(u64, Instant)>,
 }
 
 impl<'a> ConnectorMonitor<'a> {
@@ -29,6 +31,7 @@ impl<'a> ConnectorMonitor<'a> {
             is_source,
             exported_state: String::new(),
             is_parked_known: false,
+            oldest: None,
         }
     }
 
@@ -65,13 +68,19 @@ impl<'a> ConnectorMonitor<'a> {
         }
     }
 
-    fn export_lag_seconds(&self, oldest: Option<u64>) {
-        let now = millis(SystemTime::now());
-        let lag_ms = oldest.map_or(0, |created| now.saturating_sub(created));
+    fn export_lag_seconds(&mut self, oldest: Option<u64>) {
+        if oldest != self.oldest.map(|(created, _)| created) {
+            self.oldest = oldest.map(|created| (created, Instant::now()));
+        }
+        // The log's time may be ahead of this clock. The event is at least as old as its wait here.
+        let lag = self.oldest.map_or(Duration::ZERO, |(created, since)| {
+            let age_ms = millis(SystemTime::now()).saturating_sub(created);
+            Duration::from_millis(age_ms).max(since.elapsed())
+        });
         let gauge = METRICS
             .lag_seconds
             .with_label_values(&[&self.progress.name]);
-        gauge.set(lag_ms as f64 / 1e3);
+        gauge.set(lag.as_secs_f64());
     }
 
     async fn export_position(&self, report: &ConnectorReport) {

@@ -315,7 +315,10 @@ impl<'a> Reconciler<'a> {
 
 /// True if the change of an account may come from a file that has yet to reach this node.
 fn may_be_outdated(read_at: Timestamp, changed: Timestamp, now: Timestamp) -> bool {
-    read_at < changed && now < changed.plus_seconds(PROPAGATION_SECONDS)
+    // A change in the future was dated by a wrong clock, and must not block the file until then.
+    let is_recent = now < changed.plus_seconds(PROPAGATION_SECONDS)
+        && changed < now.plus_seconds(PROPAGATION_SECONDS);
+    read_at < changed && is_recent
 }
 
 #[cfg(test)]
@@ -328,6 +331,7 @@ mod tests {
         let changed = at(100);
         assert!(may_be_outdated(at(99), changed, at(101)));
         assert!(!may_be_outdated(at(101), changed, at(102)));
+        assert!(!may_be_outdated(at(99), at(1_000_000), at(101)));
         assert!(!may_be_outdated(
             at(99),
             changed,
