@@ -559,6 +559,69 @@ fn has_part(file: &Path, name: &str) -> bool {
     relative.components().any(|part| part.as_os_str() == name)
 }
 
+/// After a wrong clock, the log's time differs from this machine's. Code that has the store takes the
+/// present from `Store::now`, and an age from `Store::age`.
+#[test]
+fn only_the_store_knows_the_present() {
+    const CRATES: [&str; 9] = [
+        "access",
+        "erasure",
+        "groups",
+        "log",
+        "projections",
+        "raft",
+        "reading",
+        "server",
+        "store",
+    ];
+    const READS: [&str; 3] = ["SystemTime::now", "UNIX_EPOCH.elapsed", "Utc::now"];
+    // None of these measures the age of an event.
+    const EXCEPTIONS: &[&str] = &[
+        "store/src/clock.rs",
+        // Credentials and files, which other machines date too.
+        "access/src/account.rs",
+        "access/src/session_token.rs",
+        "access/src/users_file.rs",
+        "access/src/users_file/reconcile.rs",
+        "server/src/metrics/api_keys.rs",
+        "server/src/open_calls.rs",
+        // Times in requests, which mean real times. `span::locate` resolves them.
+        "server/src/grpc/permissions.rs",
+        "server/src/grpc/persistent_subscriptions/parse.rs",
+        "server/src/grpc/streams/batch_append.rs",
+        "server/src/grpc/streams/convert.rs",
+        "server/src/grpc/streams/fuzzing.rs",
+        "server/src/grpc/streams/span.rs",
+        // Times that are only reported.
+        "groups/src/journal.rs",
+        "log/src/audit.rs",
+        "projections/src/changes.rs",
+        "server/src/grpc/streams/answers.rs",
+        "server/src/grpc/streams/subscribe.rs",
+        "server/src/logs.rs",
+        "server/src/members.rs",
+        "server/src/telemetry/metrics.rs",
+        "server/src/time.rs",
+        // An offline command, which timestamps its own event.
+        "server/src/recover.rs",
+    ];
+
+    let mut files = Vec::new();
+    for name in CRATES {
+        sources(&root().join("crates").join(name).join("src"), &mut files);
+    }
+    assert!(files.len() > 100, "the sources were found");
+    files.retain(|file| !has_part(file, "tests") && !file.ends_with("tests.rs"));
+    files.retain(|file| !EXCEPTIONS.iter().any(|name| file.ends_with(name)));
+    files.retain(|file| {
+        let text = std::fs::read_to_string(file).expect("a readable file");
+        let code = text.split("#[cfg(test)]\nmod tests {").next();
+        let code = code.unwrap_or_default();
+        READS.iter().any(|read| code.contains(read))
+    });
+    assert!(files.is_empty(), "use Store::now in {files:#?}");
+}
+
 #[test]
 fn no_queue_is_unbounded() {
     let mut files = Vec::new();

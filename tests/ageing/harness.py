@@ -1,0 +1,171 @@
+"""A cluster with TLS and the ordinary account `app`, whose wall clock a test can shift."""
+
+import base64
+import contextlib
+import datetime
+import http.client
+import json
+import re
+import ssl
+import struct
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.parse
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests/support"))
+import launcher  # noqa: E402
+
+DAY = 86_400
+PATIENCE = 60  # seconds
+
+OWN = {permission: ["app"] for permission in ["$r", "$w", "$d", "$mr", "$mw", "$manage"]}
+CLOSED = {permission: [] for permission in ["$r", "$w", "$d", "$mr", "$mw"]}
+OWN_PREFIXES = ["app-", "$ce-app", "$et-App", "$tag-app", "$projections-app-"]
+POLICY = {
+    "streamPolicies": {"own": OWN, "closed": CLOSED},
+    "streamRules": [{"startsWith": prefix, "policy": "own"} for prefix in OWN_PREFIXES],
+    "defaultStreamRules": {"userStreams": "closed", "systemStreams": "closed"},
+}
+
+SAMPLE = re.compile(r"(\w+)(?:\{(.*)\})? (\S+)")
+LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
+
+
+def eventually(what, check, patience=PATIENCE):
+    """Calls `check` until it raises no AssertionError, and returns its result."""
+    deadline = time.monotonic() + patience
+    while True:
+        try:
+            return check()
+        except AssertionError as error:
+            if time.monotonic() > deadline:
+                raise AssertionError(f"{what}: {error}") from error
+        time.sleep(0.25)
+
+
+def created(event):
+    """Returns the timestamp of an event in Unix seconds."""
+    return datetime.datetime.fromisoformat(event["created"][:23] + "+00:00").timestamp()
+
+
+class Metrics:
+    """The samples of one scrape."""
+
+    def __init__(self, text):
+        matches = filter(None, map(SAMPLE.fullmatch, text.splitlines()))
+        self.samples = [(match[1], dict(LABEL.findall(match[2] or "")), float(match[3])) for match in matches]
+
+    def select(self, name, **labels):
+        """Returns the labels and the value of each matching series."""
+        return [(has, value) for named, has, value in self.samples if named == name and labels.items() <= has.items()]
+
+    def sum(self, name, **labels):
+        return sum(value for _, value in self.select(name, **labels))
+
+    def one(self, name, **labels):
+        series = self.select(name, **labels)
+        assert len(series) == 1, f"{name}{labels} has {len(series)} series"
+        return series[0][1]
+
+
+def scrape(node):
+    return Metrics(node.get("/metrics"))
+
+
+class Site:
+    """The nodes, their clock, and clients for them."""
+
+    def __init__(self, binary, directory, size, settings):
+        # The library of the fault suite. libfaketime deadlocks with jemalloc.
+        library = directory / "wall_clock.so"
+        source = ROOT / "jepsen-tests/testbed/src/wall_clock.c"
+        subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+        self._clock = directory / "clock"
+        self._clock.write_bytes(bytes(16))
+
+        policy = directory / "policy.json"
+        policy.write_text(json.dumps(POLICY))
+        environment = {"LD_PRELOAD": str(library), "WALL_CLOCK": str(self._clock)}
+        self.directory = directory
+        self.cluster = launcher.Cluster.create(
+            binary, directory / "cluster", size, policy=policy, settings=settings, environment=environment
+        )
+        self.nodes = self.cluster.nodes
+        self._tls = ssl.create_default_context(cafile=self.cluster.ca_file)
+        self._logins = {
+            "app": "app:" + (self.cluster.directory / "app.key").read_text(),
+            "admin": "admin:" + launcher.ADMIN_PASSWORD,
+        }
+
+    def shift_clock(self, seconds):
+        """Sets the clocks of all nodes this far ahead of the real time."""
+        with self._clock.open("r+b") as file:
+            file.write(struct.pack("=qq", seconds * 10**9, seconds * 10**9))
+
+    def annals(self, *arguments, login="app", stdin=None):
+        """Runs a command, which must succeed, and returns its output."""
+        url = self.cluster.app_url if login == "app" else self.cluster.url
+        command = [self.cluster.binary, *map(str, arguments), "--server", url]
+        result = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=PATIENCE)
+        assert result.returncode == 0, f"annals {arguments}: {result.stderr}"
+        return result.stdout
+
+    def connect(self, node=None):
+        address = (node or self.nodes[0]).address
+        return contextlib.closing(http.client.HTTPSConnection(address, context=self._tls, timeout=PATIENCE))
+
+    def request(self, path, body=None, *, login="app", node=None, **query):
+        """Returns the status and the JSON of a response of the HTTP API."""
+        headers = {
+            "authorization": "Basic " + base64.b64encode(self._logins[login].encode()).decode(),
+            "content-type": "application/json",
+        }
+        target = urllib.parse.quote(path) + ("?" + urllib.parse.urlencode(query) if query else "")
+        with self.connect(node) as connection:
+            if body is None:
+                connection.request("GET", target, headers=headers | {"annals-consistency": "linearizable"})
+            else:
+                connection.request("POST", target, json.dumps(body), headers)
+            response = connection.getresponse()
+            return response.status, json.loads(response.read())
+
+    def append(self, stream, events):
+        status, body = self.request(f"/api/streams/{stream}", events)
+        assert status == 201, body
+
+    def read(self, stream, **options):
+        """Returns the visible events of a stream, an index or `$all`."""
+        path = "/api/all" if stream == "$all" else f"/api/streams/{stream}"
+        events = []
+        while True:
+            status, page = self.request(path, limit=1000, **options)
+            if status == 404:
+                return events
+            assert status == 200, page
+            events += page["events"]
+            if page.get("next") is None:
+                return events
+            options["from"] = page["next"]
+
+    def set_metadata(self, stream, metadata, login="app"):
+        self.annals("stream", "meta", "set", stream, json.dumps(metadata), "--yes", login=login)
+
+
+@contextlib.contextmanager
+def running_site(binary, size, settings):
+    launcher.exit_on_stop_signals()
+    with tempfile.TemporaryDirectory(prefix="annals-ageing.") as directory:
+        site = Site(binary, Path(directory), size, settings)
+        with site.cluster:
+            site.cluster.start()
+            try:
+                eventually("the account exists", lambda: site.read("app-none"))
+                yield site
+            except AssertionError:
+                for node in site.nodes:
+                    print(f"--- {node.name}\n{node.log_tail()}", file=sys.stderr)
+                raise
