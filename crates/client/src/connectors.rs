@@ -450,7 +450,7 @@ impl Connectors {
         let streams = [
             (
                 DEFINITIONS.to_owned(),
-                json!({ "$maxCount": 20, "$acl": permissions("$admins", "$admins") }),
+                json!({ "$acl": permissions("$admins", "$admins") }),
             ),
             (
                 OWNERS.to_owned(),
@@ -458,11 +458,11 @@ impl Connectors {
             ),
             (
                 reports(name),
-                json!({ "$maxCount": 20, "$acl": permissions(DEFINITIONS, "$admins") }),
+                json!({ "$acl": permissions(DEFINITIONS, "$admins") }),
             ),
             (
                 offsets(name),
-                json!({ "$maxCount": 2, "$acl": permissions(DEFINITIONS, "$admins") }),
+                json!({ "$acl": permissions(DEFINITIONS, "$admins") }),
             ),
             (
                 parked(name),

@@ -28,9 +28,7 @@ pub use self::change::{Change, Request, Started, Subject};
 pub use self::hold::{HOLDS_MAX, Hold, Holds, InvalidHold, Scope};
 pub use self::progress::{CopyKind, CopyState, CopyStatus, Progress};
 pub(crate) use self::protection::enforce;
-pub use self::protection::{
-    SNAPSHOT_PAUSE_SECONDS, has_server_state, is_permanent, obstacle, stale_snapshot,
-};
+pub use self::protection::{SNAPSHOT_PAUSE_SECONDS, has_server_state, obstacle, stale_snapshot};
 pub use self::redacted::{Redacted, RedactedEvent};
 pub use self::rejection::{Answer, Protection, Rejection};
 use crate::StreamName;

@@ -37,6 +37,11 @@ pub enum Housekeeping {
         /// Only the scavenge with this id; any if `None`.
         id: Option<Uuid>,
     },
+    /// Reclaim events of system streams that their retention does not keep.
+    Expire {
+        /// The events, ascending; at most [`scavenge::EVENTS_MAX`].
+        positions: Vec<Position>,
+    },
     /// Acquire or renew the maintenance lease.
     AcquireLease(Acquire),
     /// Release the maintenance lease.
@@ -75,6 +80,7 @@ const ALLOCATE_NODE: u8 = 4;
 const START_SCAVENGE: u8 = 16;
 const RECLAIM: u8 = 17;
 const STOP_SCAVENGE: u8 = 18;
+const EXPIRE: u8 = 19;
 const ACQUIRE_LEASE: u8 = 32;
 const RELEASE_LEASE: u8 = 33;
 const RAISE_CLUSTER_VERSION: u8 = 64;
@@ -89,6 +95,7 @@ pub(crate) fn decide<H: Heads>(heads: &H, command: &Housekeeping) -> Result<Deci
         Housekeeping::StartScavenge { id } => scavenge::decide_start(heads, *id),
         Housekeeping::Reclaim(step) => scavenge::decide_reclaim(heads, step),
         Housekeeping::StopScavenge { id } => scavenge::decide_stop(heads, *id),
+        Housekeeping::Expire { positions } => scavenge::decide_expire(heads, positions),
         Housekeeping::AcquireLease(request) => Ok(lease::decide_acquire(heads, request)),
         Housekeeping::ReleaseLease { node, boot } => Ok(lease::decide_release(heads, *node, *boot)),
         Housekeeping::RaiseClusterVersion { to } => cluster_version::decide_raise(heads, *to),
@@ -118,10 +125,11 @@ impl Housekeeping {
                 out.put_slice(scavenge.as_bytes());
                 out.put_u64_le(from.get());
                 out.put_u64_le(through.get());
-                put_len(out, positions.len());
-                for position in positions {
-                    out.put_u64_le(position.get());
-                }
+                put_positions(out, positions);
+            }
+            Housekeeping::Expire { positions } => {
+                out.put_u8(EXPIRE);
+                put_positions(out, positions);
             }
             Housekeeping::StopScavenge { id } => {
                 out.put_u8(STOP_SCAVENGE);
@@ -155,6 +163,7 @@ impl Housekeeping {
     pub(crate) fn encoded_len(&self) -> usize {
         match self {
             Housekeeping::Reclaim(Reclaim { positions, .. }) => 37 + 8 * positions.len(),
+            Housekeeping::Expire { positions } => 5 + 8 * positions.len(),
             Housekeeping::ChangeProjection(change) => 1 + change.encoded_len(),
             Housekeeping::Erasure(change) => 1 + change.encoded_len(),
             Housekeeping::AllocateNode { .. }
@@ -177,6 +186,9 @@ impl Housekeeping {
             STOP_SCAVENGE => Housekeeping::StopScavenge {
                 id: Some(input.uuid()?).filter(|id| !id.is_nil()),
             },
+            EXPIRE => Housekeeping::Expire {
+                positions: read_positions(input)?,
+            },
             ACQUIRE_LEASE => Housekeeping::AcquireLease(Acquire::read(input)?),
             RELEASE_LEASE => Housekeeping::ReleaseLease {
                 node: input.u64()?,
@@ -193,9 +205,22 @@ impl Housekeeping {
 }
 
 fn read_reclaim(input: &mut Input) -> Result<Reclaim, DecodeError> {
-    let scavenge = input.uuid()?;
-    let from = Position::new(input.u64()?);
-    let through = Position::new(input.u64()?);
+    Ok(Reclaim {
+        scavenge: input.uuid()?,
+        from: Position::new(input.u64()?),
+        through: Position::new(input.u64()?),
+        positions: read_positions(input)?,
+    })
+}
+
+fn put_positions(out: &mut BytesMut, positions: &[Position]) {
+    put_len(out, positions.len());
+    for position in positions {
+        out.put_u64_le(position.get());
+    }
+}
+
+fn read_positions(input: &mut Input) -> Result<Vec<Position>, DecodeError> {
     let count = input.count(8)?;
     if count > scavenge::EVENTS_MAX {
         return Err(DecodeError::Invalid("too many events in a scavenge step"));
@@ -204,10 +229,5 @@ fn read_reclaim(input: &mut Input) -> Result<Reclaim, DecodeError> {
     for _ in 0..count {
         positions.push(Position::new(input.u64()?));
     }
-    Ok(Reclaim {
-        scavenge,
-        from,
-        through,
-        positions,
-    })
+    Ok(positions)
 }

@@ -24,6 +24,8 @@ use crate::{Lease, Position, Scavenge};
 pub struct Registers {
     /// The naming conventions, if they were ever set. They are derived from events.
     pub conventions: Option<InForce>,
+    /// The number of events that [`crate::Housekeeping::Expire`] has reclaimed.
+    pub expired: Option<u64>,
     /// The maintenance lease, as it was last granted.
     pub lease: Option<Lease>,
     /// The position of the latest event in `$redactions`. It is derived from events, like
@@ -40,6 +42,7 @@ pub struct Registers {
 }
 
 const CONVENTIONS: &str = "conventions";
+const EXPIRED: &str = "expired";
 const LEASE: &str = "lease";
 const POLICIES: &str = "policies";
 const REDACTION: &str = "redaction";
@@ -54,7 +57,15 @@ impl Registers {
     }
 
     /// The names of all registers.
-    pub const NAMES: [&str; 6] = [CONVENTIONS, LEASE, POLICIES, REDACTION, SCAVENGE, VERSION];
+    pub const NAMES: [&str; 7] = [
+        CONVENTIONS,
+        EXPIRED,
+        LEASE,
+        POLICIES,
+        REDACTION,
+        SCAVENGE,
+        VERSION,
+    ];
 
     /// Returns the current cluster version.
     pub fn cluster_version(&self) -> ClusterVersion {
@@ -73,6 +84,7 @@ impl Registers {
     pub fn with(self, changes: Registers) -> Registers {
         Registers {
             conventions: changes.conventions.or(self.conventions),
+            expired: changes.expired.or(self.expired),
             lease: changes.lease.or(self.lease),
             last_redaction: changes.last_redaction.or(self.last_redaction),
             policies: changes.policies.or(self.policies),
@@ -99,8 +111,12 @@ impl Registers {
         let conventions = self
             .conventions
             .map(|in_force| written(|out| in_force.encode(out)));
+        let expired = self
+            .expired
+            .map(|events| written(|out| out.put_u64_le(events)));
         let values = [
             (CONVENTIONS, conventions),
+            (EXPIRED, expired),
             (LEASE, lease),
             (POLICIES, policies),
             (REDACTION, redaction),
@@ -119,6 +135,7 @@ impl Registers {
     pub fn decode(&mut self, name: &str, value: Bytes) -> Result<(), DecodeError> {
         match name {
             CONVENTIONS => self.conventions = Some(InForce::decode(value)?),
+            EXPIRED => self.expired = Some(decode_number(value)?),
             LEASE => self.lease = Some(Lease::decode(value)?),
             POLICIES => self.policies = Some(decode_position(value)?),
             REDACTION => self.last_redaction = Some(decode_position(value)?),
@@ -133,10 +150,14 @@ impl Registers {
 }
 
 fn decode_position(value: Bytes) -> Result<Position, DecodeError> {
+    decode_number(value).map(Position::new)
+}
+
+fn decode_number(value: Bytes) -> Result<u64, DecodeError> {
     let mut input = Input::new(value);
-    let position = Position::new(input.u64()?);
+    let number = input.u64()?;
     input.end()?;
-    Ok(position)
+    Ok(number)
 }
 
 impl Registers {
@@ -186,6 +207,7 @@ mod tests {
                 position: Position::new(15),
                 category: CategoryRule::new("/", "last").expect("a valid rule"),
             }),
+            expired: Some(16),
             lease: Some(Lease {
                 node: 1,
                 boot: Uuid::from_u128(2),

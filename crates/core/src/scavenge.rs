@@ -10,6 +10,9 @@
 //! part of the replicated state: a new leader resumes where the old one stopped, and all nodes
 //! report the same progress.
 //!
+//! System streams also have a retention of their own ([`annals_system_streams::Retention`]). The leader
+//! applies it with [`crate::Housekeeping::Expire`], which needs no scavenge.
+//!
 //! A reclaimed event leaves a *stub* with its position, revision, time, id and checksum. Positions
 //! and revisions stay dense, the chain hash does not change, and a retry with an exact expected
 //! revision is still detected.
@@ -21,17 +24,17 @@
 //!   before it applies the command that made it decides alike. That is why the stub of an event
 //!   that describes a stream keeps its data ([`keeps_data`]).
 
+use annals_system_streams::is_permanent;
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use crate::access::policies;
 use crate::decide::{Decision, Heads, Placing, own_event};
+use crate::erasure::Holds;
 use crate::event::{Content, EventType};
 use crate::head::State;
 use crate::wire::{DecodeError, Input};
-use crate::{
-    Head, Outcome, Position, Registers, Revision, StreamName, Timestamp, erasure, snapshot,
-};
+use crate::{Head, Outcome, Position, Registers, Revision, StreamName, Timestamp, snapshot};
 
 /// The maximum number of events that one command reclaims. Each is read and rewritten while the
 /// entry is applied, which delays appends by a few hundred microseconds in total.
@@ -371,15 +374,7 @@ pub(crate) fn decide_reclaim<H: Heads>(heads: &H, step: &Reclaim) -> Result<Deci
         }
         examined = *position;
         let event = heads.event(*position)?;
-        let stream = event.stream.as_str();
-        if erasure::is_permanent(stream) || holds.covering(stream).is_some() {
-            continue;
-        }
-        if heads
-            .projections()
-            .is_defined_by(&event.stream, event.revision)
-        {
-            // Its runner reads this event, whatever became of the stream.
+        if is_protected(heads, &holds, &event) {
             continue;
         }
         let head = heads.head(&event.stream)?;
@@ -408,6 +403,68 @@ pub(crate) fn decide_reclaim<H: Heads>(heads: &H, step: &Reclaim) -> Result<Deci
         reclaimed,
         ..decision
     })
+}
+
+/// Reclaims events of system streams that the leader has found to be expired.
+///
+/// The retention is not checked again, so that it can change without a new cluster version. But whatever the
+/// leader proposes, no event of an application is reclaimed. A running scavenge counts the events as its own.
+pub(crate) fn decide_expire<H: Heads>(
+    heads: &H,
+    positions: &[Position],
+) -> Result<Decision, H::Error> {
+    let holds = heads.holds()?;
+    let mut reclaimed = Vec::with_capacity(positions.len());
+    let mut bytes = 0;
+    let mut examined = Position::START;
+    for position in positions {
+        if *position <= examined || *position > heads.tail() {
+            continue;
+        }
+        examined = *position;
+        let event = heads.event(*position)?;
+        let may_expire = event.stream.is_system()
+            && event.revision != Revision::TOMBSTONE
+            && event.stream.snapshot_of().is_none()
+            && !keeps_data(&event.stream);
+        if may_expire && !is_protected(heads, &holds, &event) {
+            bytes += event.bytes;
+            reclaimed.push(*position);
+        }
+    }
+
+    // A node that catches up learns from the total that it lacks stubs.
+    let before = heads.registers();
+    let events = reclaimed.len() as u64;
+    let running = before.scavenge.filter(Scavenge::is_running);
+    let registers = Registers {
+        expired: Some(before.expired.unwrap_or(0) + events),
+        scavenge: running.map(|running| Scavenge {
+            events: running.events + events,
+            bytes: running.bytes + bytes,
+            ..running
+        }),
+        ..Registers::default()
+    };
+    let outcome = Outcome::Scavenge(Answer {
+        carried_out: true,
+        last: registers.scavenge.or(before.scavenge),
+    });
+    Ok(Decision {
+        reclaimed,
+        registers,
+        ..Decision::of(outcome)
+    })
+}
+
+/// True if an event is kept whatever became of its stream. A projection's runner reads its definition.
+fn is_protected<H: Heads>(heads: &H, holds: &Holds, event: &Facts) -> bool {
+    let stream = event.stream.as_str();
+    is_permanent(stream)
+        || holds.covering(stream).is_some()
+        || heads
+            .projections()
+            .is_defined_by(&event.stream, event.revision)
 }
 
 fn parent<H: Heads>(heads: &H, stream: &StreamName) -> Result<Parent, H::Error> {

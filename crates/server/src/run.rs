@@ -130,7 +130,7 @@ pub struct Server {
     projecting: JoinHandle<()>,
     auditing: JoinHandle<()>,
     reloading: Option<JoinHandle<()>>,
-    scavenging: JoinHandle<((), (), ())>,
+    scavenging: JoinHandle<((), (), (), ())>,
     erasing: JoinHandle<()>,
     following_halts: JoinHandle<()>,
     maintaining: JoinHandle<()>,
@@ -338,7 +338,8 @@ impl Server {
             projecting: tokio::spawn(context.projections.clone().run()),
             auditing: tokio::spawn(async move { log.write_audit_trail().await }),
             reloading: tls.map(|tls| tokio::spawn(tls.reload(context.stopping.clone()))),
-            scavenging: tokio::spawn(futures::future::join3(
+            scavenging: tokio::spawn(futures::future::join4(
+                scavenge::expiry::run(context.clone()),
                 scavenge::schedule::run(context.clone()),
                 scavenge::drive(context.clone()),
                 scavenge::compact_reclaimed(context.clone()),

@@ -10,6 +10,7 @@
 //! `scavenge_bytes_per_second` if that is set. Nodes take turns to rewrite their files, as far as
 //! their clocks agree: an append needs only a majority, so it rarely waits for the slow node.
 
+pub(crate) mod expiry;
 pub(crate) mod schedule;
 
 use std::time::{Duration, Instant};
@@ -171,11 +172,22 @@ async fn take_steps(
     let mut logged_at = Instant::now();
     let mut task = Task::new(context.log.background(), Kind::Scavenge, "");
     let mut ceiling = Ceiling::new(context.config.scavenge_bytes_per_second);
+    let mut needs_expiry = true;
     loop {
         let last = registers.borrow().scavenge;
         let Some(scavenge) = last.filter(|last| last.id == id && last.is_running()) else {
             return Ok(());
         };
+        if needs_expiry && scavenge.cursor.get() == 0 {
+            // This comes first, so that the scavenge also frees the disk space of these events.
+            needs_expiry = false;
+            let pass = leadership.stop.run_until_cancelled(expiry::pass(context));
+            let Some(result) = pass.await else {
+                return Ok(());
+            };
+            result?;
+            continue;
+        }
         if scavenge.cursor.get() == 0 || logged_at.elapsed() >= LOG_INTERVAL {
             logged_at = Instant::now();
             let Scavenge {

@@ -130,12 +130,11 @@ impl Totals {
         })
     }
 
-    /// The number of commands that have reclaimed events. Two states of the same log with the same
-    /// number have reclaimed the same.
+    /// A number that grows with each command that reclaims events. Two states of the same log with the
+    /// same number have reclaimed the same.
     pub(crate) fn reclaims(&self) -> u64 {
-        self.registers
-            .scavenge
-            .map_or(0, |scavenge| scavenge.commands)
+        let scavenge = self.registers.scavenge;
+        scavenge.map_or(0, |scavenge| scavenge.commands) + self.registers.expired.unwrap_or(0)
     }
 
     fn put(&self, out: &mut Vec<u8>) {

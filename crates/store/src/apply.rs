@@ -311,6 +311,7 @@ fn may_take_long(command: &Command) -> bool {
             matches!(
                 command,
                 Housekeeping::Reclaim(_)
+                    | Housekeeping::Expire { .. }
                     | Housekeeping::ChangeProjection(_)
                     | Housekeeping::Erasure(_)
             )
@@ -355,11 +356,12 @@ struct LogHeads<'a, 's> {
 /// Reads the events of a scavenge step in one batch. Single reads would take several times as long,
 /// and appends wait meanwhile.
 fn read_ahead(state: &State, command: &Command) -> Result<Vec<Record>, Error> {
-    let Command::Housekeeping(Housekeeping::Reclaim(step)) = command else {
-        return Ok(Vec::new());
+    let mut positions = match command {
+        Command::Housekeeping(Housekeeping::Reclaim(step)) => step.positions.clone(),
+        Command::Housekeeping(Housekeeping::Expire { positions }) => positions.clone(),
+        _ => return Ok(Vec::new()),
     };
     let tail = state.tail();
-    let mut positions = step.positions.clone();
     positions.retain(|at| *at > Position::START && *at <= tail);
     positions.sort_unstable();
     positions.dedup();

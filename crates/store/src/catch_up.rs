@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use annals_core::projection::{Id, Registry, RegistryReplay};
+use annals_core::system_streams::Retention;
 use annals_core::{Position, Revision, Scavenge, StreamName};
 use bytes::Bytes;
 
@@ -221,7 +222,8 @@ impl CatchUp {
                 record.event_type(),
                 record.data_slice(),
             );
-            if record.is_reclaimed() {
+            // System streams expire without a scavenge, so their stubs are no sign of one.
+            if record.is_reclaimed() && !Retention::of(record.stream()).is_automatic() {
                 self.last_stub = Some(position);
             }
             effects.add(record, stream)?;

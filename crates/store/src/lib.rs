@@ -33,6 +33,7 @@ mod delta;
 mod directory;
 mod effects;
 pub mod error;
+mod expiry;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
@@ -76,6 +77,7 @@ pub use catch_up::{CatchUp, CatchUpError};
 pub use chain::ChainHash;
 pub use clock::{ClockReading, ClockSource};
 pub use error::{Error, OpenError};
+pub use expiry::ExpirySearch;
 pub use index::{IndexName, Link};
 pub use keys::{Key, ListId, ListKind};
 pub use list_watch::ListWatch;

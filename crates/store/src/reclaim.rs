@@ -112,7 +112,7 @@ impl Mark {
 
 /// True for the current event of an account, of the identity providers or of a revocation. It is in force
 /// even if metadata from an import hides it, so it is never proposed.
-fn authenticates(event: &Facts, head: &Head) -> bool {
+pub(crate) fn authenticates(event: &Facts, head: &Head) -> bool {
     let kind = system_streams::kind_of(event.stream.as_str());
     matches!(kind, Some(StreamKind::Account | StreamKind::Provider))
         && head.state() == annals_core::State::Live(event.revision)

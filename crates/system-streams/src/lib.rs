@@ -6,8 +6,9 @@
 //!   `$settings` say. A feature that forgets to add a row is therefore closed, not open.
 //! - The metadata of a system stream holds its ACL. Only administrators write it, unless the row
 //!   names a group of writers.
-//! - The table is enforced before a command is proposed and when a read is served. `apply` never
-//!   consults it, so a later release can change a row without changing how an old log is decided.
+//! - The table is enforced before a command is proposed and when a read is served. `apply` consults
+//!   only which streams are permanent, so a later release can change anything else in a row without
+//!   changing how an old log is decided.
 //!
 //! ```
 //! use annals_system_streams::{StreamKind, SystemStream, Writers};
@@ -24,6 +25,9 @@ pub mod conventions;
 pub mod group_streams;
 pub mod metadata_keys;
 pub mod names;
+mod retention;
+
+pub use retention::{Retention, is_permanent};
 
 /// The group of accounts that run connector workers.
 pub const CONNECTOR_WORKERS: &str = "$connectors";
@@ -47,6 +51,8 @@ pub struct SystemStream {
     /// True if each append by a caller is recorded in the audit trail. Deletions and changes of
     /// metadata are recorded for every stream.
     pub audited: bool,
+    /// The events that the streams keep.
+    pub retention: Retention,
 }
 
 /// The names that a row covers.
@@ -162,61 +168,66 @@ pub const UNLISTED: &SystemStream = &rows::UNLISTED;
 #[rustfmt::skip]
 mod rows {
     use crate::NamePattern::{Exact, Prefix};
+    use crate::Retention::{Derived, Last, LastUnlessParked, Like, Metadata, Operator, Permanent, UntilEnded};
     use crate::Sensitivity::{Credentials, Ordinary, Permissions};
     use crate::names::*;
-    use crate::{CONNECTOR_WORKERS, StreamKind, NamePattern, Readers, Sensitivity, SystemStream, Writers};
+    use crate::{CONNECTOR_WORKERS, StreamKind, NamePattern, Readers, Retention, Sensitivity, SystemStream, Writers};
 
     const AUDITED: bool = true;
     const NOT_AUDITED: bool = false;
     const WORKERS: Writers = Writers::Group(CONNECTOR_WORKERS);
+    /// Only the latest event counts. A restore to an earlier point in time needs one of the others.
+    const VERSIONS: Retention = Last(20);
+    /// An hour longer than any session lasts, because clocks differ.
+    const SESSIONS: Retention = UntilEnded(13 * 60 * 60);
 
     pub(crate) const TABLE: [SystemStream; 39] = [
-        row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(CORRELATION),          StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(TAG),                  StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Exact(STREAMS),               StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(INDEX_FILTER),         StreamKind::Index,                Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(AT),                   StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(LOAD),                 StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(SNAPSHOT),             StreamKind::Snapshot,             Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED),
-        row(Exact(SETTINGS),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
-        row(Exact(POLICIES),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
-        row(Exact(CONVENTIONS),           StreamKind::Conventions,          Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(PROVIDERS),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED),
-        row(Prefix(IDENTITY),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED),
-        row(Prefix(ACCOUNT),              StreamKind::Account,              Readers::Admins,        Writers::Admins,    Credentials, AUDITED),
-        row(Exact(ACCOUNTS),              StreamKind::Account,              Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
-        row(Prefix(SESSION),              StreamKind::Session,              Readers::Admins,        Writers::Server,    Credentials, NOT_AUDITED),
-        row(Exact(AUDIT),                 StreamKind::Audit,                Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(BACKUPS),               StreamKind::Backup,               Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(RECOVERIES),            StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(CLUSTER_VERSION),       StreamKind::Cluster,              Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Exact(SCAVENGES),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Prefix(SCAVENGE),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(REDACTIONS),            StreamKind::Redactions,           Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Exact(ERASURES),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
-        row(Prefix(ERASURE),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
-        row(Exact(SCRUBS),                StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
-        row(Exact(HOLDS),                 StreamKind::Holds,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
-        row(Exact(HALTS),                 StreamKind::Halts,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED),
-        row(Exact(GROUP_DEFINITIONS),     StreamKind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
-        row(Prefix(GROUP),                StreamKind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(PROJECTION_REGISTRY),   StreamKind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Prefix(PROJECTION),           StreamKind::Projection,           Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED),
-        row(Exact(CONNECTOR_DEFINITIONS), StreamKind::ConnectorDefinitions, Readers::Acl,           Writers::Admins,    Permissions, AUDITED),
-        row(Exact(CONNECTOR_OWNERS),      StreamKind::Connector,            Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED),
-        row(Prefix(CONNECTOR),            StreamKind::Connector,            Readers::Acl,           WORKERS,            Ordinary,    NOT_AUDITED),
-        row(Prefix(IN_MEMORY),            StreamKind::Reserved,             Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED),
-        row(Exact(EPOCHS),                StreamKind::Reserved,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED),
+        row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
+        row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
+        row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
+        row(Prefix(CORRELATION),          StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
+        row(Prefix(TAG),                  StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
+        row(Exact(STREAMS),               StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
+        row(Prefix(INDEX_FILTER),         StreamKind::Index,                Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
+        row(Prefix(AT),                   StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
+        row(Prefix(LOAD),                 StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
+        row(Prefix(SNAPSHOT),             StreamKind::Snapshot,             Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED, Operator),
+        row(Exact(SETTINGS),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     Operator),
+        row(Exact(POLICIES),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     Operator),
+        row(Exact(CONVENTIONS),           StreamKind::Conventions,          Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Permanent),
+        row(Exact(PROVIDERS),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED, VERSIONS),
+        row(Prefix(IDENTITY),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED, VERSIONS),
+        row(Prefix(ACCOUNT),              StreamKind::Account,              Readers::Admins,        Writers::Admins,    Credentials, AUDITED,     VERSIONS),
+        row(Exact(ACCOUNTS),              StreamKind::Account,              Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     Operator),
+        row(Prefix(SESSION),              StreamKind::Session,              Readers::Admins,        Writers::Server,    Credentials, NOT_AUDITED, SESSIONS),
+        row(Exact(AUDIT),                 StreamKind::Audit,                Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Metadata),
+        row(Exact(BACKUPS),               StreamKind::Backup,               Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Operator),
+        row(Exact(RECOVERIES),            StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Operator),
+        row(Exact(CLUSTER_VERSION),       StreamKind::Cluster,              Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED, Permanent),
+        row(Exact(SCAVENGES),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Last(60)),
+        row(Prefix(SCAVENGE),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Like(SCAVENGES)),
+        row(Exact(REDACTIONS),            StreamKind::Redactions,           Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED, Permanent),
+        row(Exact(ERASURES),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, Permanent),
+        row(Prefix(ERASURE),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, Permanent),
+        row(Exact(SCRUBS),                StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, Permanent),
+        row(Exact(HOLDS),                 StreamKind::Holds,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, Permanent),
+        row(Exact(HALTS),                 StreamKind::Halts,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, Permanent),
+        row(Exact(GROUP_DEFINITIONS),     StreamKind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     Metadata),
+        row(Prefix(GROUP),                StreamKind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     LastUnlessParked(2)),
+        row(Exact(PROJECTION_REGISTRY),   StreamKind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, Permanent),
+        row(Prefix(PROJECTION),           StreamKind::Projection,           Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     Operator),
+        row(Exact(CONNECTOR_DEFINITIONS), StreamKind::ConnectorDefinitions, Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     VERSIONS),
+        row(Exact(CONNECTOR_OWNERS),      StreamKind::Connector,            Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Operator),
+        row(Prefix(CONNECTOR),            StreamKind::Connector,            Readers::Acl,           WORKERS,            Ordinary,    NOT_AUDITED, LastUnlessParked(20)),
+        row(Prefix(IN_MEMORY),            StreamKind::Reserved,             Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
+        row(Exact(EPOCHS),                StreamKind::Reserved,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED,     Operator),
     ];
 
     pub(crate) const UNLISTED: SystemStream =
-        row(Prefix("$"),                  StreamKind::Unlisted,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED);
+        row(Prefix("$"),                  StreamKind::Unlisted,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED,     Operator);
 
-    const fn row(pattern: NamePattern, kind: StreamKind, readers: Readers, writers: Writers, sensitivity: Sensitivity, audited: bool) -> SystemStream {
-        SystemStream { pattern, kind, readers, writers, sensitivity, audited }
+    const fn row(pattern: NamePattern, kind: StreamKind, readers: Readers, writers: Writers, sensitivity: Sensitivity, audited: bool, retention: Retention) -> SystemStream {
+        SystemStream { pattern, kind, readers, writers, sensitivity, audited, retention }
     }
 }
 

@@ -1,12 +1,12 @@
 //! What holds and erasures forbid.
 
-use annals_system_streams::{StreamKind, names};
+use annals_system_streams::{StreamKind, is_permanent};
 
 use super::{Holds, Protection, Rejection};
 use crate::decide::{Decision, Heads, Placed};
-use crate::projection::{self, Registry};
+use crate::projection::Registry;
 use crate::scavenge::keeps_data;
-use crate::{Command, Metadata, Outcome, Position, Revision, StreamName, cluster_version};
+use crate::{Command, Metadata, Outcome, Position, Revision, StreamName};
 
 /// The time after a redaction during which no snapshot of the event's stream is accepted, in seconds.
 ///
@@ -45,22 +45,6 @@ pub fn has_server_state(stream: &str) -> bool {
         | StreamKind::ConnectorDefinitions
         | StreamKind::Reserved => true,
     }
-}
-
-/// True if the events of a stream are never reclaimed or redacted, because a restore
-/// or a catch-up derives state from all of them.
-pub fn is_permanent(stream: &str) -> bool {
-    let permanent = [
-        cluster_version::STREAM,
-        projection::REGISTRY,
-        names::REDACTIONS,
-        names::ERASURES,
-        names::SCRUBS,
-        names::HOLDS,
-        names::HALTS,
-        names::CONVENTIONS,
-    ];
-    permanent.contains(&stream) || stream.starts_with(names::ERASURE)
 }
 
 /// Returns the reason why `apply` would not redact an event, if there is one.

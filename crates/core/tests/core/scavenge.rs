@@ -285,6 +285,7 @@ proptest! {
         let scavenge = Uuid::from_u128(id);
         let step = Reclaim { scavenge, from: Position::new(from), through: Position::new(through), positions };
         for command in [
+            Command::Housekeeping(Housekeeping::Expire { positions: step.positions.clone() }),
             Command::Housekeeping(Housekeeping::Reclaim(step)),
             Command::Housekeeping(Housekeeping::StartScavenge { id: scavenge }),
             Command::Housekeeping(Housekeeping::StopScavenge { id: Some(scavenge) }),

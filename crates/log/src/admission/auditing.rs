@@ -195,6 +195,7 @@ async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec
             Housekeeping::Erasure(change) => erasure_actions(change),
             // No caller requests these through the gate.
             Housekeeping::Reclaim(_)
+            | Housekeeping::Expire { .. }
             | Housekeeping::AllocateNode { .. }
             | Housekeeping::AcquireLease(_)
             | Housekeeping::ReleaseLease { .. }

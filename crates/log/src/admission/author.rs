@@ -72,6 +72,7 @@ impl Component {
             Command::Housekeeping(housekeeping) => match housekeeping {
                 Housekeeping::StartScavenge { .. }
                 | Housekeeping::Reclaim(_)
+                | Housekeeping::Expire { .. }
                 | Housekeeping::StopScavenge { .. } => self == Component::Scavenger,
                 Housekeeping::ChangeProjection(_) => self == Component::Projections,
                 Housekeeping::Erasure(_) => self == Component::Erasure,

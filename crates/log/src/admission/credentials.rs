@@ -78,6 +78,7 @@ pub(super) async fn check(
             // A scavenge removes only events that are already deleted or expired.
             Housekeeping::StartScavenge { .. }
             | Housekeeping::Reclaim(_)
+            | Housekeeping::Expire { .. }
             | Housekeeping::StopScavenge { .. } => Ok(()),
             // These change none of the protected streams.
             Housekeeping::ChangeProjection(_)

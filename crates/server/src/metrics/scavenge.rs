@@ -12,6 +12,7 @@ pub(super) struct Scavenges {
     pub(super) position: IntGauge,
     pub(super) events: IntGauge,
     pub(super) bytes: IntGauge,
+    pub(super) expired: IntGauge,
     pub(super) to_give_back: IntGauge,
     pub(super) started: Gauge,
     pub(super) last_success: Gauge,
@@ -30,6 +31,10 @@ impl Scavenges {
                 "Bytes of metadata and data of the events that the last scavenge has reclaimed. Soon after, files \
                  shrink by about as much, compressed.",
             ),
+            expired: d.gauge(
+                "annals_scavenge_expired_events",
+                "Events of system streams that the cluster has reclaimed because of their retention.",
+            ),
             to_give_back: d.gauge(
                 "annals_scavenge_positions_to_give_back",
                 "Positions scanned by the last scavenge whose files this node has yet to rewrite; \
@@ -47,6 +52,8 @@ impl Scavenges {
     }
 
     pub(super) fn refresh(&self, store: &Store) {
+        self.expired
+            .set(gauge(store.registers().expired.unwrap_or(0)));
         let Some(last) = store.registers().own_scavenge() else {
             return;
         };

@@ -6,6 +6,7 @@ mod cluster_version;
 mod common;
 mod corruption;
 mod erasure;
+mod expiry;
 mod format;
 mod history;
 mod idempotency_window;

@@ -1,0 +1,98 @@
+//! Reclaims the events of system streams that their retention does not keep.
+//!
+//! The leader makes a pass every hour, and at the start of each scavenge. A pass appends no event and
+//! stores no progress: the next one finds whatever it has left. Only a scavenge rewrites the files at once.
+//! After an hourly pass, RocksDB's own compactions free the space.
+
+use std::time::{Duration, SystemTime};
+
+use annals_background::{Kind, StepSize, Task};
+use annals_core::{Housekeeping, Timestamp};
+use annals_log::{Author, Component, Failure, blocking, broken};
+use annals_raft::{LeaderTask, Route};
+use annals_store::ExpirySearch;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::STEP_TIMEOUT;
+use crate::context::{Context, Shared};
+
+/// The time between two passes, and before the first one. A pass that crashes its node therefore
+/// cannot keep the cluster down.
+const INTERVAL: Duration = Duration::from_secs(60 * 60);
+
+/// The most that one step examines.
+const STEP_SIZE: StepSize = StepSize {
+    entries: 1_000,
+    bytes: usize::MAX,
+};
+
+/// Makes the hourly passes whenever this node leads. Runs until the process stops.
+pub(crate) async fn run(context: Shared) {
+    let task = LeaderTask {
+        name: "expiry",
+        stop: context.stopping.clone(),
+        drained: None,
+    };
+    // It outlives a leadership, so that frequent elections do not postpone the pass for ever.
+    let due = &Mutex::new(Instant::now() + INTERVAL);
+    let context = &context;
+    task.run(context.node.watch_status(), |leadership| async move {
+        let passes = repeat(context, due);
+        let result = leadership.stop.run_until_cancelled(passes).await;
+        result.unwrap_or(Ok(()))
+    })
+    .await;
+}
+
+async fn repeat(context: &Context, due: &Mutex<Instant>) -> Result<(), Failure> {
+    loop {
+        let start = *due.lock();
+        tokio::time::sleep_until(start).await;
+        *due.lock() = Instant::now() + INTERVAL;
+        pass(context).await?;
+    }
+}
+
+/// Reclaims everything that has expired. This node must be the leader.
+///
+/// # Errors
+/// The store cannot be read, or a command has failed.
+pub(super) async fn pass(context: &Context) -> Result<(), Failure> {
+    // A removal cannot be undone, so the clock and the log must both say that an event is old.
+    let log = &context.log;
+    let now = Timestamp::from(SystemTime::now()).min(log.store().newest_time());
+    let task = Task::new(log.background(), Kind::Scavenge, "");
+    let mut search = ExpirySearch::new(now);
+    let mut events = 0;
+
+    while !search.is_done() {
+        // Find the next expired events.
+        let permit = task.admit().await;
+        let events_max = permit.size(STEP_SIZE).entries;
+        let store = log.store().clone();
+        let (advanced, found) = blocking(move || {
+            let found = permit.run(|| search.step(&store, events_max));
+            (search, found)
+        })
+        .await;
+        search = advanced;
+        let positions = found.map_err(|error| broken(&error))?;
+        if positions.is_empty() {
+            continue;
+        }
+
+        // Reclaim them on all nodes.
+        events += positions.len();
+        let author = Author::Component(Component::Scavenger);
+        let command = Housekeeping::Expire { positions }.into();
+        let deadline = std::time::Instant::now() + STEP_TIMEOUT;
+        log.propose(author, command, Route::LeaderOnly, deadline)
+            .await?;
+    }
+
+    if events > 0 {
+        tracing::info!(events, "reclaimed expired events of system streams");
+    }
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! Finds the events of system streams that their [`Retention`] does not keep.
+//!
+//! The search visits only the streams whose retention is automatic, so its cost does not depend on the
+//! events of applications. It reads a few stubs of each such stream, and the events that have expired.
+//!
+//! # Invariants
+//! - The expired events of a stream are its oldest ones, so the search leaves a stream at the first event
+//!   that it keeps.
+//! - For the same reason, the stubs of a stream precede its other events, unless one was redacted.
+
+use std::collections::VecDeque;
+
+use annals_core::scavenge::{EVENTS_MAX, is_gone};
+use annals_core::system_streams::{NamePattern, Retention, TABLE};
+use annals_core::{Head, Position, Revision, StreamName, Timestamp};
+
+use crate::error::Error;
+use crate::reclaim::authenticates;
+use crate::record::Record;
+use crate::store::Store;
+
+/// The number of streams that are listed at once.
+const LIST_PAGE_STREAMS: usize = 1_000;
+
+/// One pass over all system streams, in steps.
+#[derive(Debug)]
+pub struct ExpirySearch {
+    /// The time against which ages are judged.
+    now: Timestamp,
+    /// The rows of the table that are not listed completely.
+    rows: VecDeque<NamePattern>,
+    /// The last name of the first row that was listed.
+    after: String,
+    /// The streams that are listed and not examined completely, each with its last revision.
+    streams: VecDeque<(StreamName, Revision)>,
+    /// The revision at which the first of them is continued. `None` if it was not started.
+    next: Option<Revision>,
+}
+
+impl ExpirySearch {
+    /// Starts a search for the events that have expired at a time.
+    pub fn new(now: Timestamp) -> ExpirySearch {
+        let rows = TABLE.iter().filter(|row| row.retention.is_automatic());
+        ExpirySearch {
+            now,
+            rows: rows.map(|row| row.pattern).collect(),
+            after: String::new(),
+            streams: VecDeque::new(),
+            next: None,
+        }
+    }
+
+    /// True if all streams were examined.
+    pub fn is_done(&self) -> bool {
+        self.rows.is_empty() && self.streams.is_empty()
+    }
+
+    /// Examines about `events_max` events. Returns at most [`EVENTS_MAX`] positions of expired ones, in
+    /// ascending order. Blocking.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn step(&mut self, store: &Store, events_max: usize) -> Result<Vec<Position>, Error> {
+        let holds = store.state().holds()?;
+        let mut expired = Vec::new();
+        for _ in 0..events_max.max(1) {
+            if self.is_done() || expired.len() == EVENTS_MAX {
+                break;
+            }
+            let Some((stream, last)) = self.streams.front().cloned() else {
+                self.list_streams(store)?;
+                continue;
+            };
+
+            // Take the next event of the stream, if it has expired.
+            let revision = match self.next {
+                Some(next) => next,
+                None => first_after_stubs(store, &stream, last)?,
+            };
+            let mut record = None;
+            if revision <= last && holds.covering(stream.as_str()).is_none() {
+                record = store.state().record_at(&stream, revision)?;
+            }
+            match record {
+                Some(record) if self.has_expired(store, &record)? => {
+                    if !record.is_reclaimed() {
+                        expired.push(record.position());
+                    }
+                    self.next = Some(revision.next());
+                }
+                Some(_) | None => {
+                    self.streams.pop_front();
+                    self.next = None;
+                }
+            }
+        }
+        expired.sort_unstable();
+        Ok(expired)
+    }
+
+    /// Lists the next streams of the first row.
+    fn list_streams(&mut self, store: &Store) -> Result<(), Error> {
+        let listed = match self.rows.front().copied() {
+            Some(NamePattern::Exact(name)) => {
+                let stream = name_of(name);
+                let head = store.head(&stream)?;
+                vec![(stream, head)]
+            }
+            Some(NamePattern::Prefix(prefix)) => {
+                store.list_streams(prefix, &self.after, LIST_PAGE_STREAMS, true)?
+            }
+            None => return Ok(()),
+        };
+        match listed.get(LIST_PAGE_STREAMS - 1) {
+            Some((stream, _)) => self.after = stream.to_string(),
+            None => {
+                self.rows.pop_front();
+                self.after.clear();
+            }
+        }
+
+        for (stream, head) in listed {
+            if let Some(last) = head.last
+                && Retention::of(stream.as_str()).is_automatic()
+            {
+                self.streams.push_back((stream, last));
+            }
+        }
+        Ok(())
+    }
+
+    /// Judges an event by the current head of its stream, because metadata may have changed since the listing.
+    fn has_expired(&self, store: &Store, record: &Record) -> Result<bool, Error> {
+        let event = record.facts();
+        let head = store.head(&event.stream)?;
+        if authenticates(&event, &head) {
+            return Ok(false);
+        }
+        let is_hidden = is_gone(record.position(), &event, &head, None, self.now);
+        Ok(match Retention::of(event.stream.as_str()) {
+            Retention::Derived | Retention::Permanent | Retention::Operator => false,
+            Retention::Metadata => is_hidden,
+            Retention::Last(events) | Retention::LastUnlessParked(events) => {
+                is_hidden || Some(event.revision) <= last_beyond(&head, events)
+            }
+            Retention::Like(other) => {
+                is_hidden || Some(record.position()) <= last_expired(store, other)?
+            }
+            Retention::UntilEnded(seconds) => is_hidden || self.has_ended(record, &head, seconds),
+        })
+    }
+
+    fn has_ended(&self, record: &Record, head: &Head, seconds: u64) -> bool {
+        // While the clock of the log is held, a timestamp is earlier than its event.
+        let is_old =
+            !record.marks().is_clock_held && record.created() < self.now.minus_seconds(seconds);
+        is_old || head.last > Some(Revision::FIRST)
+    }
+}
+
+/// Returns the last revision that is not among the latest `events` of a stream.
+fn last_beyond(head: &Head, events: u64) -> Option<Revision> {
+    let revision = head.last?.get().checked_sub(events)?;
+    Some(Revision::saturating(revision))
+}
+
+/// Returns the position of the latest event that a stream with [`Retention::Last`] does not keep.
+fn last_expired(store: &Store, name: &'static str) -> Result<Option<Position>, Error> {
+    let Retention::Last(events) = Retention::of(name) else {
+        return Ok(None);
+    };
+    let stream = name_of(name);
+    match last_beyond(&store.head(&stream)?, events) {
+        Some(revision) => store.position_at(&stream, revision),
+        None => Ok(None),
+    }
+}
+
+/// Returns a revision before which a stream has only stubs. It is after `last` if there is nothing else.
+fn first_after_stubs(
+    store: &Store,
+    stream: &StreamName,
+    last: Revision,
+) -> Result<Revision, Error> {
+    let mut low = 0;
+    let mut high = last.get() + 1;
+    // A redaction leaves a stub among whole events, which would mislead the bisection.
+    if store.head(stream)?.redacted_at.is_some() {
+        high = 0;
+    }
+    while low < high {
+        let middle = low + (high - low) / 2;
+        match store.record_at(stream, Revision::saturating(middle))? {
+            Some(_) => high = middle,
+            None => low = middle + 1,
+        }
+    }
+    Ok(Revision::saturating(low))
+}
+
+fn name_of(name: &'static str) -> StreamName {
+    StreamName::new(name).expect("the names in the table are valid")
+}

@@ -1,0 +1,234 @@
+//! The retention of system streams, which needs no scavenge.
+
+use annals_core::{
+    Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position,
+    Properties, Proposal, StreamName, Timestamp,
+};
+use annals_store::{Direction, ExpirySearch, PageLimit, Record, ScanLimit, Store};
+use bytes::Bytes;
+use tempfile::TempDir;
+use uuid::Uuid;
+
+use crate::common::{mark, small};
+
+const HOUR: u64 = 60 * 60;
+
+/// A store, and what its leader does.
+struct Leader {
+    store: Store,
+    entries: u64,
+    now: Timestamp,
+    _data: TempDir,
+}
+
+impl Leader {
+    fn new() -> Leader {
+        let data = tempfile::tempdir().expect("a temporary directory");
+        Leader {
+            store: Store::open(data.path(), small()).expect("opens"),
+            entries: 0,
+            now: Timestamp::default().plus_seconds(1_800_000_000),
+            _data: data,
+        }
+    }
+
+    fn apply(&mut self, command: impl Into<Command>) {
+        self.entries += 1;
+        let batch = Batch {
+            stamped: self.now,
+            proposals: vec![Proposal::of_node(command.into())],
+        };
+        let applied = self.store.apply(mark(self.entries), Some(batch));
+        applied.expect("applied");
+    }
+
+    fn append(&mut self, stream: &str, data: &'static str) {
+        let event = Event::new(
+            EventId::new(Uuid::from_u128(u128::from(self.entries) + 1)).expect("not nil"),
+            EventType::new("T").expect("a type"),
+            Content::Json,
+            Properties::Opaque,
+            Bytes::new(),
+            Bytes::from_static(data.as_bytes()),
+        );
+        let append = Append::single(name(stream), Expected::Any, vec![event]);
+        self.apply(Command::Append(append));
+    }
+
+    fn delete(&mut self, stream: &str) {
+        self.apply(Command::Delete {
+            stream: name(stream),
+            expected: Expected::Any,
+        });
+    }
+
+    /// Starts and stops a scavenge, which leaves its history.
+    fn record_a_scavenge(&mut self) {
+        let id = Uuid::from_u128(u128::from(self.entries) + 1);
+        self.apply(Housekeeping::StartScavenge { id });
+        self.apply(Housekeeping::StopScavenge { id: None });
+    }
+
+    /// Makes one pass. Returns the number of events that it has examined, at most.
+    fn expire(&mut self) -> usize {
+        const STEP_EVENTS: usize = 100;
+        let mut search = ExpirySearch::new(self.now);
+        let mut examined = 0;
+        while !search.is_done() {
+            let positions = search.step(&self.store, STEP_EVENTS).expect("readable");
+            examined += STEP_EVENTS;
+            self.apply(Housekeeping::Expire { positions });
+        }
+        examined
+    }
+
+    /// Returns the events that are not stubs, except those of metadata streams.
+    fn content(&self) -> Vec<Record> {
+        let all = PageLimit {
+            records: usize::MAX,
+            bytes: usize::MAX,
+        };
+        let records = self
+            .store
+            .read_all(Position::START, Direction::Forward, all);
+        let mut records = records.expect("readable");
+        records.retain(|record| !record.is_reclaimed() && !record.stream().starts_with("$$"));
+        records
+    }
+
+    fn events_in(&self, stream: &str) -> usize {
+        let content = self.content();
+        content.iter().filter(|it| it.stream() == stream).count()
+    }
+}
+
+fn name(text: &str) -> StreamName {
+    StreamName::new(text.to_owned()).expect("a name")
+}
+
+#[test]
+fn system_streams_hold_no_more_after_many_rounds_than_after_a_tenth() {
+    let mut leader = Leader::new();
+    let mut kept = Vec::new();
+    for round in 1..=400 {
+        let checkpoints = format!("$persistentsubscription-a::{round}-checkpoint");
+        leader.append(&checkpoints, "1");
+        leader.delete(&checkpoints);
+        leader.append(&format!("$session-{round}"), "{}");
+        leader.append(&format!("$session-{round}"), "{}");
+        for stream in [
+            "$persistentsubscription-a::g-checkpoint",
+            "$user-ann",
+            "$connectors",
+            "$connector-mail",
+        ] {
+            leader.append(stream, "{}");
+        }
+        leader.record_a_scavenge();
+
+        if round == 40 || round == 400 {
+            let tail = leader.store.tail();
+            leader.expire();
+            assert_eq!(leader.store.tail(), tail, "no event is appended");
+            kept.push(leader.content().len());
+        }
+    }
+    // Two checkpoints, 20 events of three streams, and 30 scavenges with two events and two links each.
+    assert_eq!(kept, [182, 182]);
+}
+
+#[test]
+fn a_session_expires_after_it_has_lasted_and_the_audit_trail_only_by_its_metadata() {
+    let mut leader = Leader::new();
+    leader.append("$session-with-a-held-clock", "{}");
+    leader.append("order-1", "{}");
+    leader.append("$session-1", "{}");
+    leader.append("$audit", "{}");
+    leader.now = leader.now.plus_seconds(12 * HOUR);
+    leader.expire();
+    assert_eq!(leader.events_in("$session-1"), 1);
+    assert_eq!(leader.events_in("$session-with-a-held-clock"), 1);
+
+    leader.now = leader.now.plus_seconds(10_000 * HOUR);
+    leader.append("$audit", "{}");
+    leader.expire();
+    assert_eq!(leader.events_in("$session-1"), 0);
+    assert_eq!(leader.events_in("$audit"), 2);
+
+    leader.append("$$$audit", r#"{"$maxAge":3600}"#);
+    leader.expire();
+    assert_eq!(leader.events_in("$audit"), 1);
+}
+
+#[test]
+fn hidden_events_of_applications_and_parked_events_wait_for_a_scavenge() {
+    let mut leader = Leader::new();
+    let streams = [
+        "order-1",
+        "$persistentsubscription-a::g-parked",
+        "$connector-mail-parked",
+        "$backups",
+    ];
+    for stream in streams {
+        leader.append(stream, "{}");
+        leader.delete(stream);
+    }
+    leader.expire();
+    assert_eq!(leader.content().len(), streams.len());
+
+    // `apply` protects an application's event even from a leader that names it.
+    let positions = vec![Position::new(1)];
+    leader.apply(Housekeeping::Expire { positions });
+    assert_eq!(leader.events_in("order-1"), 1);
+}
+
+#[test]
+fn a_pass_examines_neither_applications_nor_what_earlier_passes_have_reclaimed() {
+    let mut leader = Leader::new();
+    for _ in 0..500 {
+        leader.append("order-1", "{}");
+        leader.append("$connector-mail", "{}");
+    }
+    assert!(leader.expire() >= 500);
+    assert_eq!(leader.expire(), 100);
+    assert_eq!(leader.store.registers().expired, Some(480));
+    assert_eq!(leader.store.registers().scavenge, None);
+}
+
+#[test]
+fn a_running_scavenge_counts_expired_events_and_frees_their_space() {
+    let mut leader = Leader::new();
+    leader.append("$session-1", "{}");
+    leader.append("$session-1", "{}");
+    let id = Uuid::from_u128(1);
+    leader.apply(Housekeeping::StartScavenge { id });
+    leader.expire();
+
+    let scavenge = leader.store.registers().scavenge.expect("it runs");
+    assert_eq!((scavenge.events, scavenge.bytes), (2, 4));
+    let limit = ScanLimit {
+        records: usize::MAX,
+        bytes: usize::MAX,
+    };
+    let gone = leader.store.find_gone(&scavenge, limit).expect("readable");
+    leader.apply(Housekeeping::Reclaim(gone.step));
+    let compacted = leader.store.compact_reclaimed().expect("compacted");
+    assert!(compacted.is_some());
+}
+
+#[test]
+fn a_node_that_has_missed_a_pass_pulls_its_stubs() {
+    let mut leader = Leader::new();
+    let mut follower = Leader::new();
+    for node in [&mut leader, &mut follower] {
+        node.append("$session-1", "{}");
+        node.append("$session-1", "{}");
+    }
+    leader.expire();
+
+    leader.store.flush().expect("flushed");
+    let durable = leader.store.durable().expect("readable");
+    let residue = durable.expect("something was applied").residue;
+    let catch_up = follower.store.begin_catch_up().expect("begins");
+    assert!(catch_up.lacks_stubs(&residue).expect("readable"));
+}
