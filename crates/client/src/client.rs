@@ -173,6 +173,12 @@ impl Client {
             if let Some(names) = &names {
                 request.metadata_mut().insert("annals-await", names.clone());
             }
+            if stream.starts_with('$') {
+                let yes = MetadataValue::from_static("1");
+                request
+                    .metadata_mut()
+                    .insert(annals_proto::SYSTEM_APPEND, yes);
+            }
             async move { streams(channel).append(request).await.map(Response::new) }
         };
 

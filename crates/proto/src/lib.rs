@@ -70,3 +70,7 @@ pub const HISTORY_WARNING: &str = "history warning: ";
 
 /// A header of `State` and `Result`. The call waits and fails as usual, but returns an empty object.
 pub const OMIT_STATE: &str = "annals-omit-state";
+
+/// A header of an append to a system stream or to metadata. Under overload, such appends have a share of
+/// their own, so that an account's other appends cannot keep it from changing permissions.
+pub const SYSTEM_APPEND: &str = "annals-system-append";

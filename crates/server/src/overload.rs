@@ -89,6 +89,9 @@ pub(crate) enum Flow {
     /// A sender's `BatchAppend` calls. They take every place that becomes free, so in a common flow
     /// they would displace the sender's other appends.
     Batch(Sender),
+    /// A sender's calls with the header [`annals_proto::SYSTEM_APPEND`]. The header is not verified,
+    /// because a sender gains only this one share by it.
+    System(Sender),
 }
 
 /// The overload protection of a node. Clones share it.

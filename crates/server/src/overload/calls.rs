@@ -78,7 +78,12 @@ struct PermitSlot(Arc<Mutex<Option<Permit>>>);
 /// # Errors
 /// The call must be rejected.
 pub(crate) fn admit(context: &Arc<Context>, request: &mut Parts) -> Result<(), Rejected> {
-    let flow = Flow::Single(sender_before_authentication(context, request));
+    let sender = sender_before_authentication(context, request);
+    let flow = if request.headers.contains_key(annals_proto::SYSTEM_APPEND) {
+        Flow::System(sender)
+    } else {
+        Flow::Single(sender)
+    };
     let admitted = context.overload.try_admit(flow);
     let permit = admitted.inspect_err(|_| context.log.background().record_overload())?;
     let slot = PermitSlot(Arc::new(Mutex::new(Some(permit))));
