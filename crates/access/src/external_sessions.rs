@@ -11,7 +11,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_core::Expected;
 use annals_core::access::LOGIN_BYTES_MAX;
 use annals_core::access::external::Assertion;
 use annals_log::{Caller, ExternalIdentity, Failure, SessionId};
@@ -62,12 +61,13 @@ impl Access {
         if !is_from_directory || is_session {
             return Err(Failure::Unauthenticated);
         }
-        self.start_external_session(assertion).await
+        self.start_external_session(caller, assertion).await
     }
 
     /// Starts a session for an assertion that was just verified and admitted. Returns its token.
     pub(crate) async fn start_external_session(
         &self,
+        caller: &Caller,
         assertion: &Assertion,
     ) -> Result<String, Failure> {
         let (token, id) = new_token();
@@ -85,7 +85,7 @@ impl Access {
         };
         let data = serde_json::to_vec(&record)
             .map_err(|error| Failure::broken("writing a session", &error))?;
-        self.append_to_session(id, Expected::NoStream, STARTED, data.into())
+        self.append_to_session(id, Some(caller), STARTED, data.into())
             .await?;
         Ok(token)
     }

@@ -35,6 +35,7 @@ use crate::session_token::{SessionRecord, new_token, stream_of, unix_seconds};
 /// The type of the first event of a session.
 pub(crate) const STARTED: &str = "$SessionStarted";
 
+/// The table of system streams must keep a session for longer than this.
 const LIFETIME: Duration = Duration::from_secs(12 * 60 * 60);
 const LOCAL_LIFETIME: Duration = Duration::from_secs(60 * 60);
 
@@ -78,7 +79,7 @@ impl Access {
         let data = serde_json::to_vec(&record)
             .map_err(|error| Failure::broken("writing a session", &error))?;
         let Err(failure) = self
-            .append_to_session(id, Expected::NoStream, STARTED, data.into())
+            .append_to_session(id, Some(caller), STARTED, data.into())
             .await
         else {
             return Ok(token);
@@ -113,13 +114,8 @@ impl Access {
         if stored_session(&self.log, id)?.is_none() {
             return Ok(());
         }
-        self.append_to_session(
-            id,
-            Expected::Exactly(Revision::FIRST),
-            "$SessionEnded",
-            Bytes::from_static(b"{}"),
-        )
-        .await
+        self.append_to_session(id, None, "$SessionEnded", Bytes::from_static(b"{}"))
+            .await
     }
 
     /// Waits until this node has applied all acknowledged sign-ins and sign-outs. Without a quorum
@@ -166,10 +162,13 @@ impl Access {
 
     /// Appends an event to the stream of a session. A conflict is not an error: the stream of a new
     /// token is empty, and one with a second event has been ended by another request.
+    ///
+    /// `starter` is the caller that signs in; `None` for a sign-out. On a nearly full disk, sign-ins
+    /// count against their caller, so that they cannot use up the space that sign-outs need.
     pub(crate) async fn append_to_session(
         &self,
         id: SessionId,
-        expected: Expected,
+        starter: Option<&Caller>,
         event_type: &'static str,
         data: Bytes,
     ) -> Result<(), Failure> {
@@ -183,8 +182,15 @@ impl Access {
             Bytes::new(),
             data,
         );
+        let expected = match starter {
+            Some(_) => Expected::NoStream,
+            None => Expected::Exactly(Revision::FIRST),
+        };
         let command = Command::Append(Append::single(stream_of(id), expected, vec![event]));
-        let author = Author::Component(Component::Sessions);
+        let author = match starter {
+            Some(caller) => Author::ComponentFor(Component::Sessions, caller),
+            None => Author::Component(Component::Sessions),
+        };
         let outcome = self
             .log
             .propose(
@@ -248,4 +254,19 @@ fn stored_session(log: &Log, id: SessionId) -> Result<Option<SessionRecord>, Fai
 
 pub(crate) fn cluster_id(log: &Log) -> Option<String> {
     log.watch_status().borrow().cluster.map(|id| id.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_core::system_streams::{Retention, names};
+
+    use super::*;
+
+    #[test]
+    fn a_session_is_kept_for_longer_than_it_lasts() {
+        let Retention::UntilEnded(seconds) = Retention::of(names::SESSION) else {
+            panic!("sessions have another retention");
+        };
+        assert!(seconds > LIFETIME.as_secs());
+    }
 }

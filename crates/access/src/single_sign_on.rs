@@ -168,7 +168,9 @@ impl Access {
             .verify_sign_in(&provider, &attempt, &tokens, address)
             .await?;
         let identity = caller.external().expect("a token's caller is external");
-        Ok(self.start_external_session(identity.assertion()).await?)
+        Ok(self
+            .start_external_session(&caller, identity.assertion())
+            .await?)
     }
 
     /// Verifies the tokens of a code exchange, and returns their user.

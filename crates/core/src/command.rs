@@ -3,7 +3,6 @@
 //! A [`Command`] is atomic: it is applied entirely or not at all. It never contains another command, and
 //! does not say who has sent it.
 
-use annals_system_streams::StreamKind;
 use bytes::{BufMut, BytesMut};
 
 use crate::event::{self, Event, EventId, EventType};
@@ -103,7 +102,7 @@ const CORRECT: u8 = 82;
 
 impl Command {
     /// True for a [`Housekeeping`] command, and for a correction of a projection's states. These are
-    /// accepted even when the disk is nearly full.
+    /// accepted even when the disk is nearly full ([`crate::reserve`]).
     pub fn is_housekeeping(&self) -> bool {
         match self {
             Command::Housekeeping(_) => true,
@@ -112,31 +111,6 @@ impl Command {
             | Command::Delete { .. }
             | Command::Tombstone { .. }
             | Command::Import(_) => false,
-        }
-    }
-
-    /// True if the command writes only metadata, tombstones, audit events, the progress of an erasure,
-    /// a halt of work or the cluster's own events. Such commands are needed to free disk space, because
-    /// metadata sets the retention of a stream.
-    pub fn can_free_space(&self) -> bool {
-        match self {
-            Command::Append(append) => append.events.iter().all(|(target, _)| {
-                let stream = append
-                    .targets
-                    .get(*target as usize)
-                    .map(|target| &target.stream);
-                stream.is_some_and(|stream| {
-                    let kind = annals_system_streams::kind_of(stream.as_str());
-                    stream.is_metastream()
-                        || matches!(
-                            kind,
-                            Some(StreamKind::Audit | StreamKind::Erasure | StreamKind::Halts)
-                        )
-                })
-            }),
-            Command::Import(_) => false,
-            Command::Project(step) => step.is_correction,
-            Command::Delete { .. } | Command::Tombstone { .. } | Command::Housekeeping(_) => true,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Housekeeping: the internal commands of a cluster.
 //!
-//! Authorization happens before they are proposed. They are never
-//! rejected for lack of disk space, because they are needed to recover from that. Most of them
+//! Authorization happens before they are proposed. They may use the reserve
+//! of a nearly full disk ([`crate::reserve`]), because they are needed to recover from that. Most of them
 //! change a value in [`crate::Registers`].
 
 use bytes::{BufMut, BytesMut};

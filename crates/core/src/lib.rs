@@ -40,6 +40,7 @@ pub mod projection;
 pub mod proposal;
 pub mod query;
 pub mod registers;
+pub mod reserve;
 pub mod revision;
 pub mod scavenge;
 pub mod share;

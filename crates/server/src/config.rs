@@ -447,8 +447,8 @@ options! {
     projections_memory_bytes: u64 = 1_024 * MIB,
 
     /// The free space, in bytes, on the data disk below which this node rejects appends while it is
-    /// the leader. Reads and subscriptions continue. Streams can still be deleted and truncated
-    /// until half of the reserve is used.
+    /// the leader. Reads and subscriptions continue. Whatever takes access away or frees space
+    /// still works.
     disk_reserve_bytes: u64 = 1024 * MIB,
 
     /// The percentage by which background work may raise the latency of appends and short reads on

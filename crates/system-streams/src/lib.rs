@@ -51,6 +51,9 @@ pub struct SystemStream {
     /// True if each append by a caller is recorded in the audit trail. Deletions and changes of
     /// metadata are recorded for every stream.
     pub audited: bool,
+    /// True if the streams can be written on a nearly full disk, because that is needed to take access
+    /// away, to free space, or to keep a record of either.
+    pub writable_when_full: bool,
     /// The events that the streams keep.
     pub retention: Retention,
 }
@@ -65,7 +68,7 @@ pub enum NamePattern {
 }
 
 /// The feature to which a system stream belongs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum StreamKind {
     /// The whole log.
     Log,
@@ -175,6 +178,9 @@ mod rows {
 
     const AUDITED: bool = true;
     const NOT_AUDITED: bool = false;
+    /// On a nearly full disk.
+    const OPEN: bool = true;
+    const CLOSED: bool = false;
     const WORKERS: Writers = Writers::Group(CONNECTOR_WORKERS);
     /// Only the latest event counts. A restore to an earlier point in time needs one of the others.
     const VERSIONS: Retention = Last(20);
@@ -182,52 +188,53 @@ mod rows {
     const SESSIONS: Retention = UntilEnded(13 * 60 * 60);
 
     pub(crate) const TABLE: [SystemStream; 39] = [
-        row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
-        row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
-        row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
-        row(Prefix(CORRELATION),          StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
-        row(Prefix(TAG),                  StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
-        row(Exact(STREAMS),               StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
-        row(Prefix(INDEX_FILTER),         StreamKind::Index,                Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
-        row(Prefix(AT),                   StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
-        row(Prefix(LOAD),                 StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
-        row(Prefix(SNAPSHOT),             StreamKind::Snapshot,             Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED, Operator),
-        row(Exact(SETTINGS),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     Operator),
-        row(Exact(POLICIES),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     Operator),
-        row(Exact(CONVENTIONS),           StreamKind::Conventions,          Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Permanent),
-        row(Exact(PROVIDERS),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED, VERSIONS),
-        row(Prefix(IDENTITY),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED, VERSIONS),
-        row(Prefix(ACCOUNT),              StreamKind::Account,              Readers::Admins,        Writers::Admins,    Credentials, AUDITED,     VERSIONS),
-        row(Exact(ACCOUNTS),              StreamKind::Account,              Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     Operator),
-        row(Prefix(SESSION),              StreamKind::Session,              Readers::Admins,        Writers::Server,    Credentials, NOT_AUDITED, SESSIONS),
-        row(Exact(AUDIT),                 StreamKind::Audit,                Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Metadata),
-        row(Exact(BACKUPS),               StreamKind::Backup,               Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Operator),
-        row(Exact(RECOVERIES),            StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Operator),
-        row(Exact(CLUSTER_VERSION),       StreamKind::Cluster,              Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED, Permanent),
-        row(Exact(SCAVENGES),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Last(60)),
-        row(Prefix(SCAVENGE),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Like(SCAVENGES)),
-        row(Exact(REDACTIONS),            StreamKind::Redactions,           Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED, Permanent),
-        row(Exact(ERASURES),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, Permanent),
-        row(Prefix(ERASURE),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, Permanent),
-        row(Exact(SCRUBS),                StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, Permanent),
-        row(Exact(HOLDS),                 StreamKind::Holds,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, Permanent),
-        row(Exact(HALTS),                 StreamKind::Halts,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, Permanent),
-        row(Exact(GROUP_DEFINITIONS),     StreamKind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     Metadata),
-        row(Prefix(GROUP),                StreamKind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     LastUnlessParked(2)),
-        row(Exact(PROJECTION_REGISTRY),   StreamKind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, Permanent),
-        row(Prefix(PROJECTION),           StreamKind::Projection,           Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     Operator),
-        row(Exact(CONNECTOR_DEFINITIONS), StreamKind::ConnectorDefinitions, Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     VERSIONS),
-        row(Exact(CONNECTOR_OWNERS),      StreamKind::Connector,            Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     Operator),
-        row(Prefix(CONNECTOR),            StreamKind::Connector,            Readers::Acl,           WORKERS,            Ordinary,    NOT_AUDITED, LastUnlessParked(20)),
-        row(Prefix(IN_MEMORY),            StreamKind::Reserved,             Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, Derived),
-        row(Exact(EPOCHS),                StreamKind::Reserved,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED,     Operator),
+        row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(CORRELATION),          StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(TAG),                  StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Exact(STREAMS),               StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(INDEX_FILTER),         StreamKind::Index,                Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(AT),                   StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(LOAD),                 StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(SNAPSHOT),             StreamKind::Snapshot,             Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED, CLOSED, Operator),
+        row(Exact(SETTINGS),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Operator),
+        row(Exact(POLICIES),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Operator),
+        row(Exact(CONVENTIONS),           StreamKind::Conventions,          Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Permanent),
+        row(Exact(PROVIDERS),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED, OPEN,   VERSIONS),
+        row(Prefix(IDENTITY),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED, OPEN,   VERSIONS),
+        row(Prefix(ACCOUNT),              StreamKind::Account,              Readers::Admins,        Writers::Admins,    Credentials, AUDITED,     OPEN,   VERSIONS),
+        row(Exact(ACCOUNTS),              StreamKind::Account,              Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Operator),
+        row(Prefix(SESSION),              StreamKind::Session,              Readers::Admins,        Writers::Server,    Credentials, NOT_AUDITED, OPEN,   SESSIONS),
+        row(Exact(AUDIT),                 StreamKind::Audit,                Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     OPEN,   Metadata),
+        row(Exact(BACKUPS),               StreamKind::Backup,               Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     OPEN,   Operator),
+        row(Exact(RECOVERIES),            StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     OPEN,   Operator),
+        row(Exact(CLUSTER_VERSION),       StreamKind::Cluster,              Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Permanent),
+        row(Exact(SCAVENGES),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Last(60)),
+        row(Prefix(SCAVENGE),             StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Like(SCAVENGES)),
+        row(Exact(REDACTIONS),            StreamKind::Redactions,           Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Permanent),
+        row(Exact(ERASURES),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
+        row(Prefix(ERASURE),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
+        row(Exact(SCRUBS),                StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
+        row(Exact(HOLDS),                 StreamKind::Holds,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
+        row(Exact(HALTS),                 StreamKind::Halts,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
+        row(Exact(GROUP_DEFINITIONS),     StreamKind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Metadata),
+        row(Prefix(GROUP),                StreamKind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     CLOSED, LastUnlessParked(2)),
+        row(Exact(PROJECTION_REGISTRY),   StreamKind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Permanent),
+        row(Prefix(PROJECTION),           StreamKind::Projection,           Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Operator),
+        row(Exact(CONNECTOR_DEFINITIONS), StreamKind::ConnectorDefinitions, Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   VERSIONS),
+        row(Exact(CONNECTOR_OWNERS),      StreamKind::Connector,            Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Operator),
+        row(Prefix(CONNECTOR),            StreamKind::Connector,            Readers::Acl,           WORKERS,            Ordinary,    NOT_AUDITED, OPEN,   LastUnlessParked(20)),
+        row(Prefix(IN_MEMORY),            StreamKind::Reserved,             Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Exact(EPOCHS),                StreamKind::Reserved,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Operator),
     ];
 
     pub(crate) const UNLISTED: SystemStream =
-        row(Prefix("$"),                  StreamKind::Unlisted,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED,     Operator);
+        row(Prefix("$"),                  StreamKind::Unlisted,             Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Operator);
 
-    const fn row(pattern: NamePattern, kind: StreamKind, readers: Readers, writers: Writers, sensitivity: Sensitivity, audited: bool, retention: Retention) -> SystemStream {
-        SystemStream { pattern, kind, readers, writers, sensitivity, audited, retention }
+    #[allow(clippy::too_many_arguments, reason = "one for each column")]
+    const fn row(pattern: NamePattern, kind: StreamKind, readers: Readers, writers: Writers, sensitivity: Sensitivity, audited: bool, writable_when_full: bool, retention: Retention) -> SystemStream {
+        SystemStream { pattern, kind, readers, writers, sensitivity, audited, writable_when_full, retention }
     }
 }
 
@@ -321,6 +328,14 @@ mod tests {
     fn no_row_is_hidden_by_an_earlier_one() {
         for row in TABLE {
             assert_eq!(SystemStream::of(row.pattern.as_str()), Some(row));
+        }
+    }
+
+    #[test]
+    fn access_can_be_taken_away_on_a_nearly_full_disk() {
+        for row in TABLE {
+            let decides_access = row.sensitivity != Sensitivity::Ordinary;
+            assert!(row.writable_when_full || !decides_access, "{row:?}");
         }
     }
 

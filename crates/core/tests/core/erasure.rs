@@ -9,6 +9,7 @@ use annals_core::erasure::{
     Rejection, Request, SNAPSHOT_PAUSE_SECONDS, Scope, Started, Subject,
 };
 use annals_core::projection::{self, Id, Mode, Name, Registry, Step};
+use annals_core::reserve::ReserveUse;
 use annals_core::scavenge::Facts;
 use annals_core::system_streams::names;
 use annals_core::{
@@ -694,7 +695,7 @@ fn commands_are_decoded_as_they_were_encoded_and_count_as_housekeeping() {
             "an upper bound"
         );
         assert!(Proposal::is_housekeeping(&encoded), "{proposal:?}");
-        assert!(proposal.command.can_free_space(), "{proposal:?}");
+        assert_eq!(proposal.reserve_use(), ReserveUse::Unlimited);
         for len in 0..encoded.len() {
             assert!(Proposal::decode(encoded.slice(..len)).is_err());
         }

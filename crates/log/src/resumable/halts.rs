@@ -371,6 +371,9 @@ fn stream() -> StreamName {
 
 #[cfg(test)]
 mod tests {
+    use annals_core::Proposal;
+    use annals_core::reserve::ReserveUse;
+
     use super::*;
 
     fn change(halt: Option<Halt>) -> Change {
@@ -451,6 +454,7 @@ mod tests {
     fn work_can_be_halted_on_a_nearly_full_disk() {
         let event = change(Some(Halt::Crashed)).to_event();
         let command = Command::Append(Append::single(stream(), Expected::Any, vec![event]));
-        assert!(command.can_free_space());
+        let proposal = Proposal::of_node(command);
+        assert_ne!(proposal.reserve_use(), ReserveUse::Rejected);
     }
 }

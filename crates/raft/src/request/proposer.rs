@@ -80,18 +80,17 @@ pub(crate) struct Proposer {
 
 struct Waiting {
     command: Bytes,
-    kind: CommandKind,
     claimed: Arc<AtomicBool>,
     reply: oneshot::Sender<Result<Outcome, AppendError>>,
     _permit: OwnedSemaphorePermit,
 }
 
-/// The kind of a command, which decides whether it is rejected when disk space is low.
+/// The kind of a command, which decides whether it is rejected when too many commands wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommandKind {
     /// A client's command, which may add data.
     Append,
-    /// The cluster's own housekeeping, which is never rejected for lack of space.
+    /// The cluster's own housekeeping, which always waits for its turn.
     Housekeeping,
 }
 
@@ -203,7 +202,6 @@ impl Proposer {
         let claimed = Arc::new(AtomicBool::new(false));
         let waiting = Waiting {
             command,
-            kind,
             claimed: claimed.clone(),
             reply,
             _permit: permit,
@@ -326,7 +324,7 @@ impl<M: RaftStateMachine<TypeConfig>> Task<M> {
 
         // Claim the commands. One that is already claimed has timed out, and is dropped.
         for waiting in batch {
-            if waiting.kind == CommandKind::Append && !disk.takes(&waiting.command) {
+            if !disk.takes(&waiting.command) {
                 reject(waiting, AppendError::DiskFull { free: disk.free() });
             } else if !waiting.claimed.swap(true, Ordering::AcqRel) {
                 commands.push(waiting.command);
@@ -497,7 +495,6 @@ mod tests {
         for size in sizes {
             gathered.push(Waiting {
                 command: vec![0; size].into(),
-                kind: CommandKind::Append,
                 claimed: Arc::default(),
                 reply: oneshot::channel().0,
                 _permit: budget

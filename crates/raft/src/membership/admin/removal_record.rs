@@ -39,7 +39,6 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
         let log_index = self.metrics().last_log_index.unwrap_or(0);
         let command = Proposal::of_node(command_for(&removal, log_index)).encode();
 
-        // As housekeeping, it is accepted on a full disk, where a member may have to be replaced.
         let appended = self
             .proposer
             .append(command, CommandKind::Housekeeping, deadline);
