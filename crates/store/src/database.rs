@@ -495,8 +495,8 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
         blocks.set_partition_filters(true);
     }
     match column {
-        // Lookups often miss: for each new stream and each new partition.
-        Column::Heads | Column::Views => {
+        // Lookups often miss: for each new stream, each new partition, and most levels of a skip map.
+        Column::Heads | Column::Views | Column::Skips => {
             blocks.set_bloom_filter(10.0, false);
             blocks.set_optimize_filters_for_memory(true);
         }
@@ -545,7 +545,12 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
         // A changed value deletes an entry, and a select has to step over each deletion until it is
         // compacted. So a file is compacted early if half of it, or of any 10,000 keys, are deletions.
         Column::ViewIndexes => out.add_compact_on_deletion_collector_factory(10_000, 5_000, 0.5),
-        Column::Meta | Column::Heads | Column::Chain | Column::Times | Column::Views => {}
+        Column::Meta
+        | Column::Heads
+        | Column::Chain
+        | Column::Times
+        | Column::Views
+        | Column::Skips => {}
     }
     out
 }

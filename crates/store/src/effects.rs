@@ -590,6 +590,19 @@ impl<'s> Effects<'s> {
     }
 }
 
+impl Sealed {
+    /// Returns the stubs that these effects store, of earlier events and of their own.
+    pub(crate) fn all_stubs(&self) -> Vec<Record> {
+        let mut stubs = self.stubs.clone();
+        for record in &self.records {
+            if record.is_reclaimed() {
+                stubs.push(record.clone());
+            }
+        }
+        stubs
+    }
+}
+
 impl Lists {
     /// Replaces the stream names by copies. They are slices of the log entry, and would keep all of it
     /// in memory while its records are written.

@@ -17,6 +17,7 @@
 //! | `chain` | position | the chain hash there |
 //! | `times` | second since 1970 | position of the first event created in it |
 //! | `tags` | tag ‖ 0 ‖ position | empty, see [`crate::tags`] |
+//! | `skips` | map ‖ level ‖ word | 64 bits of a skip map, see [`crate::skips`] |
 //! | `views` | projection ‖ generation ‖ 1 ‖ partition | the view, see [`crate::views`] |
 //! | `views` | projection ‖ generation ‖ 2 ‖ partition | where a failed partition stands, stored like a view |
 //! | `view_indexes` | projection ‖ generation ‖ index ‖ values ‖ partition | empty, see [`crate::view_index`] |
@@ -42,10 +43,11 @@ pub(crate) enum Column {
     Views,
     ViewIndexes,
     Tags,
+    Skips,
 }
 
 impl Column {
-    pub(crate) const ALL: [Column; 9] = [
+    pub(crate) const ALL: [Column; 10] = [
         Column::Meta,
         Column::Records,
         Column::Heads,
@@ -55,6 +57,7 @@ impl Column {
         Column::Views,
         Column::ViewIndexes,
         Column::Tags,
+        Column::Skips,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -68,6 +71,7 @@ impl Column {
             Column::Views => "views",
             Column::ViewIndexes => "view_indexes",
             Column::Tags => "tags",
+            Column::Skips => "skips",
         }
     }
 }
@@ -175,6 +179,8 @@ pub enum Key {
     IndexEntry(Id, u32, u8, Bytes),
     /// The event at this position has this tag.
     Tagged(Bytes, Position),
+    /// A word of a skip map: the id of the map, the level, and the number of the word.
+    Skips(Bytes, u8, u64),
 }
 
 /// The kinds of values that belong to a generation.
@@ -209,6 +215,7 @@ impl Key {
             Key::View(..) | Key::FailedPartition(..) => Column::Views,
             Key::IndexEntry(..) => Column::ViewIndexes,
             Key::Tagged(..) => Column::Tags,
+            Key::Skips(..) => Column::Skips,
         }
     }
 
@@ -234,6 +241,7 @@ impl Key {
             Key::Run(list, last) => run(*list, *last).to_vec(),
             Key::Time(second) => number(*second).to_vec(),
             Key::Tagged(tag, position) => tagged(tag, *position),
+            Key::Skips(map, level, word) => [&map[..], &[*level][..], &number(*word)[..]].concat(),
             Key::View(projection, generation, partition) => {
                 view(*projection, *generation, partition)
             }
@@ -286,6 +294,15 @@ impl Key {
                 let position = Position::new(u64::from_be_bytes(*position));
                 Key::Tagged(Bytes::copy_from_slice(tag), position)
             }
+            Column::Skips => {
+                let (rest, word) = bytes.split_last_chunk()?;
+                let (level, map) = rest.split_last()?;
+                Key::Skips(
+                    Bytes::copy_from_slice(map),
+                    *level,
+                    u64::from_be_bytes(*word),
+                )
+            }
             Column::Views | Column::ViewIndexes => {
                 let (numbers, rest) = bytes.split_at_checked(GENERATION_PREFIX_LEN)?;
                 let number = |bytes: &[u8]| Some(u32::from_be_bytes(bytes.try_into().ok()?));
@@ -337,6 +354,9 @@ impl fmt::Display for Key {
             Key::Tagged(tag, position) => {
                 let tag = String::from_utf8_lossy(tag);
                 write!(f, "the entry of tag {tag:?} for position {position}")
+            }
+            Key::Skips(map, level, word) => {
+                write!(f, "word {word} in level {level} of the skip map {map:?}")
             }
             Key::Projections => f.write_str("the list of projections"),
             Key::Projection(id) => write!(f, "projection {id}"),

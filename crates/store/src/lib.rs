@@ -7,7 +7,7 @@
 //! `heads`, [`views`], `view_index`, `applied_state`) and its storage (`delta`, `database`, `directory`, `state`,
 //! `open`); writing (`effects`, `idempotency_window`, `saved_ids`, `apply`, [`catch_up`]) and
 //! removing data ([`reclaim`], `scrub`, `table`); reading (`recent`, [`read`], `stream_snapshot`, `moments`,
-//! [`index`], `streams`, `scanning`, `list_watch`, [`select`]); and checking a directory offline
+//! [`index`], `skips`, `streams`, `scanning`, `list_watch`, [`select`]); and checking a directory offline
 //! ([`verify`], [`search`]).
 //!
 //! # Invariants
@@ -61,6 +61,7 @@ mod scanning;
 mod scrub;
 pub mod search;
 pub mod select;
+mod skips;
 mod state;
 pub mod statistics;
 pub mod store;
@@ -91,6 +92,7 @@ pub use resent::Resent;
 pub use reserved_keys::{InvalidMetadata, check_reserved_keys};
 pub use scrub::{Scrub, ScrubError, ScrubObstacle, ScrubStep};
 pub use select::{Row, SelectError, SelectPage, SelectSummary, Selection};
+pub use skips::ListName;
 pub use statistics::{ColumnStatistics, Statistics};
 pub use store::{Durable, Mark, Store};
 pub use stream_snapshot::StreamSnapshot;

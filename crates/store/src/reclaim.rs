@@ -24,7 +24,9 @@ use uuid::Uuid;
 use crate::database::{Reach, reading};
 use crate::error::Error;
 use crate::keys::{self, Column, Key};
+use crate::read::Direction;
 use crate::record::{Corruption, Header};
+use crate::skips::map::{MapId, SkipMap};
 use crate::state::State;
 
 /// The limit of one search for events that are gone.
@@ -78,6 +80,9 @@ const STRETCH_BYTES: u64 = 128 * 1024 * 1024;
 
 /// Bytes read ahead while looking for what is gone. Steps are small where much is.
 const LOOK_AHEAD: usize = 256 * 1024;
+
+/// From this many adjacent stubs on, a seek is cheaper than reading them.
+const SEEK_DISTANCE_MIN: u64 = 64;
 
 /// The scavenge whose range is being compacted, and the position up to which that is done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,6 +150,7 @@ impl State {
             positions: Vec::new(),
         };
         let holds = self.holds()?;
+        let mut stubs = SkipMap::new(&self.database, &MapId::Log);
         let mut looked_at = 0;
         let mut bytes = 0;
         while step.through < point && looked_at < limit.records && bytes < limit.bytes {
@@ -189,6 +195,16 @@ impl State {
                 }
             }
             step.through = at;
+
+            // Pass the stubs of earlier scavenges without reading them.
+            if header.is_reclaimed {
+                let next = stubs.skip(at.get(), Direction::Forward)?;
+                if next - at.get() >= SEEK_DISTANCE_MIN {
+                    step.through = Position::new(next - 1).min(point);
+                    records.seek(keys::number(next));
+                    continue;
+                }
+            }
             records.next();
         }
         Ok(Gone { step, bytes })

@@ -229,7 +229,13 @@ impl State {
     /// The records are written first. Then everything that refers to them becomes visible at once,
     /// together with the applied state, which limits how far readers may read.
     pub(crate) fn commit(&self, sealed: Sealed, mark: Option<Mark>) -> Result<(), Error> {
+        let stubs = sealed.all_stubs();
         self.publish(sealed, mark, Reach::Disk)?;
+        if !stubs.is_empty() {
+            let skips = self.skips_of(stubs)?;
+            self.newest.write().unflushed += skips.size_in_bytes();
+            self.database.write(skips)?;
+        }
         match self.due() {
             Due::Flush => self.begin_flush(),
             Due::All => self.settle(),

@@ -4,13 +4,14 @@
 //! Memory is bounded by caches, whatever the store's size: streams and indexes
 //! are followed through their lists on disk, never collected.
 //!
-//! Four passes, which together leave nothing out:
+//! Five passes, which together leave nothing out:
 //!
 //! - [`lists`]: every head can be read and its runs number its entries densely
 //!   and at ascending positions; no run belongs to no list.
 //! - [`events`]: every record is intact, at its position, and has an entry at the right place in
 //!   its stream and in each index that it belongs to; the chain hash is computed again.
 //!   Each of its tags has a key, and there are no other keys ([`tags`]).
+//! - [`skips`]: readers skip only stubs.
 //! - [`views`]: every view of a projection is intact, and belongs to a generation whose checkpoint
 //!   is not before it.
 //! - [`view_indexes`]: the index entries of projections are exactly those that the states call for.
@@ -21,6 +22,7 @@
 
 mod events;
 mod lists;
+mod skips;
 mod tags;
 mod view_indexes;
 mod views;
@@ -181,6 +183,7 @@ pub fn verify(
     }
     let lists = lists::verify(&database, &applied.totals, problems, audience);
     events::verify(&database, &applied.totals, &lists, problems, audience)?;
+    skips::verify(&database, applied.totals.tail, problems);
     views::verify(&database, &applied, problems, audience);
     view_indexes::verify(&database, problems, audience);
     Ok(VerifyReport::of(&applied, lists.streams))

@@ -27,7 +27,7 @@ use uuid::Uuid;
 use crate::common;
 use crate::common::{Reference, assert_store_is, mark, proposals, raise_to_newest};
 
-const COLUMNS: [&str; 9] = [
+const COLUMNS: [&str; 10] = [
     "meta",
     "records",
     "heads",
@@ -37,6 +37,7 @@ const COLUMNS: [&str; 9] = [
     "views",
     "view_indexes",
     "tags",
+    "skips",
 ];
 
 fn golden(name: &str) -> PathBuf {

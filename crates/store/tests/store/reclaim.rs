@@ -1,13 +1,15 @@
 //! Reclaiming: what goes, what stays, and that all stores come to the same.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use annals_core::scavenge::Phase;
+use annals_core::tag::Tag;
 use annals_core::{
     Batch, Command, Expected, Housekeeping, Outcome, Position, Revision, StreamName, Timestamp,
 };
 use annals_store::verify::{Audience, Problems, verify};
-use annals_store::{CatchUp, Direction, PageLimit, Record, ScanLimit, Store};
+use annals_store::{CatchUp, Direction, IndexName, ListName, PageLimit, Record, ScanLimit, Store};
 use bytes::Bytes;
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -146,6 +148,81 @@ impl Run {
                 );
             }
         }
+        assert_skips(&self.store);
+    }
+}
+
+/// Asserts that readers skip exactly the stubs that they are not shown, except the first entry of a list.
+fn assert_skips(store: &Store) {
+    let log = records(store);
+    let mut streams: BTreeMap<String, Vec<&Record>> = BTreeMap::new();
+    let mut tags: BTreeMap<&str, Vec<&Record>> = BTreeMap::new();
+    for record in &log {
+        if record.revision() != Revision::TOMBSTONE {
+            let stream = record.stream().to_owned();
+            streams.entry(stream).or_default().push(record);
+        }
+        for tag in record.tags() {
+            tags.entry(tag).or_default().push(record);
+        }
+    }
+
+    // `shown` has the positions of the entries that are not skipped.
+    let check = |list: ListName<'_>, shown: Vec<Position>| {
+        // In a long log, a sample of the starts is enough.
+        for from in log
+            .iter()
+            .map(Record::position)
+            .step_by(1 + log.len() / 100)
+        {
+            let next = |direction| {
+                store
+                    .next_unskipped(list, from, direction)
+                    .expect("readable")
+            };
+            let after = shown.iter().copied().find(|at| *at >= from);
+            let before = shown.iter().copied().rfind(|at| *at <= from);
+            assert_eq!(next(Direction::Forward), after, "{list:?} from {from}");
+            assert_eq!(next(Direction::Backward), before, "{list:?} from {from}");
+        }
+    };
+    let unskipped = |entries: &[&Record], reports_deletions: bool| {
+        let mut shown = Vec::new();
+        for record in entries {
+            let is_deletion = reports_deletions && record.deleted_stream().is_some();
+            if shown.is_empty() || !record.is_reclaimed() || is_deletion {
+                shown.push(record.position());
+            }
+        }
+        shown
+    };
+    let whole = log.iter().filter(|record| !record.is_reclaimed());
+    check(ListName::Log, whole.map(Record::position).collect());
+    for (stream, entries) in &streams {
+        if entries.iter().any(|record| record.is_reclaimed()) {
+            check(ListName::Stream(&name(stream)), unskipped(entries, false));
+        }
+    }
+    for (tag, entries) in &tags {
+        let tag = Tag::new(*tag).expect("a tag");
+        check(ListName::Tag(&tag), unskipped(entries, false));
+    }
+    for (index, reports_deletions) in [
+        ("$ce-a", true),
+        ("$et-$deleted", true),
+        ("$et-One", false),
+        ("$et-$metadata", false),
+        ("$bc-x", false),
+        ("$streams", false),
+    ] {
+        let index = IndexName::parse(&name(index)).expect("an index");
+        let links = store.read_index(&index, 0, Direction::Forward, ALL);
+        let links = links.expect("readable");
+        let entries: Vec<&Record> = links.iter().map(|link| &link.record).collect();
+        check(
+            ListName::Index(&index),
+            unskipped(&entries, reports_deletions),
+        );
     }
 }
 
@@ -238,6 +315,7 @@ proptest! {
             prop_assert_eq!(follower.registers().scavenge, leader.registers().scavenge);
             drop(follower);
             let follower = Store::open(data.path(), small()).expect("opens again");
+            assert_skips(&follower);
             assert_equal(&follower, &leader);
             prop_assert_eq!(follower.registers().scavenge, leader.registers().scavenge);
         }
@@ -326,6 +404,26 @@ fn a_deleted_stream_is_reclaimed_at_once_and_its_revisions_continue() {
     );
     drop((run, store));
     assert_intact(data.path());
+}
+
+#[test]
+fn a_scavenge_does_not_read_the_stubs_of_an_earlier_one() {
+    let (_data, store) = store();
+    let mut run = Run::new(store.clone());
+    run.apply(filler("a-1", 1, 500));
+    run.command(Command::Tombstone {
+        stream: name("a-1"),
+        expected: Expected::Any,
+    });
+    run.scavenge(1);
+    run.start(2);
+    assert!(run.step(2));
+    let scavenge = store.registers().scavenge.expect("it runs");
+    assert_eq!(
+        scavenge.cursor,
+        Position::new(501),
+        "a stub and the tombstone"
+    );
 }
 
 #[test]

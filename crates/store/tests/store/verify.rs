@@ -348,6 +348,20 @@ fn a_log_that_ends_too_early_is_found() {
 }
 
 #[test]
+fn a_skip_map_that_hides_an_event_is_found() {
+    let data = written();
+    // The first word of level 0 in the map of the log.
+    let key = b"a\0\0\0\0\0\0\0\0\0";
+    change(data.path(), "skips", key, |_| {
+        Some(2u64.to_le_bytes().to_vec())
+    });
+    finds(
+        &data,
+        &["hides the event at position 1, which was not reclaimed"],
+    );
+}
+
+#[test]
 fn a_chain_hash_that_differs_is_found() {
     let data = written();
     change(data.path(), "chain", &1_000u64.to_be_bytes(), add(3, 1));
