@@ -520,6 +520,11 @@ impl Sink for Collector<'_> {
         }
     }
 
+    fn may_skip_stubs_after(&self, stub: Position) -> bool {
+        // Only the first missing event is reported. Until it is found, any stub may be that event.
+        self.first_missing.is_some_and(|first| first <= stub)
+    }
+
     fn hidden(&mut self, first: Position) {
         self.record_missing(first);
     }

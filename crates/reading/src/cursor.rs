@@ -13,6 +13,7 @@ mod begin;
 mod matching;
 mod missing;
 mod scan;
+mod skip;
 mod union;
 
 use annals_core::{Position, Revision, State, StreamName};
@@ -49,6 +50,8 @@ pub struct Cursor {
     snapshot: Option<Box<LoadedSnapshot>>,
     /// The end of a subscription's list when its last page was read, exclusive. `None` before that.
     known_end: Option<u64>,
+    /// The most entries of the next range, shortly after a jump over stubs.
+    short_range: Option<u16>,
 }
 
 /// A snapshot of the stream that is read.
@@ -434,7 +437,11 @@ impl Cursor {
             } else {
                 self.left
             };
+            let wanted = wanted.min(self.short_range.map_or(u64::MAX, u64::from));
             let (count, taken) = self.read_range(page, from, wanted)?;
+            if taken == Taken::Whole {
+                self.skip_stubs(page)?;
+            }
             examined += count;
             at_end = taken == Taken::Beyond;
             if at_end || count == 0 || (page.events() > 0 && !self.has_short_ranges()) {
@@ -572,6 +579,7 @@ impl Cursor {
     /// True if a page mostly takes several ranges.
     fn has_short_ranges(&self) -> bool {
         self.is_selective()
+            || self.short_range.is_some()
             || matches!(
                 self.list,
                 List::Merged { .. } | List::Union(_) | List::Matching(_)
@@ -651,7 +659,7 @@ impl Cursor {
                 }
                 Ok((records.len(), taken))
             }
-            List::Union(_) => self.read_union(page, from),
+            List::Union(_) => self.read_union(page, from, wanted),
             List::Matching(_) => self.read_matching(page, from, wanted),
         }
     }
@@ -695,6 +703,7 @@ impl Cursor {
             if !self.bounds.include(number) || page.is_too_new(record) {
                 return Ok(Taken::Beyond);
             }
+            page.count_entry();
             if record.is_reclaimed() && !self.shows_stub(record) {
                 page.reclaimed(record);
             } else if self.show(page, number, record)? {

@@ -5,7 +5,7 @@
 
 use annals_core::{Position, Revision, StreamName, Timestamp};
 use annals_store::index::DELETIONS;
-use annals_store::{Direction, IndexName, ListWatch, PageLimit, Record, Store};
+use annals_store::{Direction, IndexName, ListName, ListWatch, PageLimit, Record, Store};
 
 use crate::Error;
 use crate::start::{before, number_from};
@@ -33,6 +33,13 @@ impl Part {
         match IndexName::parse(&list) {
             Some(index) => Part::Index(index),
             None => Part::Stream(list),
+        }
+    }
+
+    pub(crate) fn name(&self) -> ListName<'_> {
+        match self {
+            Part::Stream(name) => ListName::Stream(name),
+            Part::Index(index) => ListName::Index(index),
         }
     }
 

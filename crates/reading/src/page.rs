@@ -45,6 +45,11 @@ pub trait Sink {
     /// Records that the cursor passes over the stub of an event that a scavenge has reclaimed.
     fn reclaimed(&mut self, _stub: &Record) {}
 
+    /// True if the cursor may pass the stubs that follow the one at this position without reporting them.
+    fn may_skip_stubs_after(&self, _stub: Position) -> bool {
+        true
+    }
+
     /// Records that a stream of a merged source hides events: by truncation, age or deletion. The
     /// first of them is at this position, which may be after the end of the page.
     fn hidden(&mut self, _first: Position) {}
@@ -84,7 +89,19 @@ pub struct Page<'a, S> {
     limit: PageLimit,
     examined_max: usize,
     events: usize,
+    tally: Tally,
     sink: S,
+}
+
+/// What a cursor has met in a range of entries.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Tally {
+    /// All entries, stubs included.
+    pub(crate) entries: usize,
+    /// The stubs that were not shown.
+    pub(crate) stubs: usize,
+    /// The position of the last of these.
+    pub(crate) last_stub: Option<Position>,
 }
 
 impl<'a, S: Sink> Page<'a, S> {
@@ -107,6 +124,7 @@ impl<'a, S: Sink> Page<'a, S> {
             limit,
             examined_max: EXAMINED_MAX,
             events: 0,
+            tally: Tally::default(),
             sink,
         }
     }
@@ -203,7 +221,24 @@ impl<'a, S: Sink> Page<'a, S> {
 
     /// Notifies the sink of a reclaimed event.
     pub(crate) fn reclaimed(&mut self, stub: &Record) {
+        self.tally.stubs += 1;
+        self.tally.last_stub = Some(stub.position());
         self.sink.reclaimed(stub);
+    }
+
+    /// Counts an entry that the cursor processes.
+    pub(crate) fn count_entry(&mut self) {
+        self.tally.entries += 1;
+    }
+
+    /// Returns what the cursor has met since the last call.
+    pub(crate) fn take_tally(&mut self) -> Tally {
+        std::mem::take(&mut self.tally)
+    }
+
+    /// See [`Sink::may_skip_stubs_after`].
+    pub(crate) fn may_skip_stubs_after(&self, stub: Position) -> bool {
+        self.sink.may_skip_stubs_after(stub)
     }
 
     /// Notifies the sink of hidden events.

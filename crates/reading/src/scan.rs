@@ -158,7 +158,8 @@ impl Scan {
         self.progress.examined
     }
 
-    /// Returns how many of the examined entries were events that a scavenge has removed.
+    /// Returns how many of the examined entries were events that a scavenge has removed. It grows in
+    /// every step that passes such events, but most of a long range of them is not examined.
     pub fn scavenged(&self) -> u64 {
         self.progress.stubs
     }

@@ -180,6 +180,7 @@ impl Cursor {
             progress: None,
             snapshot: None,
             known_end: None,
+            short_range: None,
         };
         Ok(cursor.within_bounds(bounds))
     }
@@ -280,6 +281,7 @@ impl Cursor {
             progress: None,
             snapshot: None,
             known_end: None,
+            short_range: None,
         }
     }
 
@@ -409,6 +411,7 @@ impl Cursor {
             progress,
             snapshot: None,
             known_end: None,
+            short_range: None,
         })
     }
 }

@@ -21,7 +21,7 @@ const WATCHES_MAX: usize = 64;
 /// The events that match a query, up to some position.
 #[derive(Clone, Debug)]
 pub(super) struct Matching {
-    query: Arc<Query>,
+    pub(super) query: Arc<Query>,
     form: Form,
     /// No entry is after this position.
     pub(super) tail: Position,

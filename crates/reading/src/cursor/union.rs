@@ -14,8 +14,9 @@ use std::ops::Range;
 use annals_core::query::Query;
 use annals_core::tag::Tag;
 use annals_core::{Position, StreamName};
-use annals_store::{Direction, Store};
+use annals_store::{Direction, ListName, Store};
 
+use super::skip::distance_in;
 use super::{Cursor, List, Taken, up_to_failure};
 use crate::merged::Part;
 use crate::span::Bounds;
@@ -80,6 +81,33 @@ impl Slice {
             },
             Slice::Tagged { tag, .. } => tag.stream(),
         }
+    }
+
+    /// Removes the stubs from the end at which a read starts, but not the last entry. The slice must not be
+    /// empty.
+    fn skip_stubs(&mut self, store: &Store, direction: Direction) -> Result<(), Error> {
+        let first_of = |range: &Range<u64>| match direction {
+            Direction::Forward => range.start,
+            Direction::Backward => range.end - 1,
+        };
+        let (distance, range) = match self {
+            Slice::Numbered { list, numbers } => {
+                let from = first_of(numbers);
+                let next = store.skip_stubs(list.name(), from, direction)?;
+                (next.abs_diff(from), numbers)
+            }
+            Slice::Tagged { tag, positions, .. } => {
+                let from = first_of(positions);
+                let distance = distance_in(store, ListName::Tag(tag), from, direction)?;
+                (distance, positions)
+            }
+        };
+        let distance = distance.min(range.end - range.start - 1);
+        match direction {
+            Direction::Forward => range.start += distance,
+            Direction::Backward => range.end -= distance,
+        }
+        Ok(())
     }
 
     /// Removes at most `count` entries from the end at which a read starts, and returns their
@@ -190,15 +218,28 @@ impl Union {
         )
     }
 
-    /// Returns at most `count` positions from `next` on, and at least one if any remains.
+    /// Skips the stubs that come next in each list whose buffer a cursor at `next` has passed.
+    pub(super) fn skip_stubs(&mut self, store: &Store, next: u64) -> Result<(), Error> {
+        for input in &mut self.inputs {
+            let is_passed = input.passed(self.direction, next) == input.buffer.len();
+            if is_passed && input.unfetched.entries() > 0 {
+                input.unfetched.skip_stubs(store, self.direction)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns at most `count` positions from `next` on, and at least one if any remains. It fetches about
+    /// `wanted` new ones.
     fn positions(
         &mut self,
         store: &Store,
         next: u64,
         count: usize,
+        wanted: usize,
     ) -> Result<Vec<Position>, Error> {
         let direction = self.direction;
-        let fetched = FETCHED_MIN.max(count / self.inputs.len().max(1));
+        let fetched = FETCHED_MIN.max(wanted / self.inputs.len().max(1));
 
         // Drop what the cursor has passed, and refill the buffers that are empty then.
         for input in &mut self.inputs {
@@ -256,6 +297,7 @@ impl Cursor {
             progress: None,
             snapshot: None,
             known_end: None,
+            short_range: None,
         }
     }
 
@@ -264,13 +306,16 @@ impl Cursor {
         &mut self,
         page: &mut Page<'_, S>,
         from: u64,
+        wanted: u64,
     ) -> Result<(usize, Taken), S::Error> {
         let List::Union(union) = &mut self.list else {
             unreachable!("the caller has matched on the list");
         };
         let store = page.store;
         let limit = page.remaining();
-        let positions = union.positions(store, from, limit.records.max(1))?;
+        let count = limit.records.max(1);
+        let wanted = page.limit(wanted).records.min(count);
+        let positions = union.positions(store, from, count, wanted)?;
         let records = up_to_failure(limit, |limit| store.records_at(&positions, limit))?;
         let entries = records
             .iter()
