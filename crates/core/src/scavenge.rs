@@ -128,7 +128,7 @@ pub struct Answer {
 pub struct Parent {
     /// Its head.
     pub head: Head,
-    /// The position of the first event that it shows; `None` if it has no such event.
+    /// The position of its first event that is neither truncated nor expired; `None` if it has none.
     pub first: Option<Position>,
 }
 
@@ -380,7 +380,7 @@ pub(crate) fn decide_reclaim<H: Heads>(heads: &H, step: &Reclaim) -> Result<Deci
         let head = heads.head(&event.stream)?;
         let parent = snapshot::parent(&event.stream);
         let parent = parent
-            .map(|parent| self::parent(heads, &parent))
+            .map(|parent| self::parent(heads, &parent, scavenge.started))
             .transpose()?;
         if is_gone(*position, &event, &head, parent.as_ref(), scavenge.started) {
             scavenge.events += 1;
@@ -467,11 +467,29 @@ fn is_protected<H: Heads>(heads: &H, holds: &Holds, event: &Facts) -> bool {
             .is_defined_by(&event.stream, event.revision)
 }
 
-fn parent<H: Heads>(heads: &H, stream: &StreamName) -> Result<Parent, H::Error> {
+/// Returns a stream as its snapshots depend on it at a point in time.
+fn parent<H: Heads>(heads: &H, stream: &StreamName, now: Timestamp) -> Result<Parent, H::Error> {
     let head = heads.head(stream)?;
-    let first = heads
-        .event_at(stream, head.first_visible())?
-        .map(|(_, position)| position);
+    let position_of = |revision: u64| -> Result<Option<Position>, H::Error> {
+        let event = heads.event_at(stream, Revision::saturating(revision))?;
+        Ok(event.map(|(_, position)| position))
+    };
+
+    // Timestamps never decrease along a stream, so a binary search finds the first event that has not expired.
+    let mut low = head.first_visible().get();
+    let mut high = Revision::after(head.last).get();
+    if let Some(seconds) = head.metadata.max_age_seconds {
+        while low < high {
+            let middle = low + (high - low) / 2;
+            let at = position_of(middle)?.expect("revisions are dense");
+            if heads.event(at)?.created < now.minus_seconds(seconds) {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+    }
+    let first = position_of(low)?;
     Ok(Parent { head, first })
 }
 

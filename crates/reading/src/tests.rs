@@ -820,6 +820,43 @@ fn a_snapshot_is_not_used_across_events_that_are_gone() {
 }
 
 #[test]
+fn a_snapshot_expires_with_the_last_event_before_it() {
+    let (store, _directory) = store_to_load(4);
+    save(&store, 3);
+    let snapshot = store.tail();
+    let snapshots = || {
+        let source = stream("$snapshot-s@a");
+        let mut cursor = Cursor::counted(&store, source, Direction::Forward, 9).expect("begun");
+        read_all(&mut cursor, &store)
+    };
+
+    // The events were written in the first tick of 1970. Readers use their own clock, unlike a scavenge.
+    write(&store, "$$a", "", r#"{"$maxAge":60}"#);
+    assert!(snapshots().is_empty());
+    scavenge(&store);
+    write(&store, "$$a", "", "{}");
+    assert_eq!(snapshots(), [snapshot.get()], "nothing had expired for it");
+    write(&store, "$$a", "", r#"{"$maxAge":60}"#);
+
+    // A later event does not keep the snapshot.
+    let event = event_with(1, String::new(), "{}".to_owned());
+    let append = Append::single(name("a"), Expected::Any, vec![event]);
+    let batch = Batch {
+        stamped: Timestamp::from_ticks(100 * Timestamp::TICKS_PER_SECOND),
+        proposals: vec![proposal(Command::Append(append))],
+    };
+    let mark = Mark {
+        index: store.mark().expect("entries were applied").index + 1,
+        opaque: Bytes::new(),
+    };
+    store.apply(mark, Some(batch)).expect("applied");
+    let later = store.tail();
+    scavenge(&store);
+    assert_eq!(store.record(snapshot).expect("read"), None);
+    assert!(store.record(later).expect("read").is_some());
+}
+
+#[test]
 fn a_node_that_catches_up_from_stubs_finds_the_same_furthest_snapshot() {
     let (store, _directory) = store_to_load(10);
     save(&store, 8);

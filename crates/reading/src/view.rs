@@ -16,7 +16,7 @@ pub fn view(store: &Store, stream: &StreamName, now: Timestamp) -> Result<Stream
         Some(described) => Some(store.head(&described)?),
         None => None,
     };
-    as_shown(store, view, described.as_ref())
+    as_shown(store, view, described.as_ref(), now)
 }
 
 /// Returns the same with the log position at which it was so.
@@ -28,7 +28,7 @@ pub(crate) fn view_as_of(
     let snapshot = store.snapshot(stream, now)?;
     Ok((
         snapshot.as_of,
-        as_shown(store, snapshot.view, snapshot.described.as_ref())?,
+        as_shown(store, snapshot.view, snapshot.described.as_ref(), now)?,
     ))
 }
 
@@ -52,9 +52,10 @@ fn as_shown(
     store: &Store,
     view: StreamView,
     described: Option<&Head>,
+    now: Timestamp,
 ) -> Result<StreamView, Error> {
     match view.stream.snapshot_of() {
-        Some(stream) => of_snapshots(store, view, &stream),
+        Some(stream) => of_snapshots(store, view, &stream, now),
         None => Ok(of_described(view, described)),
     }
 }
@@ -77,8 +78,9 @@ fn of_snapshots(
     store: &Store,
     mut view: StreamView,
     stream: &StreamName,
+    now: Timestamp,
 ) -> Result<StreamView, Error> {
-    let parent = store.parent(stream)?;
+    let parent = store.parent(store.view(stream, now)?)?;
     let State::Live(mut last) = view.state else {
         return Ok(view);
     };

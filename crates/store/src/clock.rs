@@ -148,20 +148,19 @@ impl Store {
     ) -> Result<Gone, Error> {
         let certain = self.certain_time()?;
         let last = self.locate(certain)?.position;
-        if certain >= scavenge.started || last <= scavenge.cursor {
+        if certain >= scavenge.started {
             return self.find_gone(scavenge, limit);
+        }
+        if last <= scavenge.cursor {
+            return self.state().find_gone(scavenge, certain, limit);
         }
 
         // The events up to `last` may precede a jump. Later ones follow it, so the log's time gives
         // their age.
         let cautious = Scavenge {
             started: certain,
+            point: last.min(scavenge.point),
             ..*scavenge
-        };
-        let records = usize::try_from(last.get() - scavenge.cursor.get()).unwrap_or(usize::MAX);
-        let limit = ScanLimit {
-            records: limit.records.min(records),
-            ..limit
         };
         self.find_gone(&cautious, limit)
     }

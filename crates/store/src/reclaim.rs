@@ -17,14 +17,14 @@ use std::collections::HashMap;
 use annals_core::erasure::{self, Holds};
 use annals_core::scavenge::{EVENTS_MAX, Facts, Parent, Reclaim, is_gone};
 use annals_core::system_streams::{self, StreamKind};
-use annals_core::{Head, Position, Scavenge, StreamName, snapshot};
+use annals_core::{Head, Position, Scavenge, StreamName, Timestamp, snapshot};
 use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
-use crate::database::{Reach, reading};
+use crate::database::reading;
 use crate::error::Error;
 use crate::keys::{self, Column, Key};
-use crate::read::Direction;
+use crate::read::{Direction, StreamView};
 use crate::record::{Corruption, Header};
 use crate::skips::map::{MapId, SkipMap};
 use crate::state::State;
@@ -124,8 +124,14 @@ pub(crate) fn authenticates(event: &Facts, head: &Head) -> bool {
 }
 
 impl State {
-    /// See [`crate::Store::find_gone`].
-    pub(crate) fn find_gone(&self, scavenge: &Scavenge, limit: ScanLimit) -> Result<Gone, Error> {
+    /// See [`crate::Store::find_gone`]. The events on which a snapshot depends are older than it, and may
+    /// precede a jump of the clock. So their age is judged at `certain`, which is not after the scavenge's start.
+    pub(crate) fn find_gone(
+        &self,
+        scavenge: &Scavenge,
+        certain: Timestamp,
+        limit: ScanLimit,
+    ) -> Result<Gone, Error> {
         let Scavenge {
             id,
             cursor,
@@ -172,7 +178,7 @@ impl State {
                 if !heads.contains_key(header.stream) {
                     let name = Bytes::copy_from_slice(header.stream);
                     let found = self
-                        .heads_of(&name)
+                        .heads_of(&name, certain)
                         .map_err(|error| error.unwrap_or_else(|| corrupt(INVALID_NAME)))?;
                     heads.insert(name, found);
                 }
@@ -221,33 +227,31 @@ impl State {
     }
 
     /// See [`crate::Store::parent`].
-    pub(crate) fn parent(&self, stream: &StreamName) -> Result<Parent, Error> {
-        let name = stream.as_str();
-        let Some(known) =
-            self.stream_head(name, &mut Vec::with_capacity(1 + name.len()), Reach::Disk)?
-        else {
-            return Ok(Parent {
-                head: Head::default(),
-                first: None,
-            });
-        };
-        let first = known.head.first_visible();
-        let exists = Some(first) <= known.head.last;
-        let first = exists
-            .then(|| self.position_of(known.list, first.get(), Reach::Disk))
-            .transpose()?;
+    pub(crate) fn parent(&self, view: StreamView) -> Result<Parent, Error> {
+        let first = self.first_shown(&view)?;
+        let mut position = None;
+        if Some(first) <= view.head.last {
+            position = self.position_at(&view.stream, first)?;
+        }
         Ok(Parent {
-            head: known.head,
-            first,
+            head: view.head,
+            first: position,
         })
     }
 
-    /// Returns a stream's name, head and parent. The error is `None` if the name is invalid.
-    fn heads_of(&self, name: &Bytes) -> Result<(StreamName, Head, Option<Parent>), Option<Error>> {
+    /// Returns a stream's name, head and parent at a point in time. The error is `None` if the name is invalid.
+    fn heads_of(
+        &self,
+        name: &Bytes,
+        now: Timestamp,
+    ) -> Result<(StreamName, Head, Option<Parent>), Option<Error>> {
         let stream = StreamName::from_utf8(name.clone()).map_err(|_| None)?;
         let head = self.head(stream.as_str())?;
-        let parent = snapshot::parent(&stream);
-        let parent = parent.map(|parent| self.parent(&parent)).transpose()?;
+        let mut parent = None;
+        if let Some(name) = snapshot::parent(&stream) {
+            let view = StreamView::new(&name, self.head(name.as_str())?, now);
+            parent = Some(self.parent(view)?);
+        }
         Ok((stream, head, parent))
     }
 

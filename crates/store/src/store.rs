@@ -425,7 +425,7 @@ impl Store {
     /// # Errors
     /// [`Error`].
     pub fn find_gone(&self, scavenge: &Scavenge, limit: ScanLimit) -> Result<Gone, Error> {
-        self.state().find_gone(scavenge, limit)
+        self.state().find_gone(scavenge, scavenge.started, limit)
     }
 
     /// Compacts the next range of the log that a scavenge has passed, to free disk space on this
@@ -688,12 +688,12 @@ impl Store {
         self.state().try_snapshot(stream, now)
     }
 
-    /// A stream as far as its snapshots depend on it.
+    /// The stream of a view, as far as its snapshots depend on it.
     ///
     /// # Errors
     /// [`Error`].
-    pub fn parent(&self, stream: &StreamName) -> Result<Parent, Error> {
-        self.state().parent(stream)
+    pub fn parent(&self, view: StreamView) -> Result<Parent, Error> {
+        self.state().parent(view)
     }
 
     /// A page of what a view shows. `from` is inclusive either way.

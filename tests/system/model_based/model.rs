@@ -175,15 +175,19 @@ impl Model {
         }
         if let Some(covered) = stream.strip_prefix(SNAPSHOT_PREFIX) {
             // A snapshot ends when its stream keeps no event that was written before it.
-            let first_kept = self.first_kept(covered);
             let mut earlier = self.log.iter().take_while(|other| *other != event);
             let keeps_earlier =
-                earlier.any(|other| other.stream == covered && other.revision >= first_kept);
+                earlier.any(|other| other.stream == covered && self.is_retained(other));
             let is_outlived = self.next_revision(covered) > 0 && !keeps_earlier;
             return is_outlived || self.furthest_snapshot(covered) != Some(event);
         }
-        let has_expired = event.day.is_some() && self.metadata(stream)["$maxAge"].is_u64();
-        has_expired || event.revision < self.first_kept(stream)
+        !self.is_retained(event)
+    }
+
+    /// True if an event is neither truncated nor expired.
+    fn is_retained(&self, event: &Event) -> bool {
+        let has_expired = event.day.is_some() && self.metadata(&event.stream)["$maxAge"].is_u64();
+        !has_expired && event.revision >= self.first_kept(&event.stream)
     }
 
     /// True if readers of its stream see an event.
