@@ -167,7 +167,10 @@ impl Store {
 
     /// Returns a time that has passed even if a clock was wrong: it includes no forward step since this
     /// process started and, at first, not the downtime before. Blocking.
-    fn certain_time(&self) -> Result<Timestamp, Error> {
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn certain_time(&self) -> Result<Timestamp, Error> {
         let present = self.inner.clock.present();
         let Some(start) = present.recent_restart else {
             return Ok(present.unstepped);

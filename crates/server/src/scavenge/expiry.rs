@@ -4,10 +4,10 @@
 //! stores no progress: the next one finds whatever it has left. Only a scavenge rewrites the files at once.
 //! After an hourly pass, RocksDB's own compactions free the space.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use annals_background::{Kind, StepSize, Task};
-use annals_core::{Housekeeping, Timestamp};
+use annals_core::Housekeeping;
 use annals_log::{Author, Component, Failure, blocking, broken};
 use annals_raft::{LeaderTask, Route};
 use annals_store::ExpirySearch;
@@ -59,9 +59,11 @@ async fn repeat(context: &Context, due: &Mutex<Instant>) -> Result<(), Failure> 
 /// # Errors
 /// The store cannot be read, or a command has failed.
 pub(super) async fn pass(context: &Context) -> Result<(), Failure> {
-    // A removal cannot be undone, so the clock and the log must both say that an event is old.
+    // A removal cannot be undone, so a jump of the clock must not make an event old.
     let log = &context.log;
-    let now = Timestamp::from(SystemTime::now()).min(log.store().newest_time());
+    let store = log.store().clone();
+    let now = blocking(move || store.certain_time()).await;
+    let now = now.map_err(|error| broken(&error))?;
     let task = Task::new(log.background(), Kind::Scavenge, "");
     let mut search = ExpirySearch::new(now);
     let mut events = 0;
