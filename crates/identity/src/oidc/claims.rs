@@ -11,6 +11,12 @@ use crate::definition::Oidc;
 /// The end of the year 9999. Later times are reduced to it, so that sums cannot overflow.
 const TIME_MAX: u64 = 253_402_300_799;
 
+/// The claims in which providers state the purpose of a token, such as `Refresh` or `Logout`.
+const PURPOSE_CLAIMS: [&str; 3] = ["typ", "token_use", "token_type"];
+
+/// The values of those claims that an access token may have, in any case. Any other is rejected.
+const ACCESS_PURPOSES: [&str; 5] = ["bearer", "access", "access_token", "at+jwt", "jwt"];
+
 /// The payload of a token: a JSON object.
 #[derive(Clone, Debug)]
 pub struct Claims(Value);
@@ -52,6 +58,7 @@ impl Claims {
         if self.is_id_token(oidc)? {
             return Err(TokenError::IdToken);
         }
+        self.check_purpose()?;
         if self.0.get("cnf").is_some() {
             return Err(TokenError::SenderConstrained);
         }
@@ -117,6 +124,27 @@ impl Claims {
             }
         }
         Ok(expires_at)
+    }
+
+    /// Checks that the provider has not marked the token for another purpose.
+    fn check_purpose(&self) -> Result<(), TokenError> {
+        // Logout tokens and other security event tokens (RFC 8417) need no type.
+        if self.0.get("events").is_some_and(Value::is_object) {
+            return Err(TokenError::Type);
+        }
+        for name in PURPOSE_CLAIMS {
+            let Some(value) = self.0.get(name) else {
+                continue;
+            };
+            let given = value.as_str().ok_or(TokenError::Claim(name))?;
+            if !ACCESS_PURPOSES
+                .iter()
+                .any(|known| known.eq_ignore_ascii_case(given))
+            {
+                return Err(TokenError::Type);
+            }
+        }
+        Ok(())
     }
 
     /// Recognizes an ID token to which the provider has added the audience of Annals.
@@ -221,6 +249,20 @@ mod tests {
             Err(TokenError::IdToken)
         );
         assert_eq!(check("typ", json!("ID")), Err(TokenError::IdToken));
+    }
+
+    #[test]
+    fn a_token_for_another_purpose_is_no_access_token() {
+        for name in PURPOSE_CLAIMS {
+            assert!(check(name, json!("Bearer")).is_ok());
+            for purpose in ["Logout", "Refresh", "Offline", "refresh_token", ""] {
+                assert_eq!(check(name, json!(purpose)), Err(TokenError::Type));
+            }
+            assert!(check(name, json!("id")).is_err());
+            assert_eq!(check(name, json!(["ID"])), Err(TokenError::Claim(name)));
+        }
+        let logout = json!({ "http://schemas.openid.net/event/backchannel-logout": {} });
+        assert_eq!(check("events", logout), Err(TokenError::Type));
     }
 
     #[test]
