@@ -35,6 +35,13 @@ module.exports = (shop) => {
     assert.equal((await append("api/ü-1", event(2), { headers: { "if-match": '"1"' } })).json.revision, 2);
   });
 
+  test("API: each caller has its own idempotency keys", async () => {
+    const headers = { "idempotency-key": "k" };
+    const first = await append("keyed-1", event(0), { headers, auth: "ann:a-long-password" });
+    const second = await append("keyed-1", event(0), { headers });
+    assert.deepEqual([first.json.revision, second.json.revision], [0, 1]);
+  });
+
   test("API: a condition rejects an append exactly if a later event matches its query", async () => {
     const query = { items: [{ types: ["Even"], tags: ["seat:1"] }] };
     const send = (n, tags, after, options) => {

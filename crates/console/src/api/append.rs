@@ -35,11 +35,11 @@ pub(super) async fn append(
 
     let (body, _slot) = receive(console, client, body).await?;
 
-    let idempotency_key = idempotency_key(headers)?;
+    let idempotency_key = IdempotencyKey::of(client, headers).await?;
     let mut events = Vec::new();
     for (index, json) in parse_body(&body)?.into_iter().enumerate() {
         let event = EventInput::for_append(json.get(), Some(stream)).map_err(invalid_event)?;
-        let default_id = event_id(stream, idempotency_key, index);
+        let default_id = event_id(stream, idempotency_key.as_ref(), index);
         events.push(new_event(&body, stream, event, default_id)?);
     }
     let ids: Vec<Uuid> = events.iter().map(|event| event.id).collect();
@@ -107,8 +107,25 @@ pub(super) fn problem(error: Error) -> HttpProblem {
     problem
 }
 
-pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>> {
-    Ok(header_text(headers, "idempotency-key")?.filter(|key| !key.is_empty()))
+/// The `Idempotency-Key` of a request, in the name space of its caller.
+pub(super) struct IdempotencyKey(Uuid);
+
+impl IdempotencyKey {
+    /// Returns the key of a request, if it has one. It follows the caller's name and not its
+    /// credentials, because a retry may have a new token.
+    pub(super) async fn of(client: &Client, headers: &HeaderMap) -> Result<Option<Self>> {
+        let key = header_text(headers, "idempotency-key")?.unwrap_or_default();
+        if key.is_empty() {
+            return Ok(None);
+        }
+        let caller = client.identities().who_am_i().await?;
+        Ok(Some(IdempotencyKey::new(&caller.name, key)))
+    }
+
+    fn new(caller: &str, key: &str) -> Self {
+        let name_space = Uuid::new_v5(&Uuid::NAMESPACE_URL, caller.as_bytes());
+        IdempotencyKey(Uuid::new_v5(&name_space, key.as_bytes()))
+    }
 }
 
 /// Browsers do not let pages of other sites send this content type, so requiring it prevents CSRF.
@@ -126,12 +143,9 @@ pub(super) fn require_json(headers: &HeaderMap) -> Result<()> {
 }
 
 /// Returns the id for an event that has none. With an idempotency key, a retry gets the same ids.
-pub(super) fn event_id(stream: &str, idempotency_key: Option<&str>, index: usize) -> Uuid {
-    match idempotency_key {
-        Some(key) => {
-            let name = format!("{stream}\n{key}\n{index}");
-            Uuid::new_v5(&Uuid::NAMESPACE_URL, name.as_bytes())
-        }
+pub(super) fn event_id(stream: &str, key: Option<&IdempotencyKey>, index: usize) -> Uuid {
+    match key {
+        Some(key) => Uuid::new_v5(&key.0, format!("{stream}\n{index}").as_bytes()),
         None => Uuid::now_v7(),
     }
 }
@@ -265,11 +279,14 @@ mod tests {
     }
 
     #[test]
-    fn an_idempotency_key_determines_the_ids_within_its_stream() {
-        let id = event_id("a", Some("key"), 0);
-        assert_eq!(id, event_id("a", Some("key"), 0));
-        assert_ne!(id, event_id("a", Some("key"), 1));
-        assert_ne!(id, event_id("b", Some("key"), 0));
+    fn an_idempotency_key_determines_the_ids_of_one_caller_in_one_stream() {
+        let id = |caller, stream, index| {
+            event_id(stream, Some(&IdempotencyKey::new(caller, "key")), index)
+        };
+        assert_eq!(id("ann", "a", 0), id("ann", "a", 0));
+        assert_ne!(id("ann", "a", 0), id("ann", "a", 1));
+        assert_ne!(id("ann", "a", 0), id("ann", "b", 0));
+        assert_ne!(id("ann", "a", 0), id("bob", "a", 0));
         assert_ne!(event_id("a", None, 0), event_id("a", None, 0));
     }
 

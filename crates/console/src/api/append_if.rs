@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use super::append::{self, EVENT_BYTES_MAX, EVENTS_MAX, REVISION_END};
+use super::append::{self, EVENT_BYTES_MAX, EVENTS_MAX, IdempotencyKey, REVISION_END};
 use super::bounded::at_most;
 use super::json;
 use super::query::ApiQuery;
@@ -107,7 +107,8 @@ pub(super) async fn append(
         ));
     }
     let (body, _slot) = append::receive(console, client, body).await?;
-    let request = parse_body(&body, append::idempotency_key(headers)?)?;
+    let idempotency_key = IdempotencyKey::of(client, headers).await?;
+    let request = parse_body(&body, idempotency_key.as_ref())?;
 
     let appended = client.append_if(&request).await.map_err(append::problem)?;
     let position = appended.position;
@@ -124,7 +125,7 @@ pub(super) async fn append(
     Ok((StatusCode::CREATED, location, headers, result).into_response())
 }
 
-fn parse_body(body: &Bytes, idempotency_key: Option<&str>) -> Result<ConditionalAppend> {
+fn parse_body(body: &Bytes, idempotency_key: Option<&IdempotencyKey>) -> Result<ConditionalAppend> {
     let request: ApiConditionalAppend<'_> = annals_json::from_slice(body).map_err(|error| {
         HttpProblem::invalid(format!("the body is not a valid append: {error}"))
     })?;
