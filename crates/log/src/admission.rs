@@ -12,6 +12,7 @@
 //! - If the principal's account has changed, `apply` rejects the command, and the gate admits it again
 //!   with the new account. So a node that lags cannot use a permission that was revoked.
 //! - The author of the events is derived from the caller ([`origin`]).
+//! - Event ids that another writer has used do not make an append look applied ([`retries`]).
 //! - The audit trail is derived from the admitted command ([`auditing`]).
 //!
 //! Membership, the maintenance lease and the cluster version belong to `annals_raft`, which proposes their
@@ -31,6 +32,7 @@ mod origin;
 mod permissions;
 mod policies;
 mod reserved_keys;
+mod retries;
 mod wait;
 
 use std::sync::Arc;
@@ -173,6 +175,10 @@ impl Log {
                 }
                 Outcome::Unsatisfied(Unsatisfied::AheadOfLog { as_of }) => {
                     return Err(conditions::ahead_of_log(as_of));
+                }
+                // The future is boxed so that it does not enlarge that of every append.
+                Outcome::Appended(appended) if appended.repeated => {
+                    return Box::pin(retries::confirm(self, author, command, appended, wait)).await;
                 }
                 outcome => return Ok(outcome),
             }

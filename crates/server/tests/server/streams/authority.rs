@@ -506,3 +506,33 @@ async fn an_account_has_a_share_of_the_groups_and_their_history_is_truncated() {
     ann.delete_group("g1").await.expect("deleted");
     ann.create_group("d").await.expect("the share is free");
 }
+
+#[tokio::test]
+async fn event_ids_that_another_account_has_used_do_not_pass_for_a_retry() {
+    let (node, admin, ann) = node_with_users().await;
+    let succeeds = async |user: &User, stream: &str, event: &append_req::ProposedMessage| {
+        let frames = [append_options(stream, Any), frame(event.clone())];
+        let mut client = StreamsClient::new(user.0.clone());
+        let response = client.append(stream::iter(frames)).await;
+        let result = response.expect("a response").into_inner().result;
+        matches!(result, Some(s::append_resp::Result::Success(_)))
+    };
+    let first = json(r#"{"n":1}"#);
+    let other_data = append_req::ProposedMessage {
+        id: first.id.clone(),
+        ..json(r#"{"n":2}"#)
+    };
+
+    assert!(succeeds(&admin, "shared-1", &first).await);
+    assert!(succeeds(&admin, "shared-1", &other_data).await, "its own");
+    assert!(!succeeds(&ann, "shared-1", &other_data).await);
+    assert!(succeeds(&ann, "shared-1", &first).await, "the same event");
+    let stored = admin.read(forwards("shared-1")).await.expect("read");
+    assert_eq!(stored, r#"{"n":1}"#);
+
+    // Without the permission to read, a right guess of the data looks like a wrong one.
+    let acl = json(r#"{"$acl":{"$r":"$admins"}}"#);
+    assert!(succeeds(&admin, "$$shared-1", &acl).await);
+    assert!(!succeeds(&ann, "shared-1", &first).await);
+    node.stop.cancel();
+}

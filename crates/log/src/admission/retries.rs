@@ -1,0 +1,141 @@
+//! Distinguishes the retry of an append from an append whose event ids another writer has taken.
+//!
+//! `apply` recognises a retry by its ids alone, and reports success without writing. Many ids can be
+//! predicted, such as those of webhooks and of commands with a key. Another writer of the stream could use
+//! them first, and the real events would be acknowledged and lost. So the gate confirms a retry, and
+//! turns any other match into a conflict. Nothing was written in either case, so `apply` needs no rule.
+//!
+//! # Invariants
+//! - A caller's retry of its own append always succeeds, even if its metadata or data differ.
+//! - The events of another author count only if they have the same types and data, as when a service
+//!   continues with a new account. The caller must be allowed to read them, or it could test guesses.
+//! - A stub has no author and no content, and counts as the caller's.
+
+use annals_core::{
+    Append, Appended, Command, Event, Outcome, Permission, Rejection, Revision, StreamName,
+    Violation,
+};
+use annals_store::Store;
+
+use super::author::Author;
+use super::wait::Wait;
+use crate::blocking::blocking;
+use crate::failure::Failure;
+use crate::handle::Log;
+
+/// Returns the outcome of a command that `apply` has taken for a retry.
+pub(super) async fn confirm(
+    log: &Log,
+    author: Author<'_>,
+    command: Command,
+    appended: Appended,
+    wait: Wait<'_>,
+) -> Result<Outcome, Failure> {
+    // Only callers choose ids. Without accounts, they cannot be told apart.
+    let Some(caller) = author.caller() else {
+        return Ok(Outcome::Appended(appended));
+    };
+    let is_named = matches!(author, Author::Caller(_)) && caller.quota_name().is_some();
+    let append = match command {
+        Command::Append(append) if is_named => append,
+        Command::Append(_)
+        | Command::Delete { .. }
+        | Command::Tombstone { .. }
+        | Command::Import(_)
+        | Command::Project(_)
+        | Command::Housekeeping(_) => return Ok(Outcome::Appended(appended)),
+    };
+
+    // A rejection would deny that the first attempt was applied.
+    let applied = log.wait_for(appended.position, wait.limits.outcome).await;
+    if applied.is_err() {
+        let why = "this node has not applied the first attempt of the append yet";
+        return Err(Failure::TimedOut(why.to_owned()));
+    }
+
+    let name = caller.name().to_owned();
+    let store = log.store().clone();
+    let revisions = appended.revisions.clone();
+    let foreign = blocking(move || foreign_targets(&store, &name, &append, &revisions)).await?;
+
+    let mut violations = Vec::new();
+    for target in foreign {
+        let may_read = log.has_permission(caller, Permission::Read, &target.violation.stream)?;
+        if !(may_read && target.has_same_events) {
+            violations.push(target.violation);
+        }
+    }
+    if violations.is_empty() {
+        return Ok(Outcome::Appended(appended));
+    }
+    Ok(Outcome::Rejected(Rejection {
+        as_of: log.store().tail(),
+        violations,
+    }))
+}
+
+/// A stream in which another author has used the ids of an append.
+struct ForeignTarget {
+    violation: Violation,
+    has_same_events: bool,
+}
+
+/// Returns the targets whose matching events are not by the caller `name`. `revisions` has the revision
+/// of the last matching event of each target.
+fn foreign_targets(
+    store: &Store,
+    name: &str,
+    append: &Append,
+    revisions: &[Option<Revision>],
+) -> Result<Vec<ForeignTarget>, annals_store::Error> {
+    let mut events: Vec<Vec<&Event>> = vec![Vec::new(); append.targets.len()];
+    for (target, event) in &append.events {
+        events[*target as usize].push(event);
+    }
+
+    let mut foreign = Vec::new();
+    for (index, (target, last)) in append.targets.iter().zip(revisions).enumerate() {
+        let Some(last) = *last else { continue };
+        if events[index].is_empty() {
+            continue;
+        }
+        let Some(record) = store.record_at(&target.stream, last)? else {
+            continue;
+        };
+        if record.created_by().unwrap_or_default() == name {
+            continue;
+        }
+        foreign.push(ForeignTarget {
+            has_same_events: ends_with(store, &target.stream, last, &events[index])?,
+            violation: Violation {
+                target: u32::try_from(index).expect("an append has few targets"),
+                stream: target.stream.clone(),
+                expected: target.expected,
+                actual: store.head(&target.stream)?.state().into(),
+            },
+        });
+    }
+    Ok(foreign)
+}
+
+/// Returns true if the events of a stream up to `last` have the ids, types and data of `events`.
+fn ends_with(
+    store: &Store,
+    stream: &StreamName,
+    last: Revision,
+    events: &[&Event],
+) -> Result<bool, annals_store::Error> {
+    for (number, event) in (0..=last.get()).rev().zip(events.iter().rev()) {
+        let revision = Revision::saturating(number);
+        let Some(record) = store.record_at(stream, revision)? else {
+            continue;
+        };
+        let is_same = record.id() == event.id()
+            && record.event_type() == event.event_type().as_str()
+            && record.data_slice() == &event.data()[..];
+        if !is_same {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
