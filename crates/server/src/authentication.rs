@@ -1,18 +1,20 @@
 //! Authenticates the caller of a request: extracts the credentials from its headers and connection,
 //! and verifies them with [`annals_access::Access`].
 
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
 use annals_access::session_token;
 use annals_log::{Caller, Failure};
 use annals_projections::permissions::permit_deployer;
-use http::Extensions;
+use http::{Extensions, HeaderMap};
 use tonic::Request;
 use tonic::metadata::MetadataMap;
 
 use crate::context::Context;
 use crate::limits::RemotePeer;
 use crate::tls::ClientIdentity;
+use crate::tls::identity::PROXY_NAME;
 use crate::web::ViaConsole;
 
 const AUTHORIZATION: &str = "authorization";
@@ -63,8 +65,8 @@ impl Context {
         if let Some(authenticated) = extensions.get::<AuthenticatedCaller>() {
             authenticated.set(&caller);
         }
-        // Calls forwarded by a node were counted at that node, by address. Anonymous calls are
-        // counted by address too.
+        // Calls forwarded by a node were counted at that node. Anonymous calls are counted by
+        // address.
         let is_forwarded = matches!(extensions.get(), Some(ClientIdentity::Node { .. }));
         if !caller.name().is_empty()
             && !is_forwarded
@@ -169,6 +171,26 @@ fn authorization(headers: &MetadataMap) -> Result<Option<&[u8]>, Failure> {
 /// The header in which a node names the user for whom it forwards a call.
 pub(crate) const FOR_USER: &str = "annals-for-user";
 
+/// The header in which a node or a proxy names the address of the client for which it calls.
+pub(crate) const FOR_ADDRESS: &str = "annals-for-address";
+
+/// Returns the address of the client for which a peer makes a request. Only the certificate of a node
+/// or of a proxy is believed. Anybody else could evade every limit by naming a new address each time.
+pub(crate) fn forwarded_address(
+    identity: Option<&ClientIdentity>,
+    headers: &HeaderMap,
+) -> Option<SocketAddr> {
+    let is_trusted = match identity? {
+        ClientIdentity::Node { .. } => true,
+        ClientIdentity::User(name) => &**name == PROXY_NAME,
+    };
+    // The local token must come from this machine, and not from a proxy's.
+    if !is_trusted || headers.contains_key(LOCAL_TOKEN) {
+        return None;
+    }
+    headers.get(FOR_ADDRESS)?.to_str().ok()?.parse().ok()
+}
+
 /// The header with which the holder of a node certificate asks for the permissions of a node.
 pub(crate) const AS_NODE: &str = "annals-as-node";
 
@@ -190,12 +212,13 @@ pub(crate) fn acts_as_node(has_header: impl Fn(&str) -> bool, extensions: &Exten
 }
 
 /// Returns the user that the certificate of a connection names. A node is trusted to name the user
-/// for whom it forwards a call.
+/// for whom it forwards a call. A proxy's certificate names nobody.
 pub(crate) fn proved_by_certificate<'a>(
     headers: &'a MetadataMap,
     extensions: &'a Extensions,
 ) -> Option<&'a str> {
     match extensions.get::<ClientIdentity>()? {
+        ClientIdentity::User(name) if &**name == PROXY_NAME => None,
         ClientIdentity::User(name) => Some(name),
         ClientIdentity::Node { .. } => headers.get(FOR_USER)?.to_str().ok(),
     }
@@ -228,6 +251,35 @@ mod tests {
         let user = ClientIdentity::User(annals_access::NODE_LOGIN.into());
         assert!(!acts(Some(user), &[AS_NODE]));
         assert!(!acts(None, &[AS_NODE]));
+    }
+
+    #[test]
+    fn only_a_node_or_a_proxy_may_name_the_address_of_a_client() {
+        let client: SocketAddr = ([192, 0, 2, 7], 4000).into();
+        let mut headers = HeaderMap::new();
+        headers.insert(FOR_ADDRESS, client.to_string().parse().expect("ASCII"));
+        let node = ClientIdentity::Node {
+            cluster: "prod".into(),
+            names: NodeNames::new(["a".to_owned()]),
+        };
+        let proxy = ClientIdentity::User(PROXY_NAME.into());
+        let admin = ClientIdentity::User("admin".into());
+        assert_eq!(forwarded_address(Some(&node), &headers), Some(client));
+        assert_eq!(forwarded_address(Some(&proxy), &headers), Some(client));
+        assert_eq!(forwarded_address(Some(&admin), &headers), None);
+        assert_eq!(forwarded_address(None, &headers), None);
+
+        headers.insert(LOCAL_TOKEN, "token".parse().expect("ASCII"));
+        assert_eq!(forwarded_address(Some(&proxy), &headers), None);
+    }
+
+    #[test]
+    fn the_certificate_of_a_proxy_proves_no_user() {
+        let mut headers = MetadataMap::new();
+        headers.insert(FOR_USER, "admin".parse().expect("ASCII"));
+        let mut extensions = Extensions::new();
+        extensions.insert(ClientIdentity::User(PROXY_NAME.into()));
+        assert_eq!(proved_by_certificate(&headers, &extensions), None);
     }
 
     #[test]

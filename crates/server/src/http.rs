@@ -41,7 +41,7 @@ use tower_http::cors::{Any, CorsLayer};
 use self::held_responses::ResponseKind;
 use self::host_check::HostCheck;
 use self::problem::problem;
-use crate::authentication::{AuthenticatedCaller, acts_as_node};
+use crate::authentication::{AuthenticatedCaller, acts_as_node, forwarded_address};
 use crate::calls::{self, Call};
 use crate::context::Context;
 use crate::grpc::{routes, streams};
@@ -142,7 +142,11 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
             host_check,
             site,
         } = &self.app;
-        let peer = self.peer.begin();
+        let client = forwarded_address(self.identity.as_ref(), request.headers());
+        let peer = match client {
+            Some(address) => self.peer.begin_for(address, &context.callers),
+            None => self.peer.begin(),
+        };
         let (mut parts, body) = request.into_parts();
         let is_grpc = calls::is_grpc(&parts.headers);
         let path = parts.uri.path();
@@ -152,7 +156,10 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
 
         // Apply the rate limit and the host check to every protocol and path.
         if !peer.quota().may_call() {
-            peer.reject(context.config.calls_per_second_max);
+            // One client must not slow down a connection that others share.
+            if client.is_none() {
+                peer.reject(context.config.calls_per_second_max);
+            }
             return ResponseFuture::ready(calls::too_many(context, is_grpc.then_some(path)));
         }
         if self.via_console.is_none()

@@ -216,6 +216,16 @@ impl RemotePeer {
         self.clone()
     }
 
+    /// As [`RemotePeer::begin`], for a request that this peer makes on behalf of a client. Throttles,
+    /// quotas and the audit trail then see that client.
+    pub(crate) fn begin_for(&self, address: SocketAddr, quotas: &Quotas) -> RemotePeer {
+        RemotePeer {
+            address,
+            quota: quotas.of(QuotaKey::at(address.ip())),
+            ..self.begin()
+        }
+    }
+
     /// Returns the number of requests that have started on this connection so far.
     pub(crate) fn begun(&self) -> u64 {
         self.traffic.begun.load(Ordering::Relaxed)

@@ -252,7 +252,6 @@ impl OpenCall {
         if now.duration_since(self.opened_at) < YOUNG_CALL {
             return false;
         }
-        // A call that is relayed to the leader has no caller here. The leader ends it.
         self.lifetime.signal.is_raised() || self.lifetime.caller.get().is_some_and(has_ended)
     }
 

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod keys;
+mod relay;
 mod revocation;
 
 use std::time::Duration;

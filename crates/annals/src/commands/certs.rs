@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use annals_proto::KEEP_ALIVE_OPTIONS;
-use annals_server::tls::identity::{node_uri, user_uri};
+use annals_server::tls::identity::{PROXY_NAME, node_uri, user_uri};
 use anyhow::Context as _;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -145,6 +145,7 @@ fn check(arguments: &Arguments, nodes: &[String]) -> Result<(), Failure> {
     if let Some(name) = arguments
         .user
         .iter()
+        .filter(|name| *name != PROXY_NAME)
         .chain([&arguments.cluster_name])
         .find(|name| !is_valid_name(name))
     {

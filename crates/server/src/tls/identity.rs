@@ -27,6 +27,10 @@ use x509_parser::prelude::FromDer as _;
 
 const SCHEME: &str = "annals://";
 
+/// The user name in the certificate of a proxy, such as `annals-sql`. Its holder has no permissions, but
+/// may name the addresses of its clients. No account can have this name, because it starts with `$`.
+pub const PROXY_NAME: &str = "$proxy";
+
 /// The identity of a connection's peer, proved by a certificate that this cluster's CA signed and
 /// that was valid when the connection began.
 ///

@@ -31,6 +31,7 @@ use annals_proto::event_store::client::persistent_subscriptions::{
 };
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use http::Extensions;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -39,7 +40,7 @@ use self::relay::{Owner, Relay};
 use crate::consistency::{Stamp, reject_v1};
 use crate::context::Context;
 use crate::grpc::streams::ANSWER_BYTES_MAX;
-use crate::limits::{RemotePeer, Seat};
+use crate::limits::Seat;
 use crate::status;
 use crate::tls::ClientIdentity;
 
@@ -63,8 +64,15 @@ impl Service {
         }
     }
 
-    fn place(&self, headers: &MetadataMap) -> Result<Owner, Failure> {
-        relay::place(&self.context, &self.relay, headers, false)
+    async fn place(
+        &self,
+        headers: &MetadataMap,
+        extensions: &Extensions,
+        consumes: bool,
+    ) -> Result<(Owner, Caller), Status> {
+        relay::place(&self.context, &self.relay, headers, extensions, consumes)
+            .await
+            .map_err(|failure| self.reject(&failure))
     }
 
     /// Records an administrative operation in the audit stream.
@@ -131,14 +139,13 @@ impl Service {
         Ok(statistics)
     }
 
-    /// Returns a consumer's subscription permit. It counts for the user, or for the address if
-    /// another node authenticates the call. Calls forwarded by a node count only for this node as a
-    /// whole, because that node has counted the caller. With TLS, only a certificate proves that a
+    /// Returns a consumer's subscription permit. Calls forwarded by a node count only for this node as
+    /// a whole, because that node has counted the caller. With TLS, only a certificate proves that a
     /// caller is a node.
     fn seat(
         &self,
         request: &Request<Streaming<ReadReq>>,
-        caller: Option<&Caller>,
+        caller: &Caller,
     ) -> Result<Seat, Failure> {
         let may_be_node = match request.extensions().get::<ClientIdentity>() {
             Some(identity) => matches!(identity, ClientIdentity::Node { .. }),
@@ -148,10 +155,7 @@ impl Service {
         if is_relayed {
             return self.context.seat(None);
         }
-        let quota = match caller {
-            Some(caller) => self.context.quota(caller, request.extensions()),
-            None => RemotePeer::of(request.extensions()).map(|peer| peer.quota().clone()),
-        };
+        let quota = self.context.quota(caller, request.extensions());
         self.context.seat(quota.as_ref())
     }
 
@@ -313,10 +317,10 @@ pub(crate) fn fuzzed(bytes: &[u8]) -> String {
 /// permissions.
 macro_rules! on_leader {
     ($service:ident, $request:ident, $method:ident, $leading:ident, $caller:ident => $here:expr) => {{
-        match $service
-            .place($request.metadata())
-            .map_err(|failure| $service.reject(&failure))?
-        {
+        let (owner, $caller) = $service
+            .place($request.metadata(), $request.extensions(), false)
+            .await?;
+        match owner {
             Owner::Remote(mut remote) => {
                 let request = relay::request(&$service.context, $request);
                 relay::response(
@@ -327,11 +331,7 @@ macro_rules! on_leader {
                 .await
             }
             Owner::Local($leading) => {
-                let result: Result<_, Failure> = async {
-                    let $caller = $service.context.caller(&$request).await?;
-                    $here
-                }
-                .await;
+                let result: Result<_, Failure> = async { $here }.await;
                 result
                     .map(Response::new)
                     .map_err(|failure| $service.reject(&failure))
@@ -384,17 +384,18 @@ impl PersistentSubscriptions for Service {
         &self,
         request: Request<Streaming<ReadReq>>,
     ) -> Result<Response<Self::ReadStream>, Status> {
-        let place = relay::place(&self.context, &self.relay, request.metadata(), true);
-        match place.map_err(|failure| self.reject(&failure))? {
+        let (owner, caller) = self
+            .place(request.metadata(), request.extensions(), true)
+            .await?;
+        let seat = self
+            .seat(&request, &caller)
+            .map_err(|failure| self.reject(&failure))?;
+        match owner {
             Owner::Local(leading) => {
-                let consumed = async {
-                    let caller = self.context.caller(&request).await?;
-                    let seat = self.seat(&request, Some(&caller))?;
-                    let (headers, _, requests) = request.into_parts();
-                    self.consume(&leading, caller, &headers, requests, seat)
-                        .await
-                };
-                let consumed = consumed.await;
+                let (headers, _, requests) = request.into_parts();
+                let consumed = self
+                    .consume(&leading, caller, &headers, requests, seat)
+                    .await;
                 // The stamp names the node that serves the consumer, also through other nodes.
                 let stamp = Stamp::now(&self.context).serving(leading.term());
                 consumed
@@ -402,9 +403,6 @@ impl PersistentSubscriptions for Service {
                     .map_err(|failure| self.reject(&failure))
             }
             Owner::Remote(mut remote) => {
-                let seat = self
-                    .seat(&request, None)
-                    .map_err(|failure| self.reject(&failure))?;
                 let (headers, extensions, requests) = request.into_parts();
                 // If the client's requests end with an error, the requests to the leader end too.
                 let requests = requests

@@ -1,5 +1,8 @@
 //! Forwarding of calls to the leader.
 //!
+//! This node authenticates a call before it forwards it ([`place`]), so its throttles and rate limits
+//! apply as to any other call. The leader authenticates it again, with the client's address.
+//!
 //! A call is forwarded only once: if the receiving node is no longer the leader, it rejects the
 //! call. A consumer that requires the leader is redirected to it. Other calls are forwarded even if
 //! they require the leader, because "not leader" is NOT_FOUND in this protocol, which their clients
@@ -13,25 +16,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_groups::Leading;
-use annals_log::Failure;
+use annals_log::{Caller, Failure};
 use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
 use annals_raft::{Connector, Phase, Role};
 use futures::stream::{self, BoxStream, Stream, StreamExt as _};
+use http::Extensions;
 use parking_lot::Mutex;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-use crate::authentication::{AS_NODE, FOR_USER, acts_as_node, proved_by_certificate};
+use crate::authentication::{AS_NODE, FOR_ADDRESS, FOR_USER, acts_as_node, proved_by_certificate};
 use crate::consistency;
 use crate::context::Context;
 use crate::grpc::streams::ANSWER_BYTES_MAX;
+use crate::limits::RemotePeer;
 use crate::status::ToStatus as _;
 
 const REQUIRES_LEADER: &str = "requires-leader";
 
-/// The headers of a client that are forwarded unchecked. The leader believes [`FOR_USER`] and
-/// [`AS_NODE`] because of this node's certificate, so they must not be among them.
+/// The headers of a client that are forwarded unchecked. The leader believes [`FOR_USER`],
+/// [`FOR_ADDRESS`] and [`AS_NODE`] because of this node's certificate, so they must not be among them.
 const FORWARDED_HEADERS: [&str; 2] = ["connection-name", "authorization"];
 
 /// The time that a replaced leader has to finish a forwarded call. After a handover it still can.
@@ -93,6 +98,11 @@ pub(super) fn request<T>(context: &Context, request: Request<T>) -> Request<T> {
     if acts_as_node(|name| headers.contains_key(name), &extensions) {
         forwarded.insert(AS_NODE, MetadataValue::from_static("true"));
     }
+    if let Some(peer) = RemotePeer::of(&extensions)
+        && let Ok(address) = peer.address().to_string().parse()
+    {
+        forwarded.insert(FOR_ADDRESS, address);
+    }
     for name in FORWARDED_HEADERS {
         if let Some(value) = headers.get(name) {
             forwarded.insert(name, value.clone());
@@ -104,14 +114,28 @@ pub(super) fn request<T>(context: &Context, request: Request<T>) -> Request<T> {
         RELAYED_BY,
         MetadataValue::from(context.node.watch_status().borrow().node),
     );
-    Request::from_parts(forwarded, tonic::Extensions::default(), message)
+    Request::from_parts(forwarded, Extensions::default(), message)
 }
 
-/// Returns the node that executes a call with these headers.
+/// Returns the node that executes a call, and its caller. There is no other way to reach the leader, so
+/// no call is forwarded unauthenticated.
 ///
 /// # Errors
-/// There is no leader, or the client requires it and this node is not the leader.
-pub(super) fn place(
+/// There is no leader, or the client requires it and this node is not the leader. Or as
+/// [`Context::caller`].
+pub(super) async fn place(
+    context: &Arc<Context>,
+    relay: &Relay,
+    headers: &MetadataMap,
+    extensions: &Extensions,
+    consumes: bool,
+) -> Result<(Owner, Caller), Failure> {
+    let owner = owner(context, relay, headers, consumes)?;
+    let caller = context.caller_of(headers, extensions).await?;
+    Ok((owner, caller))
+}
+
+fn owner(
     context: &Arc<Context>,
     relay: &Relay,
     headers: &MetadataMap,
