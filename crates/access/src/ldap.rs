@@ -24,8 +24,8 @@ use annals_identity::{Secrets, definition};
 use annals_log::{Caller, ExternalIdentity, Failure};
 use parking_lot::Mutex;
 
+pub use self::attempts::CACHE_TTL;
 use self::attempts::{Attempt, Attempts};
-pub use self::attempts::{CACHE_TTL, CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
 use self::recheck::LiveIdentities;
 pub use self::recheck::{OUTAGE_MAX, RECHECK_INTERVAL, keep};
 use crate::authentication::known;

@@ -50,9 +50,6 @@ pub mod users_file;
 pub mod limits {
     pub use crate::credentials::PASSWORD_BYTES_MAX;
     pub use crate::key_admin::KEY_LIFETIME_DAYS_MAX;
-    pub use crate::passwords::{
-        IN_FLIGHT_MAX, IN_FLIGHT_PER_ADDRESS_MAX, WAITING_MAX, WAITING_PER_ADDRESS_MAX,
-    };
     pub use crate::throttle::{FREE_FAILURES, PAUSE_MAX};
 }
 
@@ -61,13 +58,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use annals_identity::Secrets;
-use annals_log::{Failure, Log};
+use annals_log::{Caller, Failure, Log};
+use annals_quota::Key;
 use zeroize::Zeroizing;
 
 pub use annals_identity as identity;
 
 pub use self::account::{Account, StoredAccount};
 pub use self::authentication::NODE_LOGIN;
+use self::credentials::Credentials;
 pub use self::directory::Directory;
 use self::ldap::LdapLogins;
 use self::local_token::LocalToken;
@@ -138,29 +137,54 @@ impl Access {
         &self.local_token
     }
 
-    /// Hashes a new password for [`Account::hash`]. This shares the concurrency limit of logins.
+    /// Hashes a new password for [`Account::hash`], within the share that the account `requested_by`
+    /// has of the concurrency limit of logins.
     ///
     /// # Errors
     /// [`Failure::Invalid`]: the password is not acceptable. [`Failure::Overloaded`]: too many are waiting.
-    pub async fn hash_password(&self, password: Zeroizing<String>) -> Result<Arc<str>, Failure> {
-        let hash = self
-            .passwords
-            .run(move || passwords::hash(&password))
-            .await??;
-        Ok(Arc::from(hash))
+    pub async fn hash_password(
+        &self,
+        requested_by: &str,
+        password: Zeroizing<String>,
+    ) -> Result<Arc<str>, Failure> {
+        let key = Key::account(requested_by);
+        let hashing = self.passwords.run(&key, move || passwords::hash(&password));
+        Ok(Arc::from(hashing.await??))
     }
 
-    /// Returns true if a password matches a hash. This shares the concurrency limit of logins.
+    /// Returns true if a caller has given the password of an account. Guesses are throttled like logins,
+    /// because a caller with a stolen session or certificate does not know the password yet.
     ///
     /// # Errors
     /// [`Failure::Overloaded`]: too many are waiting.
-    pub async fn verify_password(
+    pub async fn confirm_password(
+        &self,
+        caller: &Caller,
+        account: &Account,
+        password: Zeroizing<String>,
+    ) -> Result<bool, Failure> {
+        let login = account.login_name.clone();
+        // No header has a line break, so the cached result cannot authenticate a request.
+        let text = Zeroizing::new(format!("{login}\n{}", password.as_str()));
+        let secret = self.passwords.proofs.secret(text.as_bytes());
+
+        let given = Credentials { login, password };
+        let hash = Some(account.hash.clone());
+        let client_ip = caller.address().map(|address| address.ip());
+        match self.passwords.check(secret, &given, hash, client_ip).await {
+            Ok(_) => Ok(true),
+            Err(Failure::Unauthenticated) => Ok(false),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Returns true if a password from the users file matches a hash.
+    async fn verify_declared_password(
         &self,
         password: Zeroizing<String>,
         hash: Arc<str>,
     ) -> Result<bool, Failure> {
-        self.passwords
-            .run(move || passwords::verify(&password, &hash))
-            .await
+        let verify = move || passwords::verify(&password, &hash);
+        self.passwords.run(&Key::Exempt, verify).await
     }
 }

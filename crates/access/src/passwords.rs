@@ -16,32 +16,20 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::LazyLock;
-use std::sync::Weak;
 
 use annals_log::Failure;
+use annals_quota::table::{PASSWORD_CHECKS, PENDING_PASSWORDS};
+use annals_quota::{Key, Pool};
 use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
 use argon2::{Algorithm, Argon2, Params, Version};
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture, Shared, WeakShared};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
 use crate::credentials::{Credentials, PASSWORD_BYTES_MAX};
 use crate::proofs::{Proofs, Secret};
-use crate::throttle::{LoginSource, Throttle};
-
-/// The maximum number of concurrent checks.
-pub const IN_FLIGHT_MAX: usize = 4;
-
-/// The maximum number of concurrent checks for one client address.
-pub const IN_FLIGHT_PER_ADDRESS_MAX: usize = IN_FLIGHT_MAX - 1;
-
-/// The maximum number of queued checks. Further ones are rejected.
-pub const WAITING_MAX: usize = 1_024;
-
-/// The maximum number of queued checks for one client address.
-pub const WAITING_PER_ADDRESS_MAX: usize = 256;
+use crate::throttle::{LoginSource, Throttle, address_key};
 
 /// Memory in KiB, passes, lanes.
 const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
@@ -49,8 +37,8 @@ const COST: (u32, u32, u32) = (19 * 1024, 2, 1);
 pub(crate) struct Passwords {
     /// The results of earlier checks.
     pub(crate) proofs: Proofs,
-    slots: Slots,
-    slots_by_address: Mutex<HashMap<Option<IpAddr>, Weak<Slots>>>,
+    running: Pool,
+    pending: Pool,
     in_progress: Mutex<HashMap<CheckKey, WeakShared<CheckFuture>>>,
     throttle: Throttle,
 }
@@ -61,52 +49,31 @@ type CheckKey = (Secret, Option<Arc<str>>);
 
 type CheckFuture = BoxFuture<'static, Result<bool, Failure>>;
 
-/// The limits on running and queued checks.
-struct Slots {
-    in_flight: Arc<Semaphore>,
-    waiting: Semaphore,
-}
-
-impl Slots {
-    fn new(in_flight: usize, waiting: usize) -> Self {
-        Slots {
-            in_flight: Arc::new(Semaphore::new(in_flight)),
-            waiting: Semaphore::new(in_flight + waiting),
-        }
-    }
-}
-
 impl Passwords {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Passwords {
             proofs: Proofs::new(),
-            slots: Slots::new(IN_FLIGHT_MAX, WAITING_MAX),
-            slots_by_address: Mutex::default(),
+            running: Pool::new(&PASSWORD_CHECKS),
+            pending: Pool::new(&PENDING_PASSWORDS),
             in_progress: Mutex::default(),
             throttle: Throttle::default(),
         })
     }
 
-    /// Runs work that costs about one password hash, within the concurrency limit.
+    /// Runs work that costs about one password hash, within the share of `key`.
     ///
     /// # Errors
     /// [`Failure::Overloaded`]: the queue is full.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
+        key: &Key,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Failure> {
-        let _waiting = self
-            .slots
-            .waiting
-            .try_acquire()
+        let _pending = self
+            .pending
+            .try_take(key, 1)
             .map_err(|_| Failure::Overloaded)?;
-        let permit = self
-            .slots
-            .in_flight
-            .clone()
-            .acquire_owned()
-            .await
-            .map_err(|_| Failure::ShuttingDown)?;
+        let permit = self.running.take(key, 1).await;
         let done = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             work()
@@ -186,16 +153,16 @@ impl Passwords {
 
     /// Returns false if the credentials could be a guess that only the cache would confirm.
     ///
-    /// Wrong guesses are rejected at once while their source is throttled or its queue is full.
+    /// Wrong guesses are rejected at once while their source is throttled or a queue is full.
     /// If the right one were accepted then, an account in use could be guessed at any rate.
     fn may_use_cached_match(&self, secret: &Secret, source: &LoginSource) -> bool {
         let (_, address) = source;
         if self.proofs.find_from(secret, *address).is_some() {
             return true;
         }
-        let slots = self.slots_by_address.lock().get(address).cloned();
-        let has_pending_checks = slots.is_some_and(|slots| slots.strong_count() > 0);
-        !has_pending_checks && !self.throttle.is_throttled(source)
+        let has_pending_checks = self.pending.is_used_by(&address_key(*address));
+        let is_queue_full = self.pending.usage().used >= self.pending.size().node;
+        !has_pending_checks && !is_queue_full && !self.throttle.is_throttled(source)
     }
 
     /// Waits for a slot, verifies the password, and caches the result.
@@ -209,23 +176,13 @@ impl Passwords {
         password: Zeroizing<String>,
         source: LoginSource,
     ) -> Result<bool, Failure> {
-        let address_slots = self.slots_of(source.1);
-        let _waiting = address_slots
-            .waiting
-            .try_acquire()
-            .map_err(|_| Failure::Overloaded)?;
-        let _running = address_slots
-            .in_flight
-            .acquire()
-            .await
-            .map_err(|_| Failure::ShuttingDown)?;
-        if self.throttle.is_throttled(&source) {
-            return Err(Failure::Unauthenticated);
-        }
         let passwords = self.clone();
         // Once started, a check runs to completion and its result is cached, even if no request
         // waits for it. So a client whose timeout is shorter than a check succeeds when it retries.
-        self.run(move || {
+        self.run(&address_key(source.1), move || {
+            if passwords.throttle.is_throttled(&source) {
+                return Err(Failure::Unauthenticated);
+            }
             let (secret, hash) = key;
             // Without an account, verify against a dummy hash, so that the timing is the same.
             let matches = verify(&password, hash.as_ref().unwrap_or(&*DUMMY_HASH));
@@ -234,30 +191,16 @@ impl Passwords {
                     passwords.throttle.reset(&source);
                     passwords.proofs.record_use(secret, source.1);
                     passwords.proofs.cache_match(secret, &source.0, hash);
-                    true
+                    Ok(true)
                 }
                 hash => {
                     passwords.throttle.count_failure(source);
                     passwords.proofs.cache_mismatch(secret, hash);
-                    false
+                    Ok(false)
                 }
             }
         })
-        .await
-    }
-
-    fn slots_of(&self, address: Option<IpAddr>) -> Arc<Slots> {
-        let mut slots_by_address = self.slots_by_address.lock();
-        if let Some(slots) = slots_by_address.get(&address).and_then(Weak::upgrade) {
-            return slots;
-        }
-        slots_by_address.retain(|_, slots| slots.strong_count() > 0);
-        let slots = Arc::new(Slots::new(
-            IN_FLIGHT_PER_ADDRESS_MAX,
-            WAITING_PER_ADDRESS_MAX,
-        ));
-        slots_by_address.insert(address, Arc::downgrade(&slots));
-        slots
+        .await?
     }
 }
 
@@ -394,14 +337,26 @@ mod tests {
         assert_eq!(login_from(None).await, Ok(hash.clone()));
 
         // No check can run now.
-        let in_flight = &passwords.slots.in_flight;
-        let _slots = in_flight.acquire_many(IN_FLIGHT_MAX as u32).await;
+        let _slots = passwords.running.take(&Key::Exempt, usize::MAX).await;
         let mut wrong = Box::pin(check(&passwords, given("wrong"), Some(&hash), attacker));
         assert!((&mut wrong).now_or_never().is_none());
         assert_eq!(login_from(attacker).now_or_never(), None);
 
         let bystander = Some(IpAddr::from([192, 0, 2, 3]));
         assert_eq!(login_from(bystander).now_or_never(), Some(Ok(hash.clone())));
+    }
+
+    #[tokio::test]
+    async fn the_cache_does_not_confirm_a_guess_while_the_queue_of_the_node_is_full() {
+        let passwords = Passwords::new();
+        let hash: Arc<str> = hash("secret").expect("hashes").into();
+        let login_from = |from| check(&passwords, given("secret"), Some(&hash), from);
+        assert_eq!(login_from(None).await, Ok(hash.clone()));
+
+        let _queue = passwords.pending.take(&Key::Exempt, usize::MAX).await;
+        let attacker = Some(IpAddr::from([192, 0, 2, 2]));
+        assert_eq!(login_from(attacker).await, Err(Failure::Overloaded));
+        assert_eq!(login_from(None).await, Ok(hash.clone()));
     }
 
     #[tokio::test]
@@ -433,7 +388,7 @@ mod tests {
         let passwords = Passwords::new();
         let hash: Arc<str> = hash("secret").expect("hashes").into();
         // If each request needed its own slot, there would be too few.
-        let calls = (0..2 * WAITING_MAX).map(|call| {
+        let calls = (0..2 * passwords.pending.size().node).map(|call| {
             let from = Some(IpAddr::from([192, 0, 2, (call % 2) as u8]));
             check(&passwords, given("secret"), Some(&hash), from)
         });
@@ -461,11 +416,7 @@ mod tests {
         for (password, is_right) in [("secret", true), ("wrong", false)] {
             let impatient = check(&passwords, given(password), Some(&hash), None).now_or_never();
             assert!(impatient.is_none(), "it takes a while");
-            let slots = passwords
-                .slots
-                .in_flight
-                .acquire_many(IN_FLIGHT_MAX as u32)
-                .await;
+            let slots = passwords.running.take(&Key::Exempt, usize::MAX).await;
             // No check can run now.
             let again = check(&passwords, given(password), Some(&hash), None).now_or_never();
             assert_eq!(again.map(|result| result.is_ok()), Some(is_right));
@@ -477,7 +428,7 @@ mod tests {
     async fn a_flood_of_wrong_passwords_does_not_block_other_addresses() {
         let passwords = Passwords::new();
         let hash: Arc<str> = hash("secret").expect("hashes").into();
-        let flood = (0..2 * WAITING_MAX).map(|number| {
+        let flood = (0..2 * passwords.pending.size().node).map(|number| {
             let given = Credentials {
                 login: format!("user {number}"),
                 password: Zeroizing::new("wrong".to_owned()),

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use annals_quota::Key;
 use parking_lot::Mutex;
 
 /// The number of consecutive wrong passwords before throttling starts.
@@ -18,9 +19,19 @@ const CACHED_MAX: usize = 10_000;
 /// A login name, and the address from which its password is tried.
 pub(crate) type LoginSource = (String, Option<IpAddr>);
 
+/// Returns the key by which a client is limited before its account is known.
+pub(crate) fn address_key(address: Option<IpAddr>) -> Key {
+    address.map_or_else(|| Key::account(""), Key::address)
+}
+
+/// Returns the key under which the failures of a source are counted.
+fn failures_key((login, address): &LoginSource) -> (String, Key) {
+    (login.clone(), address_key(*address))
+}
+
 /// The recent failures of each source.
 #[derive(Default)]
-pub(crate) struct Throttle(Mutex<HashMap<LoginSource, Failures>>);
+pub(crate) struct Throttle(Mutex<HashMap<(String, Key), Failures>>);
 
 #[derive(Clone, Copy)]
 struct Failures {
@@ -43,7 +54,7 @@ impl Throttle {
     pub(crate) fn is_throttled(&self, source: &LoginSource) -> bool {
         self.0
             .lock()
-            .get(source)
+            .get(&failures_key(source))
             .is_some_and(|failures| Instant::now() < failures.until())
     }
 
@@ -56,7 +67,7 @@ impl Throttle {
         }
         // If the table is still full, the failure is not counted.
         if failures.len() < CACHED_MAX {
-            let failures = failures.entry(source).or_insert(Failures {
+            let failures = failures.entry(failures_key(&source)).or_insert(Failures {
                 count: 0,
                 last: now,
             });
@@ -69,6 +80,25 @@ impl Throttle {
 
     /// Forgets the failures of a source, after it has presented the right password.
     pub(crate) fn reset(&self, source: &LoginSource) {
-        self.0.lock().remove(source);
+        self.0.lock().remove(&failures_key(source));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_address_in_the_same_ipv6_network_is_no_new_source() {
+        let source = |network: u16, host: u16| {
+            let address = IpAddr::from([0x2001, 0xdb8, 0, network, 0, 0, 0, host]);
+            ("ann".to_owned(), Some(address))
+        };
+        let throttle = Throttle::default();
+        for host in 0..20 {
+            throttle.count_failure(source(1, host));
+        }
+        assert!(throttle.is_throttled(&source(1, 99)));
+        assert!(!throttle.is_throttled(&source(2, 99)));
     }
 }

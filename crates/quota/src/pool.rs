@@ -181,6 +181,14 @@ impl Pool {
                 .is_some_and(|share| share.limit.is_contended())
     }
 
+    /// Returns true while a key has a guard, or waits for one.
+    pub fn is_used_by(&self, key: &Key) -> bool {
+        let shares = self.0.shares.lock();
+        shares
+            .get(key)
+            .is_some_and(|share| share.strong_count() > 0)
+    }
+
     fn share_of(&self, key: &Key) -> Option<Arc<Share>> {
         if *key == Key::Exempt {
             return None;

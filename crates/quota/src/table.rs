@@ -80,6 +80,69 @@ rows! {
         options: &[],
         then: "the connection is closed without a message",
     }
+    PASSWORD_CHECKS {
+        name: "password_checks",
+        bounds: "distinct passwords that are being verified or hashed",
+        unit: Unit::Count,
+        per: "IP address, or account for a new password",
+        size: size(4, 3),
+        options: &[],
+        then: "waits",
+    }
+    PENDING_PASSWORDS {
+        name: "pending_passwords",
+        bounds: "those passwords, together with the ones that wait",
+        unit: Unit::Count,
+        per: "IP address, or account for a new password",
+        size: size(1_024, 256),
+        options: &[],
+        then: "UNAVAILABLE `Server Is Too Busy`",
+    }
+    TOKEN_CHECKS {
+        name: "token_checks",
+        bounds: "tokens that are being verified",
+        unit: Unit::Count,
+        per: "IP address",
+        size: size(1, 1),
+        options: &[],
+        then: "waits",
+    }
+    PENDING_TOKENS {
+        name: "pending_tokens",
+        bounds: "those tokens, together with the ones that wait",
+        unit: Unit::Count,
+        per: "IP address",
+        size: size(8_192, 2_048),
+        options: &[],
+        then: "UNAVAILABLE `Server Is Too Busy`",
+    }
+    LDAP_CONNECTIONS {
+        name: "ldap_connections",
+        bounds: "connections to the LDAP directory for logins",
+        unit: Unit::Count,
+        per: "IP address",
+        size: size(16, 4),
+        options: &[],
+        then: "waits for 3 s; then UNAVAILABLE `Server Is Too Busy`",
+    }
+    PENDING_LDAP_LOGINS {
+        name: "pending_ldap_logins",
+        bounds: "LDAP logins that are being checked or wait",
+        unit: Unit::Count,
+        per: "IP address",
+        size: size(1_024, 256),
+        options: &[],
+        then: "UNAVAILABLE `Server Is Too Busy`",
+    }
+    AUDIT_ENTRIES {
+        name: "audit_entries",
+        bounds: "audit entries of writes that are not in the log yet",
+        unit: Unit::Count,
+        per: "account",
+        size: size(5_000, 2_500),
+        options: &[],
+        then: "waits for the write timeout; then UNAVAILABLE `Server Is Too Busy`",
+    }
     INCOMING_MESSAGES {
         name: "incoming_messages",
         bounds: "memory for messages above 64 KiB that are being received or decoded",

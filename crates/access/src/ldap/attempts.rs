@@ -2,22 +2,23 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use annals_core::Revision;
 use annals_log::{ExternalIdentity, Failure};
+use annals_quota::table::{LDAP_CONNECTIONS, PENDING_LDAP_LOGINS};
+use annals_quota::{Guard, Pool};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use super::{LdapLogins, LdapProvider, Verdict};
 use crate::credentials::Credentials;
-use crate::passwords::{WAITING_MAX, WAITING_PER_ADDRESS_MAX};
 use crate::proofs::Secret;
+use crate::throttle::address_key;
 
 /// The time for which accepted credentials are not checked again.
 pub const CACHE_TTL: Duration = Duration::from_secs(60);
@@ -30,12 +31,6 @@ const RETENTION: Duration = Duration::from_secs(2 * CACHE_TTL.as_secs());
 
 /// The maximum number of results. Rejections may use half of it.
 const RESULTS_MAX: usize = 20_000;
-
-/// The maximum number of concurrent connections for logins.
-pub const CONNECTIONS_MAX: usize = 16;
-
-/// The maximum number of those for one client address.
-pub const CONNECTIONS_PER_ADDRESS_MAX: usize = 4;
 
 /// Credentials, and the address that presents them.
 pub(super) type Key = (Secret, Option<IpAddr>);
@@ -50,12 +45,11 @@ pub(super) struct Attempt {
     pub(super) was_accepted: bool,
     /// True if it found the password wrong.
     pub(super) was_wrong: bool,
-    /// The connections that the address may use. Each of its attempts holds one reference.
-    address_slots: Arc<Semaphore>,
 }
 
 pub(super) struct Attempts {
-    connections: Semaphore,
+    connections: Pool,
+    pending: Pool,
     state: Mutex<State>,
 }
 
@@ -63,7 +57,6 @@ pub(super) struct Attempts {
 struct State {
     results: BTreeMap<Key, CachedResult>,
     in_progress: HashMap<Key, PendingVerdict>,
-    slots_by_address: HashMap<Option<IpAddr>, Weak<Semaphore>>,
 }
 
 type PendingVerdict = Shared<BoxFuture<'static, Verdict>>;
@@ -90,7 +83,8 @@ impl CachedResult {
 impl Default for Attempts {
     fn default() -> Self {
         Attempts {
-            connections: Semaphore::new(CONNECTIONS_MAX),
+            connections: Pool::new(&LDAP_CONNECTIONS),
+            pending: Pool::new(&PENDING_LDAP_LOGINS),
             state: Mutex::default(),
         }
     }
@@ -129,12 +123,8 @@ impl LdapLogins {
         }
 
         let (_, address) = key;
-        let address_slots = state.slots_of(address);
-        if state.in_progress.len() >= WAITING_MAX
-            || Arc::strong_count(&address_slots) > WAITING_PER_ADDRESS_MAX
-        {
-            return Err(Failure::Overloaded);
-        }
+        let place = self.attempts.pending.try_take(&address_key(address), 1);
+        let place = place.map_err(|_| Failure::Overloaded)?;
         let previous = state.results.get(&key).map(|result| &result.verdict);
         let attempt = Attempt {
             provider: provider.clone(),
@@ -143,13 +133,13 @@ impl LdapLogins {
             address,
             was_accepted: matches!(previous, Some(Verdict::Accepted(_))),
             was_wrong: matches!(previous, Some(Verdict::WrongPassword(_))),
-            address_slots,
         };
 
         // The check continues if its requests are cancelled. So a guess is always counted, and a client
         // whose timeout is shorter than a check succeeds when it retries.
         let logins = self.clone();
         let task = tokio::spawn(async move {
+            let _place = place;
             let checked_at = Instant::now();
             let verdict = logins.check(&attempt).await;
             let result = CachedResult {
@@ -169,13 +159,9 @@ impl LdapLogins {
 
 impl Attempts {
     /// Waits until an attempt may connect. The connection must be closed before the result is dropped.
-    pub(super) async fn wait_for_connection<'a>(
-        &'a self,
-        attempt: &'a Attempt,
-    ) -> [SemaphorePermit<'a>; 2] {
-        let of_address = attempt.address_slots.acquire().await;
-        let of_node = self.connections.acquire().await;
-        [of_address, of_node].map(|permit| permit.expect("the semaphores are never closed"))
+    pub(super) async fn wait_for_connection(&self, attempt: &Attempt) -> Guard {
+        let key = address_key(attempt.address);
+        self.connections.take(&key, 1).await
     }
 
     /// Returns the identity of credentials that were accepted from any address.
@@ -210,17 +196,6 @@ impl Attempts {
 }
 
 impl State {
-    fn slots_of(&mut self, address: Option<IpAddr>) -> Arc<Semaphore> {
-        let by_address = &mut self.slots_by_address;
-        if let Some(slots) = by_address.get(&address).and_then(Weak::upgrade) {
-            return slots;
-        }
-        by_address.retain(|_, slots| slots.strong_count() > 0);
-        let slots = Arc::new(Semaphore::new(CONNECTIONS_PER_ADDRESS_MAX));
-        by_address.insert(address, Arc::downgrade(&slots));
-        slots
-    }
-
     /// Replaces a check in progress with its result. If the cache is full, the result is not kept.
     fn finish(&mut self, key: Key, result: CachedResult) {
         self.in_progress.remove(&key);

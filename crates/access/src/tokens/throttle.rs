@@ -7,24 +7,19 @@
 //! Only one check per address queues for its turn. So a flood from one address delays a new token from
 //! another by a single charge.
 
-use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use annals_log::Failure;
+use annals_quota::Pool;
+use annals_quota::table::{PENDING_TOKENS, TOKEN_CHECKS};
 use parking_lot::Mutex;
-use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::Instant;
+
+use crate::throttle::address_key;
 
 /// The share of one processor that failed checks can take, in percent.
 pub const FAILED_CPU_PERCENT_MAX: u32 = 10;
-
-/// The maximum number of tokens that wait to be checked.
-pub const WAITING_MAX: usize = 8_192;
-
-/// The same, for one address. When a client renews its token, all of its calls arrive with the new one.
-pub const WAITING_PER_ADDRESS_MAX: usize = 2_048;
 
 /// The charges that may be outstanding before checks wait.
 const BURST: Duration = Duration::from_millis(100);
@@ -33,23 +28,19 @@ const BURST: Duration = Duration::from_millis(100);
 const CHECK_DURATION_MAX: Duration = Duration::from_millis(2);
 
 pub(super) struct Throttle {
-    waiting: Semaphore,
-    by_address: Mutex<HashMap<Option<IpAddr>, Weak<AddressQueue>>>,
-    /// The time at which all charges are paid. It is locked during a check.
-    paid_at: AsyncMutex<Instant>,
-}
-
-struct AddressQueue {
-    waiting: Semaphore,
-    turn: AsyncMutex<()>,
+    /// An address has a large share: when a client renews its token, all of its calls arrive with it.
+    pending: Pool,
+    turns: Pool,
+    /// The time at which all charges are paid. Only the check that has the turn uses it.
+    paid_at: Mutex<Instant>,
 }
 
 impl Default for Throttle {
     fn default() -> Self {
         Throttle {
-            waiting: Semaphore::new(WAITING_MAX),
-            by_address: Mutex::default(),
-            paid_at: AsyncMutex::new(Instant::now()),
+            pending: Pool::new(&PENDING_TOKENS),
+            turns: Pool::new(&TOKEN_CHECKS),
+            paid_at: Mutex::new(Instant::now()),
         }
     }
 }
@@ -64,18 +55,14 @@ impl Throttle {
         address: Option<IpAddr>,
         check: impl FnOnce() -> Result<T, E>,
     ) -> Result<Result<T, E>, Failure> {
-        let _waiting = self
-            .waiting
-            .try_acquire()
-            .map_err(|_| Failure::Overloaded)?;
-        let queue = self.queue_of(address);
-        let _waiting_for_address = queue
-            .waiting
-            .try_acquire()
+        let key = address_key(address);
+        let _pending = self
+            .pending
+            .try_take(&key, 1)
             .map_err(|_| Failure::Overloaded)?;
 
-        let _turn = queue.turn.lock().await;
-        let mut paid_at = self.paid_at.lock().await;
+        let _turn = self.turns.take(&key, 1).await;
+        let paid_at = *self.paid_at.lock();
         let outstanding = paid_at.saturating_duration_since(Instant::now());
         if outstanding > BURST {
             tokio::time::sleep(outstanding - BURST).await;
@@ -86,26 +73,10 @@ impl Throttle {
         let result = check();
         if result.is_err() {
             let duration = started.elapsed().min(CHECK_DURATION_MAX);
-            *paid_at = Instant::now().max(*paid_at) + duration * (100 / FAILED_CPU_PERCENT_MAX);
+            let charge = duration * (100 / FAILED_CPU_PERCENT_MAX);
+            *self.paid_at.lock() = Instant::now().max(paid_at) + charge;
         }
         Ok(result)
-    }
-
-    fn queue_of(&self, address: Option<IpAddr>) -> Arc<AddressQueue> {
-        let mut by_address = self.by_address.lock();
-        if let Some(queue) = by_address.get(&address).and_then(Weak::upgrade) {
-            return queue;
-        }
-        // At most half of these entries are in use, so the cost of removing the others is amortized.
-        if by_address.len() >= 2 * WAITING_MAX {
-            by_address.retain(|_, queue| queue.strong_count() > 0);
-        }
-        let queue = Arc::new(AddressQueue {
-            waiting: Semaphore::new(WAITING_PER_ADDRESS_MAX),
-            turn: AsyncMutex::new(()),
-        });
-        by_address.insert(address, Arc::downgrade(&queue));
-        queue
     }
 }
 

@@ -294,14 +294,18 @@ impl<'a> Reconciler<'a> {
         let mut matching = None;
         if let Some(stored) = stored
             && access
-                .verify_password(password.clone(), stored.clone())
+                .verify_declared_password(password.clone(), stored.clone())
                 .await?
         {
             matching = Some(stored.clone());
         }
         let hash = match matching {
             Some(hash) => hash,
-            None => access.hash_password(password.clone()).await?,
+            None => {
+                access
+                    .hash_password(&declared.login, password.clone())
+                    .await?
+            }
         };
         let verified = Verified {
             password: password.clone(),

@@ -58,9 +58,12 @@ impl Service {
         blocking(move || register::find(&store, &login)).await
     }
 
-    async fn hashed(&self, password: String) -> Result<Arc<str>, Failure> {
+    async fn hashed(&self, caller: &Caller, password: String) -> Result<Arc<str>, Failure> {
         let password = Zeroizing::new(password);
-        self.context.access.hash_password(password).await
+        self.context
+            .access
+            .hash_password(caller.name(), password)
+            .await
     }
 
     /// Changes an account, based on its current state.
@@ -110,7 +113,7 @@ impl Service {
         let mut account = Account::new(options.login_name, options.full_name, options.groups);
         // Checked before the expensive hashing of the password.
         register::check(&account)?;
-        account.hash = self.hashed(options.password).await?;
+        account.hash = self.hashed(&caller, options.password).await?;
         register::create(&self.context.log, &caller, &account).await?;
         Ok(CreateResp {})
     }
@@ -122,7 +125,7 @@ impl Service {
         let hash = if options.password.is_empty() {
             None
         } else {
-            Some(self.hashed(options.password).await?)
+            Some(self.hashed(&caller, options.password).await?)
         };
         let change = |account: &mut Account| {
             account.full_name = options.full_name;
@@ -172,7 +175,7 @@ impl Service {
     ) -> Result<ResetPasswordResp, Failure> {
         let (caller, request) = self.admin(request, "users:resetPassword").await?;
         let options = request.options.ok_or_else(no_options)?;
-        let hash = self.hashed(options.new_password).await?;
+        let hash = self.hashed(&caller, options.new_password).await?;
         self.change(
             &caller,
             "users:resetPassword",
@@ -205,8 +208,10 @@ impl Service {
             return Err(has_no_password());
         }
         let current = Zeroizing::new(options.current_password);
-        let hash = known.account.hash.clone();
-        let is_correct = self.context.access.verify_password(current, hash).await?;
+        let access = &self.context.access;
+        let is_correct = access
+            .confirm_password(&caller, &known.account, current)
+            .await?;
         if !is_correct {
             return Err(self.context.log.deny(
                 &caller,
@@ -215,7 +220,7 @@ impl Service {
             ));
         }
         let account = Account {
-            hash: self.hashed(options.new_password).await?,
+            hash: self.hashed(&caller, options.new_password).await?,
             ..(*known.account).clone()
         };
         register::replace(&self.context.log, &caller, OPERATION, &known, &account).await?;

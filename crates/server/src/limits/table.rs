@@ -324,7 +324,7 @@ fn tokens() -> Vec<Limit> {
         KEYS_MAX, REFRESH_INTERVAL_MIN, REQUEST_TIMEOUT, RESPONSE_BYTES_MAX, TOKEN_BYTES_MAX,
     };
     use annals_access::providers::PROVIDERS_MAX;
-    use annals_access::tokens::{FAILED_CPU_PERCENT_MAX, WAITING_MAX, WAITING_PER_ADDRESS_MAX};
+    use annals_access::tokens::FAILED_CPU_PERCENT_MAX;
     vec![
         limit(
             "identity providers; size of the definition of one",
@@ -346,17 +346,6 @@ fn tokens() -> Vec<Limit> {
             None,
             "`access/tokens/throttle`",
             "tokens that are not cached wait",
-        ),
-        limit(
-            "tokens waiting for verification; the same, per address",
-            format!(
-                "{}; {}",
-                count(WAITING_MAX as u64),
-                count(WAITING_PER_ADDRESS_MAX as u64)
-            ),
-            None,
-            "`access/tokens/throttle`, before it is parsed",
-            "UNAVAILABLE `Server Is Too Busy`",
         ),
         limit(
             "interval between fetches of a provider's keys that unknown key ids cause",
@@ -384,10 +373,7 @@ fn credentials() -> Vec<Limit> {
     use annals_access::identity::ldap::{SEARCH_BYTES_MAX, SEARCH_ENTRIES_MAX};
     use annals_access::ldap;
     use annals_access::limits::KEY_LIFETIME_DAYS_MAX;
-    use annals_access::limits::{
-        FREE_FAILURES, IN_FLIGHT_MAX, IN_FLIGHT_PER_ADDRESS_MAX, PASSWORD_BYTES_MAX, PAUSE_MAX,
-        WAITING_MAX, WAITING_PER_ADDRESS_MAX,
-    };
+    use annals_access::limits::{FREE_FAILURES, PASSWORD_BYTES_MAX, PAUSE_MAX};
     use annals_access::users_file::{DECLARED_USERS_MAX, USERS_FILE_BYTES_MAX};
     vec![
         limit(
@@ -419,28 +405,6 @@ fn credentials() -> Vec<Limit> {
             "UNAUTHENTICATED",
         ),
         limit(
-            "distinct passwords being verified; waiting for verification",
-            format!(
-                "{}; {}",
-                count(IN_FLIGHT_MAX as u64),
-                count(WAITING_MAX as u64)
-            ),
-            None,
-            "`access/passwords`, before it is hashed",
-            "UNAVAILABLE `Server Is Too Busy`",
-        ),
-        limit(
-            "the same, per address",
-            format!(
-                "{}; {}",
-                count(IN_FLIGHT_PER_ADDRESS_MAX as u64),
-                count(WAITING_PER_ADDRESS_MAX as u64)
-            ),
-            None,
-            "`access/passwords`, before it is hashed",
-            "UNAVAILABLE `Server Is Too Busy`",
-        ),
-        limit(
             "consecutive distinct wrong passwords per account and address; maximum backoff after \
              that",
             format!(
@@ -453,16 +417,11 @@ fn credentials() -> Vec<Limit> {
             "UNAUTHENTICATED",
         ),
         limit(
-            "connections to the LDAP directory for logins; per address; time for one login",
-            format!(
-                "{}; {}; {}",
-                count(ldap::CONNECTIONS_MAX as u64),
-                count(ldap::CONNECTIONS_PER_ADDRESS_MAX as u64),
-                seconds(ldap::TIMEOUT)
-            ),
+            "time for one LDAP login",
+            seconds(ldap::TIMEOUT),
             None,
             "`access/ldap`",
-            "the login waits, and then fails with UNAVAILABLE",
+            "UNAVAILABLE",
         ),
         limit(
             "size of the result of an LDAP search; its entries",
