@@ -5,44 +5,45 @@
 //! One task per node collects entries and appends them in order. A failed append is retried with
 //! the same event ids.
 //!
-//! - Denials are rate-limited, so that they cannot fill the log. The number of omitted entries is
-//!   recorded.
+//! - Denials cannot fill the log. Beyond the limits in `denials`, they are counted in summaries.
 //! - Entries for commands are never omitted: the admission gate reserves capacity for them first.
 //! - Entries that are still in memory are lost if the process crashes.
 //! - Entries for new and changed accounts bypass this task. They are in the same append as the
 //!   account (`annals_access::register`).
 
+mod denials;
+
 use std::collections::VecDeque;
 use std::fmt::Debug;
-use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Properties, StreamName,
 };
+use annals_quota::table::AUDIT_ENTRIES;
+use annals_quota::{Guard, Key, Pool};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+use self::denials::{Denials, PERIOD, Summary};
 use crate::caller::Caller;
 
 /// The stream.
 const AUDIT: &str = annals_core::system_streams::names::AUDIT;
 const AUDIT_TYPE: &str = "$audited";
 
-/// The maximum number of entries in memory.
+/// The maximum number of entries in memory. Commands can reserve half of it ([`AUDIT_ENTRIES`]).
 const QUEUED_MAX: usize = 10_000;
-/// The share of [`QUEUED_MAX`] that commands can reserve. The rest is left for other entries.
-const RESERVED_MAX: u32 = 5_000;
-/// The maximum number of denials recorded per second.
-const DENIALS_PER_SECOND: u32 = 20;
 /// The maximum number of events in one append.
 const BATCH_MAX: usize = 500;
 /// The maximum length of a recorded string, in characters.
 const FIELD_CHARS_MAX: usize = 600;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// The interval at which an idle task looks for the end of a period.
+const PERIOD_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The decision recorded for an action.
@@ -75,7 +76,7 @@ impl Action {
 }
 
 /// Capacity in the queue for the entries of one command.
-pub(crate) struct Reservation(OwnedSemaphorePermit);
+pub(crate) struct Reservation(Guard);
 
 impl Decision {
     fn as_str(self) -> &'static str {
@@ -93,17 +94,16 @@ impl Decision {
 pub struct Audit {
     queue: Mutex<Queue>,
     wake: Notify,
-    /// One permit for each entry that commands can reserve.
-    capacity: Arc<Semaphore>,
+    /// The entries that commands can reserve.
+    capacity: Pool,
 }
 
 impl Default for Audit {
     fn default() -> Self {
-        let capacity = Arc::new(Semaphore::new(RESERVED_MAX as usize));
         Audit {
             queue: Mutex::default(),
             wake: Notify::new(),
-            capacity,
+            capacity: Pool::new(&AUDIT_ENTRIES),
         }
     }
 }
@@ -112,37 +112,39 @@ impl Default for Audit {
 struct Queue {
     events: VecDeque<Event>,
     /// The reservations of the entries in `events`. They are released when the queue is empty.
-    reserved: Vec<OwnedSemaphorePermit>,
-    /// The number of entries that were dropped and have not been reported yet.
+    reserved: Vec<Guard>,
+    /// The number of entries that did not fit into `events`, and have not been reported yet.
     omitted: u64,
-    /// The start of the one-second window in which `denials` were counted.
-    window_start: Option<Instant>,
-    denials: u32,
+    denials: Denials,
+    /// The end of the current period of `denials`. `None` until the first batch is taken.
+    period_end: Option<Instant>,
 }
 
 impl Audit {
     /// Records a denial. `on` is the object of the action, and `why` a human-readable reason.
     pub fn denied(&self, caller: &Caller, action: &str, on: &str, why: &str) {
+        self.attempted(caller, action, on, Decision::Denied, why);
+    }
+
+    /// Records what a caller has done without needing a permission for it. These entries are limited, and
+    /// the others are counted.
+    pub fn attempted(
+        &self,
+        caller: &Caller,
+        action: &str,
+        on: &str,
+        decision: Decision,
+        why: &str,
+    ) {
         if !caller.is_audited() {
             return;
         }
         let mut queue = self.queue.lock();
-        let now = Instant::now();
-        let is_new_window = queue
-            .window_start
-            .is_none_or(|start| now.duration_since(start) >= Duration::from_secs(1));
-        if is_new_window {
-            queue.window_start = Some(now);
-            queue.denials = 0;
+        if queue.denials.admit(caller, action, on, why) {
+            queue.push(event(caller, action, on, decision, why));
+            drop(queue);
+            self.wake.notify_one();
         }
-        queue.denials += 1;
-        if queue.denials > DENIALS_PER_SECOND {
-            queue.omitted += 1;
-        } else {
-            queue.push(event(caller, action, on, Decision::Denied, why));
-        }
-        drop(queue);
-        self.wake.notify_one();
     }
 
     /// Records an administrative action. The entry is omitted if the queue is full.
@@ -156,12 +158,10 @@ impl Audit {
         self.wake.notify_one();
     }
 
-    /// Waits until the queue has capacity for this many entries. A request for more than
-    /// [`RESERVED_MAX`] waits for an empty queue.
-    pub(crate) async fn reserve(&self, entries: usize) -> Reservation {
-        let permits = u32::try_from(entries).unwrap_or(u32::MAX).min(RESERVED_MAX);
-        let reserved = self.capacity.clone().acquire_many_owned(permits).await;
-        Reservation(reserved.expect("the semaphore is never closed"))
+    /// Waits until the share of a caller has capacity for this many entries, or is unused.
+    pub(crate) async fn reserve(&self, caller: &Caller, entries: usize) -> Reservation {
+        let key = Key::account(caller.name());
+        Reservation(self.capacity.take(&key, entries).await)
     }
 
     /// Records the actions of one command.
@@ -195,8 +195,12 @@ impl Audit {
         loop {
             let is_stopping = tokio::select! {
                 () = self.wake.notified() => false,
+                () = tokio::time::sleep(PERIOD_CHECK_INTERVAL) => false,
                 () = stopping.cancelled() => true,
             };
+            if is_stopping {
+                self.queue.lock().summarize_all();
+            }
             self.write_all(&commit, stopping).await;
             if is_stopping {
                 return;
@@ -213,7 +217,7 @@ impl Audit {
         E: Debug,
     {
         loop {
-            let events = self.queue.lock().take();
+            let events = self.queue.lock().take(Instant::now());
             if events.is_empty() {
                 return;
             }
@@ -249,9 +253,27 @@ impl Queue {
         }
     }
 
-    /// Removes and returns the next batch, including a count of the omitted entries if there are
-    /// any.
-    fn take(&mut self) -> Vec<Event> {
+    /// Ends a period of the denials. Returns false if it has left no summary.
+    fn summarize(&mut self) -> bool {
+        let summaries = self.denials.end_period();
+        for summary in &summaries {
+            self.events.push_back(summary_event(summary));
+        }
+        !summaries.is_empty()
+    }
+
+    /// Adds all summaries that are waiting, so that a restart loses no count.
+    fn summarize_all(&mut self) {
+        while self.summarize() {}
+    }
+
+    /// Removes and returns the next batch, including the summaries that are due, and a count of the
+    /// omitted entries if there are any.
+    fn take(&mut self, time: Instant) -> Vec<Event> {
+        if self.period_end.is_none_or(|end| time >= end) {
+            self.period_end = Some(time + PERIOD);
+            self.summarize();
+        }
         if self.omitted > 0 && self.events.len() < BATCH_MAX {
             let omitted = std::mem::take(&mut self.omitted);
             self.events.push_back(entry_event(
@@ -269,7 +291,6 @@ impl Queue {
 
 /// Returns the event that records an action. Empty `on` and `why` are left out.
 pub fn event(caller: &Caller, action: &str, on: &str, decision: Decision, why: &str) -> Event {
-    let truncate = |text: &str| text.chars().take(FIELD_CHARS_MAX).collect::<String>();
     let mut entry = json!({
         "at": now(),
         "who": truncate(caller.name()),
@@ -285,6 +306,25 @@ pub fn event(caller: &Caller, action: &str, on: &str, decision: Decision, why: &
         }
     }
     entry_event(&entry)
+}
+
+fn summary_event(summary: &Summary) -> Event {
+    let mut entry = json!({
+        "at": now(),
+        "who": truncate(&summary.who),
+        "act": summary.action,
+        "decision": Decision::Denied.as_str(),
+        "since": annals_core::rfc3339::micros(summary.since.into()),
+        "leftOut": summary.count,
+    });
+    if let Some(from) = summary.from {
+        entry["from"] = json!(from.to_string());
+    }
+    entry_event(&entry)
+}
+
+fn truncate(text: &str) -> String {
+    text.chars().take(FIELD_CHARS_MAX).collect()
 }
 
 fn now() -> String {
@@ -311,12 +351,16 @@ pub fn stream() -> StreamName {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::caller::Identity;
 
     #[test]
-    fn denials_are_rate_limited_and_omitted_ones_are_counted() {
+    fn repeated_denials_are_counted_in_one_summary_for_each_period() {
         let audit = Audit::default();
+        let start = Instant::now();
+        let mut events = audit.queue.lock().take(start);
         let address = Some(([192, 0, 2, 7], 1234).into());
         let caller = Caller::Known(Arc::new(Identity {
             name: "ann".to_owned(),
@@ -326,16 +370,18 @@ mod tests {
             kind: crate::IdentityKind::Account,
             expires: None,
         }));
-        for _ in 0..DENIALS_PER_SECOND + 5 {
+        for _ in 0..3_000 {
             audit.denied(
                 &caller,
                 "streams:read",
                 "order-1",
                 "no permission on the stream",
             );
+            // The writer keeps up with the flood.
+            events.extend(audit.queue.lock().take(start));
         }
-        let events = audit.queue.lock().take();
-        assert_eq!(events.len(), DENIALS_PER_SECOND as usize + 1);
+        events.extend(audit.queue.lock().take(start + PERIOD));
+        assert_eq!(events.len(), 11);
         let entry = |event: &Event| {
             annals_json::from_slice::<serde_json::Value>(event.data()).expect("JSON")
         };
@@ -346,8 +392,12 @@ mod tests {
         });
         expected["at"] = first["at"].clone();
         assert_eq!(first, expected);
-        assert_eq!(entry(&events[events.len() - 1])["leftOut"], 5);
-        assert!(audit.queue.lock().take().is_empty());
+        let summary = entry(&events[10]);
+        assert_eq!(summary["leftOut"], 2_990);
+        for key in ["who", "act", "from", "decision"] {
+            assert_eq!(summary[key], first[key]);
+        }
+        assert!(audit.queue.lock().take(start + PERIOD * 2).is_empty());
     }
 
     #[test]
@@ -355,20 +405,20 @@ mod tests {
         use futures::FutureExt;
 
         let audit = Audit::default();
-        let actions = vec![Action::new("streams:delete", "order-1"); RESERVED_MAX as usize];
+        let actions = vec![Action::new("streams:delete", "order-1"); QUEUED_MAX / 2];
         let reservation = audit
-            .reserve(actions.len())
+            .reserve(&Caller::Node, actions.len())
             .now_or_never()
             .expect("the queue is empty");
         audit.record(&Caller::Node, &actions, Decision::Allowed, reservation);
-        assert!(audit.reserve(1).now_or_never().is_none());
+        assert!(audit.reserve(&Caller::Node, 1).now_or_never().is_none());
 
         let mut written = 0;
-        while let events @ [_, ..] = audit.queue.lock().take().as_slice() {
+        while let events @ [_, ..] = audit.queue.lock().take(Instant::now()).as_slice() {
             written += events.len();
         }
         assert_eq!(written, actions.len());
-        assert!(audit.reserve(1).now_or_never().is_some());
+        assert!(audit.reserve(&Caller::Node, 1).now_or_never().is_some());
     }
 
     #[test]
@@ -377,6 +427,6 @@ mod tests {
         audit.administered(&Caller::open(), "users:create", "", Decision::Allowed);
         audit.denied(&Caller::Node, "streams:read", "", "");
         audit.administered(&Caller::Node, "users:create", "", Decision::Allowed);
-        assert!(audit.queue.lock().take().is_empty());
+        assert!(audit.queue.lock().take(Instant::now()).is_empty());
     }
 }

@@ -226,8 +226,6 @@ fn invalid_tokens_get_one_error_and_the_audit_trail_has_the_reasons() {
     let uniform_body = cluster.append(port, &wrong_password, "order-1").body;
     let invalid = invalid_tokens(&issuer, &other);
     for (token, reason) in &invalid {
-        // The audit trail records at most 20 denials per second.
-        std::thread::sleep(Duration::from_millis(150));
         let status = cluster.who_am_i(port, &bearer(token)).expect_err(reason);
         assert_eq!(status.code(), Code::Unauthenticated, "{reason}");
         assert_eq!(status.message(), uniform.message(), "{reason}");

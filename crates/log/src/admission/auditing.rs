@@ -53,7 +53,8 @@ impl<'a> PendingAudit<'a> {
         }
         let audit = &log.audit;
         let deadline = wait.limits.outcome.into();
-        let reserved = tokio::time::timeout_at(deadline, audit.reserve(actions.len())).await;
+        let reserving = audit.reserve(caller, actions.len());
+        let reserved = tokio::time::timeout_at(deadline, reserving).await;
         let reservation = reserved.map_err(|_elapsed| Failure::Overloaded)?;
         Ok(PendingAudit(Some(Box::new(AuditEntries {
             audit,
