@@ -5,6 +5,7 @@
 //! line of JSON, and then orders of one byte each. The session sends [`Report`]s as lines of JSON.
 //! When the control socket closes, the listener is gone and the session exits.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
@@ -50,12 +51,16 @@ pub(crate) struct Login {
 }
 
 /// The credentials that a client has sent, with which its session calls the nodes.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct LoginCredentials {
     /// The user name in the startup message. It is `$token` for all clients with a token.
     pub(crate) login: String,
     /// A password, an API key or a token.
     pub(crate) password: String,
+    /// The address from which the client has sent them.
+    pub(crate) address: SocketAddr,
+    /// True if they are those of an administrator.
+    pub(crate) is_admin: bool,
     /// The time from which the cluster ends calls with these credentials.
     pub(crate) expires: Option<SystemTime>,
 }

@@ -76,13 +76,13 @@ pub(crate) struct Options {
     #[arg(long, value_name = "IP:PORT", env = "ANNALS_SQL_HTTP_LISTEN")]
     pub(crate) http_listen: Option<SocketAddr>,
 
-    /// The maximum number of sessions.
+    /// The maximum number of sessions. One account may have half of them.
     #[arg(long, value_name = "COUNT", env = "ANNALS_SQL_SESSIONS_MAX", default_value = "32",
         value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) sessions_max: u16,
 
-    /// Memory of all sessions. Above it, the largest session is ended. Default: 4GiB, or 80% of the
-    /// cgroup's limit if that is less.
+    /// Memory of all sessions. Above it, the account that uses most loses its largest session.
+    /// Default: 4GiB, or 80% of the cgroup's limit if that is less.
     #[arg(long, value_name = "SIZE", env = "ANNALS_SQL_MEMORY_MAX", value_parser = parse_size)]
     pub(crate) memory_max: Option<u64>,
 
@@ -207,17 +207,15 @@ impl Options {
 
 /// Parses the connection string of the cluster.
 ///
-/// Credentials are rejected, because every client would act with their permissions.
+/// Credentials are rejected, because every client would act with their permissions. A certificate
+/// identifies this program as a proxy, and gives no permissions to calls that have a password.
 pub(crate) fn node_settings(url: &str) -> Result<Settings, StartError> {
     let mut settings = url
         .parse::<Settings>()
         .map_err(|error| StartError::Usage(error.to_string()))?;
-    if settings.credentials.is_some()
-        || settings.token.is_some()
-        || settings.user_certificate.is_some()
-    {
+    if settings.credentials.is_some() || settings.token.is_some() {
         return Err(StartError::Usage(
-            "the connection string must not contain a user, a password, a token or a user certificate: \
+            "the connection string must not contain a user, a password or a token: \
              annals-sql has no account of its own, and uses the login of each SQL client"
                 .to_owned(),
         ));

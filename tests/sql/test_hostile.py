@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import json
 import os
 import random
 import resource
@@ -279,3 +280,49 @@ def test_an_attacker_is_slowed_down_and_locks_nobody_else_out(cluster, sql):
     assert log_in(HOST, "victim", "victim-password") is None
     assert log_in(attacker, "colleague", "colleague-password") is None
     assert "guess-" not in sql.log.read_text()
+
+
+def test_one_account_cannot_keep_the_sessions_or_its_cursors(cluster, departures):
+    cluster.annals("user", "create", "hoarder", "--password-stdin", stdin="hoarder-password")
+    with cluster.start_sql("--sessions-max", 3, tls=False) as server, contextlib.ExitStack() as stack:
+        idle, reading, third = (stack.enter_context(wire.Connection(server.port)) for _ in range(3))
+        assert idle.log_in("hoarder", "hoarder-password") is None
+        assert reading.log_in("hoarder", "hoarder-password") is None
+        assert third.log_in("hoarder", "hoarder-password") == "53300"
+        reading.send(wire.query("BEGIN; DECLARE c CURSOR FOR SELECT * FROM events WHERE category = 'departure'"))
+        reading.until_ready()
+        reading.send(wire.query("FETCH 1 FROM c"))
+        assert "D" in [tag for tag, _ in reading.until_ready()]
+
+        # The second session of the administrator exceeds the limit.
+        with server.connect(), server.connect():
+            pass
+
+        # Neither client sends anything, and yet both sessions end.
+        cluster.annals("user", "disable", "hoarder")
+        for connection in idle, reading:
+            assert connection.until_ready() == [("E", "28P01")]
+        wait_until(lambda: server.metric("annals_sql_sessions") == 0, "the sessions have ended")
+
+
+def test_with_the_certificate_of_a_proxy_a_node_tells_the_clients_apart(cluster):
+    def log_in(source, password):
+        with wire.Connection(server.port, source=source) as connection:
+            return connection.log_in("target", password)
+
+    def audited_addresses():
+        entries = (json.loads(event.data) for event in admin.get_stream("$audit"))
+        return {entry.get("from") for entry in entries if entry.get("who") == "target"}
+
+    certs = cluster.directory / "certs"
+    cluster.annals("certs", "--out", certs, "--user", "$proxy")
+    cluster.annals("user", "create", "target", "--password-stdin", stdin="target-password")
+    admin = cluster.client()
+    url = f"{cluster.anonymous_url()}&userCertFile={certs}/user-$proxy.crt&userKeyFile={certs}/user-$proxy.key"
+    with cluster.start_sql("--server", url, tls=False) as server:
+        # From one address, these guesses would make the node reject the right password too.
+        attackers = {"127.0.0.4", "127.0.0.5"}
+        for attacker in attackers:
+            assert {log_in(attacker, f"{attacker}-{number}") for number in range(4)} == {"28P01"}
+        assert log_in(HOST, "target-password") is None
+        wait_until(lambda: audited_addresses() >= attackers, "the audit trail names the attackers")

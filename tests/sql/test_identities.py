@@ -76,8 +76,8 @@ def test_a_session_ends_with_a_clear_error_when_its_token_expires(site):
     def has_ended():
         try:
             connection.execute("SELECT 1")
-        except psycopg.errors.InvalidAuthorizationSpecification as error:
-            assert "has expired" in str(error)
+        except psycopg.errors.InvalidPassword as error:
+            assert "expired" in str(error)
             return True
 
     with site.sql.connect("$token", site.oidc.token("shop", lifetime=5)) as connection:

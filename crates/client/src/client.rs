@@ -1,6 +1,7 @@
 //! The client: writes, reads, and the request handling that all operations share.
 
 use std::future::Future;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -111,6 +112,14 @@ impl Client {
     #[must_use]
     pub fn with_fell_behind(&self) -> Client {
         self.with_header("annals-fell-behind", MetadataValue::from_static("true"))
+    }
+
+    /// Returns a client on the same connection whose requests name the address of the client for which
+    /// they are made. A node believes it only from the certificate of a proxy. Annals only.
+    #[must_use]
+    pub fn for_address(&self, address: SocketAddr) -> Client {
+        let value = MetadataValue::try_from(address.to_string()).expect("an address is ASCII");
+        self.with_header("annals-for-address", value)
     }
 
     /// Returns a copy of this client with a separate connection. Use one for each subscription that

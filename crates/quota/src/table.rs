@@ -368,6 +368,24 @@ rows! {
         options: &[],
         then: "waits for 5 s; then HTTP 429",
     }
+    SQL_SESSIONS {
+        name: "sql_sessions",
+        bounds: "sessions of one `annals-sql`, which its `--sessions-max` sets",
+        unit: Unit::Count,
+        per: "account",
+        size: size(32, 16),
+        options: &[],
+        then: "SQLSTATE 53300",
+    }
+    SQL_RESERVED_SESSIONS {
+        name: "sql_reserved_sessions",
+        bounds: "further sessions of one `annals-sql` for administrators",
+        unit: Unit::Count,
+        per: "account",
+        size: size(4, 2),
+        options: &[],
+        then: "SQLSTATE 53300",
+    }
     HTTP_SUBSCRIPTIONS {
         name: "http_subscriptions",
         bounds: "HTTP subscriptions, exports and console pages with live updates",

@@ -190,6 +190,8 @@ impl Handshake<'_> {
             let credentials = LoginCredentials {
                 login: user,
                 password,
+                address: self.peer,
+                is_admin: caller.groups.iter().any(|group| group == "$admins"),
                 expires: caller.expires,
             };
             (caller.name, Some(credentials))
@@ -243,11 +245,8 @@ impl Handshake<'_> {
             }
         };
 
-        match listener.nodes.check(user, password).await {
-            Ok(Verdict::Accepted(caller)) => {
-                attempt.succeeded();
-                Ok(caller)
-            }
+        match listener.nodes.check(user, password, peer).await {
+            Ok(Verdict::Accepted(caller)) => Ok(caller),
             Ok(Verdict::Rejected) if user == TOKEN_LOGIN => {
                 tracing::warn!(%peer, "rejected a token");
                 listener.metrics.login(LoginOutcome::WrongPassword);

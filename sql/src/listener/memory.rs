@@ -1,8 +1,10 @@
 //! Measures the memory of the sessions, and ends those that use too much.
 //!
 //! The kernel limits each session's allocations (`session/process`). This adds a limit for their
-//! sum, so that the kernel does not have to choose a process to kill.
+//! sum, so that the kernel does not have to choose a process to kill. The account that uses most pays,
+//! so that many small sessions cannot displace the one large session of another account.
 
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,29 +24,53 @@ pub(super) async fn watch(listener: Arc<Listener>) {
 
         // A session that is already being killed is about to free its memory.
         let sessions = listener.sessions.lock().clone();
-        let mut usage: Vec<_> = sessions
-            .iter()
-            .filter(|(_, session)| !session.out_of_memory.is_cancelled())
-            .filter_map(|(pid, session)| Some((private_bytes(*pid)?, *pid, session)))
-            .collect();
-        let mut total: u64 = usage.iter().map(|(bytes, ..)| bytes).sum();
-        listener.metrics.memory.set(total as f64);
-
-        usage.sort_unstable_by_key(|(bytes, ..)| std::cmp::Reverse(*bytes));
-        for (bytes, pid, session) in usage {
-            if total <= total_max && bytes <= session_max {
-                break;
+        let mut usage = Vec::new();
+        for (pid, session) in &sessions {
+            if !session.out_of_memory.is_cancelled()
+                && let Some(bytes) = private_bytes(*pid)
+            {
+                usage.push(Usage {
+                    pid: *pid,
+                    user: &session.user,
+                    bytes,
+                });
             }
-            tracing::warn!(
-                pid,
-                bytes,
-                total,
-                "ending the largest session to free memory"
-            );
-            session.out_of_memory.cancel();
-            total -= bytes;
+        }
+        listener.metrics.memory.set(total_bytes(&usage) as f64);
+
+        while let Some(index) = next_to_end(&usage, session_max, total_max) {
+            let total = total_bytes(&usage);
+            let Usage { pid, bytes, .. } = usage.swap_remove(index);
+            tracing::warn!(pid, bytes, total, "ending a session to free memory");
+            sessions[&pid].out_of_memory.cancel();
         }
     }
+}
+
+/// The memory of one session.
+struct Usage<'a> {
+    pid: u32,
+    user: &'a str,
+    bytes: u64,
+}
+
+fn total_bytes(usage: &[Usage<'_>]) -> u64 {
+    usage.iter().map(|session| session.bytes).sum()
+}
+
+/// Returns the index of a session that has to end, unless all limits are kept.
+fn next_to_end(usage: &[Usage<'_>], session_max: u64, total_max: u64) -> Option<usize> {
+    if let Some(index) = usage.iter().position(|session| session.bytes > session_max) {
+        return Some(index);
+    }
+    if total_bytes(usage) <= total_max {
+        return None;
+    }
+    let mut by_user = HashMap::<&str, u64>::new();
+    for session in usage {
+        *by_user.entry(session.user).or_default() += session.bytes;
+    }
+    (0..usage.len()).max_by_key(|index| (by_user[usage[*index].user], usage[*index].bytes))
 }
 
 /// Returns the resident memory of a process without its files, such as the program itself.
@@ -82,4 +108,22 @@ fn cgroup_limit() -> Option<u64> {
             .min()
     });
     limits.min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_account_that_uses_most_loses_its_largest_session() {
+        let usage =
+            [("ann", 40), ("eve", 30), ("eve", 35), ("eve", 20)].map(|(user, bytes)| Usage {
+                pid: 0,
+                user,
+                bytes,
+            });
+        assert_eq!(next_to_end(&usage, 50, 125), None);
+        assert_eq!(next_to_end(&usage, 50, 100), Some(2));
+        assert_eq!(next_to_end(&usage, 39, 125), Some(0));
+    }
 }

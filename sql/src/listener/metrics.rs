@@ -52,6 +52,7 @@ labels! {
     KillReason {
         Timeout = "timeout",
         Cancel = "cancel",
+        Credentials = "credentials",
         Memory = "memory",
         Shutdown = "shutdown",
         Operator = "operator",

@@ -11,6 +11,7 @@ mod metrics;
 mod nodes;
 mod pending;
 mod relay;
+mod slots;
 mod supervisor;
 mod throttle;
 mod tls;
@@ -27,7 +28,6 @@ use rustix::net::sockopt;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -35,11 +35,11 @@ use self::handshake::Greeting;
 use self::metrics::{Metrics, Rejection};
 use self::nodes::Nodes;
 use self::pending::Pending;
+use self::slots::Slots;
 use self::supervisor::SessionHandle;
 use self::throttle::Throttle;
 use self::tls::Tls;
 use crate::StartError;
-use crate::engine::Error;
 use crate::options::{self, Options};
 
 /// The time from accepting a connection to the end of its login.
@@ -50,6 +50,9 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 
 /// The pause after a failure to accept, such as a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// The interval at which the node that checks the credentials of sessions is itself checked.
+const NODE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection to a client, with or without TLS.
 type ClientStream = Box<dyn Transport>;
@@ -67,8 +70,7 @@ struct Listener {
     nodes: Nodes,
     pending: Pending,
     throttle: Throttle,
-    /// One permit for each session that may still start.
-    slots: Semaphore,
+    slots: Slots,
     /// The running sessions, by process id.
     sessions: Mutex<HashMap<u32, Arc<SessionHandle>>>,
     metrics: Metrics,
@@ -127,7 +129,7 @@ impl Listener {
             nodes: Nodes::new(settings),
             pending: Pending::default(),
             throttle: Throttle::default(),
-            slots: Semaphore::new(options.sessions_max.into()),
+            slots: Slots::new(options.sessions_max.into()),
             sessions: Mutex::default(),
             metrics: Metrics::new(options.sessions_max),
             stopping: CancellationToken::new(),
@@ -142,6 +144,7 @@ impl Listener {
             tokio::spawn(http::serve(self.clone(), bind(address).await?));
         }
         tokio::spawn(memory::watch(self.clone()));
+        tokio::spawn(self.clone().watch_node());
 
         let address = socket.local_addr().map_err(StartError::system("listen"))?;
         tracing::info!(%address, tls = self.tls.is_some(), "accepting SQL connections");
@@ -169,6 +172,18 @@ impl Listener {
         Ok(())
     }
 
+    /// Leaves a node that has failed or is cut off, because it would not report the end of credentials.
+    async fn watch_node(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(NODE_CHECK_INTERVAL).await;
+            let has_sessions = !self.sessions.lock().is_empty();
+            if has_sessions {
+                // After an error, the next call goes to another node.
+                let _ = self.nodes.info().await;
+            }
+        }
+    }
+
     async fn serve_connection(self: Arc<Self>, stream: TcpStream, peer: SocketAddr) {
         // These fail only if the connection is closed already, which the first read reports.
         let _ = stream.set_nodelay(true);
@@ -188,13 +203,12 @@ impl Listener {
             return;
         };
 
-        let last_error = match self.slots.try_acquire() {
+        let last_error = match self.slots.take(&login) {
             Ok(_slot) => supervisor::run(&self, &mut client, peer, login).await,
-            Err(_) => {
+            Err(error) => {
                 self.metrics.rejected(Rejection::TooManySessions);
-                tracing::warn!(%peer, user = login.user, "rejected a session: --sessions-max is reached");
-                let hint = "Close idle connections, or raise --sessions-max.";
-                Some(Error::new("53300", "sorry, too many clients already").with_hint(hint))
+                tracing::warn!(%peer, user = login.user, %error, "rejected a session");
+                Some(error)
             }
         };
         relay::close(client, last_error).await;

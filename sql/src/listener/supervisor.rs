@@ -4,6 +4,9 @@
 //! interrupted everywhere, so the session reports when it starts work, and is killed if it is still
 //! busy a [`GRACE`] after the timeout or a cancellation.
 //!
+//! A session holds rows that no node can take back, in its cursors and buffers. So it is killed as soon
+//! as its credentials end, whatever it is doing.
+//!
 //! [`run`] returns only after the process has exited and its files are removed.
 
 use std::io;
@@ -40,8 +43,13 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time that a client has to receive the remaining output of a process that has exited.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The same after its credentials have ended. It only lets the error reach a client that is reading.
+const CREDENTIALS_DRAIN_TIMEOUT: Duration = Duration::from_millis(50);
+
 /// The means by which other tasks act on a session.
 pub(super) struct SessionHandle {
+    /// The name by which the cluster knows the client.
+    pub(super) user: String,
     pub(super) cancel_secret: u32,
     /// Cancels the running statement.
     pub(super) cancel: Notify,
@@ -66,7 +74,9 @@ pub(super) async fn run(
     login: Login,
 ) -> Option<Error> {
     let user = login.user.clone();
+    let credentials = login.credentials.clone();
     let handle = Arc::new(SessionHandle {
+        user: user.clone(),
         cancel_secret: rand::random(),
         cancel: Notify::new(),
         out_of_memory: CancellationToken::new(),
@@ -89,7 +99,14 @@ pub(super) async fn run(
     let (client_reader, client_writer) = tokio::io::split(client);
     let (session_reader, session_writer) = process.data.split();
     let outbound = relay::outbound(session_reader, client_writer).shared();
+    let credentials_ended = async {
+        match &credentials {
+            Some(credentials) => listener.nodes.credentials_ended(credentials).await,
+            None => std::future::pending().await,
+        }
+    };
     let ending = tokio::select! {
+        () = credentials_ended => Ending::Kill(KillReason::Credentials),
         ending = monitor(listener, &handle, &mut process.control) => ending,
         () = relay::inbound(client_reader, session_writer) => Ending::ClientLeft,
         OutputEnd::Undeliverable = outbound.clone() => Ending::ClientLeft,
@@ -121,7 +138,12 @@ pub(super) async fn run(
     }
 
     // Another message can follow only after a complete one.
-    match timeout(DRAIN_TIMEOUT, outbound).await {
+    let drain_timeout = if matches!(reason, Some(KillReason::Credentials)) {
+        CREDENTIALS_DRAIN_TIMEOUT
+    } else {
+        DRAIN_TIMEOUT
+    };
+    match timeout(drain_timeout, outbound).await {
         Ok(OutputEnd::AfterMessage) => reason.map(error_for),
         _ => None,
     }
@@ -208,6 +230,11 @@ fn error_for(reason: KillReason) -> Error {
             "57014",
             "terminating connection because its statement could not be cancelled",
         ),
+        KillReason::Credentials => Error::new(
+            "28P01",
+            "terminating connection because its credentials have expired, changed or been revoked",
+        )
+        .with_hint("Connect again with valid ones."),
         KillReason::Memory => Error::new(
             "53200",
             "terminating connection because it is out of memory",

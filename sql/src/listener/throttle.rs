@@ -1,11 +1,13 @@
 //! Slows down the guessing of passwords, by the client's real address.
 //!
-//! A node throttles each pair of account and address, but to a node all SQL clients have the same
-//! address. Two rules here keep one client from using up that allowance:
+//! A node throttles each pair of account and address, but unless this program has the certificate of a
+//! proxy, all SQL clients have its address there. These rules keep one client from using up that allowance,
+//! or from guessing freely because another client has logged in:
 //!
 //! - An address has one password checked at a time, and a wrong one delays its next check.
 //! - After [`FREE_FAILURES`] wrong passwords for one user, the address has to wait before it can try
 //!   that user again. The wait is longer than the node's, so others can log in meanwhile.
+//! - A login does not reset the count, because its owner may share the address with an attacker.
 //!
 //! Repeating the previous wrong password counts as one guess, as it does on a node. So a dashboard
 //! with an outdated password does not lock out its owner.
@@ -139,10 +141,6 @@ impl Throttle {
 }
 
 impl Attempt<'_> {
-    pub(super) fn succeeded(self) {
-        self.throttle.failures.lock().remove(&self.source);
-    }
-
     /// Counts the failure, and keeps the address's turn for the delay.
     pub(super) async fn failed(self, password: &str) {
         self.throttle

@@ -17,7 +17,7 @@ use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Instant, SystemTime};
+use std::time::Instant;
 
 use annals_client::{Client, Credentials};
 use futures::FutureExt as _;
@@ -54,8 +54,6 @@ struct Session {
     portals: HashMap<String, Portal>,
     /// The number of portals that were ever created.
     portals_created: u64,
-    /// The time at which the token or the API key of the login expires.
-    expires: Option<SystemTime>,
 }
 
 /// Serves a client that has logged in.
@@ -73,7 +71,6 @@ async fn serve(mut socket: UnixStream, handoff: Handoff, control: Arc<Control>) 
     output.parameter_status("annals.cluster_id", &handoff.login.cluster_id);
     output.cancel_key(std::process::id(), handoff.cancel_secret);
 
-    let credentials = handoff.login.credentials.as_ref();
     let mut session = Session {
         socket,
         input: Input::default(),
@@ -86,7 +83,6 @@ async fn serve(mut socket: UnixStream, handoff: Handoff, control: Arc<Control>) 
         statements: HashMap::new(),
         portals: HashMap::new(),
         portals_created: 0,
-        expires: credentials.and_then(|credentials| credentials.expires),
     };
     if let Err(error) = session.run().await {
         session.output.fatal(&error);
@@ -99,19 +95,27 @@ async fn serve(mut socket: UnixStream, handoff: Handoff, control: Arc<Control>) 
 fn configure(handoff: &Handoff) -> Result<(Engine, Variables), Error> {
     let Handoff { login, limits, .. } = handoff;
     let mut settings = options::node_settings(&handoff.server).map_err(Error::internal)?;
-    if let Some(credentials) = &login.credentials {
-        settings.credentials = Some(Credentials {
-            user: credentials.login.clone(),
-            password: credentials.password.clone(),
-        });
-    }
+    let client = match &login.credentials {
+        Some(credentials) => {
+            settings.credentials = Some(Credentials {
+                user: credentials.login.clone(),
+                password: credentials.password.clone(),
+            });
+            Client::new(settings).for_address(credentials.address)
+        }
+        // Without a password, the certificate would identify the caller once accounts are turned on.
+        None => {
+            settings.user_certificate = None;
+            Client::new(settings)
+        }
+    };
     let engine_limits = Limits {
         memory_bytes: usize::try_from(limits.statement_memory_max).unwrap_or(usize::MAX),
         spill_bytes: limits.spill_max,
         spill_directory: Some(handoff.temp_dir.clone()),
         threads: limits.threads(),
     };
-    let engine = Engine::new(Client::new(settings), &engine_limits)?;
+    let engine = Engine::new(client, &engine_limits)?;
     Ok((
         engine,
         Variables::new(&login.user, &login.parameters, limits)?,
@@ -132,13 +136,6 @@ impl Session {
                     self.ready().await?;
                 }
                 _ if is_skipping => {}
-                // A connection pool replaces a closed connection, with new credentials.
-                _ if self.has_expired() => {
-                    let message = "terminating connection because its token or API key has expired";
-                    return Err(
-                        Error::new("28000", message).with_hint("Connect again with a new one.")
-                    );
-                }
                 tag => {
                     let result = self.handle(&frame).await;
                     if let Err(error) = &result {
@@ -154,11 +151,6 @@ impl Session {
             }
         }
         Ok(())
-    }
-
-    fn has_expired(&self) -> bool {
-        self.expires
-            .is_some_and(|expires| SystemTime::now() >= expires)
     }
 
     async fn handle(&mut self, frame: &Frame) -> Result<(), Error> {
