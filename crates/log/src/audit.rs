@@ -126,9 +126,8 @@ impl Audit {
         self.attempted(caller, action, on, Decision::Denied, why);
     }
 
-    /// Records what a caller has done without needing a permission for it. These entries are limited, and
-    /// the others are counted.
-    pub fn attempted(
+    /// Records what a caller can repeat at will. These entries are limited, and the others are counted.
+    pub(crate) fn attempted(
         &self,
         caller: &Caller,
         action: &str,
@@ -140,14 +139,15 @@ impl Audit {
             return;
         }
         let mut queue = self.queue.lock();
-        if queue.denials.admit(caller, action, on, why) {
+        if queue.denials.admit(caller, action, on, decision, why) {
             queue.push(event(caller, action, on, decision, why));
             drop(queue);
             self.wake.notify_one();
         }
     }
 
-    /// Records an administrative action. The entry is omitted if the queue is full.
+    /// Records an action that only operators may take. The entry is omitted if the queue is full. For
+    /// other actions, use [`crate::Log::audit_action`].
     pub fn administered(&self, caller: &Caller, action: &str, on: &str, decision: Decision) {
         if !caller.is_audited() {
             return;
@@ -313,7 +313,7 @@ fn summary_event(summary: &Summary) -> Event {
         "at": now(),
         "who": truncate(&summary.who),
         "act": summary.action,
-        "decision": Decision::Denied.as_str(),
+        "decision": summary.decision.as_str(),
         "since": annals_core::rfc3339::micros(summary.since.into()),
         "leftOut": summary.count,
     });

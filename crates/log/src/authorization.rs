@@ -10,6 +10,7 @@ use annals_core::query::Query;
 use annals_core::{Permission, Principal, StreamName};
 use annals_reading::{ReadScope, index_verdict, permits, verdict};
 
+use crate::audit::Decision;
 use crate::caller::{Caller, Identity};
 use crate::failure::Failure;
 use crate::handle::Log;
@@ -158,6 +159,16 @@ impl Log {
             Ok(())
         } else {
             Err(self.deny(caller, operation, "not in a group with this permission"))
+        }
+    }
+
+    /// Audits an action that is not a command, and that ordinary accounts may take. Their entries are
+    /// limited like denials, so that they cannot fill the audit trail.
+    pub fn audit_action(&self, caller: &Caller, action: &str, on: &str, decision: Decision) {
+        if self.is_operator(caller).unwrap_or(false) {
+            self.audit.administered(caller, action, on, decision);
+        } else {
+            self.audit.attempted(caller, action, on, decision, "");
         }
     }
 

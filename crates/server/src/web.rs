@@ -163,15 +163,10 @@ pub async fn audit(
     on: &str,
 ) {
     // If authentication fails, the action fails too.
-    let Ok(caller) = caller_of(context, headers, peer).await else {
-        return;
-    };
-    // Any account can request an action, so only the entries of operators are unlimited.
-    let audit = context.log.audit();
-    if context.log.is_operator(&caller).unwrap_or(false) {
-        audit.administered(&caller, action, on, Decision::Requested);
-    } else {
-        audit.attempted(&caller, action, on, Decision::Requested, "");
+    if let Ok(caller) = caller_of(context, headers, peer).await {
+        context
+            .log
+            .audit_action(&caller, action, on, Decision::Requested);
     }
 }
 

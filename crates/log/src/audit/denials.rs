@@ -1,4 +1,5 @@
-//! Bounds the entries that callers can add to the audit trail without having a permission.
+//! Bounds the entries that callers can add to the audit trail at will: denials, and the actions of
+//! ordinary accounts that are not commands.
 //!
 //! A *source* is an account, or an address if the caller is not authenticated. It spends one credit for
 //! each entry that is recorded in full, and so does its class. Any other attempt is counted in a summary,
@@ -17,6 +18,7 @@ use std::time::{Duration, SystemTime};
 
 use annals_quota::Key;
 
+use super::Decision;
 use crate::caller::Caller;
 
 /// The interval at which credits are added and summaries are written.
@@ -51,6 +53,7 @@ pub(super) struct Summary {
     pub(super) who: String,
     pub(super) action: String,
     pub(super) from: Option<IpAddr>,
+    pub(super) decision: Decision,
     /// The time of the first attempt.
     pub(super) since: SystemTime,
     pub(super) count: u64,
@@ -83,11 +86,12 @@ struct Source {
 }
 
 impl Summary {
-    fn new(who: &str, action: &str, from: Option<IpAddr>) -> Summary {
+    fn new(who: &str, action: &str, from: Option<IpAddr>, decision: Decision) -> Summary {
         Summary {
             who: who.to_owned(),
             action: action.to_owned(),
             from,
+            decision,
             since: SystemTime::now(),
             count: 0,
         }
@@ -96,7 +100,14 @@ impl Summary {
 
 impl Denials {
     /// Returns true if an attempt is to be recorded in full. Otherwise it has been counted.
-    pub(super) fn admit(&mut self, caller: &Caller, action: &str, on: &str, why: &str) -> bool {
+    pub(super) fn admit(
+        &mut self,
+        caller: &Caller,
+        action: &str,
+        on: &str,
+        decision: Decision,
+        why: &str,
+    ) -> bool {
         let who = caller.name();
         let from = caller.address().map(|address| address.ip());
         let is_account = !who.is_empty() && action != AUTHENTICATE;
@@ -108,7 +119,7 @@ impl Denials {
         if class.sources.len() >= SOURCES_MAX && !class.sources.contains_key(&key) {
             let others = class
                 .others
-                .get_or_insert_with(|| Summary::new("", "", None));
+                .get_or_insert_with(|| Summary::new("", "", None, decision));
             others.count += 1;
             return false;
         }
@@ -134,21 +145,24 @@ impl Denials {
         if source.summaries.is_empty() {
             class.turns.push_back(key);
         }
-        let has_room = source.summaries.len() < SOURCE_SUMMARIES_MAX;
-        let summary = match source.find(who, action, from) {
-            Some(index) => &mut source.summaries[index],
-            None if has_room => source.add(Summary::new(who, action, from)),
-            None => match source
-                .summaries
-                .iter()
-                .position(|rest| rest.action.is_empty())
-            {
-                Some(index) => &mut source.summaries[index],
-                None if is_account => source.add(Summary::new(who, "", None)),
-                None => source.add(Summary::new("", "", from)),
-            },
-        };
-        summary.count += 1;
+        let mut summary = Summary::new(who, action, from, decision);
+        let mut index = source.find(&summary);
+        if index.is_none() && source.summaries.len() >= SOURCE_SUMMARIES_MAX {
+            summary = if is_account {
+                Summary::new(who, "", None, decision)
+            } else {
+                Summary::new("", "", from, decision)
+            };
+            let is_rest = |rest: &Summary| rest.action.is_empty() && rest.decision == decision;
+            index = source.summaries.iter().position(is_rest);
+        }
+        match index {
+            Some(index) => source.summaries[index].count += 1,
+            None => source.summaries.push(Summary {
+                count: 1,
+                ..summary
+            }),
+        }
         false
     }
 
@@ -185,15 +199,13 @@ impl Class {
 }
 
 impl Source {
-    fn find(&self, who: &str, action: &str, from: Option<IpAddr>) -> Option<usize> {
+    fn find(&self, like: &Summary) -> Option<usize> {
         self.summaries.iter().position(|summary| {
-            summary.who == who && summary.action == action && summary.from == from
+            summary.who == like.who
+                && summary.action == like.action
+                && summary.from == like.from
+                && summary.decision == like.decision
         })
-    }
-
-    fn add(&mut self, summary: Summary) -> &mut Summary {
-        self.summaries.push(summary);
-        self.summaries.last_mut().expect("it was just added")
     }
 }
 
@@ -217,7 +229,13 @@ mod tests {
     }
 
     fn log_in(denials: &mut Denials, name: &str, host: u32) -> bool {
-        denials.admit(&caller(name, host), AUTHENTICATE, "", "wrong")
+        denials.admit(
+            &caller(name, host),
+            AUTHENTICATE,
+            "",
+            Decision::Denied,
+            "wrong",
+        )
     }
 
     #[test]
@@ -248,13 +266,38 @@ mod tests {
     }
 
     #[test]
+    fn allowed_and_denied_attempts_are_counted_apart() {
+        let mut denials = Denials::default();
+        let ann = caller("ann", 1);
+        for decision in [Decision::Allowed, Decision::Denied] {
+            for _ in 0..100 {
+                denials.admit(
+                    &ann,
+                    "projections:query",
+                    "totals",
+                    decision,
+                    decision.as_str(),
+                );
+            }
+        }
+        let summaries = denials.end_period();
+        let counts = Vec::from_iter(
+            summaries
+                .iter()
+                .map(|summary| (summary.decision, summary.count)),
+        );
+        assert_eq!(counts, [(Decision::Allowed, 90), (Decision::Denied, 90)]);
+    }
+
+    #[test]
     fn many_sources_are_bounded_and_counted_and_leave_accounts_their_entries() {
         let mut denials = Denials::default();
         let hosts = 2 * SOURCES_MAX as u32;
         let recorded = (0..hosts).filter(|host| log_in(&mut denials, "ann", *host));
         assert_eq!(recorded.count(), CLASS_CREDITS_MAX as usize);
         assert_eq!(denials.addresses.sources.len(), SOURCES_MAX);
-        assert!(denials.admit(&caller("ann", 1), "streams:read", "order-1", ""));
+        let ann = caller("ann", 1);
+        assert!(denials.admit(&ann, "streams:read", "order-1", Decision::Denied, ""));
 
         let mut counted = 0;
         while !denials.addresses.sources.is_empty() {

@@ -77,12 +77,9 @@ impl Service {
 
     /// Records an administrative operation in the audit stream.
     fn audit_operation(&self, caller: &Caller, operation: &str, name: &GroupName) {
-        self.context.log.audit().administered(
-            caller,
-            operation,
-            &name.to_string(),
-            Decision::Allowed,
-        );
+        self.context
+            .log
+            .audit_action(caller, operation, &name.to_string(), Decision::Allowed);
     }
 
     fn reject(&self, failure: &Failure) -> Status {
