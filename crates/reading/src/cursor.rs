@@ -204,7 +204,10 @@ impl Cursor {
         let List::Index { index, len, .. } = &self.list else {
             return Ok(self.last());
         };
-        Ok(crate::visible_len(store, scope, index, *len)?.checked_sub(1))
+        Ok(match crate::visible_len(store, scope, index, *len)? {
+            crate::VisibleLen::Known(len) => len.checked_sub(1),
+            crate::VisibleLen::AtMost(_) => None,
+        })
     }
 
     /// True if places of the source are numbers in an index, which also count the entries that a

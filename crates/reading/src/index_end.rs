@@ -8,17 +8,24 @@ use annals_store::{Direction, IndexName, PageLimit, Record, Store};
 
 use crate::{Entry, Error, Page, ReadOptions, ReadScope, ResolvedEvent, Sink};
 
-/// The search for a visible entry ends at a multiple of this number, so that it costs no more than
-/// one page of a read.
+/// The most entries that one search examines, so that it costs no more than one page of a read.
 const EXAMINED_MAX: u64 = 10_000;
 const BATCH: PageLimit = PageLimit {
     records: 256,
     bytes: 256 * 1024,
 };
 
-/// Returns a length of at most `len` after which the reader can see none of the first `len`
-/// entries. It ends with a visible entry, or is `len` rounded down to a multiple of 10,000.
-/// Blocking.
+/// The result of a search for the last entry that a reader can see.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VisibleLen {
+    /// The number of entries up to and including that one; 0 if there is none.
+    Known(u64),
+    /// It is among this many entries, if there is one. The number counts hidden entries, so it must not be
+    /// part of a response.
+    AtMost(u64),
+}
+
+/// Searches the first `len` entries backwards for one that the reader can see. Blocking.
 ///
 /// # Errors
 /// [`Error::Store`].
@@ -27,9 +34,9 @@ pub fn visible_len(
     scope: &ReadScope,
     index: &IndexName,
     len: u64,
-) -> Result<u64, Error> {
+) -> Result<VisibleLen, Error> {
     if !scope.is_limited() {
-        return Ok(len);
+        return Ok(VisibleLen::Known(len));
     }
     let options = ReadOptions {
         resolve_links: false,
@@ -37,7 +44,7 @@ pub fn visible_len(
     };
     let mut page = Page::new(store, &options, None, BATCH, NoEvents);
     let name = index.name();
-    let floor = len.saturating_sub(1) / EXAMINED_MAX * EXAMINED_MAX;
+    let floor = len.saturating_sub(EXAMINED_MAX);
 
     // The last entry is usually visible, so it is read alone.
     let mut limit = PageLimit {
@@ -52,13 +59,16 @@ pub fn visible_len(
                 &Entry::new(&name, link.revision, &link.record),
                 &link.record,
             )? {
-                return Ok(link.revision + 1);
+                return Ok(VisibleLen::Known(link.revision + 1));
             }
         }
         end = links.last().map_or(floor, |link| link.revision);
         limit = BATCH;
     }
-    Ok(floor)
+    Ok(match floor {
+        0 => VisibleLen::Known(0),
+        floor => VisibleLen::AtMost(floor),
+    })
 }
 
 /// The sink of a page that only checks permissions.

@@ -68,6 +68,8 @@ pub struct Scan {
     cursor: Cursor,
     progress: Progress,
     is_at_end: bool,
+    /// True until the first step, if the reader must not learn that the lists are empty.
+    is_end_withheld: bool,
     /// The most entries of the next step.
     step_entries: usize,
     shortcut: Shortcut,
@@ -111,6 +113,7 @@ impl Scan {
             range,
             direction,
             is_at_end: plan.entries() == 0,
+            is_end_withheld: false,
             shortcut: Shortcut::default(),
             cursor: plan.into_cursor(store, range, direction)?,
             progress: Progress {
@@ -125,6 +128,14 @@ impl Scan {
     #[must_use]
     pub fn limited_to(mut self, rows: u64) -> Scan {
         self.progress.rows_left = rows;
+        self
+    }
+
+    /// Returns the same scan, which needs a step to reach its end even if its lists are empty. Otherwise a
+    /// reader could tell that from lists that have only events which it may not read.
+    #[must_use]
+    pub fn withholding_end(mut self) -> Scan {
+        self.is_end_withheld = true;
         self
     }
 
@@ -166,7 +177,11 @@ impl Scan {
 
     /// True if it has reached the end of its range, or its limit.
     pub fn is_done(&self) -> bool {
-        self.is_at_end || self.progress.rows_left == 0
+        self.reports_end() || self.progress.rows_left == 0
+    }
+
+    fn reports_end(&self) -> bool {
+        self.is_at_end && !self.is_end_withheld
     }
 
     /// Returns the place between the rows that were returned and those that were not: forwards,
@@ -183,8 +198,8 @@ impl Scan {
             Some(_) | None => None,
         };
         let through = match self.direction {
-            Direction::Forward if self.is_at_end && !is_at_limit => until,
-            Direction::Backward if self.is_at_end && !is_at_limit => after,
+            Direction::Forward if self.reports_end() && !is_at_limit => until,
+            Direction::Backward if self.reports_end() && !is_at_limit => after,
             Direction::Forward => {
                 let rounded = examined.map_or(after, |at| at - at % PROGRESS_UNIT);
                 rounded.max(last_row.unwrap_or(after))
@@ -210,6 +225,7 @@ impl Scan {
         step: PageLimit,
         rows: &mut impl Rows,
     ) -> Result<(), Error> {
+        self.is_end_withheld = false;
         if self.is_done() {
             return Ok(());
         }

@@ -6,6 +6,9 @@ receives is scanned. The administrator runs the same probes and must find the ma
 
 The scenes differ in what protects the secrets, and in how the account logs in. It may also be an external identity.
 
+A response can also leak without a marker: by its status, its message or a field that is present. So an account without
+permissions runs the probes for the secrets and for names that do not exist, and must get the same responses.
+
 To cover a new feature, hide a marker in `Scene.hide_secrets` and add its calls to the probes of each entry point.
 """
 
@@ -13,6 +16,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import copy
 import http.server
 import json
 import os
@@ -39,6 +43,10 @@ TELLTALE_COUNT = 1_237
 MARKERS = """data metadata type stream correlation stream_metadata snapshot deleted half_protected late state failure
     script group parked connector full_name erased erasure hold rule policy_member provider identity key tag
     halt""".split()
+
+# The parts of a response that change by themselves: a caught-up message with its time, the debug output of grpcio,
+# random ids and tokens, and positions and times as varints and as text.
+VARYING = re.compile(rb"(?s)^\x42.\x0a.*|debug_error_string.*|[0-9a-f-]{32,}|[\x80-\xff]+[\x00-\x7f]|\d+")
 
 # What protects the secrets, and the credentials of the account.
 SCENES = [
@@ -284,6 +292,9 @@ class Scene:
             self.share(self.public), event(f"{self.word}Known", {"note": self.public_marker}, metadata=public_flow)
         )
 
+        # With this permission, a query for the tag reaches the secret events. Closed defaults do not grant it.
+        self.set_metadata(f"$tag-{self.word}", {"$acl": {"$r": self.login}})
+
         # An erasure and a hold. Their records have their reasons, and the name of the erased event's stream.
         erased = f"{self.word}erased-{marker['erased']}"
         self.protect(erased)
@@ -392,6 +403,25 @@ class Scene:
             exists = isinstance(self.admin.client.get_current_version(stream), int)
             records[stream] = self.newest(stream).id if exists else None
         return records
+
+    def without_secrets(self) -> Scene:
+        """Returns this scene with other names of the same lengths, none of which exists."""
+        absent = copy.copy(self)
+        word = fresh_word()
+        for field, value in vars(self).items():
+            if isinstance(value, str):
+                setattr(absent, field, value.replace(self.word, word))
+        absent.secret_id = uuid4()
+        absent.erasure = str(uuid4())
+        return absent
+
+    def names(self) -> list[str]:
+        return [self.word, str(self.secret_id), self.erasure]
+
+    def response(self, caller: Eavesdropper, probe) -> list[bytes]:
+        """Returns what a probe receives, without this scene's names and whatever changes by itself."""
+        names = "|".join(self.names()).encode()
+        return [VARYING.sub(b"#", re.sub(names, b"NAME", chunk)) for chunk in caller.hear(probe)]
 
     def findings(self, caller: Eavesdropper, probes) -> dict[str, list[str]]:
         """Runs probes, and returns for each marker that appears the probes that showed it.
@@ -735,6 +765,58 @@ def test_an_administrator_finds_the_markers(scene, entry_point):
 def test_an_account_finds_no_marker(scene, entry_point):
     has_no_session = entry_point == "console" and scene.credentials == "API key"
     scene.assert_nothing_leaks(PROBES[entry_point], sees_public=entry_point != "metrics" and not has_no_session)
+
+
+def existence_probes(scene: Scene) -> dict:
+    """Requests that would change something, or that select a range of the log."""
+    probes = {}
+    new_event = {"stream": scene.vault, "type": "T", "data": {}}
+    for stream in (scene.vault, scene.deleted, scene.half_protected, scene.public, f"$${scene.secret}"):
+        probes |= official("append_events", stream, events=[event()], current_version=5)
+        probes |= official("delete_stream", stream, current_version=5)
+        probes |= calls("rpc", ["Permissions/Check", {2: "$w", 3: stream}])
+    for index in (f"$tag-{scene.word}", f"$et-{scene.word}Known", scene.mixed_index, f"$bc-{scene.word}"):
+        probes |= calls("api", ["/api/append", {"events": [new_event], "checks": [{"stream": index, "expected": 0}]}])
+        for position in (scene.secret_position - 1, scene.secret_position):
+            probes |= calls("api", [f"/api/streams/{quote(index)}?at={position}"])
+    for item in ({"tags": [scene.word]}, {"types": [f"{scene.word}Known"]}):
+        condition = {"failIfEventsMatch": {"items": [item]}}
+        probes |= calls("api", ["/api/append", {"events": [new_event], "condition": condition}])
+    probes |= official("create_subscription_to_stream", "known", scene.secret)
+    probes |= official("delete_subscription", "known", scene.secret)
+    probes |= official("replay_parked_events", "known", scene.secret)
+    probes |= official("create_projection", name=scene.projection, query="fromAll()")
+    probes |= official("disable_projection", scene.projection) | official("delete_projection", scene.projection)
+    probes |= calls("cli", ["user", "disable", scene.victim], ["hold", "lift", scene.word, "--yes"])
+    return probes | calls("rpc", ["Keys/CreateKey", {1: scene.victim}], ["Keys/SetDelegates", {1: scene.victim}])
+
+
+def test_an_account_without_permissions_gets_the_same_responses_whether_or_not_a_secret_exists(scene):
+    # With open defaults, an account can tell a protected stream from one that it could create.
+    if scene.protection != "closed defaults":
+        return
+    login, password = fresh_word(), uuid4().hex
+    scene.administer("user", "create", login, "--password-stdin", stdin=password)
+    scene.wait_for_nodes()
+    stranger = Eavesdropper(scene.admin.url, login, password)
+    stranger.sign_in()
+
+    absent = scene.without_secrets()
+    differences = []
+    with stranger.client:
+        for make_probes in (existence_probes, *(probes for name, probes in PROBES.items() if name != "metrics")):
+            for (name, probe), twin in zip(make_probes(scene).items(), make_probes(absent).values(), strict=True):
+                if not any(secret in name for secret in scene.names()):
+                    continue
+                # A slow scan sends an additional page. A leak shows in every attempt.
+                for _ in range(3):
+                    with_secret = scene.response(stranger, probe)
+                    without = absent.response(stranger, twin)
+                    if with_secret == without:
+                        break
+                else:
+                    differences.append(f"{name}\n  with the secret: {with_secret}\n  without it: {without}")
+    assert not differences, "\n".join(differences)
 
 
 # --- Attacks, in which the account writes. --------------------------------------------------------------------------

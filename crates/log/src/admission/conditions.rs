@@ -11,7 +11,7 @@ use annals_core::query::{Condition, Search, SearchStep};
 use annals_core::system_streams::{StreamKind, kind_of};
 use annals_core::tag::Tag;
 use annals_core::{Append, Command, Permission, Position, Role, StreamName};
-use annals_reading::visible_len;
+use annals_reading::{VisibleLen, visible_len};
 use annals_store::IndexName;
 
 use super::author::Author;
@@ -82,7 +82,7 @@ pub(super) async fn check_lengths_are_known(
     let find_hidden = move || -> Result<Option<IndexName>, Failure> {
         for index in indexes {
             let len = store.index_len(&index)?;
-            if visible_len(&store, &scope, &index, len)? < len {
+            if visible_len(&store, &scope, &index, len)? != VisibleLen::Known(len) {
                 return Ok(Some(index));
             }
         }

@@ -6,11 +6,12 @@ mod search;
 
 use std::sync::Arc;
 
+use annals_background::{Kind, Permit, Task};
 use annals_core::limits::MESSAGE_BYTES_MAX;
 use annals_core::query::{self as matching, QueryItem};
 use annals_core::tag::Tag;
 use annals_core::{EventType, Permission, PointInTime, Position, StreamName, Timestamp};
-use annals_log::{Failure, blocking};
+use annals_log::{Caller, Failure, blocking};
 use annals_proto::annals::v1::events_server::{Events, EventsServer};
 use annals_proto::annals::v1::place::At;
 use annals_proto::annals::v1::{
@@ -18,7 +19,7 @@ use annals_proto::annals::v1::{
     GetConventionsReply, GetConventionsRequest, LocateReply, LocateRequest, Place, ScanRequest,
     SearchReply, SearchRequest, locate_reply,
 };
-use annals_reading::{ReadOptions, ReadScope, Source, Start, visible_len};
+use annals_reading::{ReadOptions, ReadScope, Source, Start, VisibleLen, visible_len};
 use annals_store::{Author, Direction, IndexName, Located, Store};
 use tonic::{Request, Response, Status};
 
@@ -412,6 +413,7 @@ async fn locate(
     };
     let scavenged = open::scavenged(context).map_or(0, Position::get);
     let store = context.log.store().clone();
+    let index = name.as_ref().and_then(IndexName::parse);
     let reply = blocking(move || {
         let Located { position, is_final } = span::locate(&store, moment)?;
         // An event that a scavenge has reclaimed still has its time.
@@ -419,12 +421,7 @@ async fn locate(
         let imported = is_operator && is_imported(&store, position)?;
         let len = match name.as_ref().map(|name| (name, IndexName::parse(name))) {
             None => 0,
-            Some((_, Some(index))) => visible_len(
-                &store,
-                &scope,
-                &index,
-                store.index_len_at(&index, position)?,
-            )?,
+            Some((_, Some(index))) => store.index_len_at(&index, position)?,
             // The revisions of a tag are positions, and its newest event may be hidden from the caller.
             Some((name, None)) if Tag::of_stream(name).is_some() => match position {
                 Position::START => 0,
@@ -452,7 +449,38 @@ async fn locate(
             imported,
         })
     });
-    Ok((stamp, reply.await?))
+    let mut reply = reply.await?;
+
+    // The length of an index also counts the entries that the caller may not read.
+    if let (Some(index), Some(last)) = (index, reply.revision) {
+        let len = find_visible_len(context, &caller, scope, index, last + 1).await?;
+        reply.revision = len.checked_sub(1);
+    }
+    Ok((stamp, reply))
+}
+
+/// Returns the number of entries up to the last of the first `len` that a caller can see. A long search is
+/// background work, like a read of those entries.
+async fn find_visible_len(
+    context: &Context,
+    caller: &Caller,
+    scope: ReadScope,
+    index: IndexName,
+    mut len: u64,
+) -> Result<u64, Failure> {
+    let task = Task::new(context.log.background(), Kind::Scan, caller.name());
+    let mut permit = Permit::foreground();
+    loop {
+        let store = context.log.store().clone();
+        let scope = scope.clone();
+        let index = index.clone();
+        let search = move || permit.run(|| visible_len(&store, &scope, &index, len));
+        match blocking(search).await? {
+            VisibleLen::Known(found) => return Ok(found),
+            VisibleLen::AtMost(unexamined) => len = unexamined,
+        }
+        permit = task.admit().await;
+    }
 }
 
 /// Returns true if an import wrote the event at a position, even if it has been reclaimed.

@@ -21,7 +21,7 @@ use annals_log::{Failure, ReadPacer, blocking};
 use annals_proto::event_store::client::StreamIdentifier;
 use annals_proto::event_store::client::streams::read_resp::{Content as Answer, StreamNotFound};
 use annals_reading::{Cursor, Page, ReadOptions, Source, Span, Step};
-use annals_store::{Direction, PageLimit, Store};
+use annals_store::{Direction, IndexName, PageLimit, Store};
 use bytes::Bytes;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
@@ -421,7 +421,11 @@ impl Reading {
     /// Finishes a page. The last one reports where the stream ends.
     fn finish(&mut self, step: &Step, last: Option<u64>, mut answers: Answers) -> Bytes {
         self.is_over = step.at_end;
-        match (self.cursor.missing(), last) {
+        // To a reader who sees only some entries, an index without any looks like one with only others.
+        let hides_absence =
+            |name: &StreamName| self.options.scope.is_limited() && IndexName::parse(name).is_some();
+        let missing = self.cursor.missing().filter(|name| !hides_absence(name));
+        match (missing, last) {
             // The list of accounts always exists: test suites of official clients wait for it
             // before they begin.
             (Some(missing), _) if missing.as_str() != register::USERS => {

@@ -99,11 +99,16 @@ async fn open(
     let may_read_log = context
         .log
         .has_permission(&caller, Permission::Read, &whole_log())?;
+    let scan = if may_read_log {
+        planned.scan
+    } else {
+        planned.scan.withholding_end()
+    };
     let producer = Producer {
         context: context.clone(),
         memory: memory.clone(),
         pacer: context.log.read_pacer(Kind::Scan, caller.name()),
-        scan: planned.scan,
+        scan,
         fields,
         may_read_log,
         scavenge,
