@@ -171,7 +171,8 @@ impl Erasures {
             .propose(author, command, Route::Forward, deadline)
             .await?;
         let appended = outcome.into_append()?.map_err(Failure::from_rejection)?;
-        self.log.release_work(Some(caller), &work_of(id)).await?;
+        let released = self.log.release_work(Some(caller), &work_of(id)).await;
+        released.map_err(Failure::unfinished)?;
         Ok(appended.position)
     }
 }

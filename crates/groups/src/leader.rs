@@ -203,7 +203,8 @@ impl Leading {
 
             // Close the runner first, so that its final checkpoint is deleted too.
             leading.close_runner(&name).await;
-            journal::remove(&leading.log, &name).await
+            let removed = journal::remove(&leading.log, &name).await;
+            removed.map_err(Failure::unfinished)
         })
         .await
     }

@@ -97,7 +97,7 @@ impl Log {
     /// [`Outcome::Unsatisfied`], [`Outcome::Conventions`] or [`Answer::Rejected`].
     ///
     /// # Errors
-    /// After [`Failure::TimedOut`] the command may have been applied. After any other failure it was not:
+    /// After a failure that [`Failure::may_have_applied`], the outcome is unknown. The others are rejections:
     /// [`Failure::AccessDenied`] and [`Failure::Unauthenticated`] for the author's permissions,
     /// [`Failure::Invalid`] for the content,
     /// [`Failure::Erasure`] for what a legal hold or an erasure forbids, and those of the node.

@@ -1,7 +1,8 @@
 //! The failures of requests, independent of any protocol. The server converts them to status codes.
 //!
-//! After [`Failure::TimedOut`], an append may have been applied. After any other failure it was not
-//! applied and never will be.
+//! A failure is either a rejection, after which the request was not applied and never will be, or it leaves
+//! the outcome unknown ([`Failure::may_have_applied`]). Code that can fail after it has committed a part of
+//! a request must return [`Failure::unfinished`].
 
 use std::fmt::{self, Write as _};
 
@@ -285,6 +286,72 @@ impl Failure {
         match violations.into_iter().next() {
             Some(violation) => Ok(Failure::rejected(violation)),
             None => Err(Failure::broken("responding to a write", &NoViolation)),
+        }
+    }
+
+    /// Returns the failure of a request that has committed a write, and then failed for this cause. It is no
+    /// rejection, whatever the cause is.
+    pub fn unfinished(cause: impl fmt::Display) -> Self {
+        Failure::TimedOut(format!(
+            "the request was applied at least in part, but did not finish: {cause}"
+        ))
+    }
+
+    /// True if the outcome of the request is unknown. Otherwise it was not applied, and never will be.
+    pub fn may_have_applied(&self) -> bool {
+        match self {
+            // An internal error can also occur after the commit.
+            Failure::TimedOut(_) | Failure::Broken => true,
+            Failure::Decided { failure, .. } => failure.may_have_applied(),
+            Failure::Invalid { .. }
+            | Failure::InvalidScript(_)
+            | Failure::MissingMetadata
+            | Failure::InvalidPosition
+            | Failure::MessageTooLarge(_)
+            | Failure::Received { .. }
+            | Failure::EventTooLarge { .. }
+            | Failure::AppendTooLarge { .. }
+            | Failure::AnswerTooLarge { .. }
+            | Failure::TooManySubscriptions { .. }
+            | Failure::Interrupted
+            | Failure::ScanScavenged
+            | Failure::TooManyCalls { .. }
+            | Failure::AccessDenied { .. }
+            | Failure::Unauthenticated
+            | Failure::ProviderUnavailable(_)
+            | Failure::ProviderNotFound(_)
+            | Failure::UserNotFound(_)
+            | Failure::KeyNotFound(_)
+            | Failure::KeyNotAllowed
+            | Failure::UserConflict(_)
+            | Failure::NotLeader { .. }
+            | Failure::NotReady
+            | Failure::Overloaded
+            | Failure::ShuttingDown
+            | Failure::DiskFull { .. }
+            | Failure::Behind { .. }
+            | Failure::Conflict(_)
+            | Failure::Inconsistent(_)
+            | Failure::ConditionFailed { .. }
+            | Failure::StreamDeleted { .. }
+            | Failure::SessionTwice(_)
+            | Failure::SessionEmpty
+            | Failure::IndexNotFound(_)
+            | Failure::ScavengeNotFound(_)
+            | Failure::Erasure(_)
+            | Failure::ErasureNotFound(_)
+            | Failure::Conventions(_)
+            | Failure::GroupFailed { .. }
+            | Failure::GroupNotFound(_)
+            | Failure::GroupExists(_)
+            | Failure::MaximumSubscribers(_)
+            | Failure::GroupDropped(_)
+            | Failure::ProjectionNotFound(_)
+            | Failure::ProjectionExists(_)
+            | Failure::ProjectionRejected(_)
+            | Failure::ProjectionLimit(_)
+            | Failure::OrderNeedsIndex
+            | Failure::ProjectionBehind { .. } => false,
         }
     }
 

@@ -2,20 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Instant, SystemTime};
 
 use annals_core::projection::{
     Answer, Change, Ending, FailedPartition, Inline, Mode, PROJECTIONS_MAX, Partition, Projection,
     Reason, Step, inline,
 };
-use annals_core::{Command, Expected, Housekeeping, Position, Revision, Timestamp};
+use annals_core::{Command, Expected, Housekeeping, Outcome, Position, Revision, Timestamp};
 use annals_log::audit::Decision;
 use annals_log::{Author, Caller, Component, Deadline, Failure, IdentityKind, blocking};
 use annals_projector::EMPTY_SCRIPT;
 use annals_projector::messages::{Define, OnError, Source};
 use annals_raft::{Route, WaitLimits};
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::future::join_all;
 
 use crate::definition::{Definition, SCRIPT_BYTES_MAX};
 use crate::folder::{FoldError, Folder};
@@ -426,11 +427,13 @@ fn retry_partitions(
 }
 
 /// Deletes the streams that a stopped projection has tracked and nobody else has written to, with the
-/// permissions of the caller. Idempotent.
+/// permissions of the caller. Idempotent. Sets `has_deleted` if it may have deleted one, after which no
+/// failure of the request is a rejection.
 pub async fn delete_emitted(
     projections: &Projections,
     caller: &Caller,
     name: &str,
+    has_deleted: &AtomicBool,
 ) -> Result<(), Failure> {
     let (projection, _) = current(projections, name).await?;
     if projection.is_running() {
@@ -454,10 +457,25 @@ pub async fn delete_emitted(
                 projections.log.patience(Deadline::NONE),
             )
         });
-        try_join_all(deletions).await?;
+
+        // Wait for all results, because the first failure says nothing about the other deletions.
+        let results = join_all(deletions).await;
+        if results.iter().any(may_have_deleted) {
+            has_deleted.store(true, Ordering::Relaxed);
+        }
+        for result in results {
+            result?;
+        }
         next = page.next;
     }
     Ok(())
+}
+
+fn may_have_deleted(result: &Result<Outcome, Failure>) -> bool {
+    match result {
+        Ok(outcome) => matches!(outcome, Outcome::Appended(_)),
+        Err(failure) => failure.may_have_applied(),
+    }
 }
 
 #[cfg(test)]

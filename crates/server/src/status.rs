@@ -12,8 +12,8 @@
 //! The statuses of calls also have the trailers of [`ErrorTrailers`], by which our own programs
 //! classify them.
 //!
-//! The codes carry a guarantee: after [`Failure::TimedOut`], an append may have been committed.
-//! After any other failure, it was not committed and never will be.
+//! The codes carry a guarantee: a failure that [`Failure::may_have_applied`] never has the code of a
+//! rejection, in any form.
 
 mod batch;
 mod v1;

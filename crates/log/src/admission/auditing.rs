@@ -76,7 +76,7 @@ impl<'a> PendingAudit<'a> {
                 | Outcome::Lease(_)
                 | Outcome::ClusterVersion(_),
             ) => Decision::Allowed,
-            Err(Failure::TimedOut(_)) => Decision::Unknown,
+            Err(failure) if failure.may_have_applied() => Decision::Unknown,
             Ok(
                 Outcome::Rejected(_)
                 | Outcome::Projection(_)

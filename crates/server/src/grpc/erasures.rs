@@ -166,7 +166,7 @@ impl Erasures for Service {
             let id = parse_id(&request.get_ref().id)?;
             let request = self.parse_request(id, request.into_inner()).await?;
             self.commit(&caller, Change::Start(request)).await?;
-            self.report(id).await
+            self.report(id).await.map_err(Failure::unfinished)
         })
         .await
     }
@@ -226,7 +226,7 @@ impl Erasures for Service {
                 .retry(&caller, id, request.rebuild)
                 .await?;
             self.wait_for_own_write(position).await?;
-            self.report(id).await
+            self.report(id).await.map_err(Failure::unfinished)
         })
         .await
     }

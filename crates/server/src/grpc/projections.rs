@@ -19,6 +19,7 @@ pub(crate) mod values;
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use annals_core::projection::{Change, Mode, Name};
 use annals_log::{Caller, Failure};
@@ -93,7 +94,9 @@ impl Service {
             )
             .await?;
             if let Some(projection) = changed {
-                changes::fault_if_empty(&context.projections, projection, patience).await?;
+                changes::fault_if_empty(&context.projections, projection, patience)
+                    .await
+                    .map_err(Failure::unfinished)?;
             }
             Ok(())
         };
@@ -270,11 +273,14 @@ impl Projections for Service {
     }
 
     async fn delete(&self, request: Request<DeleteReq>) -> Result<Response<DeleteResp>, Status> {
-        let change = async |context: &Shared, caller: &Caller, request: DeleteReq| {
+        let has_deleted = Arc::new(AtomicBool::new(false));
+        let flag = has_deleted.clone();
+        let change = async move |context: &Shared, caller: &Caller, request: DeleteReq| {
             let options = request.options.unwrap_or_default();
             let name = name(options.name)?;
             if options.delete_emitted_streams {
-                changes::delete_emitted(&context.projections, caller, name.as_str()).await?;
+                let projections = &context.projections;
+                changes::delete_emitted(projections, caller, name.as_str(), &flag).await?;
             }
             Ok(Change::Delete { name })
         };
@@ -283,14 +289,21 @@ impl Projections for Service {
             .options
             .as_ref()
             .map(|options| options.name.clone());
-        self.change(
-            request,
-            "projections:delete",
-            ChangeKind::Modify,
-            target,
-            change,
-        )
-        .await?;
+        let deleted = self
+            .change(
+                request,
+                "projections:delete",
+                ChangeKind::Modify,
+                target,
+                change,
+            )
+            .await;
+        if let Err(status) = &deleted
+            && has_deleted.load(Ordering::Relaxed)
+        {
+            return Err(reject_v1(&self.0, &Failure::unfinished(status.message())));
+        }
+        deleted?;
         Ok(Response::new(DeleteResp {}))
     }
 

@@ -737,6 +737,119 @@ fn only_an_unknown_outcome_is_reported_as_a_timeout() {
     );
 }
 
+/// Returns [`all`], and a failure of each kind that appends cannot have.
+fn every_kind() -> Vec<Failure> {
+    let text = || "x".to_owned();
+    let group = || annals_core::group::GroupName {
+        source: text(),
+        group: text(),
+    };
+    let erasure = || Box::new(Rejection::TooManyHolds);
+    let position = Position::new(1);
+    let mut failures = all();
+    failures.extend([
+        Failure::AnswerTooLarge { size: 2, max: 1 },
+        Failure::Interrupted,
+        Failure::ScanScavenged,
+        Failure::Unauthenticated,
+        Failure::ProviderUnavailable(text()),
+        Failure::ProviderNotFound(text()),
+        Failure::UserNotFound(text()),
+        Failure::KeyNotFound(text()),
+        Failure::KeyNotAllowed,
+        Failure::UserConflict(text()),
+        Failure::ConditionFailed { position },
+        Failure::Erasure(erasure()),
+        Failure::ErasureNotFound(erasure()),
+        Failure::Conventions(annals_core::conventions::Rejection::HasEvents),
+        Failure::GroupFailed {
+            name: group(),
+            why: text(),
+        },
+        Failure::GroupNotFound(group()),
+        Failure::GroupExists(group()),
+        Failure::MaximumSubscribers(group()),
+        Failure::GroupDropped(group()),
+        Failure::ProjectionNotFound(text()),
+        Failure::ProjectionExists(text()),
+        Failure::ProjectionRejected(text()),
+        Failure::ProjectionLimit(text()),
+        Failure::OrderNeedsIndex,
+        Failure::ProjectionBehind {
+            wanted: position,
+            through: position,
+        },
+        Failure::Broken.decided(position),
+        conflict().decided(position),
+    ]);
+    failures
+}
+
+/// Returns the name of the variant with which a declaration or a debug output starts.
+fn variant(text: &str) -> String {
+    text.chars()
+        .take_while(char::is_ascii_alphanumeric)
+        .collect()
+}
+
+#[test]
+fn there_is_an_example_of_every_kind_of_failure() {
+    let source = include_str!("../../../log/src/failure.rs");
+    let (_, rest) = source.split_once("pub enum Failure {").expect("the type");
+    let (declarations, _) = rest.split_once("\n}").expect("its end");
+    let examples: Vec<String> = every_kind()
+        .iter()
+        .map(|failure| variant(&format!("{failure:?}")))
+        .collect();
+    for line in declarations.lines() {
+        let declared = variant(line.strip_prefix("    ").unwrap_or_default());
+        assert!(
+            declared.is_empty() || examples.contains(&declared),
+            "add Failure::{declared} to every_kind()"
+        );
+    }
+}
+
+#[test]
+fn every_status_agrees_with_whether_the_request_may_have_been_applied() {
+    const UNKNOWN_OUTCOME: [Code; 5] = [
+        Code::Aborted,
+        Code::DeadlineExceeded,
+        Code::Cancelled,
+        Code::Unknown,
+        Code::Internal,
+    ];
+    // These end reads, or have the code that the transport or KurrentDB's protocol gives them. A client
+    // that takes one for an unknown outcome only retries needlessly.
+    const MAY_LOOK_UNKNOWN: [&str; 6] = [
+        "Received",
+        "Interrupted",
+        "Behind",
+        "ProjectionBehind",
+        "GroupDropped",
+        "GroupFailed",
+    ];
+
+    for failure in every_kind() {
+        let v1 = failure.v1().code();
+        let v2 = failure.v2(Recipient::default()).code();
+        let entry = failure.entry().map(|entry| Code::from(entry.code));
+        let is_excepted = MAY_LOOK_UNKNOWN.contains(&variant(&format!("{failure:?}")).as_str());
+        if failure.may_have_applied() {
+            for code in [v1, v2, entry.expect("the other appends are not affected")] {
+                assert!(UNKNOWN_OUTCOME.contains(&code), "{failure:?}: {code:?}");
+            }
+            // Our own clients take a delay for a rejection, and retry automatically.
+            assert_eq!(error_trailers(&failure).retry_after, None, "{failure:?}");
+        } else if !is_excepted {
+            assert!(!UNKNOWN_OUTCOME.contains(&v1), "{failure:?}");
+            assert_ne!(v2, Code::DeadlineExceeded, "{failure:?}");
+            assert_ne!(entry, Some(Code::DeadlineExceeded), "{failure:?}");
+        }
+        assert!(Failure::unfinished(&failure).may_have_applied());
+    }
+}
+
 #[test]
 fn receive_errors_are_client_errors() {
     assert!(matches!(

@@ -79,6 +79,7 @@ pub(super) async fn open(
         in_flight: FuturesUnordered::new(),
         pipeline: Pipeline::default(),
         ready: Vec::new(),
+        ending: None,
     };
     let answers = stream::unfold(Some(call), |call| async move {
         let mut call = call?;
@@ -114,6 +115,8 @@ struct Call {
     pipeline: Pipeline,
     /// Responses that can be sent immediately.
     ready: Vec<BatchAppendResp>,
+    /// The failure with which the call ends once the appends in flight have their responses.
+    ending: Option<Failure>,
     /// Cancelled when the client should move to another node.
     leaving: CancellationToken,
     credentials_ended: CredentialsEnded,
@@ -140,7 +143,36 @@ struct Correlation {
 
 impl Call {
     /// Returns the next response. None when the client has closed its side and has every response.
+    ///
+    /// Clients report the status of the call for each append without a response. So a rejection ends the call
+    /// only after the appends in flight, which may still be applied, have theirs.
     async fn next(&mut self) -> Result<Option<BatchAppendResp>, Failure> {
+        let failure = match self.ending.take() {
+            Some(failure) => failure,
+            None => match self.serve().await {
+                // These end the call like a broken connection, and there is no time or nobody to respond to.
+                Err(failure @ (Failure::ShuttingDown | Failure::Received { .. })) => {
+                    return Err(failure);
+                }
+                Err(failure) => failure,
+                Ok(answer) => return Ok(answer),
+            },
+        };
+
+        // An unfinished append will never be submitted, and its memory may be needed.
+        self.gathering.clear();
+        while self.ready.is_empty() {
+            match self.in_flight.next().await {
+                Some(answer) => self.ready.extend(answer.ok()),
+                None => return Err(failure),
+            }
+        }
+        self.ending = Some(failure);
+        Ok(self.ready.pop())
+    }
+
+    /// Receives and submits appends until there is a response, or a reason to end the call.
+    async fn serve(&mut self) -> Result<Option<BatchAppendResp>, Failure> {
         loop {
             if let Some(answer) = self.ready.pop() {
                 return Ok(Some(answer));
