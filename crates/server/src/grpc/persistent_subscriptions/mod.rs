@@ -10,6 +10,7 @@ mod delivery;
 mod info;
 mod parse;
 mod relay;
+mod relay_loss;
 
 use std::future::ready;
 use std::sync::Arc;

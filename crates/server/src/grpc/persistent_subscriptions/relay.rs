@@ -187,16 +187,21 @@ fn owner(
 /// Waits for the response to a call that was forwarded to `leader`.
 ///
 /// # Errors
-/// The leader's error, or UNAVAILABLE if it cannot be reached or was replaced meanwhile.
-pub(super) async fn response<T>(
+/// The leader's error, or [`super::relay_loss::failure`] if it cannot be reached or was replaced meanwhile.
+pub(super) async fn response<T: super::relay_loss::Forwarded>(
     context: &Context,
     leader: u64,
     call: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
-    tokio::select! {
-        response = call => response.map_err(to_client_status),
-        () = leader_replaced(context, leader) => Err(consistency::reject_v1(context, &Failure::NotReady)),
-    }
+    let cause = tokio::select! {
+        response = call => match response {
+            Err(status) if !is_by_the_leader(&status) => Some(status),
+            response => return response,
+        },
+        () = leader_replaced(context, leader) => None,
+    };
+    let failure = super::relay_loss::failure::<T>(cause.as_ref());
+    Err(consistency::reject_v1(context, &failure))
 }
 
 /// Passes on the messages of `leader` for a consumer. They end with UNAVAILABLE when that node no
@@ -261,12 +266,15 @@ pub(super) async fn relay_lost(context: &Context, relay: u64) {
 /// Returns the status for the client of a forwarded call that failed. If the leader cannot be
 /// reached, the client should look for a node that serves it.
 fn to_client_status(status: Status) -> Status {
-    let by_the_leader = status.metadata().contains_key("annals-node");
-    if by_the_leader {
+    if is_by_the_leader(&status) {
         status
     } else {
         Failure::NotReady.v1()
     }
+}
+
+fn is_by_the_leader(status: &Status) -> bool {
+    status.metadata().contains_key("annals-node")
 }
 
 impl Relay {

@@ -222,6 +222,27 @@ async fn an_invalid_batch_is_rejected_without_affecting_the_others() {
 }
 
 #[tokio::test]
+async fn a_rejection_ends_the_call_only_after_the_appends_in_flight_have_their_responses() {
+    let (_node, channel) = serving().await;
+    let valid = batch(&number(0), &fresh("batch"), 1, true);
+    let without_id = batch("", "s", 1, true);
+    let mut answers = streams(&channel)
+        .batch_append(stream::iter([valid, without_id]))
+        .await
+        .expect("started")
+        .into_inner();
+
+    let answer = answers.message().await.expect("the call continues");
+    let result = answer.expect("a response").result;
+    assert!(matches!(
+        result,
+        Some(batch_append_resp::Result::Success(_))
+    ));
+    let end = answers.message().await.expect_err("nobody to answer");
+    assert_eq!(end.code(), Code::InvalidArgument);
+}
+
+#[tokio::test]
 async fn a_batch_without_an_id_ends_the_call() {
     let (_node, channel) = serving().await;
     for id in [None, Some(v1::Uuid { value: None }), text_id("x")] {
