@@ -8,8 +8,9 @@ use annals_store::{Direction, IndexName, PageLimit, Record, Store};
 
 use crate::{Entry, Error, Page, ReadOptions, ReadScope, ResolvedEvent, Sink};
 
-/// The most entries that one search examines, so that it costs no more than one page of a read.
-const EXAMINED_MAX: u64 = 10_000;
+/// The most entries that one search examines, so that it costs no more than one page of a read. The unit
+/// tests reach this with small logs.
+const EXAMINED_MAX: u64 = if cfg!(test) { 8 } else { 10_000 };
 const BATCH: PageLimit = PageLimit {
     records: 256,
     bytes: 256 * 1024,

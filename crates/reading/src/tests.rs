@@ -1416,6 +1416,23 @@ fn a_step_bounds_the_entries_that_a_filter_examines() {
 }
 
 #[test]
+fn the_known_length_of_an_index_ends_with_a_visible_entry() {
+    use crate::VisibleLen::{AtMost, Known};
+
+    let (store, _directory) = started_store();
+    write(&store, "$$a-secret", "", r#"{"$acl":{"$r":"bob"}}"#);
+    for stream in ["a-secret", "a-public"].into_iter().chain(["a-secret"; 10]) {
+        write(&store, stream, "", "{}");
+    }
+    let index = IndexName::parse(&name("$ce-a")).expect("an index");
+    let scope = scan::scope_of_ann();
+    for (len, expected) in [(1, Known(0)), (4, Known(2)), (12, AtMost(4))] {
+        let found = crate::visible_len(&store, &scope, &index, len).expect("read");
+        assert_eq!(found, expected, "{len}");
+    }
+}
+
+#[test]
 fn a_query_fails_at_an_unreadable_match_only_until_it_is_deleted() {
     let (store, _directory) = started_store();
     write(&store, "$$secret", "", r#"{"$acl":{"$r":"bob"}}"#);
