@@ -8,7 +8,7 @@
 //! - A cancelled or failed request holds nothing.
 //! - A key that holds nothing and waits for nothing takes no memory.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -22,9 +22,6 @@ use crate::table::Row;
 
 /// The pools of this process. They register themselves, so that none can be missing from the metrics.
 static POOLS: Mutex<Vec<Weak<Inner>>> = Mutex::new(Vec::new());
-
-/// The map of shares is not shrunk below this capacity.
-const KEYS_CAPACITY_MIN: usize = 64;
 
 /// The limits of a pool, in the unit of its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +54,8 @@ struct Inner {
     row: &'static Row,
     size: Size,
     node: Limit,
-    shares: Mutex<HashMap<Key, Weak<Share>>>,
+    /// Few keys are active at a time, so comparing them is cheaper than hashing. A tree also shrinks.
+    shares: Mutex<BTreeMap<Key, Weak<Share>>>,
     /// The number of times that a request was not granted at once.
     exhaustions: AtomicU64,
     /// The number of requests that wait, for a share or for the node.
@@ -226,10 +224,6 @@ impl Drop for Share {
         let entry = shares.get(&self.key);
         if entry.is_some_and(|share| share.strong_count() == 0) {
             shares.remove(&self.key);
-        }
-        let needed = KEYS_CAPACITY_MIN.max(2 * shares.len());
-        if shares.capacity() > 4 * needed {
-            shares.shrink_to(needed);
         }
     }
 }
@@ -485,7 +479,6 @@ mod tests {
         assert_eq!(pool.usage().used, 10_000);
         drop(guards);
         assert_idle(&pool);
-        assert!(pool.0.shares.lock().capacity() <= 1_000);
     }
 
     #[test]
