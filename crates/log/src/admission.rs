@@ -24,6 +24,7 @@ mod author;
 mod conditions;
 mod content;
 mod conventions;
+mod cost;
 mod credentials;
 mod declared;
 mod erasure;
@@ -197,6 +198,9 @@ impl Log {
         credentials::check(self, author, command, wait).await?;
         declared::check(self, author, command)?;
         accounts::check(author, command)?;
+        if cost::may_be_too_high(command) {
+            Box::pin(cost::check(self, command)).await?;
+        }
         reserved_keys::check(command)?;
         content::check(self, author, command, wait).await?;
         links::check(self, author, &principal, command, wait).await?;

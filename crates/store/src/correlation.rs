@@ -16,9 +16,18 @@ pub(crate) fn of(record: &Record) -> Option<String> {
     if record.is_reclaimed() {
         return record.stub_correlation().map(str::to_owned);
     }
-    let metadata = record.metadata_slice();
-    let properties = record.properties();
-    if let Some(key) = record.custom_correlation_key() {
+    let custom_key = record.custom_correlation_key();
+    in_metadata(record.metadata_slice(), record.properties(), custom_key)
+}
+
+/// Returns the correlation id in metadata. A custom key takes precedence over the default one.
+#[inline]
+pub(crate) fn in_metadata(
+    metadata: &[u8],
+    properties: Properties,
+    custom_key: Option<&str>,
+) -> Option<String> {
+    if let Some(key) = custom_key {
         let id = if properties.is_struct() {
             in_struct(metadata, key)
         } else {

@@ -1,0 +1,211 @@
+//! The cost of applying the events of one command.
+//!
+//! The bytes of an event say little about the work of `apply`. A tag of a few bytes is a key in an index, a
+//! type or a correlation id that is new to the command reads and writes the head of a list, and an inline
+//! projection reads and writes a document. The weights below follow the time that each takes.
+//!
+//! A new kind of index entry needs a weight here. The cost is for the admission gate and for quotas. `apply`
+//! never computes it, so a weight can change without changing how an old log is decided.
+
+use std::hash::BuildHasher as _;
+
+use annals_core::conventions::CategoryRule;
+use annals_core::limits::{APPEND_COST_MAX, APPEND_EVENTS_MAX, APPEND_STREAMS_MAX};
+use annals_core::projection::{Registry, inline};
+use annals_core::{Event, StreamName, tag};
+use hashbrown::{DefaultHashBuilder, HashSet};
+
+use crate::correlation;
+use crate::store::Store;
+use crate::tags::tags_of;
+
+/// The cost of an event without its index entries. The unit of all costs is that of one tag.
+pub const EVENT_COST: usize = 4;
+/// The cost of each distinct type and correlation id.
+const LIST_COST: usize = 8;
+/// The cost of each distinct stream, which may have a category of its own.
+const STREAM_COST: usize = 2 * LIST_COST;
+/// The cost of one event for one inline projection.
+const FOLD_COST: usize = 8;
+
+const EVENT_COST_MAX: usize = EVENT_COST
+    + tag::PER_EVENT_MAX
+    + 2 * LIST_COST
+    + STREAM_COST
+    + inline::PROJECTIONS_MAX * FOLD_COST;
+
+/// A command with at most this many events cannot exceed [`APPEND_COST_MAX`].
+pub const UNMEASURED_EVENTS_MAX: usize = 2_500;
+
+const _: () = assert!(UNMEASURED_EVENTS_MAX * EVENT_COST_MAX <= APPEND_COST_MAX);
+const _: () =
+    assert!(APPEND_EVENTS_MAX * EVENT_COST + APPEND_STREAMS_MAX * STREAM_COST < APPEND_COST_MAX);
+
+/// The events of a command exceed [`APPEND_COST_MAX`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the events have too many tags, distinct types, correlation ids or inline projections for one append: \
+     only the first {accepted} fit. Use smaller appends; any {UNMEASURED_EVENTS_MAX} events fit"
+)]
+pub struct CostExceeded {
+    /// The number of events that are within the limit.
+    pub accepted: usize,
+}
+
+/// Adds up the cost of the events of one command.
+pub struct CostMeter {
+    projections: Registry,
+    categories: CategoryRule,
+    correlation_key: Option<String>,
+    /// The hashes of the lists that the events extend. Their seed is random, so no client can choose a
+    /// collision.
+    lists: HashSet<u64>,
+    hasher: DefaultHashBuilder,
+    events: usize,
+    total: usize,
+}
+
+#[derive(Hash)]
+enum List<'a> {
+    Stream(&'a str),
+    EventType(&'a str),
+    Correlation(&'a str),
+}
+
+impl CostMeter {
+    /// Starts a command. `correlation_key` is the custom key of the log's naming conventions.
+    pub fn new(store: &Store, correlation_key: Option<&str>) -> CostMeter {
+        CostMeter::with(store.projections(), store.category_rule(), correlation_key)
+    }
+
+    fn with(projections: Registry, categories: CategoryRule, key: Option<&str>) -> CostMeter {
+        CostMeter {
+            projections,
+            categories,
+            correlation_key: key.map(str::to_owned),
+            lists: HashSet::new(),
+            hasher: DefaultHashBuilder::default(),
+            events: 0,
+            total: 0,
+        }
+    }
+
+    /// Counts one event at [`EVENT_COST`], without its index entries.
+    pub fn after_unmeasured_event(mut self) -> CostMeter {
+        self.events += 1;
+        self.total += EVENT_COST;
+        self
+    }
+
+    /// Adds an event, and returns its cost.
+    ///
+    /// # Errors
+    /// [`CostExceeded`]. The command must be split.
+    pub fn add(&mut self, stream: &StreamName, event: &Event) -> Result<usize, CostExceeded> {
+        let name = stream.as_str();
+        let event_type = event.event_type().as_str();
+
+        // The entries in indexes.
+        let mut cost = EVENT_COST;
+        cost += self.if_new(List::Stream(name), STREAM_COST);
+        cost += self.if_new(List::EventType(event_type), LIST_COST);
+        if !event.metadata().is_empty() {
+            cost += tags_of(event).iter().count();
+            let key = self.correlation_key.as_deref();
+            if let Some(id) = correlation::in_metadata(event.metadata(), event.properties(), key) {
+                cost += self.if_new(List::Correlation(&id), LIST_COST);
+            }
+        }
+
+        // The inline projections that select it.
+        for projection in self.projections.inline() {
+            if let Some(rules) = &projection.inline
+                && rules
+                    .handler(name, self.categories.category_of(name), event_type)
+                    .is_some()
+            {
+                cost += FOLD_COST;
+            }
+        }
+
+        self.total += cost;
+        if self.total > APPEND_COST_MAX {
+            return Err(CostExceeded {
+                accepted: self.events,
+            });
+        }
+        self.events += 1;
+        Ok(cost)
+    }
+
+    /// Returns `cost` for the first event of the command in a list, and 0 for the others.
+    fn if_new(&mut self, list: List<'_>, cost: usize) -> usize {
+        let is_new = self.lists.insert(self.hasher.hash_one(list));
+        if is_new { cost } else { 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_core::{Content, EventId, EventType, Properties};
+    use bytes::Bytes;
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// Returns how many events fit into one append. `describe` returns the stream, the type and the
+    /// metadata of the event with a number.
+    fn fitting(describe: impl Fn(usize) -> [String; 3]) -> usize {
+        let mut meter = CostMeter::with(Registry::default(), CategoryRule::DEFAULT, Some("saga"));
+        for number in 0..APPEND_EVENTS_MAX {
+            let [stream, event_type, metadata] = describe(number);
+            let event = Event::new(
+                EventId::new(Uuid::from_u128(1)).expect("an id"),
+                EventType::new(event_type).expect("a type"),
+                Content::Json,
+                Properties::Opaque,
+                Bytes::from(metadata),
+                Bytes::new(),
+            );
+            if let Err(error) = meter.add(&StreamName::new(stream).expect("a name"), &event) {
+                return error.accepted;
+            }
+        }
+        APPEND_EVENTS_MAX
+    }
+
+    fn with_metadata(metadata: String) -> [String; 3] {
+        ["a-1".to_owned(), "T".to_owned(), metadata]
+    }
+
+    #[test]
+    fn the_largest_append_may_have_a_tag_on_each_event_and_repeat_its_lists() {
+        let metadata = r#"{"$tags":["a"],"$correlationId":"c"}"#;
+        let ordinary = |n: usize| {
+            [
+                format!("a-{}", n % 500),
+                format!("T{}", n % 7),
+                metadata.to_owned(),
+            ]
+        };
+        assert_eq!(fitting(ordinary), APPEND_EVENTS_MAX);
+    }
+
+    #[test]
+    fn every_kind_of_index_entry_is_charged() {
+        let tags: Vec<String> = (0..32).map(|tag| format!("\"{tag}\"")).collect();
+        let tags = format!(r#"{{"$tags":[{}]}}"#, tags.join(","));
+        assert_eq!(fitting(|_| with_metadata(tags.clone())), 14_221);
+
+        let types = |n: usize| ["a-1".to_owned(), format!("T{n}"), String::new()];
+        assert_eq!(fitting(types), 42_665);
+        let streams = |n: usize| [format!("a{n}-1"), "T".to_owned(), String::new()];
+        assert_eq!(fitting(streams), 25_599);
+        for key in ["$correlationId", "saga"] {
+            assert_eq!(
+                fitting(|n| with_metadata(format!(r#"{{"{key}":{n}}}"#))),
+                42_664
+            );
+        }
+    }
+}
