@@ -148,8 +148,8 @@ impl ServingNode for LocalNode {
         web::session_ticket(&self.0, authorization)
     }
 
-    fn authenticated_login(&self, authorization: &[u8]) -> Option<String> {
-        web::proved_login(&self.0, authorization)
+    fn quota_name(&self, authorization: &[u8]) -> Option<String> {
+        web::quota_name(&self.0, authorization)
     }
 
     fn audit(

@@ -39,7 +39,7 @@ impl Console {
         let node: Arc<dyn ServingNode> = node.into();
         let budget = {
             let node = node.clone();
-            BodyBudget::new(move |authorization| node.authenticated_login(authorization))
+            BodyBudget::new(move |authorization| node.quota_name(authorization))
         };
         let console = Arc::new(Console {
             node,

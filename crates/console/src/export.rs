@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use annals_client::select::{Selecting, StateHealth, StateQuery};
 use annals_client::{Client, Direction, Place, csv};
+use annals_quota::Guard;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
@@ -21,7 +22,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::api::{mark_incomplete, mark_states};
-use crate::budget::{FairPermit, render_blocking};
+use crate::budget::render_blocking;
 use crate::context::Console;
 use crate::problem::{HttpProblem, Result};
 use crate::scan::ScanSelection;
@@ -227,7 +228,7 @@ impl StateExport {
 /// Sends the header and the chunks as fast as the client reads them. `slot` is held as long as the response.
 fn respond(
     console: &Console,
-    slot: FairPermit,
+    slot: Guard,
     as_of: u64,
     header: &[&str],
     chunks: BoxStream<'static, Result<Bytes>>,

@@ -49,8 +49,9 @@ pub trait ServingNode: Send + Sync {
     /// `authorization` is [`BrowserSession::authorization`]. Returns `None` if the user must sign in again.
     fn session_ticket(&self, authorization: &str) -> Option<(String, String)>;
 
-    /// Returns the login name for an `authorization` header that the node has accepted before.
-    fn authenticated_login(&self, authorization: &[u8]) -> Option<String>;
+    /// Returns the account whose quotas a request with this `authorization` header uses: the empty name
+    /// unless the node has accepted the header before, and `None` without authentication.
+    fn quota_name(&self, authorization: &[u8]) -> Option<String>;
 
     /// Records in the audit trail that the caller in `headers` has requested `action` on `object`.
     fn audit(

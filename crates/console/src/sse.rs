@@ -7,6 +7,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use annals_quota::Guard;
 use axum::body::Body;
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse as _, Response};
@@ -15,7 +16,6 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, Stream, StreamExt as _};
 
 use crate::api::json;
-use crate::budget::FairPermit;
 use crate::context::Console;
 use crate::problem::Result;
 use crate::selection::SelectedEvent;
@@ -58,7 +58,7 @@ pub(crate) fn encode_recorded(selected: &SelectedEvent) -> Vec<u8> {
 /// The caller must have charged large messages to the budget. `slot` is held as long as the response.
 pub(crate) fn respond(
     console: &Console,
-    slot: FairPermit,
+    slot: Guard,
     messages: BoxStream<'static, Result<Bytes>>,
 ) -> Response {
     let stopping = console.stopping.clone();

@@ -10,6 +10,8 @@ use std::sync::Arc;
 use annals_core::Revision;
 use annals_core::projection::Id;
 use annals_log::Failure;
+use annals_quota::table::{SCRIPT_CHECKS, SCRIPT_QUERIES};
+use annals_quota::{Exhausted, Guard, Key, Pool};
 use parking_lot::Mutex;
 
 use crate::host::{EngineHost, HostPool};
@@ -17,26 +19,22 @@ use crate::settings::Settings;
 use crate::source::SourceFilter;
 use crate::stats::Stats;
 use crate::supervisor::Supervisor;
-use crate::turns::{Turn, Turns};
 
 /// Engine processes that projections share. The quarantine, for projections that have crashed one, has as
 /// many again.
 const ENGINES_MAX: usize = 4;
-/// Queries that run on a node at once, each with a process of its own.
-pub const QUERIES_MAX: usize = 4;
-/// Queries of one account that run on a node at once. Without authentication, all callers are one account.
-pub const QUERIES_PER_ACCOUNT_MAX: usize = 2;
-/// Scripts that are checked at once, each in a process of its own: one that hangs blocks no projection.
-const CHECKS_MAX: usize = 1;
-/// All engine processes of a node.
-pub const PROCESSES_MAX: usize = 2 * ENGINES_MAX + QUERIES_MAX + CHECKS_MAX;
+/// All engine processes of a node. A script is checked in a process of its own, so that one that hangs
+/// blocks no projection.
+pub const PROCESSES_MAX: usize = 2 * ENGINES_MAX
+    + SCRIPT_QUERIES.size.expect("it is fixed").node
+    + SCRIPT_CHECKS.size.expect("it is fixed").node;
 
 /// The projections that this node runs, and its engines.
 pub(crate) struct Engines {
     pub(crate) supervisor: Arc<Supervisor>,
     shared: HostPool,
-    checks: Turns,
-    queries: Turns,
+    checks: Pool,
+    queries: Pool,
     pub(crate) running: Mutex<HashMap<Id, Arc<Stats>>>,
     /// Parsed definitions, so that a read that waits for a projection need not parse one each time.
     pub(crate) sources: Mutex<HashMap<Id, CachedSource>>,
@@ -62,8 +60,8 @@ impl Engines {
                 Some(Arc::new(quarantine)),
             ),
             supervisor,
-            checks: Turns::new(CHECKS_MAX, 1),
-            queries: Turns::new(QUERIES_MAX, QUERIES_PER_ACCOUNT_MAX),
+            checks: Pool::new(&SCRIPT_CHECKS),
+            queries: Pool::new(&SCRIPT_QUERIES),
             running: Mutex::default(),
             sources: Mutex::default(),
         }
@@ -80,7 +78,7 @@ impl Engines {
     /// Waits for a turn to check a script. An account has one place in the queue, however many scripts it
     /// has sent.
     pub(crate) async fn check_turn(&self, account: Option<&str>) -> EngineTurn {
-        self.turn(self.checks.take(account).await)
+        self.turn(self.checks.take(&key_of(account), 1).await)
     }
 
     /// Returns a turn to run a query.
@@ -88,13 +86,13 @@ impl Engines {
     /// # Errors
     /// [`Failure::ProjectionLimit`]: the account or the node runs too many queries.
     pub(crate) fn query_turn(&self, account: Option<&str>) -> Result<EngineTurn, Failure> {
-        Ok(self.turn(self.queries.try_take(account, "queries")?))
+        Ok(self.turn(try_turn(&self.queries, account, "queries")?))
     }
 
-    fn turn(&self, permits: Turn) -> EngineTurn {
+    fn turn(&self, guard: Guard) -> EngineTurn {
         EngineTurn {
             supervisor: self.supervisor.clone(),
-            _permits: permits,
+            _guard: guard,
         }
     }
 
@@ -104,10 +102,31 @@ impl Engines {
     }
 }
 
+/// Returns the key of a login name. Without authentication, all callers are one account.
+fn key_of(account: Option<&str>) -> Key {
+    Key::account(account.unwrap_or_default())
+}
+
+/// Takes one unit of a pool if it is free. `what` names the things that are limited, in the plural.
+///
+/// # Errors
+/// [`Failure::ProjectionLimit`].
+pub(crate) fn try_turn(pool: &Pool, account: Option<&str>, what: &str) -> Result<Guard, Failure> {
+    pool.try_take(&key_of(account), 1).map_err(|exhausted| {
+        let (who, limit) = match exhausted {
+            Exhausted::Share(limit) => ("This account", limit),
+            Exhausted::Node(limit) => ("This node", limit),
+        };
+        Failure::ProjectionLimit(format!(
+            "{who} is already running {limit} {what}. Try again, or use another node."
+        ))
+    })
+}
+
 /// The permission to run one dedicated engine process.
 pub(crate) struct EngineTurn {
     supervisor: Arc<Supervisor>,
-    _permits: Turn,
+    _guard: Guard,
 }
 
 impl EngineTurn {
@@ -127,15 +146,16 @@ mod tests {
     #[test]
     fn one_account_cannot_take_all_turns_for_queries() {
         let engines = Engines::new(&SETTINGS);
+        let share = engines.queries.size().share;
         let take_all = |account| {
             std::iter::from_fn(|| engines.query_turn(Some(account)).ok()).collect::<Vec<_>>()
         };
         let eve = take_all("eve");
         let ann = take_all("ann");
-        assert_eq!([eve.len(), ann.len()], [QUERIES_PER_ACCOUNT_MAX; 2]);
+        assert_eq!([eve.len(), ann.len()], [share; 2]);
         assert!(take_all("bob").is_empty(), "the node is full");
         drop(eve);
-        assert_eq!(take_all("bob").len(), QUERIES_PER_ACCOUNT_MAX);
+        assert_eq!(take_all("bob").len(), share);
     }
 
     #[test]

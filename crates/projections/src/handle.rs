@@ -5,14 +5,14 @@ use std::sync::Arc;
 use annals_access::Access;
 use annals_core::projection::Id;
 use annals_log::Log;
+use annals_quota::Pool;
+use annals_quota::table::LONG_SELECTS;
 
 use crate::engines::Engines;
 use crate::erasure::LogCache;
-use crate::select::{LONG_SELECTS_MAX, LONG_SELECTS_PER_ACCOUNT_MAX};
 use crate::settings::Settings;
 use crate::stats::Stats;
 use crate::supervisor::EngineUsage;
-use crate::turns::Turns;
 
 /// The projections of one node: everything that their runners and the functions of this crate share.
 pub struct Projections {
@@ -20,7 +20,7 @@ pub struct Projections {
     pub(crate) access: Arc<Access>,
     pub(crate) settings: Settings,
     pub(crate) engines: Engines,
-    pub(crate) long_selects: Turns,
+    pub(crate) long_selects: Pool,
     pub(crate) erasure_cache: Arc<LogCache>,
 }
 
@@ -32,7 +32,7 @@ impl Projections {
             log,
             access,
             engines: Engines::new(&settings),
-            long_selects: Turns::new(LONG_SELECTS_MAX, LONG_SELECTS_PER_ACCOUNT_MAX),
+            long_selects: Pool::new(&LONG_SELECTS),
             erasure_cache: Arc::default(),
             settings,
         }
@@ -41,11 +41,6 @@ impl Projections {
     /// Returns the counters of a projection, if this node runs it.
     pub fn stats(&self, id: Id) -> Option<Arc<Stats>> {
         self.engines.stats(id)
-    }
-
-    /// Returns the number of [long selects](crate::select) that are running on this node.
-    pub fn long_selects(&self) -> usize {
-        self.long_selects.taken()
     }
 
     /// Returns the number, the memory and the sandbox of this node's engine processes.

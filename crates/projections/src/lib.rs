@@ -46,7 +46,6 @@ mod states;
 mod stats;
 mod step;
 mod supervisor;
-mod turns;
 pub mod unreadable;
 pub mod waiting;
 
@@ -59,11 +58,10 @@ pub use stats::{Stats, Tally};
 pub use step::check_emitted;
 pub use supervisor::EngineUsage;
 
-/// The limits of scripts, of engine processes, of selects, and of the events that one event may cause.
+/// The limits of scripts, of engine processes, and of the events that one event may cause.
 pub mod limits {
     pub use crate::definition::SCRIPT_BYTES_MAX;
-    pub use crate::engines::{PROCESSES_MAX, QUERIES_MAX, QUERIES_PER_ACCOUNT_MAX};
+    pub use crate::engines::PROCESSES_MAX;
     pub use crate::lineage::{CHAIN_MAX, INDIRECT_MAX, LOOP_MAX, Volume, WIDE_LOOPS_MAX};
-    pub use crate::select::{LONG_SELECTS_MAX, LONG_SELECTS_PER_ACCOUNT_MAX};
     pub use crate::supervisor::PROCESS_BYTES_MAX;
 }

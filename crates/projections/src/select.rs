@@ -14,19 +14,15 @@ use annals_background::{Kind, Permit, StepSize, Task};
 use annals_core::projection::Projection;
 use annals_core::projection::select::Request;
 use annals_log::Failure;
+use annals_quota::Guard;
 use annals_store::{
     PageLimit, SelectError, SelectPage, SelectSummary, Selection, Store, ViewError,
 };
 use tokio::sync::{mpsc, oneshot};
 
+use crate::engines::try_turn;
 use crate::handle::Projections;
-use crate::turns::Turn;
 use crate::waiting::{self, AtLeast};
-
-/// The long selects that run on a node at once. Each holds a thread and a snapshot.
-pub const LONG_SELECTS_MAX: usize = 128;
-/// The long selects of one account on a node. Without authentication, all callers are one account.
-pub const LONG_SELECTS_PER_ACCOUNT_MAX: usize = 32;
 
 /// The states that one step examines on an idle node.
 const STEP: StepSize = StepSize {
@@ -50,7 +46,7 @@ pub struct Select {
     steps: mpsc::Sender<StepRequest>,
     is_first_step: bool,
     /// The turn of a long select.
-    turn: Option<Turn>,
+    turn: Option<Guard>,
 }
 
 impl Select {
@@ -113,7 +109,7 @@ impl Select {
     pub fn become_long(&mut self) -> Result<(), Failure> {
         if self.turn.is_none() {
             let turns = &self.projections.long_selects;
-            self.turn = Some(turns.try_take(self.account.as_deref(), "long selects")?);
+            self.turn = Some(try_turn(turns, self.account.as_deref(), "long selects")?);
         }
         Ok(())
     }

@@ -66,7 +66,7 @@ rows! {
         name: "peer_connections",
         bounds: "additional connections, reserved for peers that authenticate with TLS within 5 s",
         unit: Unit::Count,
-        per: "IP address",
+        per: "IP address, except loopback",
         size: size(64, 32),
         options: &[],
         then: "as above",
@@ -75,7 +75,7 @@ rows! {
         name: "rejected_connections",
         bounds: "connections that are being sent their rejection",
         unit: Unit::Count,
-        per: "IP address",
+        per: "IP address, except loopback",
         size: size(64, 32),
         options: &[],
         then: "the connection is closed without a message",
@@ -154,7 +154,7 @@ rows! {
     }
     APPENDS {
         name: "appends",
-        bounds: "memory for appends until they are committed, with 256 bytes of overhead for each event",
+        bounds: "memory for appends until they are committed, with 64 bytes for each unit of their cost",
         unit: Unit::Bytes,
         per: "account",
         size: None,
@@ -199,12 +199,12 @@ rows! {
     }
     READS {
         name: "reads",
-        bounds: "open reads and subscriptions (one per MiB, plus `subscriptions_per_caller_max`)",
+        bounds: "open reads, subscriptions and consumers (one per MiB, plus `subscriptions_per_caller_max`)",
         unit: Unit::Count,
         per: "account",
         size: None,
         options: &["account_memory_bytes"],
-        then: "waits for `request_timeout_ms`; then UNAVAILABLE `Server Is Too Busy`",
+        then: "waits for `request_timeout_ms`; then UNAVAILABLE `Server Is Too Busy`. A consumer gets RESOURCE_EXHAUSTED",
     }
     WAITING_READS {
         name: "waiting_reads",
@@ -282,7 +282,7 @@ rows! {
         name: "scrapes",
         bounds: "concurrent scrapes of the metrics",
         unit: Unit::Count,
-        per: "account",
+        per: "IP address",
         size: size(1, 1),
         options: &[],
         then: "waits",

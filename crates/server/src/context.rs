@@ -13,18 +13,15 @@ use annals_groups::Groups;
 use annals_log::Log;
 use annals_projections::Projections;
 use annals_raft::Node;
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Config;
-use crate::grpc::streams::page_budget::PageBudget;
 use crate::grpc::streams::slow_readers::SlowReaders;
 use crate::health::Health;
 use crate::http::held_responses::HeldResponses;
-use crate::inbound_budget::InboundBudget;
 use crate::leaving::Leaving;
 use crate::limits::Quotas;
-use crate::limits::shares::{AccountShares, BytePool};
+use crate::limits::pools::Pools;
 use crate::logs::Logs;
 use crate::maintenance::state::Maintenance;
 use crate::metrics::Metrics;
@@ -56,22 +53,12 @@ pub struct Context {
     pub(crate) projections: Arc<Projections>,
     /// The jobs and reports of erasures.
     pub(crate) erasures: Arc<Erasures>,
-    /// The memory budget for large responses with a state: one permit for each byte.
-    pub(crate) state_responses: Arc<Semaphore>,
-    /// The quotas of callers.
+    /// Everything that calls can hold, with a share for each account.
+    pub(crate) pools: Arc<Pools>,
+    /// The request rates of callers.
     pub(crate) callers: Quotas,
     /// The limit on appends in flight.
     pub(crate) overload: Overload,
-    /// The permits for subscriptions on this node.
-    pub(crate) subscriptions: Arc<Semaphore>,
-    /// The memory budget for incoming messages.
-    pub(crate) inbound: InboundBudget,
-    /// The memory budget for pages that wait to be sent.
-    pub(crate) room: PageBudget,
-    /// The memory budget for events that wait to be sent and do not fit into their pages.
-    pub(crate) large_events: Arc<BytePool>,
-    /// The per-account quotas within these budgets.
-    pub(crate) shares: AccountShares,
     /// Responses in flight, except those of readers, tracked so that stalled ones can be dropped.
     pub(crate) held_responses: HeldResponses,
     /// Responses that are open, tracked so that they end with the credentials of their callers.

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll, ready};
 
 use annals_log::Failure;
+use annals_quota::Key;
 use axum::Json;
 use axum::Router;
 use axum::body::Body;
@@ -32,7 +33,6 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use tokio::sync::Semaphore;
 use tonic::metadata::MetadataMap;
 use tonic::transport::{Channel, Endpoint};
 use tower::{Service as _, ServiceExt as _};
@@ -235,7 +235,8 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
 
         // Charge gRPC messages to the inbound memory budget as they arrive.
         let (body, decoded) = if is_grpc {
-            context.inbound.of(
+            Receiving::counted(
+                &context.pools.incoming_messages,
                 &parts,
                 body,
                 sender_of(context, &parts),
@@ -285,7 +286,7 @@ pub(crate) fn sender_of(
         Some(ClientIdentity::Node { .. }) | None => None,
     };
     Some(MessageSender {
-        shares: context.clone(),
+        keys: context.clone(),
         authorization,
         certified_user,
     })
@@ -370,9 +371,7 @@ impl Future for ResponseFuture {
                     context,
                     kind,
                     caller,
-                }) => context
-                    .held_responses
-                    .limit(&context.shares, response, kind, &caller),
+                }) => context.held_responses.limit(response, kind, &caller),
                 None => response,
             };
             return Poll::Ready(Ok(match lifetime.take() {
@@ -685,10 +684,6 @@ fn accepts(headers: &HeaderMap, kind: &str) -> bool {
 }
 
 async fn metrics(State(context): Shared, extensions: Extensions, headers: HeaderMap) -> Response {
-    /// Anybody may scrape, and each scrape takes a thread. A scrape also resets gauges that another
-    /// one reads.
-    static SCRAPE_PERMIT: Semaphore = Semaphore::const_new(1);
-
     let caller = match context
         .caller_of(&MetadataMap::from_headers(headers), &extensions)
         .await
@@ -698,7 +693,12 @@ async fn metrics(State(context): Shared, extensions: Extensions, headers: Header
         // The metrics of a node that is starting or overloaded are needed most.
         Err(_) => None,
     };
-    let permit = SCRAPE_PERMIT.acquire().await;
+
+    // Each scrape takes a thread, and resets gauges that another one reads. Anybody may scrape, so
+    // addresses take turns.
+    let peer = RemotePeer::of(&extensions);
+    let key = peer.map_or(Key::Exempt, |peer| Key::address(peer.address().ip()));
+    let permit = context.pools.scrapes.take(&key, 1).await;
     let scrape = move || {
         let text = context.metrics.scrape(&context, caller.as_ref());
         drop(permit);

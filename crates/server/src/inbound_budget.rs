@@ -12,32 +12,31 @@
 //! until the call polls for the next message.
 //!
 //! With accounts, these bytes also count towards the share of the caller
-//! ([`crate::limits::shares`]). No handler has seen the call yet, so that is the account of
+//! ([`crate::limits::pools`]). No handler has seen the call yet, so that is the account of
 //! credentials which the node has accepted before, or else the share of anonymous callers. A large
 //! message must be complete within `request_timeout_max_ms`, also in a call without a deadline.
 
 pub(crate) mod weight;
 
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use annals_core::limits::MESSAGE_BYTES_MAX;
 use annals_log::Failure;
+use annals_quota::{Guard, Key, Pool};
 use axum::body::HttpBody;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Uri, Version};
 use hyper::body::{Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Sleep;
 use tonic::Status;
 
 use self::weight::{TooHeavy, WEIGHT_MAX, Weigher};
-use crate::limits::shares::{AccountShare, ShareLookup};
+use crate::limits::pools::KeyLookup;
 use crate::request_body::RequestBody;
 use crate::status::ToStatus as _;
 
@@ -66,24 +65,27 @@ const STREAMED_APPENDS: [&str; 2] = [
     "/event_store.client.streams.Streams/BatchAppend",
 ];
 
-/// The memory budget for unfinished messages of all calls.
-#[derive(Clone, Debug)]
-pub(crate) struct InboundBudget(Arc<Semaphore>);
+/// The body of a request.
+pub(crate) struct Receiving {
+    body: RequestBody,
+    counting: Option<Counting>,
+    /// The time that a large message may take.
+    timeout: Duration,
+    /// The timer of the large message that is coming in.
+    overdue: Option<Pin<Box<Sleep>>>,
+}
 
-impl InboundBudget {
-    /// Creates a budget of this many bytes, at most 4 GiB.
-    pub(crate) fn new(bytes: u64) -> Self {
-        let bytes = usize::try_from(bytes)
-            .unwrap_or(usize::MAX)
-            .min(u32::MAX as usize)
-            .min(Semaphore::MAX_PERMITS);
-        InboundBudget(Arc::new(Semaphore::new(bytes)))
-    }
+/// Keeps the last complete message of a call charged. The framework reads a call with one message
+/// to its end before the handler begins, and the handler may then wait for seconds with the decoded
+/// message.
+#[derive(Default)]
+pub(crate) struct DecodedMessage(Arc<Mutex<Option<Guard>>>);
 
+impl Receiving {
     /// Wraps the body of a gRPC call, so that it is counted. Keep the second value until the
     /// handler returns. `timeout` is the time that one large message may take.
-    pub(crate) fn of(
-        &self,
+    pub(crate) fn counted(
+        pool: &Pool,
         request: &Parts,
         body: Incoming,
         sender: Option<MessageSender>,
@@ -102,7 +104,7 @@ impl InboundBudget {
                 None,
             );
         }
-        let mut counting = Counting::new(self.0.clone(), request.uri.clone());
+        let mut counting = Counting::new(pool.clone(), request.uri.clone());
         counting.sender = sender;
         let mut decoded = None;
         if counting.sender.is_some() && !STREAMED_APPENDS.contains(&path) {
@@ -119,25 +121,7 @@ impl InboundBudget {
             decoded,
         )
     }
-}
 
-/// The body of a request.
-pub(crate) struct Receiving {
-    body: RequestBody,
-    counting: Option<Counting>,
-    /// The time that a large message may take.
-    timeout: Duration,
-    /// The timer of the large message that is coming in.
-    overdue: Option<Pin<Box<Sleep>>>,
-}
-
-/// Keeps the last complete message of a call charged. The framework reads a call with one message
-/// to its end before the handler begins, and the handler may then wait for seconds with the decoded
-/// message.
-#[derive(Default)]
-pub(crate) struct DecodedMessage(Arc<Mutex<Option<InboundCharge>>>);
-
-impl Receiving {
     /// Fails once the large message that is coming in has taken too long. Called when no data has
     /// arrived.
     fn poll_overdue(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
@@ -222,77 +206,40 @@ impl HttpBody for Receiving {
 
 /// The incoming message of one call, and its share of the budget.
 struct Counting {
-    free: Arc<Semaphore>,
+    pool: Pool,
     uri: Uri,
     /// The largest message, in bytes.
     length_max: usize,
     framing: Framing,
     /// Set for a large message.
     weigher: Option<Weigher>,
-    held: Option<InboundCharge>,
+    held: Option<Guard>,
     /// True if the last data has completed a large message.
     has_completed_large: bool,
     /// None if the call counts only for the node.
     sender: Option<MessageSender>,
     /// The place for the charge of a complete message, while the handler runs.
-    decoded: Weak<Mutex<Option<InboundCharge>>>,
+    decoded: Weak<Mutex<Option<Guard>>>,
 }
 
 /// The credentials of a call. They are looked at only when a large message arrives.
 pub(crate) struct MessageSender {
-    pub(crate) shares: Arc<dyn ShareLookup>,
+    pub(crate) keys: Arc<dyn KeyLookup>,
     pub(crate) authorization: Option<HeaderValue>,
     /// The user that the connection's certificate names.
     pub(crate) certified_user: Option<Arc<str>>,
 }
 
 impl MessageSender {
-    fn share(&self) -> Arc<AccountShare> {
+    fn key(&self) -> Key {
         let authorization = self.authorization.as_ref().map(HeaderValue::as_bytes);
-        self.shares
-            .share_of(authorization, self.certified_user.as_deref())
-    }
-}
-
-/// The bytes of one message, charged to the node and to the share of its sender.
-struct InboundCharge {
-    of_node: OwnedSemaphorePermit,
-    share: Option<Arc<AccountShare>>,
-}
-
-impl InboundCharge {
-    /// Adds bytes that the node has granted.
-    ///
-    /// # Errors
-    /// [`Failure::Overloaded`]: the share is used up. A message that is alone in it may be larger.
-    fn add(&mut self, granted: OwnedSemaphorePermit) -> Result<(), Failure> {
-        let bytes = granted.num_permits();
-        self.of_node.merge(granted);
-        let Some(share) = &self.share else {
-            return Ok(());
-        };
-        let in_use = share.inbound.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let is_alone = in_use == self.of_node.num_permits();
-        if is_alone || in_use <= share.sizes.inbound_bytes {
-            Ok(())
-        } else {
-            Err(Failure::Overloaded)
-        }
-    }
-}
-
-impl Drop for InboundCharge {
-    fn drop(&mut self) {
-        if let Some(share) = &self.share {
-            share
-                .inbound
-                .fetch_sub(self.of_node.num_permits(), Ordering::Relaxed);
-        }
+        self.keys
+            .key_for(authorization, self.certified_user.as_deref())
     }
 }
 
 impl Counting {
-    fn new(free: Arc<Semaphore>, uri: Uri) -> Self {
+    fn new(pool: Pool, uri: Uri) -> Self {
         let is_limited = STREAMS
             .iter()
             .any(|service| uri.path().starts_with(service));
@@ -302,7 +249,7 @@ impl Counting {
             usize::MAX
         };
         Counting {
-            free,
+            pool,
             uri,
             length_max,
             framing: Framing::default(),
@@ -360,10 +307,7 @@ impl Counting {
                 self.framing.length, self.length_max
             )));
         }
-        let before = self
-            .held
-            .as_ref()
-            .map_or(0, |held| held.of_node.num_permits());
+        let before = self.held.as_ref().map_or(0, Guard::amount);
         self.hold(held.saturating_sub(before))
     }
 
@@ -371,22 +315,17 @@ impl Counting {
         if bytes == 0 {
             return Ok(());
         }
-        let bytes = u32::try_from(bytes).map_err(|_| Failure::Overloaded)?;
-        let mut granted = self
-            .free
-            .clone()
-            .try_acquire_many_owned(bytes)
-            .map_err(|_| Failure::Overloaded)?;
-        let held = self.held.get_or_insert_with(|| InboundCharge {
-            of_node: granted.split(0).expect("every permit has at least none"),
-            share: self.sender.as_ref().map(MessageSender::share),
+        let held = self.held.get_or_insert_with(|| {
+            let sender = self.sender.as_ref();
+            self.pool
+                .empty(&sender.map_or(Key::Exempt, MessageSender::key))
         });
-        let added = held.add(granted);
-        if added.is_err() {
+        if held.try_grow(bytes).is_err() {
             // The call fails. Its bytes must not make the other calls of the account fail too.
             self.held = None;
+            return Err(Failure::Overloaded);
         }
-        added
+        Ok(())
     }
 }
 
@@ -445,7 +384,13 @@ impl Framing {
 
 #[cfg(test)]
 mod tests {
+    use annals_quota::{Size, table};
+
     use super::*;
+
+    fn pool(node: usize) -> Pool {
+        Pool::with_size(&table::INCOMING_MESSAGES, Size { node, share: node })
+    }
 
     fn message(length: usize) -> Vec<u8> {
         let mut bytes = vec![0];
@@ -479,38 +424,35 @@ mod tests {
 
     #[test]
     fn only_received_bytes_are_charged_until_their_message_is_complete() {
-        let inbound = InboundBudget::new(100_000);
-        let mut counting = Counting::new(inbound.0.clone(), append());
+        let inbound = pool(100_000);
+        let free = || 100_000 - inbound.usage().used;
+        let mut counting = Counting::new(inbound.clone(), append());
         let large = message(90_000);
         counting.count(&large[..5]).expect("nothing has come yet");
-        assert_eq!(inbound.0.available_permits(), 100_000);
+        assert_eq!(free(), 100_000);
         counting.count(&large[5..80_005]).expect("there is room");
         counting.release_complete_message();
-        assert_eq!(inbound.0.available_permits(), 20_000);
-        let mut other = Counting::new(inbound.0.clone(), append());
+        assert_eq!(free(), 20_000);
+        let mut other = Counting::new(inbound.clone(), append());
         assert_eq!(
             other.count(&message(90_000)[..50_000]),
             Err(Failure::Overloaded)
         );
         counting.count(&large[80_005..]).expect("the end");
-        assert_eq!(inbound.0.available_permits(), 10_000, "it is being decoded");
+        assert_eq!(free(), 10_000, "it is being decoded");
         counting.release_complete_message();
-        assert_eq!(inbound.0.available_permits(), 100_000);
+        assert_eq!(free(), 100_000);
         drop(other);
         counting.count(&large[..50_000]).expect("again");
         drop(counting);
-        assert_eq!(
-            inbound.0.available_permits(),
-            100_000,
-            "given back by who goes away"
-        );
+        assert_eq!(free(), 100_000, "given back by who goes away");
     }
 
     #[test]
     fn a_message_to_streams_is_rejected_by_its_length_before_it_comes() {
         let count = |path, length| {
             let uri = Uri::from_static(path);
-            Counting::new(InboundBudget::new(1 << 30).0, uri).count(&message(length)[..5])
+            Counting::new(pool(1 << 30), uri).count(&message(length)[..5])
         };
         let unary = "http://a/kurrentdb.protocol.v2.streams.StreamsService/AppendRecords";
         assert_eq!(count(unary, MESSAGE_BYTES_MAX), Ok(()));
@@ -528,7 +470,7 @@ mod tests {
     #[test]
     fn a_message_too_large_to_decode_is_rejected_while_it_is_received() {
         let batch = Uri::from_static("http://a/event_store.client.streams.Streams/BatchAppend");
-        let mut counting = Counting::new(InboundBudget::new(1 << 30).0, batch);
+        let mut counting = Counting::new(pool(1 << 30), batch);
         let mut bytes = message(16_000_000);
         bytes.truncate(5);
         bytes.extend([0x1a, 0].repeat(8_000_000));

@@ -1,31 +1,30 @@
 //! Quotas for callers.
 //!
 //! Limits bound untrusted input before memory or time is spent on it. All of them are listed in
-//! [`table`], from which docs/reference/limits.md is generated. This module has the limits that
-//! apply per *caller*: connections, subscriptions and the request rate.
+//! [`table`], from which docs/reference/limits.md is generated. What a call holds comes from [`pools`].
+//! This module has the *callers*, for which connections, subscriptions and the request rate are counted.
 //!
 //! A caller is an address and, once a call is authenticated, a user. Connections and calls count
 //! towards the address; authenticated calls and subscriptions count towards the user, across all
 //! addresses. Loopback is exempt: a local proxy, an operator's tools or a load test are many
-//! clients at one address, and a local process could do more harm in other ways. Node-wide limits
-//! and per-account memory quotas ([`shares`]) apply to loopback too.
+//! clients at one address, and a local process could do more harm in other ways. The limits of the
+//! node and the other shares of an account apply to loopback too.
 
 mod bucket;
 mod calls;
 pub(crate) mod pace;
-pub(crate) mod shares;
+pub(crate) mod pools;
 pub mod table;
 
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use annals_log::Failure;
+use annals_quota::{Guard, Key};
 use http::Extensions;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::bucket::Bucket;
 use crate::config::Config;
@@ -33,73 +32,36 @@ use crate::config::Config;
 /// The number of callers above which inactive ones are evicted.
 const EVICTION_THRESHOLD: usize = 1_024;
 
-/// The key by which quotas are counted.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum QuotaKey {
-    /// A process on this machine.
-    Local,
-    /// An address. With IPv6, the /64 network, because one host may have all of it.
-    Address(IpAddr),
-    /// A user, by login name, with calls from anywhere except this machine.
-    User(Arc<str>),
-}
-
-impl QuotaKey {
-    /// Returns the caller for the address of a peer.
-    pub(crate) fn at(address: IpAddr) -> Self {
-        match address.to_canonical() {
-            address if address.is_loopback() => QuotaKey::Local,
-            IpAddr::V6(address) => {
-                let network = u128::from(address) & !u128::from(u64::MAX);
-                QuotaKey::Address(IpAddr::V6(Ipv6Addr::from(network)))
-            }
-            address @ IpAddr::V4(_) => QuotaKey::Address(address),
-        }
+/// Returns the caller for the address of a peer.
+pub(crate) fn caller_at(address: IpAddr) -> Key {
+    if address.to_canonical().is_loopback() {
+        Key::Exempt
+    } else {
+        Key::address(address)
     }
 }
 
-/// The quota of one caller: what it uses, and what it may use.
+/// The request rate of one caller.
 #[derive(Debug)]
 pub(crate) struct Quota {
-    caller: QuotaKey,
-    connections: Arc<Semaphore>,
-    subscriptions: Arc<Semaphore>,
-    subscriptions_max: usize,
+    caller: Key,
     calls: Bucket,
 }
 
 impl Quota {
-    fn new(caller: QuotaKey, config: &Config) -> Self {
-        let unlimited = caller == QuotaKey::Local;
-        let permits = |max: usize| {
-            let max = if unlimited {
-                Semaphore::MAX_PERMITS
-            } else {
-                max.min(Semaphore::MAX_PERMITS)
-            };
-            Arc::new(Semaphore::new(max))
-        };
-        Quota {
-            caller,
-            connections: permits(config.connections_per_address_max),
-            subscriptions: permits(config.subscriptions_per_caller_max),
-            subscriptions_max: config.subscriptions_per_caller_max,
-            calls: Bucket::new(if unlimited {
-                0
-            } else {
-                config.calls_per_second_max
-            }),
-        }
+    fn new(caller: Key, calls_per_second_max: u64) -> Self {
+        let is_unlimited = caller == Key::Exempt;
+        let calls = Bucket::new(if is_unlimited {
+            0
+        } else {
+            calls_per_second_max
+        });
+        Quota { caller, calls }
     }
 
-    /// Returns the caller.
-    pub(crate) fn caller(&self) -> &QuotaKey {
+    /// Returns the caller, which is also the key of its connections and subscriptions.
+    pub(crate) fn caller(&self) -> &Key {
         &self.caller
-    }
-
-    /// Returns a permit for one more connection, if the quota allows.
-    pub(crate) fn connection(&self) -> Option<OwnedSemaphorePermit> {
-        self.connections.clone().try_acquire_owned().ok()
     }
 
     /// Counts a call. Returns false if the caller may not make it now.
@@ -109,7 +71,7 @@ impl Quota {
 
     /// Returns true if no part of the quota is in use, so that it can be evicted.
     fn is_idle(self: &Arc<Self>) -> bool {
-        // Each connection and subscription holds a clone of the `Arc`.
+        // Each connection and batch call holds a clone of the `Arc`.
         Arc::strong_count(self) == 1 && self.calls.is_full()
     }
 }
@@ -117,13 +79,13 @@ impl Quota {
 /// The quotas of all recent callers.
 #[derive(Debug)]
 pub(crate) struct Quotas {
-    config: Config,
+    calls_per_second_max: u64,
     known: Mutex<QuotaTable>,
 }
 
 #[derive(Debug)]
 struct QuotaTable {
-    quotas: HashMap<QuotaKey, Arc<Quota>>,
+    quotas: HashMap<Key, Arc<Quota>>,
     /// The number of callers that triggers the next eviction.
     evict_at: usize,
 }
@@ -135,19 +97,19 @@ impl Quotas {
             evict_at: EVICTION_THRESHOLD,
         };
         Quotas {
-            config: config.clone(),
+            calls_per_second_max: config.calls_per_second_max,
             known: Mutex::new(known),
         }
     }
 
-    /// Returns the quota of a caller. All its connections, subscriptions and calls share it.
-    pub(crate) fn of(&self, caller: QuotaKey) -> Arc<Quota> {
+    /// Returns the quota of a caller. All its calls share it.
+    pub(crate) fn of(&self, caller: Key) -> Arc<Quota> {
         let mut known = self.known.lock();
         if known.quotas.len() >= known.evict_at && !known.quotas.contains_key(&caller) {
             known.quotas.retain(|_, quota| !quota.is_idle());
             known.evict_at = (2 * known.quotas.len()).max(EVICTION_THRESHOLD);
         }
-        let new = || Arc::new(Quota::new(caller.clone(), &self.config));
+        let new = || Arc::new(Quota::new(caller.clone(), self.calls_per_second_max));
         known
             .quotas
             .entry(caller.clone())
@@ -221,7 +183,7 @@ impl RemotePeer {
     pub(crate) fn begin_for(&self, address: SocketAddr, quotas: &Quotas) -> RemotePeer {
         RemotePeer {
             address,
-            quota: quotas.of(QuotaKey::at(address.ip())),
+            quota: quotas.of(caller_at(address.ip())),
             ..self.begin()
         }
     }
@@ -268,78 +230,28 @@ impl RemotePeer {
     }
 }
 
-/// The permits of a subscription, released when dropped.
+/// What a subscription holds of the pools, released when dropped.
 #[derive(Debug)]
 pub(crate) struct Seat {
-    #[expect(dead_code, reason = "held for its drop")]
-    of_node: OwnedSemaphorePermit,
-    #[expect(dead_code, reason = "held for its drop")]
-    of_caller: Option<OwnedSemaphorePermit>,
-}
-
-impl Seat {
-    /// Takes a permit for a subscription on this node and, if the caller is known, one from its
-    /// quota.
-    ///
-    /// # Errors
-    /// [`Failure::TooManySubscriptions`] if one of them is not free.
-    pub(crate) fn take(
-        of_node: &Arc<Semaphore>,
-        max: usize,
-        caller: Option<&Arc<Quota>>,
-    ) -> Result<Seat, Failure> {
-        let full = |max, of_caller| move |_| Failure::TooManySubscriptions { max, of_caller };
-        let of_caller = caller.map(|quota| {
-            let free = quota.subscriptions.clone().try_acquire_owned();
-            free.map_err(full(quota.subscriptions_max, true))
-        });
-        let of_caller = of_caller.transpose()?;
-        let of_node = of_node
-            .clone()
-            .try_acquire_owned()
-            .map_err(full(max, false))?;
-        Ok(Seat { of_node, of_caller })
-    }
+    _subscription: Guard,
+    /// Only for a consumer. Other subscriptions have theirs as readers.
+    _read: Option<Guard>,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn caller(address: &str) -> QuotaKey {
-        QuotaKey::at(address.parse().expect("an address"))
+    fn caller(address: &str) -> Key {
+        caller_at(address.parse().expect("an address"))
     }
 
     #[test]
-    fn one_host_is_one_caller_however_many_addresses_it_has() {
-        assert_eq!(caller("2001:db8:1:2::1"), caller("2001:db8:1:2:ffff::9"));
-        assert_ne!(caller("2001:db8:1:2::1"), caller("2001:db8:1:3::1"));
-        assert_eq!(caller("::ffff:192.0.2.1"), caller("192.0.2.1"));
+    fn only_loopback_is_exempt() {
         for local in ["127.0.0.1", "127.8.0.1", "::1", "::ffff:127.0.0.1"] {
-            assert_eq!(caller(local), QuotaKey::Local);
+            assert_eq!(caller(local), Key::Exempt);
         }
-    }
-
-    #[test]
-    fn connections_are_limited_per_address_except_on_loopback() {
-        let config = Config {
-            connections_per_address_max: 2,
-            ..Config::default()
-        };
-        let callers = Quotas::new(&config);
-        let one = callers.of(caller("192.0.2.1"));
-        let held = (one.connection(), one.connection());
-        assert!(held.0.is_some() && held.1.is_some());
-        assert!(callers.of(caller("192.0.2.1")).connection().is_none());
-        assert!(
-            callers.of(caller("192.0.2.2")).connection().is_some(),
-            "another one is not concerned"
-        );
-        drop(held);
-        assert!(one.connection().is_some(), "given back");
-        let local = callers.of(QuotaKey::Local);
-        let many: Vec<_> = (0..1_000).map(|_| local.connection()).collect();
-        assert!(many.iter().all(Option::is_some));
+        assert_eq!(caller("192.0.2.1"), Key::address([192, 0, 2, 1].into()));
     }
 
     #[test]
@@ -352,7 +264,7 @@ mod tests {
         let stranger = callers.of(caller("192.0.2.1"));
         let allowed = (0..1_000).filter(|_| stranger.may_call()).count();
         assert!((10..100).contains(&allowed), "{allowed}");
-        let local = callers.of(QuotaKey::Local);
+        let local = callers.of(Key::Exempt);
         assert!((0..1_000).all(|_| local.may_call()));
     }
 
@@ -363,7 +275,7 @@ mod tests {
             ..Config::default()
         };
         let callers = Quotas::new(&config);
-        let user = |name: &str| callers.of(QuotaKey::User(name.into()));
+        let user = |name: &str| callers.of(Key::account(name));
         let allowed = (0..1_000).filter(|_| user("ada").may_call()).count();
         assert!((10..100).contains(&allowed), "{allowed}");
         assert!(user("grace").may_call(), "another one is not concerned");
@@ -378,7 +290,7 @@ mod tests {
         let callers = Quotas::new(&Config::default());
         let held = callers.of(caller("198.51.100.1"));
         for number in 0..3 * EVICTION_THRESHOLD as u32 {
-            callers.of(QuotaKey::Address(IpAddr::V4((0x0a00_0000 + number).into())));
+            callers.of(Key::Address(IpAddr::V4((0x0a00_0000 + number).into())));
         }
         let known = callers.known.lock();
         assert!(
@@ -392,7 +304,7 @@ mod tests {
     #[test]
     fn a_connection_is_in_use_while_a_request_is_under_way() {
         let callers = Quotas::new(&Config::default());
-        let peer = RemotePeer::new(([127, 0, 0, 1], 1).into(), callers.of(QuotaKey::Local));
+        let peer = RemotePeer::new(([127, 0, 0, 1], 1).into(), callers.of(Key::Exempt));
         assert!(!peer.is_in_use(1));
         let request = peer.begin();
         assert!(peer.is_in_use(1));

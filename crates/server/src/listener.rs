@@ -9,18 +9,18 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_quota::{Exhausted, Guard, Key};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::context::Context;
 use crate::http::App;
 use crate::limits::pace::Paced;
-use crate::limits::{QuotaKey, RemotePeer};
+use crate::limits::{RemotePeer, caller_at};
 use crate::tasks::Tasks;
 use crate::tls::accept::{FIRST_BYTE as TLS, HANDSHAKE, HandshakeError};
 use crate::tls::mismatch::{Mismatch, MismatchLog};
@@ -59,11 +59,6 @@ impl Rejection {
     }
 }
 
-/// The number of connections beyond `connections_max` and `connections_per_address_max` that are
-/// reserved for nodes with a certificate, so that nodes always reach each other. Other clients that
-/// take one are disconnected after the handshake.
-pub(crate) const CONNECTIONS_RESERVED_FOR_NODES: usize = 64;
-
 /// The number of connections that the kernel queues until this process accepts them, unless
 /// `net.core.somaxconn` is lower. The kernel drops additional ones, and their clients retry only
 /// after a second. A small backlog would cause that when thousands of clients fail over at once.
@@ -89,10 +84,6 @@ enum PermitKind {
     /// See [`CONNECTIONS_RESERVED_FOR_NODES`].
     Nodes,
 }
-
-/// The maximum number of rejected connections that are sent the reason concurrently. Additional
-/// ones are closed without it.
-const REJECTIONS_MAX: usize = 64;
 
 /// The time limit for sending the reason to a rejected connection.
 const REJECTION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -145,21 +136,7 @@ impl Listener {
     pub(crate) async fn serve(self, listener: TcpListener) {
         let server = Arc::new(self);
         let connections = TaskTracker::new();
-        let free = Arc::new(Semaphore::new(
-            server
-                .context
-                .config
-                .connections_max
-                .min(Semaphore::MAX_PERMITS),
-        ));
-        // Nodes can be recognised only by their certificate.
-        let for_nodes = if server.tls.is_some() {
-            CONNECTIONS_RESERVED_FOR_NODES
-        } else {
-            0
-        };
-        let for_nodes = Arc::new(Semaphore::new(for_nodes));
-        let rejections = Arc::new(Semaphore::new(REJECTIONS_MAX));
+        let rejections = &server.context.pools.rejected_connections;
         loop {
             let accepted = tokio::select! {
                 // The stop comes first: a flood of connections must not delay it.
@@ -175,39 +152,21 @@ impl Listener {
                     continue;
                 }
             };
-            // A connection needs a permit of its address and one of the node. If either is
-            // exhausted, it may still be a peer, so it gets a reserved permit until the handshake.
-            let quota = server.context.callers.of(QuotaKey::at(address.ip()));
-            let admission = match (quota.connection(), free.clone().try_acquire_owned()) {
-                (Some(address_permit), Ok(permit)) => {
-                    Ok((Some(address_permit), permit, PermitKind::General))
-                }
-                (address_permit, _) => {
-                    match (address_permit, for_nodes.clone().try_acquire_owned()) {
-                        (address_permit, Ok(permit)) => {
-                            Ok((address_permit, permit, PermitKind::Nodes))
-                        }
-                        (None, Err(_)) => {
-                            Err(server.full("connections_per_address_max", "from one address"))
-                        }
-                        (Some(_), Err(_)) => Err(server.full("connections_max", "in total")),
-                    }
-                }
-            };
-            match admission {
-                Ok((address_permit, permit, permit_kind)) => {
+            let quota = server.context.callers.of(caller_at(address.ip()));
+            match server.admit(quota.caller()) {
+                Ok((permit, permit_kind)) => {
                     let server = server.clone();
                     connections.spawn(async move {
                         server
                             .connection(stream, RemotePeer::new(address, quota), permit_kind)
                             .await;
-                        drop((address_permit, permit));
+                        drop(permit);
                     });
                 }
                 Err(rejection) => {
                     tracing::debug!(caller = ?quota.caller(), "{}", rejection.text);
                     server.context.metrics.connection_refused();
-                    if let Ok(permit) = rejections.clone().try_acquire_owned() {
+                    if let Ok(permit) = rejections.try_take(quota.caller(), 1) {
                         connections.spawn(async move {
                             // Best effort: the connection is closed either way.
                             let _ =
@@ -224,17 +183,31 @@ impl Listener {
         connections.wait().await;
     }
 
-    /// Returns the rejection for a connection beyond a limit.
-    fn full(&self, option: &str, scope: &str) -> Rejection {
-        let config = &self.context.config;
-        let max = if option == "connections_max" {
-            config.connections_max
-        } else {
-            config.connections_per_address_max
+    /// Takes the place of a new connection, or returns its rejection.
+    fn admit(&self, caller: &Key) -> Result<(Guard, PermitKind), Rejection> {
+        let pools = &self.context.pools;
+        let exhausted = match pools.connections.try_take(caller, 1) {
+            Ok(permit) => return Ok((permit, PermitKind::General)),
+            Err(exhausted) => exhausted,
         };
-        Rejection::too_many(format!(
-            "too many connections: this node allows {max} {scope} (`{option}`); try another node"
-        ))
+
+        // Nodes must always reach each other. They can be recognised only by their certificate, so any
+        // client gets a reserved place until the handshake.
+        if self.tls.is_some()
+            && let Ok(permit) = pools.peer_connections.try_take(caller, 1)
+        {
+            return Ok((permit, PermitKind::Nodes));
+        }
+
+        let limit = match exhausted {
+            Exhausted::Share(max) => {
+                format!("{max} from one address (`connections_per_address_max`)")
+            }
+            Exhausted::Node(max) => format!("{max} in total (`connections_max`)"),
+        };
+        Err(Rejection::too_many(format!(
+            "too many connections: this node allows {limit}; try another node"
+        )))
     }
 
     async fn connection(&self, stream: TcpStream, peer: RemotePeer, permit_kind: PermitKind) {

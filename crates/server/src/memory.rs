@@ -10,7 +10,6 @@ use std::path::{Component, Path, PathBuf};
 use annals_core::limits::MESSAGE_BYTES_MAX;
 
 use crate::config::Config;
-use crate::grpc::streams::budget::APPENDS_RECEIVED_AT_ONCE;
 
 const MIB: u64 = 1024 * 1024;
 
@@ -118,11 +117,12 @@ const BUDGETS: [Budget; 7] = [
         least: LARGEST,
         times: 1,
     },
-    // Both generations of the protocol receive several at a time.
+    // Several are received at a time, each with an overhead for its events, and one is copied while it is
+    // applied.
     Budget {
         of: |config| &mut config.append_bytes_max,
         least: LARGEST,
-        times: 2 * APPENDS_RECEIVED_AT_ONCE as u64,
+        times: 8,
     },
 ];
 

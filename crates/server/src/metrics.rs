@@ -22,6 +22,7 @@ mod operation;
 mod otlp;
 mod projections;
 mod providers;
+mod quotas;
 mod raft;
 mod recent;
 mod redaction;
@@ -58,6 +59,7 @@ use self::otlp::Otlp;
 pub(crate) use self::otlp::OtlpCounts;
 use self::projections::ProjectionMetrics;
 use self::providers::ProviderMetrics;
+use self::quotas::QuotaMetrics;
 use self::raft::RaftMetrics;
 use self::scavenge::Scavenges;
 use self::selects::SelectMetrics;
@@ -109,6 +111,7 @@ struct Inner {
     erasure: ErasureMetrics,
     work: WorkMetrics,
     background: Background,
+    quotas: QuotaMetrics,
     operation: Operation,
     users_file: UsersFileGauges,
     ldap: LdapMetrics,
@@ -271,6 +274,7 @@ impl Metrics {
         let erasure = ErasureMetrics::declare(&mut d);
         let work = WorkMetrics::declare(&mut d);
         let background = Background::declare(&mut d, budget);
+        let quotas = QuotaMetrics::declare(&mut d);
         let operation = Operation::declare(&mut d);
         let users_file = UsersFileGauges::declare(&mut d);
         let ldap = LdapMetrics::declare(&mut d);
@@ -339,6 +343,7 @@ impl Metrics {
             erasure,
             work,
             background,
+            quotas,
             operation,
             users_file,
             ldap,

@@ -29,22 +29,18 @@ use annals_projections::Projections;
 use annals_raft::{Connect, Contact, Node, OpenError};
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{Config, ConfigError};
 use crate::consistency::reject_v1;
 use crate::context::Context;
-use crate::grpc::projections::states::RESPONSES_BYTES_MAX;
-use crate::grpc::streams::page_budget::PageBudget;
 use crate::grpc::streams::slow_readers::SlowReaders;
 use crate::health::{self, Health};
 use crate::http::held_responses::HeldResponses;
-use crate::inbound_budget::InboundBudget;
 use crate::leaving::Leaving;
 use crate::limits::Quotas;
-use crate::limits::shares::{AccountShares, BytePool};
+use crate::limits::pools::Pools;
 use crate::logs::Logs;
 use crate::maintenance::state::Maintenance;
 use crate::metrics::Metrics;
@@ -268,6 +264,8 @@ impl Server {
             access.clone(),
             projection_settings(&config),
         ));
+        let pools = Arc::new(Pools::new(&config));
+        let stall_timeout = Duration::from_millis(config.stall_timeout_ms);
         let context = Arc::new(Context {
             node,
             log: log.clone(),
@@ -284,23 +282,12 @@ impl Server {
             groups: Arc::new(Groups::new(log.clone())),
             erasures: Arc::new(Erasures::new(log.clone(), projections.clone())),
             projections,
-            state_responses: Arc::new(Semaphore::new(RESPONSES_BYTES_MAX)),
             callers: Quotas::new(&config),
             overload: Overload::new(Duration::from_millis(config.append_latency_target_ms)),
-            subscriptions: Arc::new(Semaphore::new(
-                config.subscriptions_max.min(Semaphore::MAX_PERMITS),
-            )),
-            // The remaining quarter is for data that connections have buffered.
-            room: PageBudget::new(config.pages_bytes_max / 4 * 3),
-            slow_readers: SlowReaders::new(
-                Duration::from_millis(config.stall_timeout_ms),
-                config.pages_bytes_max / 4,
-            ),
-            large_events: Arc::new(BytePool::new(bytes(config.pages_bytes_max / 2))),
-            shares: AccountShares::new(&config),
+            slow_readers: SlowReaders::new(stall_timeout, pools.page_pieces.clone()),
             open_calls: OpenCalls::new(&config),
-            held_responses: HeldResponses::new(Duration::from_millis(config.stall_timeout_ms)),
-            inbound: InboundBudget::new(config.receive_bytes_max),
+            held_responses: HeldResponses::new(stall_timeout, pools.responses.clone()),
+            pools,
             config: config.clone(),
         });
         // Start the background tasks and the listener. Nothing below can fail.

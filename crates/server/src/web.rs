@@ -148,9 +148,14 @@ pub async fn end_session(context: &Context, token: &str) -> Result<(), String> {
         .map_err(|failure| failure.message())
 }
 
-/// Returns the account of an `authorization` header that this node has accepted before.
-pub fn proved_login(context: &Context, authorization: &[u8]) -> Option<String> {
-    context.access.proved_login(authorization)
+/// Returns the account of an `authorization` header that this node has accepted before, or else the empty
+/// name of anonymous callers. Returns `None` without authentication.
+pub fn quota_name(context: &Context, authorization: &[u8]) -> Option<String> {
+    if !context.log.requires_authentication() {
+        return None;
+    }
+    let login = context.access.proved_login(authorization);
+    Some(login.unwrap_or_default())
 }
 
 /// Records a requested action in the audit trail, attributed to the caller that the headers
@@ -179,7 +184,7 @@ async fn caller_of(
     // The request has been counted towards the caller's quota already.
     extensions.insert(RemotePeer::new(
         peer,
-        context.callers.of(crate::limits::QuotaKey::Local),
+        context.callers.of(annals_quota::Key::Exempt),
     ));
     extensions.insert(ViaConsole);
     context

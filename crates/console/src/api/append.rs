@@ -2,6 +2,7 @@
 
 use annals_client::event_json::{EventInput, InvalidEvent};
 use annals_client::{Client, Error, ErrorCode, Expected, NewEvent, Place};
+use annals_quota::Guard;
 use axum::body::{Body, HttpBody as _};
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use serde_json::value::RawValue;
 use uuid::Uuid;
 
 use super::json::{self, ApiAppended};
-use crate::budget::{FairPermit, SMALL_BYTES};
+use crate::budget::SMALL_BYTES;
 use crate::context::Console;
 use crate::problem::{HttpProblem, Result};
 
@@ -78,7 +79,7 @@ pub(super) async fn receive(
     console: &Console,
     client: &Client,
     body: Body,
-) -> Result<(Bytes, FairPermit)> {
+) -> Result<(Bytes, Guard)> {
     // Unauthenticated callers must not use up the memory budget. Any request verifies the credentials.
     let size_max = body.size_hint().upper();
     if size_max.is_none_or(|bytes| bytes > SMALL_BYTES as u64) {

@@ -135,7 +135,7 @@ impl Service {
             let stamp = Freshness::from_headers(request.metadata())?
                 .reach(context)
                 .await?;
-            let searcher = search::Searcher::new(&context.log, &caller)?;
+            let searcher = search::Searcher::new(context, &caller)?;
             let found = search(searcher, request.into_inner()).await;
             found.map(|found| stamp.answer(found))
         };

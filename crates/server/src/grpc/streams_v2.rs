@@ -31,7 +31,6 @@ use prost_types::{ListValue, Struct, Value, value::Kind};
 use tonic::{Code, Request, Response, Status, Streaming};
 use uuid::Uuid;
 
-use super::streams::budget::Budget;
 use super::streams::convert;
 use super::streams::{ANSWER_BYTES_MAX, EventBuffer, Writing};
 use crate::context::Context;
@@ -50,7 +49,6 @@ pub(crate) fn service(appends: Arc<Service>) -> StreamsServiceServer<Service> {
 /// Appends to many streams through one node.
 pub(crate) struct Service {
     context: Arc<Context>,
-    budget: Budget,
 }
 
 #[tonic::async_trait]
@@ -80,10 +78,7 @@ impl StreamsService for Service {
 
 impl Service {
     pub(crate) fn new(context: Arc<Context>) -> Service {
-        Service {
-            budget: Budget::of(&context.config),
-            context,
-        }
+        Service { context }
     }
 
     fn answer<T>(
@@ -179,7 +174,7 @@ impl Service {
             for (at, record) in request.records.into_iter().enumerate() {
                 let (event, size) = event(&stream, record, &format!("records[{at}]"))?;
                 draft.of.push(target);
-                events.push(&self.budget, event, size).await?;
+                events.push(&self.context, &stream, event, size).await?;
             }
         }
         if draft.targets.is_empty() {
@@ -232,7 +227,7 @@ impl Service {
             }
             let (event, size) = event(&stream, record, &field)?;
             draft.of.push(target);
-            events.push(&self.budget, event, size).await?;
+            events.push(&self.context, &stream, event, size).await?;
         }
         // Commit, and report the new revision of each written stream.
         let names: Vec<StreamName> = draft

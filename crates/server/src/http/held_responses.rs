@@ -19,6 +19,7 @@ use std::task::{Context as TaskContext, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
 use annals_log::Failure;
+use annals_quota::{Guard, Key, Pool};
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
 use bytes::{Buf as _, Bytes};
@@ -28,11 +29,8 @@ use parking_lot::Mutex;
 use tonic::Status;
 
 use crate::authentication::AuthenticatedCaller;
-use crate::limits::shares::{AccountShare, AccountShares, BytePool, MemoryCharge};
+use crate::limits::pools::key_of;
 use crate::status::ToStatus as _;
-
-/// The bytes of gRPC responses that wait to be sent, for all accounts together.
-pub(crate) const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// The largest piece that the connection gets at a time. It keeps a piece as long as the client
 /// likes.
@@ -91,14 +89,14 @@ pub(crate) struct HeldResponses(Arc<Inner>);
 
 struct Inner {
     stall_timeout: Duration,
-    memory: BytePool,
+    memory: Pool,
     next_id: AtomicU64,
     bodies: Mutex<HashMap<u64, Weak<Mutex<BodyState>>>>,
 }
 
 struct BodyState {
     kind: ResponseKind,
-    share: Option<Arc<AccountShare>>,
+    key: Key,
     source: BodySource,
     /// A frame that was made before the connection asked for it, and is not large.
     ready: Option<Frame<Bytes>>,
@@ -118,12 +116,11 @@ enum BodySource {
 struct LargeFrame {
     unsent: Bytes,
     made_at: Instant,
-    _charge: Option<MemoryCharge>,
+    _charge: Option<Guard>,
 }
 
 impl HeldResponses {
-    pub(crate) fn new(stall_timeout: Duration) -> Self {
-        let memory = BytePool::new(RESPONSE_BYTES_MAX);
+    pub(crate) fn new(stall_timeout: Duration, memory: Pool) -> Self {
         HeldResponses(Arc::new(Inner {
             stall_timeout,
             memory,
@@ -135,7 +132,6 @@ impl HeldResponses {
     /// Puts the body of a response under the limits of its kind.
     pub(super) fn limit(
         &self,
-        shares: &AccountShares,
         response: Response,
         kind: ResponseKind,
         caller: &AuthenticatedCaller,
@@ -149,13 +145,13 @@ impl HeldResponses {
             return response;
         }
         let all = self.clone();
-        let share = caller.get().and_then(|caller| shares.of(caller));
+        let key = caller.get().map_or(Key::Exempt, key_of);
         response.map(|body| {
             let source = BodySource::Open(body);
             let taken_at = Some(Instant::now());
             let mut state = BodyState {
                 kind,
-                share,
+                key,
                 source,
                 ready: None,
                 large: None,
@@ -237,7 +233,7 @@ impl BodyState {
     }
 
     /// Moves the next frame of the source into `ready` or `large`, or notes the end of the source.
-    fn poll_source(&mut self, node_memory: &BytePool, cx: &mut TaskContext<'_>) -> Poll<()> {
+    fn poll_source(&mut self, memory: &Pool, cx: &mut TaskContext<'_>) -> Poll<()> {
         debug_assert!(
             self.ready.is_none() && self.large.is_none(),
             "the last frame has been sent"
@@ -265,8 +261,7 @@ impl BodyState {
         };
         let mut charge = None;
         if self.kind == ResponseKind::Grpc {
-            let account_memory = self.share.as_ref().map(|share| &share.responses);
-            charge = MemoryCharge::try_new(account_memory, node_memory, data.len());
+            charge = memory.try_take(&self.key, data.len()).ok();
             if charge.is_none() {
                 self.fail(Failure::Overloaded.v1());
                 return Poll::Ready(());

@@ -3,23 +3,20 @@
 use std::sync::Arc;
 
 use annals_log::{Caller, Failure};
+use annals_quota::{Exhausted, Key};
 use http::Extensions;
 
-use super::shares::{AccountShare, ShareLookup};
-use super::{Quota, QuotaKey, RemotePeer, Seat};
+use super::pools::{KeyLookup, key_of};
+use super::{Quota, RemotePeer, Seat};
 use crate::context::Context;
 
-impl ShareLookup for Context {
-    fn share_of(
-        &self,
-        authorization: Option<&[u8]>,
-        certified_user: Option<&str>,
-    ) -> Arc<AccountShare> {
+impl KeyLookup for Context {
+    fn key_for(&self, authorization: Option<&[u8]>, certified_user: Option<&str>) -> Key {
         let login = match authorization {
             Some(header) => self.access.proved_login(header),
             None => certified_user.map(str::to_owned),
         };
-        self.shares.of_login(&login.unwrap_or_default())
+        Key::account(&login.unwrap_or_default())
     }
 }
 
@@ -30,19 +27,43 @@ impl Context {
         let at_address = RemotePeer::of(extensions)?.quota();
         match caller.name() {
             "" => Some(at_address.clone()),
-            _ if *at_address.caller() == QuotaKey::Local => Some(at_address.clone()),
-            name => Some(self.callers.of(QuotaKey::User(name.into()))),
+            _ if *at_address.caller() == Key::Exempt => Some(at_address.clone()),
+            name => Some(self.callers.of(Key::account(name))),
         }
     }
 
-    /// Takes the permits of a subscription.
+    /// Takes the place of a subscription on this node and, if the caller is known, in its quota.
     ///
     /// # Errors
-    /// As [`Seat::take`]; UNAVAILABLE while long calls are rejected ([`crate::leaving`]).
+    /// [`Failure::TooManySubscriptions`]; UNAVAILABLE while long calls are rejected ([`crate::leaving`]).
     pub(crate) fn seat(&self, quota: Option<&Arc<Quota>>) -> Result<Seat, Failure> {
         if self.leaving.has_begun() {
             return Err(self.leaving.failure());
         }
-        Seat::take(&self.subscriptions, self.config.subscriptions_max, quota)
+        let key = quota.map_or(Key::Exempt, |quota| quota.caller().clone());
+        let taken = self.pools.subscriptions.try_take(&key, 1);
+        Ok(Seat {
+            _subscription: taken.map_err(too_many_subscriptions)?,
+            _read: None,
+        })
     }
+
+    /// Counts a consumer among the open reads of its account, as every other subscription is. Otherwise an
+    /// account could take all seats of the node through loopback, or through other nodes.
+    ///
+    /// # Errors
+    /// [`Failure::TooManySubscriptions`].
+    pub(crate) fn consumer_seat(&self, seat: Seat, caller: &Caller) -> Result<Seat, Failure> {
+        let taken = self.pools.reads.try_take(&key_of(caller), 1);
+        Ok(Seat {
+            _read: Some(taken.map_err(too_many_subscriptions)?),
+            ..seat
+        })
+    }
+}
+
+fn too_many_subscriptions(exhausted: Exhausted) -> Failure {
+    let (Exhausted::Share(max) | Exhausted::Node(max)) = exhausted;
+    let of_caller = matches!(exhausted, Exhausted::Share(_));
+    Failure::TooManySubscriptions { max, of_caller }
 }

@@ -130,12 +130,12 @@ mod tests {
 
     use super::*;
     use crate::config::Config;
-    use crate::limits::{QuotaKey, Quotas};
+    use crate::limits::{Quotas, caller_at};
 
     #[tokio::test]
     async fn a_watch_loses_no_input_and_notices_its_end() {
         let address = ([192, 0, 2, 1], 1).into();
-        let quota = Quotas::new(&Config::default()).of(QuotaKey::Local);
+        let quota = Quotas::new(&Config::default()).of(annals_quota::Key::Exempt);
         let peer = RemotePeer::new(address, quota);
         let (mut client, server) = tokio::io::duplex(64);
         let mut paced = Paced::new(server, peer.clone());
@@ -164,7 +164,7 @@ mod tests {
         let address = ([192, 0, 2, 1], 1).into();
         let peer = RemotePeer::new(
             address,
-            Quotas::new(&config).of(QuotaKey::at([192, 0, 2, 1].into())),
+            Quotas::new(&config).of(caller_at([192, 0, 2, 1].into())),
         );
         let mut paced = Paced::new(tokio::io::repeat(7), peer.clone());
         let begun = Instant::now();

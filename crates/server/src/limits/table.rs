@@ -7,10 +7,13 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use annals_core::limits as core;
+use annals_quota::Size;
+use annals_quota::table::{TABLE, Unit};
 
+use super::pools::size_for;
 use crate::config::Config;
 use crate::grpc::backup;
-use crate::listener::{BACKLOG_MAX, CONNECTIONS_RESERVED_FOR_NODES};
+use crate::listener::BACKLOG_MAX;
 
 /// One row of the limits reference.
 #[derive(Clone, Debug)]
@@ -89,10 +92,6 @@ pub fn groups() -> Vec<LimitGroup> {
             limits: unread(&config),
         },
         LimitGroup {
-            title: "Per-account quotas (also on loopback)",
-            limits: shares(&config),
-        },
-        LimitGroup {
             title: "Consumer groups",
             limits: consumers(),
         },
@@ -127,27 +126,6 @@ fn connections(config: &Config) -> Vec<Limit> {
             None,
             "the kernel",
             "the client retries after a second",
-        ),
-        limit(
-            "connections",
-            count(config.connections_max as u64),
-            "connections_max",
-            "`server/listener`, before anything is read",
-            "GOAWAY `ENHANCE_YOUR_CALM` or HTTP 503, with an error message",
-        ),
-        limit(
-            "connections per IP address or IPv6 /64 network, except loopback",
-            count(config.connections_per_address_max as u64),
-            "connections_per_address_max",
-            "`server/listener`, before anything is read",
-            "as above",
-        ),
-        limit(
-            "additional connections reserved for peers that authenticate with TLS",
-            count(CONNECTIONS_RESERVED_FOR_NODES as u64),
-            None,
-            "`server/listener`, after the TLS handshake, which must finish within 5 s",
-            "the connection is closed",
         ),
         limit(
             "timeout for the first byte, and for the headers of an HTTP/1.1 request",
@@ -264,13 +242,6 @@ fn requests(config: &Config) -> Vec<Limit> {
             None,
             "`server/grpc`: no decoder is enabled",
             "UNIMPLEMENTED",
-        ),
-        limit(
-            "memory for partially received messages, across all requests",
-            bytes(config.receive_bytes_max),
-            "receive_bytes_max",
-            "`server/inbound_budget`, as they arrive",
-            "UNAVAILABLE `Server Is Too Busy`",
         ),
         limit(
             "decoded size of a message",
@@ -514,21 +485,20 @@ fn appends(config: &Config) -> Vec<Limit> {
             "INVALID_ARGUMENT",
         ),
         limit(
+            "cost of an append, an import batch or a step of a projection: 4 for an event, 1 for a \
+             tag, 8 for each distinct type and correlation id, 16 for each distinct stream, and 8 \
+             each time an inline projection folds an event. Any 2,500 events are within it",
+            count(core::APPEND_COST_MAX as u64),
+            None,
+            "`server/grpc/streams/append`, event by event; `log/admission/cost`",
+            "INVALID_ARGUMENT; a projection takes a shorter step",
+        ),
+        limit(
             "streams that an append writes or checks",
             count(core::APPEND_STREAMS_MAX as u64),
             None,
             "`server/grpc/streams_v2`",
             "INVALID_ARGUMENT",
-        ),
-        limit(
-            "memory for appends being received, per protocol version",
-            format!(
-                "{} × `append_bytes_max`",
-                crate::grpc::streams::budget::APPENDS_RECEIVED_AT_ONCE
-            ),
-            None,
-            "`server/grpc/streams/budget`, before an event is buffered",
-            "waits for the write timeout; then UNAVAILABLE `Server Is Too Busy`",
         ),
         limit(
             "incomplete appends per batch call; in-flight appends per batch call",
@@ -591,20 +561,6 @@ fn reads(config: &Config) -> Vec<Limit> {
     use crate::grpc::streams::{ANSWER_BYTES_MAX, answers, page_budget::PageBudget, subscribe};
     vec![
         limit(
-            "subscriptions and consumers on one node",
-            count(config.subscriptions_max as u64),
-            "subscriptions_max",
-            "`server/limits`, before a subscription starts",
-            "RESOURCE_EXHAUSTED",
-        ),
-        limit(
-            "subscriptions and consumers per caller, except loopback",
-            count(config.subscriptions_per_caller_max as u64),
-            "subscriptions_per_caller_max",
-            "`server/limits`, before a subscription starts",
-            "RESOURCE_EXHAUSTED",
-        ),
-        limit(
             "page of a counted read: bytes, events",
             format!(
                 "{}, {}",
@@ -650,13 +606,6 @@ fn reads(config: &Config) -> Vec<Limit> {
             None,
             "`server/grpc/streams/subscribe`; slow readers get smaller pages",
             "–",
-        ),
-        limit(
-            "memory for buffered pages, in addition to 64 KiB per reader",
-            bytes(config.pages_bytes_max),
-            "pages_bytes_max",
-            "`server/grpc/streams/page_budget`, before a page is built",
-            "pages of 64 KiB",
         ),
         limit(
             "time for which the buffers of a stalled reader are kept",
@@ -712,7 +661,7 @@ fn reads(config: &Config) -> Vec<Limit> {
 }
 
 fn unread(config: &Config) -> Vec<Limit> {
-    use crate::http::held_responses::{RESPONSE_BYTES_MAX, STALLS_PER_FRAME};
+    use crate::http::held_responses::STALLS_PER_FRAME;
     let slowest = config.stall_timeout_ms * u64::from(STALLS_PER_FRAME);
     vec![
         limit(
@@ -721,21 +670,6 @@ fn unread(config: &Config) -> Vec<Limit> {
             "request_timeout_max_ms",
             "`server/inbound_budget`",
             "DEADLINE_EXCEEDED",
-        ),
-        limit(
-            "memory for buffered events that are larger than their page (half of the option)",
-            bytes(config.pages_bytes_max / 2),
-            "pages_bytes_max",
-            "`server/grpc/streams/read_memory`, before the event is copied",
-            "the reader waits; readers that stall for 1 s or need more than 10 s for a page lose \
-             their buffers",
-        ),
-        limit(
-            "memory for other buffered gRPC responses above 16 KiB",
-            bytes(RESPONSE_BYTES_MAX as u64),
-            None,
-            "`server/http/held_responses`, as soon as a response is built",
-            "UNAVAILABLE `Server Is Too Busy`",
         ),
         limit(
             "stall timeout of an HTTP response, a batch call or a large gRPC response; total time \
@@ -748,74 +682,6 @@ fn unread(config: &Config) -> Vec<Limit> {
             "stall_timeout_ms",
             "`server/http/held_responses`; 1 s once the credentials have expired or were revoked",
             "ABORTED, or the HTTP response is truncated",
-        ),
-    ]
-}
-
-fn shares(config: &Config) -> Vec<Limit> {
-    use crate::limits::shares::{READS_WAITING_MAX, ShareSizes};
-    const OPTION: &str = "account_memory_bytes";
-    let sizes = ShareSizes::of(config);
-    vec![
-        limit(
-            "memory for messages above 64 KiB that are being received or handled; a single message \
-             may exceed it",
-            bytes(sizes.inbound_bytes as u64),
-            OPTION,
-            "`server/inbound_budget`, as they arrive; at most half of `receive_bytes_max`",
-            "UNAVAILABLE `Server Is Too Busy`",
-        ),
-        limit(
-            "memory for uncommitted appends: the first 64 KiB of each; the rest. One append may \
-             exceed it",
-            format!(
-                "{}; {}",
-                bytes(sizes.small_append_bytes as u64),
-                bytes(sizes.large_append_bytes as u64)
-            ),
-            OPTION,
-            "`server/grpc/streams/budget`, before an event is buffered",
-            "waits for the write timeout; then UNAVAILABLE `Server Is Too Busy`",
-        ),
-        limit(
-            "open reads and subscriptions (one per MiB, plus `subscriptions_per_caller_max`); \
-             waiting reads",
-            format!(
-                "{}; {}",
-                count(sizes.reads as u64),
-                count(READS_WAITING_MAX as u64)
-            ),
-            OPTION,
-            "`server/grpc/streams/read_memory`, before the request is parsed",
-            "waits for `request_timeout_ms`; then UNAVAILABLE `Server Is Too Busy`",
-        ),
-        limit(
-            "concurrent page reads from the store",
-            count(sizes.turns as u64),
-            OPTION,
-            "`server/grpc/streams/read_memory`",
-            "waits",
-        ),
-        limit(
-            "memory for buffered pages",
-            bytes(sizes.page_bytes as u64),
-            OPTION,
-            "`server/grpc/streams/page_budget`, before a page is built",
-            "pages of 64 KiB",
-        ),
-        limit(
-            "memory for events that are larger than their page",
-            bytes(sizes.large_event_bytes as u64),
-            OPTION,
-            "`server/grpc/streams/read_memory`, before the event is copied",
-            "the reader waits",
-        ),
-        limit(
-            "memory for other gRPC responses above 16 KiB",
-            bytes(sizes.response_bytes as u64),
-            OPTION,
-            "`server/http/held_responses`",
-            "UNAVAILABLE `Server Is Too Busy`",
         ),
     ]
 }
@@ -833,7 +699,7 @@ fn consumers() -> Vec<Limit> {
 fn projections(config: &Config) -> Vec<Limit> {
     use annals_projections::{limits, query};
 
-    use crate::grpc::projections::{awaited, states};
+    use crate::grpc::projections::awaited;
     use annals_core::projection::{FAILED_PARTITIONS_MAX, PROJECTIONS_MAX, inline};
     use annals_core::share::Kind;
     let exhausted = "RESOURCE_EXHAUSTED";
@@ -945,27 +811,6 @@ fn projections(config: &Config) -> Vec<Limit> {
             exhausted,
         ),
         limit(
-            "memory for large state responses on a node",
-            bytes(states::RESPONSES_BYTES_MAX as u64),
-            None,
-            "before they are encoded",
-            "the request waits",
-        ),
-        limit(
-            "queries on a node",
-            count(limits::QUERIES_MAX as u64),
-            None,
-            "the request",
-            exhausted,
-        ),
-        limit(
-            "queries of one account on a node",
-            count(limits::QUERIES_PER_ACCOUNT_MAX as u64),
-            None,
-            "the request",
-            exhausted,
-        ),
-        limit(
             "engine processes on a node",
             count(limits::PROCESSES_MAX as u64),
             None,
@@ -1033,7 +878,6 @@ fn queries() -> Vec<Limit> {
 
 fn selects() -> Vec<Limit> {
     use annals_core::projection::{schema, select};
-    use annals_projections::limits::{LONG_SELECTS_MAX, LONG_SELECTS_PER_ACCOUNT_MAX};
     let number = |number: usize| count(number as u64);
     let size = |size: usize| bytes(size as u64);
     let invalid = |what, value: String| limit(what, value, None, "the request", "INVALID_ARGUMENT");
@@ -1077,16 +921,6 @@ fn selects() -> Vec<Limit> {
             "while it is read",
         ),
         exhausted(
-            "long selects on a node",
-            number(LONG_SELECTS_MAX),
-            "after the first step",
-        ),
-        exhausted(
-            "long selects of one account on a node",
-            number(LONG_SELECTS_PER_ACCOUNT_MAX),
-            "after the first step",
-        ),
-        exhausted(
             "duration of a select",
             seconds(crate::grpc::projections::select::TIME_MAX),
             "a timer",
@@ -1105,13 +939,6 @@ fn optional_bytes(limit: u64) -> String {
 
 fn backups(config: &Config) -> Vec<Limit> {
     vec![
-        limit(
-            "concurrent backups per node; concurrent imports per node",
-            count(backup::AT_ONCE as u64),
-            None,
-            "`server/grpc/backup`",
-            "RESOURCE_EXHAUSTED",
-        ),
         limit(
             "bytes per second sent to a node that is catching up",
             optional_bytes(config.catch_up_bytes_per_second),
@@ -1172,6 +999,7 @@ fn inside(config: &Config) -> Vec<Limit> {
 /// Returns the contents of docs/reference/limits.md.
 pub fn markdown() -> String {
     let mut out = INTRODUCTION.to_owned();
+    write_pools(&mut out);
     for group in groups() {
         let _ = write!(
             out,
@@ -1194,6 +1022,47 @@ pub fn markdown() -> String {
     out.push_str(REASONS);
     out
 }
+
+/// Writes the section with the rows of [`TABLE`].
+fn write_pools(out: &mut String) {
+    let config = Config::default();
+    out.push_str(POOLS);
+    for row in TABLE {
+        let size = size_for(row, &config);
+        let amount = |amount: usize| match row.unit {
+            _ if amount == Size::UNLIMITED => "–".to_owned(),
+            Unit::Bytes => bytes(amount as u64),
+            Unit::Count => count(amount as u64),
+        };
+        let options = if row.options.is_empty() {
+            "–".to_owned()
+        } else {
+            format!("`{}`", row.options.join("`, `"))
+        };
+        let _ = writeln!(
+            out,
+            "| `{}` | {} | {} | {} per {} | {options} | {} |",
+            row.name,
+            row.bounds,
+            amount(size.node),
+            amount(size.share),
+            row.per,
+            row.then
+        );
+    }
+}
+
+const POOLS: &str = "
+## Quotas
+
+What a request holds comes from a pool, which has a limit for the node and a share for each account or
+address. A single request that needs more than a share gets the whole share. Anonymous callers count as
+one account. Without authentication, the shares of memory do not apply. The metrics `annals_quota_*`
+report each pool under its name.
+
+| pool | what it limits | node | share | options | when exhausted |
+|---|---|---|---|---|---|
+";
 
 const INTRODUCTION: &str = "\
 # Limits
@@ -1295,6 +1164,10 @@ mod tests {
                     "{option}"
                 );
             }
+        }
+        for row in TABLE.iter().filter(|row| row.size.is_none()) {
+            let exists = |option: &&str| Config::OPTIONS.iter().any(|known| known.name == *option);
+            assert!(row.options.iter().all(exists), "{row:?}");
         }
     }
 

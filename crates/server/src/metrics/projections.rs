@@ -26,7 +26,6 @@ pub(super) struct ProjectionMetrics {
     engine_processes: IntGauge,
     engine_memory: IntGauge,
     sandbox: IntGaugeVec,
-    long_selects: IntGauge,
 }
 
 impl ProjectionMetrics {
@@ -109,11 +108,6 @@ impl ProjectionMetrics {
                 "1 if this sandbox layer (`seccomp`, `landlock`) confines the most recently \
                  started script process, else 0. Absent until the first process starts.",
             ),
-            long_selects: d.gauge(
-                "annals_long_selects",
-                "Running selects that did not finish in their first step. Each holds a snapshot of \
-                 the store.",
-            ),
         }
     }
 
@@ -125,8 +119,6 @@ impl ProjectionMetrics {
         projections: &Projections,
         progress: impl Fn(&Projection, Position) -> Option<(Position, Duration)>,
     ) {
-        self.long_selects
-            .set(gauge(projections.long_selects() as u64));
         let usage = projections.engine_usage();
         self.engine_processes.set(gauge(usage.processes as u64));
         self.engine_memory.set(gauge(usage.resident_bytes));

@@ -85,6 +85,7 @@ impl Metrics {
         inner.erasure.refresh(&context.erasures);
         inner.work.refresh(context);
         inner.background.refresh();
+        inner.quotas.refresh();
         inner.operation.refresh(&context.logs);
         if let Some(file) = context.access.users_file() {
             inner.users_file.refresh(file);

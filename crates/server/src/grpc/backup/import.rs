@@ -18,11 +18,12 @@ use annals_core::{
 use annals_log::{Author, Caller, Failure, blocking};
 use annals_proto::annals::v1::import_batch;
 use annals_proto::annals::v1::{ImportAnswer, ImportBatch};
+use annals_quota::Guard;
 use annals_raft::Route;
 use annals_store::index::DELETIONS;
 use annals_store::{IndexName, Store};
 use futures::Stream;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use uuid::Uuid;
@@ -42,7 +43,7 @@ pub(super) fn start_import(
     caller: Caller,
     credentials_ended: CredentialsEnded,
     batches: Streaming<ImportBatch>,
-    permit: OwnedSemaphorePermit,
+    permit: Guard,
 ) -> ImportAnswers {
     let (checked, waiting) = mpsc::channel(AHEAD);
     let (answers, receiver) = mpsc::channel(AHEAD);

@@ -13,8 +13,8 @@ use annals_log::audit::Decision;
 use annals_log::{Author, Caller, Component, Failure};
 use annals_proto::annals::v1::backup_server::{Backup, BackupServer};
 use annals_proto::annals::v1::{ImportBatch, RecordsRequest, ReportReply, ReportRequest};
+use annals_quota::{Exhausted, Guard, Key, Pool};
 use annals_raft::Route;
-use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::import::ImportAnswers;
@@ -23,10 +23,6 @@ use crate::backup::{self, KINDS};
 use crate::consistency::reject_v1;
 use crate::context::Context;
 use crate::open_calls::CredentialsEnded;
-
-/// The maximum number of concurrent backups, and of concurrent imports, on one node. Each uses a
-/// large share of the disk bandwidth.
-pub(crate) const AT_ONCE: usize = 2;
 
 /// The maximum size of a received message, in bytes: the largest event plus framing.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 17 * 1024 * 1024;
@@ -39,19 +35,12 @@ const LOCATION_BYTES_MAX: usize = 2_048;
 
 /// The service.
 pub(crate) fn service(context: Arc<Context>) -> BackupServer<Service> {
-    let permits = || Arc::new(Semaphore::new(AT_ONCE));
-    let service = Service {
-        context,
-        backup_permits: permits(),
-        import_permits: permits(),
-    };
+    let service = Service { context };
     BackupServer::new(service).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 pub(crate) struct Service {
     context: Arc<Context>,
-    backup_permits: Arc<Semaphore>,
-    import_permits: Arc<Semaphore>,
 }
 
 #[tonic::async_trait]
@@ -61,7 +50,7 @@ impl Backup for Service {
 
     async fn records(&self, request: Request<RecordsRequest>) -> Result<Response<Records>, Status> {
         let caller = self.operator(&request, "backup:read").await?;
-        let permit = permit(&self.backup_permits)?;
+        let permit = permit(&self.context.pools.backups, &caller)?;
         let wanted = records::resolve_range(&self.context, request.into_inner()).await?;
         self.context
             .log
@@ -136,7 +125,7 @@ impl Backup for Service {
         let caller = caller.map_err(|failure| reject_v1(&self.context, &failure))?;
         let permitted = self.context.log.permit_admin(&caller, "backup:import");
         permitted.map_err(|failure| reject_v1(&self.context, &failure))?;
-        let permit = permit(&self.import_permits)?;
+        let permit = permit(&self.context.pools.imports, &caller)?;
         self.context
             .log
             .audit()
@@ -177,12 +166,18 @@ impl Service {
     }
 }
 
+/// Takes the place of a backup or an import. Each uses a large part of the disk bandwidth, so without
+/// authentication all callers are one account.
 #[allow(clippy::result_large_err)]
-fn permit(permits: &Arc<Semaphore>) -> Result<tokio::sync::OwnedSemaphorePermit, Status> {
-    permits.clone().try_acquire_owned().map_err(|_| {
+fn permit(pool: &Pool, caller: &Caller) -> Result<Guard, Status> {
+    let taken = pool.try_take(&Key::account(caller.name()), 1);
+    taken.map_err(|exhausted| {
+        let (who, limit) = match exhausted {
+            Exhausted::Share(limit) => ("this account", limit),
+            Exhausted::Node(limit) => ("this node", limit),
+        };
         Status::resource_exhausted(format!(
-            "this node is already running {AT_ONCE} operations of this kind: retry later, or use \
-             another node"
+            "{who} is already running {limit} operations of this kind: retry later, or use another node"
         ))
     })
 }

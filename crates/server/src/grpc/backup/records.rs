@@ -17,10 +17,11 @@ use annals_erasure::BackupRead;
 use annals_log::{Failure, blocking, broken};
 use annals_proto::annals::v1::records_reply::{Begin, Chunk, Content, End, Scavenge, View, Views};
 use annals_proto::annals::v1::{RecordsReply, RecordsRequest};
+use annals_quota::Guard;
 use annals_store::{Direction, PageLimit, Store, ViewError, ViewExport};
 use bytes::Bytes;
 use futures::Stream;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
@@ -187,11 +188,7 @@ pub(super) async fn resolve_range(
 }
 
 /// Sends the range, as long as the client reads it.
-pub(super) fn send(
-    context: Arc<Context>,
-    wanted: RecordRange,
-    permit: OwnedSemaphorePermit,
-) -> Records {
+pub(super) fn send(context: Arc<Context>, wanted: RecordRange, permit: Guard) -> Records {
     let (replies, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         let _permit = permit;

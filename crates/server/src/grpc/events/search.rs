@@ -8,13 +8,16 @@ use std::time::{Duration, Instant};
 
 use annals_background::{Kind, Permit, Task};
 use annals_core::{Position, State, StreamName};
-use annals_log::{Caller, Failure, Log, PagePermit, blocking};
+use annals_log::{Caller, Failure, PagePermit, blocking};
 use annals_proto::annals::v1::search_reply::Match;
 use annals_proto::annals::v1::{EventHeader, FindReply, FindRequest, SearchReply, SearchRequest};
+use annals_quota::{Key, Pool};
 use annals_reading::{ReadScope, view};
 use annals_store::{Direction, IndexName, PageLimit, Record, Store};
-use tokio::sync::Semaphore;
 use uuid::Uuid;
+
+use crate::context::Context;
+use crate::limits::pools::key_of;
 
 const SEARCH_TIME: Duration = Duration::from_secs(1);
 /// A search can resume only after a name that the caller may see. It fails if it finds none within
@@ -41,6 +44,9 @@ pub(super) struct Searcher {
     store: Store,
     scope: ReadScope,
     task: Task,
+    /// Searches are slow, and must not occupy all the threads that reads need.
+    turns: Pool,
+    key: Key,
     steps: u32,
     /// The time that its steps waited for the budget.
     throttled: Duration,
@@ -48,11 +54,14 @@ pub(super) struct Searcher {
 }
 
 impl Searcher {
-    pub(super) fn new(log: &Log, caller: &Caller) -> Result<Searcher, Failure> {
+    pub(super) fn new(context: &Context, caller: &Caller) -> Result<Searcher, Failure> {
+        let log = &context.log;
         Ok(Searcher {
             store: log.store().clone(),
             scope: log.read_scope(caller)?,
             task: Task::new(log.background(), Kind::Scan, caller.name()),
+            turns: context.pools.search_steps.clone(),
+            key: key_of(caller),
             steps: 0,
             throttled: Duration::ZERO,
             begun: Instant::now(),
@@ -64,9 +73,6 @@ impl Searcher {
         &mut self,
         step: impl FnOnce(&Store, &ReadScope, PageLimit) -> T + Send + 'static,
     ) -> T {
-        /// Searches are slow and must not occupy all the threads that reads need.
-        static TURNS: Semaphore = Semaphore::const_new(2);
-
         self.steps += 1;
         let permit = if self.steps <= FOREGROUND_STEPS {
             Permit::foreground()
@@ -76,7 +82,7 @@ impl Searcher {
             self.throttled += started.elapsed();
             permit
         };
-        let turn = TURNS.acquire().await;
+        let turn = self.turns.take(&self.key, 1).await;
         let store = self.store.clone();
         let scope = self.scope.clone();
         blocking(move || {

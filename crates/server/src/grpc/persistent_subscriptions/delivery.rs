@@ -15,6 +15,7 @@ use annals_proto::event_store::client::persistent_subscriptions::read_resp::read
 use annals_proto::event_store::client::persistent_subscriptions::read_resp::{
     Content, ReadEvent, SubscriptionConfirmation,
 };
+use annals_quota::Guard;
 use annals_reading::{RecordedEvent, ResolvedEvent};
 use annals_store::Record;
 use bytes::Bytes;
@@ -29,7 +30,7 @@ use crate::grpc::streams::convert::{self, Ids};
 use crate::grpc::streams::frames::{EVENT_ANSWER_BYTES_MAX, Recorded};
 use crate::grpc::streams::page_budget::PageBudget;
 use crate::limits::Seat;
-use crate::limits::shares::MemoryCharge;
+use crate::limits::pools::key_of;
 
 /// Returns the first message: the id of the subscription is the name of its group.
 pub(super) fn confirmation(group: &GroupName) -> ReadResp {
@@ -58,7 +59,7 @@ pub(super) fn delivered(
         #[expect(dead_code, reason = "held for its drop")]
         seat: Seat,
         /// The memory of the last message, if it is large.
-        charge: Option<MemoryCharge>,
+        charge: Option<Guard>,
     }
     impl Drop for Consuming {
         fn drop(&mut self) {
@@ -104,11 +105,7 @@ pub(super) fn delivered(
 }
 
 /// Waits for the memory of a message that is larger than the smallest page of a reader.
-async fn charge_if_large(
-    context: &Context,
-    caller: &Caller,
-    delivery: &Delivery,
-) -> Option<MemoryCharge> {
+async fn charge_if_large(context: &Context, caller: &Caller, delivery: &Delivery) -> Option<Guard> {
     let bytes: usize = [&delivery.event.event, &delivery.event.link]
         .into_iter()
         .flatten()
@@ -117,15 +114,8 @@ async fn charge_if_large(
     if bytes <= PageBudget::LEAST {
         return None;
     }
-    let share = context.shares.of(caller);
-    Some(
-        MemoryCharge::new(
-            share.as_ref().map(|share| &share.large_events),
-            &context.large_events,
-            bytes,
-        )
-        .await,
-    )
+    let key = key_of(caller);
+    Some(context.pools.large_events.take(&key, bytes).await)
 }
 
 /// Checks a consumer's permissions when a message is sent. The group has checked them when it

@@ -387,6 +387,7 @@ impl PersistentSubscriptions for Service {
             .await?;
         let seat = self
             .seat(&request, &caller)
+            .and_then(|seat| self.context.consumer_seat(seat, &caller))
             .map_err(|failure| self.reject(&failure))?;
         match owner {
             Owner::Local(leading) => {

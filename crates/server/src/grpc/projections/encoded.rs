@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use annals_quota::Guard;
 use axum::body::HttpBody;
 use bytes::{Buf as _, Bytes};
 use futures::TryFutureExt as _;
@@ -19,7 +20,6 @@ use futures::future::MapOk;
 use http::{HeaderMap, Request, Response};
 use hyper::body::Frame;
 use parking_lot::Mutex;
-use tokio::sync::OwnedSemaphorePermit;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -34,18 +34,14 @@ pub(super) struct EncodedResponse(Arc<Mutex<Option<Unsent>>>);
 
 struct Unsent {
     bytes: Bytes,
-    _memory: Option<OwnedSemaphorePermit>,
+    _memory: Option<Guard>,
 }
 
 impl EncodedResponse {
     /// Holds a frame, and the `memory` that was taken for it, for at most `patience`.
-    pub(super) fn new(
-        frame: Vec<u8>,
-        mut memory: Option<OwnedSemaphorePermit>,
-        patience: Duration,
-    ) -> Self {
+    pub(super) fn new(frame: Vec<u8>, mut memory: Option<Guard>, patience: Duration) -> Self {
         if let Some(memory) = &mut memory {
-            drop(memory.split(memory.num_permits().saturating_sub(frame.len())));
+            memory.shrink_to(frame.len());
         }
         let is_large = frame.len() > PIECE_BYTES;
         let unsent = Arc::new(Mutex::new(Some(Unsent {

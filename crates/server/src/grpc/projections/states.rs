@@ -1,15 +1,15 @@
 //! `State` and `Result`: the view of one partition, once it has reached a position.
 //!
-//! The memory for a large response is taken from the node's budget before the response is encoded.
+//! The memory for a large response is taken from its pool before the response is encoded.
 
 use annals_core::Position;
 use annals_core::projection::Partition;
-use annals_log::{Failure, blocking};
+use annals_log::{Caller, Failure, blocking};
 use annals_projections::permissions;
 use annals_projections::waiting::{self, AtLeast};
 use annals_proto::OMIT_STATE;
+use annals_quota::Guard;
 use bytes::Bytes;
-use tokio::sync::OwnedSemaphorePermit;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response};
 
@@ -21,9 +21,7 @@ use crate::context::Shared;
 use crate::deadline;
 use crate::grpc::projections::awaited;
 use crate::grpc::streams::open::INCOMPLETE;
-
-/// Bytes of large responses with a state that a node holds at once.
-pub(crate) const RESPONSES_BYTES_MAX: usize = 96 * 1024 * 1024;
+use crate::limits::pools::key_of;
 
 /// The response header that is `false` if the state does not follow the log, and absent otherwise.
 const RUNNING: &str = "annals-running";
@@ -46,7 +44,7 @@ struct LoadedView {
     json: Option<Bytes>,
     as_of: Position,
     /// None for a response that is too small to count.
-    memory: Option<OwnedSemaphorePermit>,
+    memory: Option<Guard>,
 }
 
 /// Returns the response to `State` or `Result`. Its message is empty: [`super::encoded`] sends the
@@ -93,7 +91,7 @@ pub(super) async fn read<T, R: Default>(
             &context.projections,
             &caller,
             name,
-            load(context, name, &partition, part, at_least),
+            load(context, &caller, name, &partition, part, at_least),
         )
         .await?
     };
@@ -128,13 +126,14 @@ pub(super) async fn read<T, R: Default>(
 /// Reads a part of a view, and takes the memory for its response.
 async fn load(
     context: &Shared,
+    caller: &Caller,
     name: &str,
     partition: &Partition,
     part: ViewPart,
     wanted: AtLeast,
 ) -> Result<LoadedView, Failure> {
-    let budget = &context.state_responses;
-    let mut memory: Option<OwnedSemaphorePermit> = None;
+    let pool = &context.pools.state_responses;
+    let mut memory: Option<Guard> = None;
     loop {
         let found = waiting::view(&context.projections, name, partition, wanted).await?;
         let json = found.view.and_then(|view| match part {
@@ -151,12 +150,13 @@ async fn load(
             });
         }
 
-        let permits = u32::try_from(needed).expect("responses are limited to some MiB");
+        let key = key_of(caller);
         if memory
             .as_ref()
-            .is_none_or(|memory| memory.num_permits() < needed)
+            .is_none_or(|memory| memory.amount() < needed)
         {
-            memory = budget.clone().try_acquire_many_owned(permits).ok();
+            drop(memory);
+            memory = pool.try_take(&key, needed).ok();
         }
         if memory.is_some() {
             return Ok(LoadedView {
@@ -169,13 +169,9 @@ async fn load(
         // Wait without the state, which is not counted, and read it again afterwards. It may grow
         // meanwhile.
         drop(json);
-        let waiting = budget.clone().acquire_many_owned(permits + permits / 8);
-        let acquired = tokio::time::timeout_at(wanted.deadline.into(), waiting).await;
-        memory = Some(
-            acquired
-                .map_err(|_elapsed| Failure::Overloaded)?
-                .expect("it is never closed"),
-        );
+        let waiting = pool.take(&key, needed + needed / 8);
+        let taken = tokio::time::timeout_at(wanted.deadline.into(), waiting).await;
+        memory = Some(taken.map_err(|_elapsed| Failure::Overloaded)?);
     }
 }
 

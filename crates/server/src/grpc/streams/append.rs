@@ -18,22 +18,20 @@ use annals_proto::event_store::client::streams::append_resp::{
     self, wrong_expected_version as wrong,
 };
 use annals_proto::event_store::client::streams::{AppendReq, AppendResp};
+use annals_store::{CostMeter, EVENT_COST};
 use tonic::{Request, Response, Streaming};
 
-use super::budget::{Budget, Held, append_bytes_max};
+use super::budget::{BYTES_PER_COST, Held, append_bytes_max};
 use super::convert;
 use crate::consistency::{self, Stamp};
 use crate::context::{Context, Shared};
 use crate::grpc::projections::awaited::{self, Awaited};
+use crate::limits::pools::key_of;
 use crate::metrics::Metrics;
 use crate::{deadline, overload, status};
 
-/// Bytes that an event costs besides its content while it is held.
-const EVENT_OVERHEAD: usize = 256;
-
 pub(super) async fn append(
     context: &Shared,
-    budget: &Budget,
     request: Request<Streaming<AppendReq>>,
 ) -> Result<Response<AppendResp>, Failure> {
     let mut permit = overload::calls::take_permit(request.extensions())?;
@@ -43,7 +41,7 @@ pub(super) async fn append(
     let awaited = Awaited::of(request.metadata())?;
     let mut writing = Writing::new("append", context.metrics.clone());
     let patience = context.config.request_timeout_max();
-    let receiving = receive(context, &caller, budget, request.into_inner(), &mut writing);
+    let receiving = receive(context, &caller, request.into_inner(), &mut writing);
     // Without a timeout, a client that stops sending partway would hold memory forever.
     let received = match tokio::time::timeout(patience, receiving).await {
         Ok(received) => received,
@@ -85,7 +83,6 @@ pub(super) async fn append(
 async fn receive(
     context: &Context,
     caller: &Caller,
-    budget: &Budget,
     mut frames: Streaming<AppendReq>,
     writing: &mut Writing,
 ) -> Result<(Command, Held), Failure> {
@@ -116,7 +113,7 @@ async fn receive(
                     message.custom_metadata,
                     message.data,
                 )?;
-                events.push(budget, event, size).await?;
+                events.push(context, &stream, event, size).await?;
             }
             Some(Content::Options(_)) | None => {
                 return Err(Failure::invalid(
@@ -146,37 +143,39 @@ pub(crate) struct EventBuffer {
     /// The events received so far.
     pub(crate) events: Vec<Event>,
     /// The memory that they hold.
-    held: Held,
+    pub(super) held: Held,
     bytes: usize,
-    bytes_max: usize,
+    /// Measures all events but the first, so that an append of one event pays nothing for it.
+    meter: Option<CostMeter>,
 }
 
 impl EventBuffer {
     pub(crate) fn new(context: &Context, caller: &Caller) -> Self {
-        let held = Held::within(context.shares.of(caller));
         EventBuffer {
             events: Vec::new(),
-            held,
+            held: Held::new(&context.pools, key_of(caller)),
             bytes: 0,
-            bytes_max: append_bytes_max(&context.config),
+            meter: None,
         }
     }
 
-    /// Keeps an event of this size.
+    /// Keeps an event of this size for a stream, and charges its size and its cost.
     ///
     /// # Errors
     /// The append gets too large, or other appends do not free their memory in time.
     pub(crate) async fn push(
         &mut self,
-        budget: &Budget,
+        context: &Context,
+        stream: &StreamName,
         event: Event,
         size: usize,
     ) -> Result<(), Failure> {
         self.bytes += size;
-        if self.bytes > self.bytes_max {
+        let bytes_max = append_bytes_max(&context.config);
+        if self.bytes > bytes_max {
             return Err(Failure::AppendTooLarge {
                 size: self.bytes,
-                max: self.bytes_max,
+                max: bytes_max,
             });
         }
         if self.events.len() >= APPEND_EVENTS_MAX {
@@ -185,7 +184,22 @@ impl EventBuffer {
                 format!("an append can have at most {APPEND_EVENTS_MAX} events"),
             ));
         }
-        budget.take(&mut self.held, size + EVENT_OVERHEAD).await?;
+
+        // The gate enforces the exact cost. This is a lower bound, because reading a custom correlation key
+        // could block.
+        let mut cost = EVENT_COST;
+        if !self.events.is_empty() {
+            let meter = self.meter.get_or_insert_with(|| {
+                CostMeter::new(context.log.store(), None).after_unmeasured_event()
+            });
+            let measured = meter.add(stream, &event);
+            cost = measured.map_err(|error| Failure::invalid("events", error.to_string()))?;
+        }
+
+        let charge = size + cost * BYTES_PER_COST;
+        self.held
+            .take(&context.pools, &context.config, charge)
+            .await?;
         self.events.push(event);
         Ok(())
     }

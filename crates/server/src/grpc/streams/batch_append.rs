@@ -36,7 +36,6 @@ use tonic::{Request, Status, Streaming};
 use uuid::Uuid;
 
 use super::append::{EventBuffer, Writing, last_revision};
-use super::budget::Budget;
 use super::convert;
 use crate::config::Config;
 use crate::consistency;
@@ -60,13 +59,11 @@ pub(crate) const GATHERING_MAX: usize = 1_024;
 
 pub(super) async fn open(
     context: &Arc<Context>,
-    budget: &Budget,
     request: Request<Streaming<BatchAppendReq>>,
 ) -> Result<BoxStream<'static, Result<BatchAppendResp, Status>>, Failure> {
     let caller = context.caller(&request).await?;
     let call = Call {
         context: context.clone(),
-        budget: budget.clone(),
         quota: context.quota(&caller, request.extensions()),
         flow: overload::calls::batch_flow(&caller, request.extensions()),
         caller,
@@ -97,7 +94,6 @@ type PendingResponse = BoxFuture<'static, Result<BatchAppendResp, Failure>>;
 
 struct Call {
     context: Arc<Context>,
-    budget: Budget,
     caller: Caller,
     /// The quota of its caller.
     quota: Option<Arc<Quota>>,
@@ -248,6 +244,8 @@ impl Call {
             // Already rejected, or never started: the client does not expect a response.
             (None, None) => return Ok(()),
         };
+        let siblings = self.gathering.values().map(|other| &other.events.held);
+        batch.events.held.set_siblings(siblings);
         for message in piece.proposed_messages {
             if let Err(failure) = self.keep(&mut batch, message).await? {
                 return self.reject(batch.correlation, &failure);
@@ -270,7 +268,7 @@ impl Call {
         batch: &mut Batch,
         message: ProposedMessage,
     ) -> Result<Result<(), Failure>, Failure> {
-        let pushing = batch.push(&self.budget, message);
+        let pushing = batch.push(&self.context, message);
         tokio::pin!(pushing);
         loop {
             tokio::select! {
@@ -409,7 +407,7 @@ impl Call {
 }
 
 impl Batch {
-    async fn push(&mut self, budget: &Budget, message: ProposedMessage) -> Result<(), Failure> {
+    async fn push(&mut self, context: &Context, message: ProposedMessage) -> Result<(), Failure> {
         let (event, size) = convert::proposed(
             &self.stream,
             message.id.as_ref(),
@@ -417,7 +415,7 @@ impl Batch {
             message.custom_metadata,
             message.data,
         )?;
-        self.events.push(budget, event, size).await
+        self.events.push(context, &self.stream, event, size).await
     }
 }
 

@@ -48,7 +48,6 @@ use tonic::{Request, Response, Status, Streaming};
 pub(crate) use self::append::{EventBuffer, Writing};
 pub(crate) use self::batch_append::{GATHERING_MAX, IN_FLIGHT_MAX};
 use self::body::SendsPages;
-use self::budget::Budget;
 pub(crate) use self::frames::ANSWER_BYTES_MAX;
 use self::open::Messages;
 use self::query::Query;
@@ -60,7 +59,7 @@ pub(crate) type Server = SendsPages<StreamsServer<Service>>;
 
 /// The service, with its limits set.
 pub(crate) fn service(context: Arc<Context>) -> Server {
-    let service = StreamsServer::new(Service::new(context))
+    let service = StreamsServer::new(Service { context })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
     SendsPages(service)
@@ -70,15 +69,9 @@ pub(crate) fn service(context: Arc<Context>) -> Server {
 #[derive(Clone)]
 pub(crate) struct Service {
     context: Arc<Context>,
-    budget: Budget,
 }
 
 impl Service {
-    fn new(context: Arc<Context>) -> Self {
-        let budget = Budget::of(&context.config);
-        Service { context, budget }
-    }
-
     fn answer<T>(&self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
         result
             .map(Response::new)
@@ -100,7 +93,7 @@ impl Streams for Service {
         &self,
         request: Request<Streaming<AppendReq>>,
     ) -> Result<Response<AppendResp>, Status> {
-        append::append(&self.context, &self.budget, request)
+        append::append(&self.context, request)
             .await
             .map_err(|failure| consistency::reject_v1(&self.context, &failure))
     }
@@ -120,6 +113,6 @@ impl Streams for Service {
         &self,
         request: Request<Streaming<BatchAppendReq>>,
     ) -> Result<Response<Self::BatchAppendStream>, Status> {
-        self.answer(batch_append::open(&self.context, &self.budget, request).await)
+        self.answer(batch_append::open(&self.context, request).await)
     }
 }

@@ -120,16 +120,7 @@ async fn open<T>(
     let fell_behind = request.metadata().get(FELL_BEHIND);
     let wants_fell_behind = fell_behind.is_some_and(|value| value == "true");
     // Take a read slot before parsing, because a compiled filter is larger than its source.
-    let share = context.shares.of(&caller);
-    let patience = context.config.request_timeout();
-    let memory = ReadMemory::open(
-        &caller,
-        share,
-        &context.room,
-        &context.large_events,
-        patience,
-    )
-    .await?;
+    let memory = ReadMemory::open(context, &caller).await?;
     let mut query = parse(request.into_inner(), context.log.read_scope(&caller)?)?;
     // Wait for the required consistency, then check permissions against that state.
     let wanted = wanted.covering(query.span.needs());

@@ -10,14 +10,14 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use annals_log::{Caller, Failure, blocking};
+use annals_quota::{Guard, Key};
 use bytes::Bytes;
-use tokio::sync::OwnedSemaphorePermit;
 
 use super::page_budget::{PageBudget, Space};
-use crate::limits::shares::{AccountShare, BytePool, MemoryCharge};
+use crate::context::Context;
+use crate::limits::pools::{Pools, key_of};
 
 /// The memory of one reader. Clones stand for the same reader.
 #[derive(Clone)]
@@ -25,44 +25,41 @@ pub(super) struct ReadMemory(Arc<Inner>);
 
 struct Inner {
     caller: Caller,
-    share: Option<Arc<AccountShare>>,
+    key: Key,
+    pools: Arc<Pools>,
     pages: PageBudget,
-    large_events: Arc<BytePool>,
     /// The number of this reader's [`LargeEventCharge`]s.
     charges: AtomicUsize,
-    _slot: Option<OwnedSemaphorePermit>,
+    _slot: Guard,
 }
 
 /// The memory for one event that does not fit into its page.
 pub(super) struct LargeEventCharge {
-    charge: MemoryCharge,
+    charge: Guard,
     reader: ReadMemory,
 }
 
 impl ReadMemory {
-    /// Takes a slot for a new read. A burst of reads waits for slots, each for at most `patience`.
+    /// Takes a slot for a new read. A burst of reads waits for slots, each until the request timeout.
     ///
     /// # Errors
     /// [`Failure::Overloaded`]: the account has too many open reads.
-    pub(super) async fn open(
-        caller: &Caller,
-        share: Option<Arc<AccountShare>>,
-        pages: &PageBudget,
-        large_events: &Arc<BytePool>,
-        patience: Duration,
-    ) -> Result<ReadMemory, Failure> {
-        let slot = match &share {
-            Some(share) => Some(take_slot(share, patience).await?),
-            None => None,
-        };
+    pub(super) async fn open(context: &Context, caller: &Caller) -> Result<ReadMemory, Failure> {
+        let key = key_of(caller);
+        let slot = take_slot(context, &key).await?;
         Ok(ReadMemory(Arc::new(Inner {
             caller: caller.clone(),
-            share,
-            pages: pages.clone(),
-            large_events: large_events.clone(),
+            pools: context.pools.clone(),
+            pages: PageBudget::new(context.pools.pages.clone(), key.clone()),
+            key,
             charges: AtomicUsize::new(0),
             _slot: slot,
         })))
+    }
+
+    /// Returns the key of the reader's shares.
+    pub(super) fn key(&self) -> &Key {
+        &self.0.key
     }
 
     pub(super) fn caller(&self) -> &Caller {
@@ -71,9 +68,7 @@ impl ReadMemory {
 
     /// Takes memory for a page of this many bytes, or for one of the smallest size.
     pub(super) fn space(&self, wanted: usize) -> Space {
-        self.0
-            .pages
-            .take_within(wanted, self.0.share.as_ref().map(|share| &share.pages))
+        self.0.pages.take_or(wanted, PageBudget::LEAST)
     }
 
     /// Makes a page on a thread that may block, in a turn of the account.
@@ -81,17 +76,7 @@ impl ReadMemory {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        let turn = match &self.0.share {
-            Some(share) => Some(
-                share
-                    .turns
-                    .clone()
-                    .acquire_owned()
-                    .await
-                    .expect("it is never closed"),
-            ),
-            None => None,
-        };
+        let turn = self.0.pools.page_reads.take(self.key(), 1).await;
         blocking(move || {
             let result = work();
             drop(turn);
@@ -102,28 +87,23 @@ impl ReadMemory {
 
     /// Charges an event of this many bytes, if there is memory now.
     pub(super) fn try_charge(&self, bytes: usize) -> Option<LargeEventCharge> {
-        MemoryCharge::try_new(self.account_pool(), &self.0.large_events, bytes)
-            .map(|charge| self.counted(charge))
+        let charge = self.0.pools.large_events.try_take(self.key(), bytes).ok()?;
+        Some(self.counted(charge))
     }
 
     /// Waits for the memory that the last page lacked, if it lacked any.
     pub(super) async fn wait_for(&self, lacking: Option<usize>) -> Option<LargeEventCharge> {
-        let charge = MemoryCharge::new(self.account_pool(), &self.0.large_events, lacking?).await;
+        let charge = self.0.pools.large_events.take(self.key(), lacking?).await;
         Some(self.counted(charge))
     }
 
     /// Returns true if this reader holds memory that another one waits for.
     pub(super) fn blocks_others(&self) -> bool {
-        let is_contended = self.0.large_events.is_contended()
-            || self.account_pool().is_some_and(BytePool::is_contended);
-        is_contended && self.0.charges.load(Ordering::Relaxed) > 0
+        self.0.charges.load(Ordering::Relaxed) > 0
+            && self.0.pools.large_events.is_contended(self.key())
     }
 
-    fn account_pool(&self) -> Option<&BytePool> {
-        self.0.share.as_ref().map(|share| &share.large_events)
-    }
-
-    fn counted(&self, charge: MemoryCharge) -> LargeEventCharge {
+    fn counted(&self, charge: Guard) -> LargeEventCharge {
         self.0.charges.fetch_add(1, Ordering::Relaxed);
         LargeEventCharge {
             charge,
@@ -132,27 +112,21 @@ impl ReadMemory {
     }
 }
 
-async fn take_slot(
-    share: &AccountShare,
-    patience: Duration,
-) -> Result<OwnedSemaphorePermit, Failure> {
-    if let Ok(slot) = share.reads.clone().try_acquire_owned() {
+async fn take_slot(context: &Context, key: &Key) -> Result<Guard, Failure> {
+    let pools = &context.pools;
+    if let Ok(slot) = pools.reads.try_take(key, 1) {
         return Ok(slot);
     }
-    let _waiting = share
-        .reads_waiting
-        .try_acquire()
-        .map_err(|_| Failure::Overloaded)?;
-    match tokio::time::timeout(patience, share.reads.clone().acquire_owned()).await {
-        Ok(Ok(slot)) => Ok(slot),
-        Ok(Err(_)) | Err(_) => Err(Failure::Overloaded),
-    }
+    let waiting = pools.waiting_reads.try_take(key, 1);
+    let _waiting = waiting.map_err(|_| Failure::Overloaded)?;
+    let slot = tokio::time::timeout(context.config.request_timeout(), pools.reads.take(key, 1));
+    slot.await.map_err(|_| Failure::Overloaded)
 }
 
 impl LargeEventCharge {
     /// Returns the bytes that were charged.
     pub(super) fn bytes(&self) -> usize {
-        self.charge.bytes
+        self.charge.amount()
     }
 
     /// Returns the page with the event. The charge lasts until the last slice of it is dropped.

@@ -65,14 +65,7 @@ async fn open(
     let wanted = Freshness::from_headers(request.metadata())?;
     let caller = context.known(&request, "log:scan").await?;
     let query = ScanQuery::parse(request.into_inner())?;
-    let memory = ReadMemory::open(
-        &caller,
-        context.shares.of(&caller),
-        &context.room,
-        &context.large_events,
-        context.config.request_timeout(),
-    )
-    .await?;
+    let memory = ReadMemory::open(context, &caller).await?;
 
     let stamp = wanted.covering(query.span.needs()).reach(context).await?;
 

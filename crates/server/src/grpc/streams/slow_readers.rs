@@ -27,6 +27,7 @@ use std::time::{Duration, Instant};
 use annals_log::Failure;
 use annals_proto::event_store::client::streams::ReadResp;
 use annals_proto::event_store::client::streams::read_resp::Content as Answer;
+use annals_quota::{Key, Pool};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -63,8 +64,8 @@ pub(crate) struct SlowReaders(Arc<Readers>);
 
 struct Readers {
     timeout: Duration,
-    /// The budget for pieces that connections hold.
-    room: PageBudget,
+    /// The memory for pieces that connections hold.
+    pieces: Pool,
     next: AtomicU64,
     readers: Mutex<HashMap<u64, Weak<Reader>>>,
 }
@@ -113,12 +114,11 @@ struct Interrupted {
 type ReadPosition = (u64, u64);
 
 impl SlowReaders {
-    /// Readers are parked after `timeout`. All connections together may hold this many bytes beyond
-    /// [`PIECE_BYTES_LEAST`] each.
-    pub(crate) fn new(timeout: Duration, bytes: u64) -> Self {
+    /// Readers are parked after `timeout`. Pieces above [`PIECE_BYTES_LEAST`] are charged to `pieces`.
+    pub(crate) fn new(timeout: Duration, pieces: Pool) -> Self {
         SlowReaders(Arc::new(Readers {
             timeout,
-            room: PageBudget::new(bytes),
+            pieces,
             next: AtomicU64::new(0),
             readers: Mutex::default(),
         }))
@@ -127,9 +127,13 @@ impl SlowReaders {
     /// Registers a reader, so that it is parked when it stalls.
     pub(super) fn reader(&self, opened: Opened, memory: Option<ReadMemory>) -> Arc<Reader> {
         let id = self.0.next.fetch_add(1, Ordering::Relaxed);
+        let key = memory
+            .as_ref()
+            .map_or(Key::Exempt, |memory| memory.key().clone());
+        let room = PageBudget::new(self.0.pieces.clone(), key);
         let sending = Sending {
             memory,
-            ..Sending::new(opened, self.0.room.clone())
+            ..Sending::new(opened, room)
         };
         let reader = Arc::new(Reader {
             id,
@@ -452,7 +456,7 @@ mod tests {
                 redacted_at: None,
                 rest,
             },
-            PageBudget::new(1_000_000),
+            PageBudget::of_bytes(1_000_000),
         )
     }
 

@@ -74,11 +74,11 @@ impl Service {
             let target = draft.write(&stream)?;
             let event = parse_event(event, &stream, &field)?;
             let size = convert::measure(&stream, &event)?;
+            draft.of.push(target);
+            events.push(&self.context, &stream, event, size).await?;
             if is_first {
                 written.push((target, stream));
             }
-            draft.of.push(target);
-            events.push(&self.budget, event, size).await?;
         }
 
         // Commit, and report the last revision of each written stream.

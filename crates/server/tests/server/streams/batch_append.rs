@@ -144,6 +144,39 @@ async fn pieces_with_one_id_are_one_append() {
 }
 
 #[tokio::test]
+async fn a_legal_batch_of_many_small_events_does_not_wait_for_its_own_memory() {
+    let node = start_with(|config| config.append_bytes_max = 1 << 20);
+    let channel = connect(&node.address).await;
+    let requests = vec![batch(&number(0), &fresh("many"), 20_000, true)];
+    let answers = batches(&channel, requests).await.expect("ended with OK");
+    let result = &answers[&number(0)].result;
+    let is_success = matches!(result, Some(batch_append_resp::Result::Success(_)));
+    assert!(is_success, "{result:?}");
+    assert!(metric(&node.address, r#"annals_quota_limit{pool="appends"}"#) > 0.0);
+}
+
+#[tokio::test]
+async fn a_batch_with_too_many_tags_is_rejected() {
+    let (_node, channel) = serving().await;
+    let tags: Vec<String> = (0..32).map(|tag| format!("\"{tag}\"")).collect();
+    let metadata = bytes::Bytes::from(format!(r#"{{"$tags":[{}]}}"#, tags.join(",")));
+
+    // The first is caught while it is received. The second exceeds the limit only with the tags of its
+    // first event, which the admission gate counts.
+    for count in [15_000, 14_222] {
+        let mut request = batch(&number(0), &fresh("tagged"), count, true);
+        for event in &mut request.proposed_messages {
+            event.custom_metadata = metadata.clone();
+        }
+        let answers = batches(&channel, vec![request])
+            .await
+            .expect("ended with OK");
+        let (code, _, _) = entry(&answers[&number(0)]);
+        assert_eq!(code, Code::InvalidArgument as i32);
+    }
+}
+
+#[tokio::test]
 async fn an_invalid_batch_is_rejected_without_affecting_the_others() {
     let (_node, channel) = serving().await;
     let stream = fresh("mixed");
