@@ -676,6 +676,11 @@ impl Group {
         lowest.into_iter().flatten().min()
     }
 
+    /// The place up to which, inclusive, the source was read.
+    pub fn read_to(&self) -> Option<u64> {
+        self.read_to
+    }
+
     /// The place up to which, inclusive, everything of the source is done.
     pub fn finished_to(&self) -> Option<u64> {
         match self.first_unfinished() {

@@ -43,6 +43,7 @@ mod runner;
 mod settings;
 mod source;
 mod stats;
+mod unread;
 
 pub use buffers::ACCOUNT_BYTES_MAX;
 pub use definition::{Definition, Selection};

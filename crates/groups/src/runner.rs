@@ -55,6 +55,7 @@ use crate::replay::Replay;
 use crate::requests::Requests;
 use crate::source::{Loaded, SourceBatch};
 use crate::stats::GroupStats;
+use crate::unread::Unread;
 
 /// The interval between checks for message timeouts and due checkpoints.
 const TICK: Duration = Duration::from_millis(250);
@@ -102,6 +103,8 @@ enum Completion {
     },
     /// The backlog statistics were read.
     Backlog(Result<Backlog, Failure>),
+    /// The count of the unread events has advanced.
+    Unread(Result<Unread, Failure>),
     /// The search for streams that no consumer may read has finished.
     Unreadable {
         /// The id of the next consumer when the search started.
@@ -152,6 +155,8 @@ struct Runner {
     rate: Rate,
     reading_backlog: bool,
     backlog: Backlog,
+    counting_unread: bool,
+    unread: Unread,
     stats: watch::Sender<GroupStats>,
 }
 
@@ -273,6 +278,8 @@ impl Runner {
             rate: Rate::new(started),
             reading_backlog: false,
             backlog: Backlog::default(),
+            counting_unread: false,
+            unread: Unread::default(),
             stats,
         })
     }
@@ -511,6 +518,10 @@ impl Runner {
                 next_consumer,
                 result,
             } => self.park_unreadable(next_consumer, result),
+            Completion::Unread(result) => {
+                self.counting_unread = false;
+                self.unread = result.unwrap_or(self.unread);
+            }
             Completion::Backlog(result) => {
                 self.reading_backlog = false;
                 // After an error, the previous statistics remain until the next read.

@@ -7,7 +7,7 @@ use annals_core::group::Counts;
 /// The lag of a group and the sizes of its queues.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupStats {
-    /// The number of places in the source after the last one up to which everything is finished.
+    /// The events of the source that are neither acknowledged nor parked.
     pub lag_events: u64,
     /// Age of the first unfinished event; zero if there is none.
     pub lag: Duration,

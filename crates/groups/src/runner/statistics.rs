@@ -9,6 +9,7 @@ use super::{Completion, Runner};
 use crate::backlog::Backlog;
 use crate::handle::Info;
 use crate::stats::GroupStats;
+use crate::unread::Unread;
 
 impl Runner {
     /// Publishes the progress of the group, and starts to refresh the backlog statistics.
@@ -16,8 +17,10 @@ impl Runner {
         let (waiting, _, in_flight) = self.group.sizes();
 
         // Consumer lag, in events and in time.
-        let source_end = self.backlog.known.map_or(0, |last| last + 1);
-        let finished_end = self.group.finished_to().map_or(0, |last| last + 1);
+        self.count_unread();
+        let places = self.loaded.keys();
+        let unfinished = places.filter(|place| matches!(place, Origin::Source(_)));
+        let lag_events = unfinished.count() as u64 + self.unread.events();
         let first_unfinished = self
             .group
             .first_unfinished()
@@ -28,7 +31,7 @@ impl Runner {
         };
 
         self.stats.send_replace(GroupStats {
-            lag_events: source_end.saturating_sub(finished_end),
+            lag_events,
             lag,
             waiting,
             in_flight,
@@ -44,6 +47,19 @@ impl Runner {
             self.reading_backlog = true;
             let backlog = self.read_backlog();
             self.run_in_background(async move { Completion::Backlog(backlog.await) });
+        }
+    }
+
+    /// Starts the next step of the count of the unread events, if there are any.
+    fn count_unread(&mut self) {
+        if self.feed.is_live() {
+            self.unread = Unread::default();
+        } else if !self.counting_unread {
+            self.counting_unread = true;
+            let log = self.log.clone();
+            let definition = self.definition.clone();
+            let count = self.unread.advance(log, definition, self.group.read_to());
+            self.run_in_background(async move { Completion::Unread(count.await) });
         }
     }
 

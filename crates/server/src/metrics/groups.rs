@@ -31,8 +31,8 @@ impl GroupMetrics {
             lag_events: d.gauges(
                 "annals_group_lag_events",
                 &LABELS,
-                "Consumer lag: revisions or positions in the source after the point up to which \
-                 all events are finished. Only the leader reports group metrics.",
+                "Consumer lag: events of the source that are neither acknowledged nor parked; an upper \
+                 bound while a long backlog is being counted. Only the leader reports group metrics.",
             ),
             lag_seconds: d.real_gauges(
                 "annals_group_lag_seconds",
