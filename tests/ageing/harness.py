@@ -24,7 +24,7 @@ PATIENCE = 60  # seconds
 
 OWN = {permission: ["app"] for permission in ["$r", "$w", "$d", "$mr", "$mw", "$manage"]}
 CLOSED = {permission: [] for permission in ["$r", "$w", "$d", "$mr", "$mw"]}
-OWN_PREFIXES = ["app-", "$ce-app", "$et-App", "$tag-app", "$projections-app-"]
+OWN_PREFIXES = ["app-", "apart-", "$ce-app", "$et-App", "$tag-app", "$projections-app-"]
 POLICY = {
     "streamPolicies": {"own": OWN, "closed": CLOSED},
     "streamRules": [{"startsWith": prefix, "policy": "own"} for prefix in OWN_PREFIXES],
@@ -72,8 +72,22 @@ class Metrics:
         return series[0][1]
 
 
-def scrape(node):
-    return Metrics(node.get("/metrics"))
+def basic(credentials):
+    return "Basic " + base64.b64encode(credentials.encode()).decode()
+
+
+def scrape(*nodes):
+    """Scrapes as the administrator, because only then do the series have the names of groups and projections."""
+    headers = {"authorization": basic(f"admin:{launcher.ADMIN_PASSWORD}")}
+    text = ""
+    for node in nodes:
+        context = ssl.create_default_context(cafile=node.ca_file)
+        with contextlib.closing(http.client.HTTPSConnection(node.address, context=context, timeout=PATIENCE)) as https:
+            https.request("GET", "/metrics", headers=headers)
+            response = https.getresponse()
+            assert response.status == 200, f"/metrics: {response.status}"
+            text += response.read().decode()
+    return Metrics(text)
 
 
 class Site:
@@ -91,15 +105,28 @@ class Site:
         policy.write_text(json.dumps(POLICY))
         environment = {"LD_PRELOAD": str(library), "WALL_CLOCK": str(self._clock)}
         self.directory = directory
+        self.settings = settings
+        options = [f"{name}={value}" for name, value in settings.items()]
         self.cluster = launcher.Cluster.create(
-            binary, directory / "cluster", size, policy=policy, settings=settings, environment=environment
+            binary, directory / "cluster", size, policy=policy, settings=options, environment=environment
         )
         self.nodes = self.cluster.nodes
+        self._lines_before_start = {}
         self._tls = ssl.create_default_context(cafile=self.cluster.ca_file)
         self._logins = {
             "app": "app:" + (self.cluster.directory / "app.key").read_text(),
             "admin": "admin:" + launcher.ADMIN_PASSWORD,
         }
+
+    def start(self):
+        """Starts the nodes that are not running, and waits for all."""
+        for node in self.nodes:
+            if not node.is_running():
+                self._lines_before_start[node.name] = len(node.log_lines()) if node.log.exists() else 0
+        self.cluster.start()
+
+    def lines_since_start(self, node):
+        return node.log_lines()[self._lines_before_start[node.name] :]
 
     def shift_clock(self, seconds):
         """Sets the clocks of all nodes this far ahead of the real time."""
@@ -109,8 +136,9 @@ class Site:
     def annals(self, *arguments, login="app", stdin=None):
         """Runs a command, which must succeed, and returns its output."""
         url = self.cluster.app_url if login == "app" else self.cluster.url
-        command = [self.cluster.binary, *map(str, arguments), "--server", url]
-        result = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=PATIENCE)
+        command = [self.cluster.binary, *map(str, arguments)]
+        environment = launcher.clean_environment() | {"ANNALS_URL": url}
+        result = subprocess.run(command, env=environment, input=stdin, capture_output=True, text=True, timeout=PATIENCE)
         assert result.returncode == 0, f"annals {arguments}: {result.stderr}"
         return result.stdout
 
@@ -121,7 +149,7 @@ class Site:
     def request(self, path, body=None, *, login="app", node=None, **query):
         """Returns the status and the JSON of a response of the HTTP API."""
         headers = {
-            "authorization": "Basic " + base64.b64encode(self._logins[login].encode()).decode(),
+            "authorization": basic(self._logins[login]),
             "content-type": "application/json",
         }
         target = urllib.parse.quote(path) + ("?" + urllib.parse.urlencode(query) if query else "")
@@ -134,8 +162,9 @@ class Site:
             return response.status, json.loads(response.read())
 
     def append(self, stream, events):
-        status, body = self.request(f"/api/streams/{stream}", events)
-        assert status == 201, body
+        for start in range(0, len(events), 100):
+            status, body = self.request(f"/api/streams/{stream}", events[start : start + 100])
+            assert status == 201, body
 
     def read(self, stream, **options):
         """Returns the visible events of a stream, an index or `$all`."""
@@ -151,8 +180,35 @@ class Site:
                 return events
             options["from"] = page["next"]
 
+    def spawn(self, *arguments):
+        """Runs a command as the administrator, until the returned context ends."""
+        command = [self.cluster.binary, *map(str, arguments), "--server", self.cluster.url]
+        return _killed(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+
+    def await_scavenge(self):
+        """Waits for the end of a scheduled scavenge that starts after this call. Returns the metrics then."""
+        leader = self.cluster.leader()
+        position = leader.metric("annals_position")
+
+        def has_completed():
+            metrics = scrape(leader)
+            assert metrics.one("annals_scavenge_point") >= position
+            assert metrics.one("annals_scavenge_running") == 0
+            return metrics
+
+        return eventually("a scheduled scavenge completes", has_completed)
+
     def set_metadata(self, stream, metadata, login="app"):
         self.annals("stream", "meta", "set", stream, json.dumps(metadata), "--yes", login=login)
+
+
+@contextlib.contextmanager
+def _killed(process):
+    try:
+        yield process
+    finally:
+        process.kill()
+        process.wait()
 
 
 @contextlib.contextmanager
@@ -161,7 +217,7 @@ def running_site(binary, size, settings):
     with tempfile.TemporaryDirectory(prefix="annals-ageing.") as directory:
         site = Site(binary, Path(directory), size, settings)
         with site.cluster:
-            site.cluster.start()
+            site.start()
             try:
                 eventually("the account exists", lambda: site.read("app-none"))
                 yield site

@@ -10,23 +10,10 @@ and the metrics all follow them.
 import sys
 import time
 
-from harness import DAY, created, eventually, running_site, scrape
+from harness import DAY, created, eventually, running_site
 
 JUMP = 100 * DAY  # The certificates must stay valid.
 EVENT = [{"type": "AppNoted", "data": {}}]
-
-
-def await_scavenge(node):
-    """Waits for the end of a scheduled scavenge that starts after this call."""
-    position = node.metric("annals_position")
-
-    def has_completed():
-        metrics = scrape(node)
-        assert metrics.one("annals_scavenge_point") >= position
-        assert metrics.one("annals_scavenge_running") == 0
-        return metrics
-
-    return eventually("a scheduled scavenge completes", has_completed)
 
 
 def jump_while_running(site, node):
@@ -43,9 +30,9 @@ def jump_while_stopped(site, node):
     [before] = site.read("app-day")
     node.stop()
     site.shift_clock(JUMP)
-    site.cluster.start()
+    site.start()
     site.append("app-other", EVENT)
-    await_scavenge(node)
+    site.await_scavenge()
     site.shift_clock(0)
     assert node.metric("annals_clock_offset_seconds") > JUMP / 2
 
@@ -57,7 +44,7 @@ def jump_while_stopped(site, node):
         assert all(event["stream"] != "app-second" for event in site.read("$all", login="admin"))
 
     eventually("an event expires", is_reclaimed)
-    completed = await_scavenge(node).one("annals_scavenge_last_success_timestamp_seconds")
+    completed = site.await_scavenge().one("annals_scavenge_last_success_timestamp_seconds")
     assert abs(completed - time.time()) < 60, "the overdue alert cannot fire"
 
     # No scavenge has reclaimed the event that only the jump has expired.
@@ -72,7 +59,7 @@ def jump_while_stopped(site, node):
 
 
 def main(binary):
-    with running_site(binary, 1, ["scavenge_schedule=every 2s"]) as site:
+    with running_site(binary, 1, {"scavenge_schedule": "every 2s"}) as site:
         [node] = site.nodes
         site.set_metadata("app-day", {"$maxAge": DAY})
         site.set_metadata("app-second", {"$maxAge": 1})
