@@ -595,6 +595,7 @@ fn only_the_store_knows_the_present() {
         // Times that are only reported.
         "groups/src/journal.rs",
         "log/src/audit.rs",
+        "log/src/audit/denials.rs",
         "projections/src/changes.rs",
         "server/src/grpc/streams/answers.rs",
         "server/src/grpc/streams/subscribe.rs",
