@@ -5,7 +5,7 @@
 //! one page of stubs at most, and then a few dozen for each event. A read that meets no stub looks at no map.
 //!
 //! # Invariants
-//! - A jump never passes the last entry of a read, so every read ends as it would without a jump.
+//! - A jump never goes back, and never passes the last entry of a read. So every read ends as it would without it.
 //! - Except in a query, a jump directly follows a range with a stub, on the same page. So a sink always
 //!   learns that events were reclaimed, and can insist on seeing all stubs ([`Sink::may_skip_stubs_after`]).
 
@@ -79,9 +79,9 @@ impl Cursor {
                 from.saturating_add(distance).min(last)
             }
             Direction::Backward => {
-                let first = u64::from(self.is_numbered_by_position());
-                from.saturating_sub(distance)
-                    .max(first.max(self.bounds.first))
+                // No list of positions has the number 0. An index has, and the cursor may be there already.
+                let first = self.bounds.first.max(1).min(from);
+                from.saturating_sub(distance).max(first)
             }
         });
         Ok(())

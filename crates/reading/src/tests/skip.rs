@@ -257,6 +257,22 @@ fn a_list_skips_its_stubs_although_other_events_are_between_them() {
     }
 }
 
+#[test]
+fn a_jump_is_correct_wherever_a_page_ends() {
+    let (store, _directory) = started_store();
+    write(&store, "$$a-1", "", r#"{"$maxCount":1}"#);
+    // Each end of each list has events that a jump could repeat or miss.
+    fill(&store, "a-2", 2);
+    fill(&store, "a-1", 16);
+    fill(&store, "a-2", 1);
+    fill(&store, "a-1", 16);
+    scavenge(&store);
+    for records in 1..=40 {
+        compare_reads(&store, records);
+        compare_scans(&store, records);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(12))]
 
