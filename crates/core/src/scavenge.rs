@@ -378,11 +378,15 @@ pub(crate) fn decide_reclaim<H: Heads>(heads: &H, step: &Reclaim) -> Result<Deci
             continue;
         }
         let head = heads.head(&event.stream)?;
-        let parent = snapshot::parent(&event.stream);
-        let parent = parent
-            .map(|parent| self::parent(heads, &parent, scavenge.started))
-            .transpose()?;
-        if is_gone(*position, &event, &head, parent.as_ref(), scavenge.started) {
+        let started = scavenge.started;
+        let is_gone_with = |expired_at: Option<Timestamp>| -> Result<bool, H::Error> {
+            let parent = snapshot::parent(&event.stream)
+                .map(|parent| self::parent(heads, &parent, expired_at))
+                .transpose()?;
+            Ok(is_gone(*position, &event, &head, parent.as_ref(), started))
+        };
+        // The age of a parent's events takes a search, which most snapshots and all metadata do not need.
+        if is_gone_with(None)? || is_gone_with(Some(started))? {
             scavenge.events += 1;
             if !keeps_data(&event.stream) {
                 scavenge.bytes += event.bytes;
@@ -467,8 +471,12 @@ fn is_protected<H: Heads>(heads: &H, holds: &Holds, event: &Facts) -> bool {
             .is_defined_by(&event.stream, event.revision)
 }
 
-/// Returns a stream as its snapshots depend on it at a point in time.
-fn parent<H: Heads>(heads: &H, stream: &StreamName, now: Timestamp) -> Result<Parent, H::Error> {
+/// Returns a stream as its snapshots depend on it. Without a point in time, no event counts as expired.
+fn parent<H: Heads>(
+    heads: &H,
+    stream: &StreamName,
+    now: Option<Timestamp>,
+) -> Result<Parent, H::Error> {
     let head = heads.head(stream)?;
     let position_of = |revision: u64| -> Result<Option<Position>, H::Error> {
         let event = heads.event_at(stream, Revision::saturating(revision))?;
@@ -478,15 +486,17 @@ fn parent<H: Heads>(heads: &H, stream: &StreamName, now: Timestamp) -> Result<Pa
     // Timestamps never decrease along a stream, so a binary search finds the first event that has not expired.
     let mut low = head.first_visible().get();
     let mut high = Revision::after(head.last).get();
-    if let Some(seconds) = head.metadata.max_age_seconds {
+    if let Some((now, seconds)) = now.zip(head.metadata.max_age_seconds) {
+        // Often all have expired, so the last one is examined first.
+        let mut probe = high.saturating_sub(1);
         while low < high {
-            let middle = low + (high - low) / 2;
-            let at = position_of(middle)?.expect("revisions are dense");
-            if heads.event(at)?.created < now.minus_seconds(seconds) {
-                low = middle + 1;
+            let at = position_of(probe)?.expect("revisions are dense");
+            if heads.created(at)? < now.minus_seconds(seconds) {
+                low = probe + 1;
             } else {
-                high = middle;
+                high = probe;
             }
+            probe = low + (high - low) / 2;
         }
     }
     let first = position_of(low)?;

@@ -483,6 +483,11 @@ impl Heads for LogHeads<'_, '_> {
         Ok(facts)
     }
 
+    fn created(&self, at: Position) -> Result<Timestamp, Error> {
+        // Unlike `event`, this does not keep the record until the command is decided.
+        Ok(self.effects.borrow().record(at)?.created())
+    }
+
     fn tags_of(&self, event: &annals_core::Event) -> TagList {
         tags::tags_of(event)
     }
