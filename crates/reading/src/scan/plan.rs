@@ -2,7 +2,8 @@
 //!
 //! Each condition that has lists is a candidate, and so is the log. The candidate with the fewest
 //! entries in the range wins. The numbers are exact: finding them takes two binary searches per list.
-//! Only a frequent tag is estimated, because the entries of a tag have no numbers.
+//! Only a frequent tag is estimated, because the entries of a tag have no numbers. The stubs at the start
+//! of a long list do not count, because a scan skips them. That is where retention leaves them.
 //!
 //! # Invariant
 //! The lists of a candidate contain every event of the range that meets its condition.
@@ -12,8 +13,8 @@ use std::collections::BTreeSet;
 use annals_core::conventions::CategoryRule;
 use annals_core::system_streams::names;
 use annals_core::tag::Tag;
-use annals_core::{State, StreamName};
-use annals_store::{Direction, IndexName, Store};
+use annals_core::{Position, State, StreamName};
+use annals_store::{Direction, IndexName, ListName, Store};
 
 use super::{Conditions, ScanRange};
 use crate::cursor::{Slice, tag_positions};
@@ -23,6 +24,9 @@ use crate::{Bound, Cursor, Error, ReadScope, Source, Span, Start, view};
 /// The most entries of a tag that are counted. The unit tests reach this with small logs.
 const TAG_ENTRIES_COUNTED: usize = if cfg!(test) { 8 } else { 4_096 };
 
+/// The fewest entries of a list for which a plan looks for stubs.
+const LONG_LIST_MIN: u64 = 256;
+
 /// The lists that a scan reads.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -30,7 +34,7 @@ pub struct Plan {
     slices: Option<Vec<Slice>>,
     /// An upper bound of the entries of the lists.
     entries: u64,
-    /// The entries by which plans are compared. Less than `entries` only for a frequent tag.
+    /// The entries by which plans are compared. Less than `entries` for a frequent tag, and after a scavenge.
     estimate: u64,
 }
 
@@ -73,6 +77,9 @@ impl Plan {
 
         for tag in &conditions.tags {
             candidates.push(Plan::of_tag(store, range, tag)?);
+        }
+        for candidate in &mut candidates {
+            candidate.discount_stubs(store, range)?;
         }
 
         // The first of equally long candidates wins. A short read of a stream is foreground work.
@@ -126,6 +133,33 @@ impl Plan {
             estimate: count + uncounted_positions / positions_per_entry,
             ..Plan::of_slices(vec![slice])
         })
+    }
+
+    /// Lowers the estimate by the stubs at the start of each long list. A skip map never has the first entry.
+    fn discount_stubs(&mut self, store: &Store, range: ScanRange) -> Result<(), Error> {
+        let slices = self.slices.iter().flatten();
+        for slice in slices.filter(|slice| slice.entries() >= LONG_LIST_MIN) {
+            match slice {
+                Slice::Numbered { list, numbers } => {
+                    let second = numbers.start + 1;
+                    let next = store.skip_stubs(list.name(), second, Direction::Forward)?;
+                    self.estimate -= next.min(numbers.end) - second;
+                }
+                // A tag is the only list of its plan. It is estimated again, without the stubs.
+                Slice::Tagged { tag, positions, .. } => {
+                    let second = Position::new(positions.start + 1);
+                    let next =
+                        store.next_unskipped(ListName::Tag(tag), second, Direction::Forward)?;
+                    let before = next.map_or(range.until, |next| Position::new(next.get() - 1));
+                    let after = before.min(range.until);
+                    if store.newest_with_tag(tag, after)? >= Some(second) {
+                        let rest = Plan::of_tag(store, ScanRange { after, ..range }, tag.as_str())?;
+                        self.estimate = 1 + rest.estimate;
+                    }
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Returns the number of entries of its lists within the range. For a frequent tag it is an upper

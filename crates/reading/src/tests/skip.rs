@@ -258,6 +258,38 @@ fn a_list_skips_its_stubs_although_other_events_are_between_them() {
 }
 
 #[test]
+fn a_plan_prefers_the_list_with_the_fewest_events_that_are_left() {
+    let (store, _directory) = started_store();
+    write(&store, "$$a-1", "", r#"{"$maxCount":1}"#);
+    fill(&store, "a-1", 1_000);
+    for _ in 0..10 {
+        write(&store, "b-1", "", "{}");
+    }
+    scavenge(&store);
+    let range = ScanRange {
+        after: Position::START,
+        until: store.tail(),
+        as_of: store.tail(),
+    };
+    let of_other_stream = Conditions {
+        streams: ["b-1".to_owned()].into(),
+        ..Conditions::default()
+    };
+    let in_category = Conditions {
+        categories: ["a".to_owned()].into(),
+        ..of_other_stream.clone()
+    };
+    let with_tag = Conditions {
+        tags: ["x".to_owned()].into(),
+        ..of_other_stream
+    };
+    for (conditions, list) in [(in_category, "$ce-a"), (with_tag, "$tag-x")] {
+        let plan = Plan::shortest(&store, &ReadScope::ALL, &conditions, range).expect("planned");
+        assert_eq!(plan.lists(), [list]);
+    }
+}
+
+#[test]
 fn a_jump_is_correct_wherever_a_page_ends() {
     let (store, _directory) = started_store();
     write(&store, "$$a-1", "", r#"{"$maxCount":1}"#);
