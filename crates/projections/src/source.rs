@@ -636,7 +636,104 @@ impl SourceReader {
 
 #[cfg(test)]
 mod tests {
+    use annals_core::{
+        Append, Batch, Command, Content, EventId, Expected, Housekeeping, Properties, Proposal,
+        Timestamp,
+    };
+    use annals_store::{Mark, Options, ScanLimit};
+    use bytes::Bytes;
+    use uuid::Uuid;
+
     use super::*;
+
+    fn apply(store: &Store, command: Command) {
+        let mark = Mark {
+            index: store.mark().map_or(1, |mark| mark.index + 1),
+            opaque: Bytes::new(),
+        };
+        let proposal = Proposal {
+            principal: Principal::open(),
+            seed: None,
+            command,
+        };
+        let batch = Batch {
+            stamped: Timestamp::from_ticks(1),
+            proposals: vec![proposal],
+        };
+        store.apply(mark, Some(batch)).expect("applied");
+    }
+
+    /// Returns a store with only the stubs of events of these types, in the deleted stream `a-1`.
+    fn scavenged(directory: &std::path::Path, types: &[&'static str]) -> Store {
+        let store = Store::open(directory, Options::default()).expect("a new store");
+        let stream = StreamName::new("a-1").expect("a name");
+        let mut events = Vec::new();
+        for (id, event_type) in (1..).zip(types) {
+            events.push(annals_core::Event::new(
+                EventId::new(Uuid::from_u128(id)).expect("not nil"),
+                EventType::new(*event_type).expect("a type"),
+                Content::Json,
+                Properties::Opaque,
+                Bytes::new(),
+                Bytes::new(),
+            ));
+        }
+        let expected = Expected::Any;
+        apply(
+            &store,
+            Command::Append(Append::single(stream.clone(), expected, events)),
+        );
+        apply(&store, Command::Delete { stream, expected });
+
+        let id = Uuid::from_u128(1);
+        apply(
+            &store,
+            Command::Housekeeping(Housekeeping::StartScavenge { id }),
+        );
+        let limit = ScanLimit {
+            records: 100,
+            bytes: 1 << 20,
+        };
+        while let Some(running) = store
+            .registers()
+            .scavenge
+            .filter(annals_core::Scavenge::is_running)
+        {
+            let gone = store.find_gone(&running, limit).expect("readable");
+            apply(
+                &store,
+                Command::Housekeeping(Housekeeping::Reclaim(gone.step)),
+            );
+        }
+        store
+    }
+
+    #[test]
+    fn stubs_are_skipped_only_after_the_first_missing_event() {
+        let mut types = ["Other"; 400];
+        types[150] = "Handled";
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = scavenged(directory.path(), &types);
+        let source = Source {
+            categories: vec!["a".to_owned()],
+            event_types: vec!["Handled".to_owned()],
+            ..Source::default()
+        };
+        let filter =
+            SourceFilter::of(source, false, CategoryRule::DEFAULT).expect("a valid source");
+        let mut reader =
+            SourceReader::open(&store, Arc::new(filter), Position::START).expect("opened");
+
+        let limit = PageLimit {
+            records: 20,
+            bytes: 1 << 20,
+        };
+        let page = reader
+            .read(&store, Principal::open(), store.tail(), limit)
+            .expect("read");
+        assert!(page.at_end && page.events.is_empty());
+        assert_eq!(page.first_missing, Some(Position::new(151)));
+    }
 
     fn numbered(count: usize) -> Vec<String> {
         (0..count).map(|number| format!("name{number}")).collect()
