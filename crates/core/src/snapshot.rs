@@ -10,8 +10,8 @@
 //! - Only the furthest snapshot is visible, unless `$maxCount` says that more are kept. The order
 //!   in which snapshots arrive does not matter: a slow writer never replaces a snapshot that covers
 //!   more.
-//! - A snapshot becomes obsolete when its stream is deleted, or truncated so far that every visible
-//!   event is newer than the snapshot. A scavenge then reclaims it.
+//! - A snapshot becomes obsolete when its stream is deleted, or when all events before the snapshot are
+//!   truncated or have expired. A scavenge then reclaims it.
 //! - A snapshot that precedes a redaction in its stream is neither loaded nor shown, and none can
 //!   be imported after it.
 //! - Nothing is lost without it, and it never hides an event.
