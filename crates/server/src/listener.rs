@@ -81,7 +81,7 @@ pub(crate) fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PermitKind {
     General,
-    /// See [`CONNECTIONS_RESERVED_FOR_NODES`].
+    /// Reserved for nodes with a certificate. Other clients are disconnected after the handshake.
     Nodes,
 }
 

@@ -137,7 +137,7 @@ fn configured_sizes(config: &Config) -> Vec<(&'static Row, Size)> {
             only_share(account / BYTES_PER_PAGE_READ),
         ),
         (&table::PAGES, at_most_half(pages / 4 * 3, account / 8)),
-        (&table::PAGE_PIECES, at_most_half(pages / 4, pages / 8)),
+        (&table::PAGE_PIECES, size(pages / 4, pages / 8)),
         (&table::LARGE_EVENTS, large_events),
         (&table::RESPONSES, responses),
     ]

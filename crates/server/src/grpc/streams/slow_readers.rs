@@ -550,7 +550,9 @@ mod tests {
 
     #[test]
     fn a_stalled_reader_is_parked_and_an_idle_one_is_not() {
-        let slow_readers = SlowReaders::new(Duration::ZERO, 0);
+        let size = annals_quota::Size { node: 1, share: 1 };
+        let pieces = Pool::with_size(&annals_quota::table::PAGE_PIECES, size);
+        let slow_readers = SlowReaders::new(Duration::ZERO, pieces);
         let opened = || Opened {
             first: Bytes::from_static(b"first"),
             since_snapshot: None,
