@@ -8,10 +8,11 @@
 //! never computes it, so a weight can change without changing how an old log is decided.
 
 use std::hash::BuildHasher as _;
+use std::sync::Arc;
 
 use annals_core::conventions::CategoryRule;
 use annals_core::limits::{APPEND_COST_MAX, APPEND_EVENTS_MAX, APPEND_STREAMS_MAX};
-use annals_core::projection::{Registry, inline};
+use annals_core::projection::inline::{self, Inline};
 use annals_core::{Event, StreamName, tag};
 use hashbrown::{DefaultHashBuilder, HashSet};
 
@@ -44,24 +45,20 @@ const _: () =
 /// The events of a command exceed [`APPEND_COST_MAX`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the events have too many tags, distinct types, correlation ids or inline projections for one append: \
-     only the first {accepted} fit. Use smaller appends; any {UNMEASURED_EVENTS_MAX} events fit"
+    "the events have too many tags, distinct types, correlation ids or inline projections to be written \
+     at once; any {UNMEASURED_EVENTS_MAX} events fit"
 )]
-pub struct CostExceeded {
-    /// The number of events that are within the limit.
-    pub accepted: usize,
-}
+pub struct CostExceeded;
 
 /// Adds up the cost of the events of one command.
 pub struct CostMeter {
-    projections: Registry,
+    projections: Vec<Arc<Inline>>,
     categories: CategoryRule,
     correlation_key: Option<String>,
     /// The hashes of the lists that the events extend. Their seed is random, so no client can choose a
     /// collision.
     lists: HashSet<u64>,
     hasher: DefaultHashBuilder,
-    events: usize,
     total: usize,
 }
 
@@ -75,25 +72,30 @@ enum List<'a> {
 impl CostMeter {
     /// Starts a command. `correlation_key` is the custom key of the log's naming conventions.
     pub fn new(store: &Store, correlation_key: Option<&str>) -> CostMeter {
-        CostMeter::with(store.projections(), store.category_rule(), correlation_key)
+        let registry = store.projections();
+        let entries = registry.inline().iter();
+        let projections = entries.filter_map(|entry| entry.inline.clone()).collect();
+        CostMeter::with(projections, store.category_rule(), correlation_key)
     }
 
-    fn with(projections: Registry, categories: CategoryRule, key: Option<&str>) -> CostMeter {
+    fn with(
+        projections: Vec<Arc<Inline>>,
+        categories: CategoryRule,
+        key: Option<&str>,
+    ) -> CostMeter {
         CostMeter {
             projections,
             categories,
             correlation_key: key.map(str::to_owned),
             lists: HashSet::new(),
             hasher: DefaultHashBuilder::default(),
-            events: 0,
             total: 0,
         }
     }
 
-    /// Counts one event at [`EVENT_COST`], without its index entries.
-    pub fn after_unmeasured_event(mut self) -> CostMeter {
-        self.events += 1;
-        self.total += EVENT_COST;
+    /// Counts a number of events at [`EVENT_COST`], without their index entries.
+    pub fn after_unmeasured(mut self, events: usize) -> CostMeter {
+        self.total += events * EVENT_COST;
         self
     }
 
@@ -118,23 +120,17 @@ impl CostMeter {
         }
 
         // The inline projections that select it.
-        for projection in self.projections.inline() {
-            if let Some(rules) = &projection.inline
-                && rules
-                    .handler(name, self.categories.category_of(name), event_type)
-                    .is_some()
-            {
+        for projection in &self.projections {
+            let category = self.categories.category_of(name);
+            if projection.handler(name, category, event_type).is_some() {
                 cost += FOLD_COST;
             }
         }
 
         self.total += cost;
         if self.total > APPEND_COST_MAX {
-            return Err(CostExceeded {
-                accepted: self.events,
-            });
+            return Err(CostExceeded);
         }
-        self.events += 1;
         Ok(cost)
     }
 
@@ -154,9 +150,12 @@ mod tests {
     use super::*;
 
     /// Returns how many events fit into one append. `describe` returns the stream, the type and the
-    /// metadata of the event with a number.
+    /// metadata of the event with a number. Two inline projections select the type `Folded`.
     fn fitting(describe: impl Fn(usize) -> [String; 3]) -> usize {
-        let mut meter = CostMeter::with(Registry::default(), CategoryRule::DEFAULT, Some("saga"));
+        let folder = Inline::parse(r#"{"inline":{"on":{"Folded":"remove"}}}"#).expect("valid");
+        let folder = Arc::new(folder);
+        let projections = vec![folder; 2];
+        let mut meter = CostMeter::with(projections, CategoryRule::DEFAULT, Some("saga"));
         for number in 0..APPEND_EVENTS_MAX {
             let [stream, event_type, metadata] = describe(number);
             let event = Event::new(
@@ -167,8 +166,9 @@ mod tests {
                 Bytes::from(metadata),
                 Bytes::new(),
             );
-            if let Err(error) = meter.add(&StreamName::new(stream).expect("a name"), &event) {
-                return error.accepted;
+            let stream = StreamName::new(stream).expect("a name");
+            if meter.add(&stream, &event).is_err() {
+                return number;
             }
         }
         APPEND_EVENTS_MAX
@@ -201,6 +201,8 @@ mod tests {
         assert_eq!(fitting(types), 42_665);
         let streams = |n: usize| [format!("a{n}-1"), "T".to_owned(), String::new()];
         assert_eq!(fitting(streams), 25_599);
+        let folded = |_: usize| ["a-1".to_owned(), "Folded".to_owned(), String::new()];
+        assert_eq!(fitting(folded), 25_598);
         for key in ["$correlationId", "saga"] {
             assert_eq!(
                 fitting(|n| with_metadata(format!(r#"{{"{key}":{n}}}"#))),

@@ -30,6 +30,10 @@ use crate::limits::pools::key_of;
 use crate::metrics::Metrics;
 use crate::{deadline, overload, status};
 
+/// The events at the start of an append that are charged without their index entries. Finding those parses
+/// the metadata, which would slow down small appends.
+const UNMEASURED_EVENTS: usize = 16;
+
 pub(super) async fn append(
     context: &Shared,
     request: Request<Streaming<AppendReq>>,
@@ -145,7 +149,7 @@ pub(crate) struct EventBuffer {
     /// The memory that they hold.
     pub(super) held: Held,
     bytes: usize,
-    /// Measures all events but the first, so that an append of one event pays nothing for it.
+    /// Measures the events after the first [`UNMEASURED_EVENTS`].
     meter: Option<CostMeter>,
 }
 
@@ -185,12 +189,12 @@ impl EventBuffer {
             ));
         }
 
-        // The gate enforces the exact cost. This is a lower bound, because reading a custom correlation key
-        // could block.
+        // The gate enforces the exact cost. This is a lower bound: it also ignores a custom correlation key,
+        // because reading that could block.
         let mut cost = EVENT_COST;
-        if !self.events.is_empty() {
+        if self.events.len() >= UNMEASURED_EVENTS {
             let meter = self.meter.get_or_insert_with(|| {
-                CostMeter::new(context.log.store(), None).after_unmeasured_event()
+                CostMeter::new(context.log.store(), None).after_unmeasured(UNMEASURED_EVENTS)
             });
             let measured = meter.add(stream, &event);
             cost = measured.map_err(|error| Failure::invalid("events", error.to_string()))?;

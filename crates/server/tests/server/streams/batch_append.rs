@@ -162,7 +162,7 @@ async fn a_batch_with_too_many_tags_is_rejected() {
     let metadata = bytes::Bytes::from(format!(r#"{{"$tags":[{}]}}"#, tags.join(",")));
 
     // The first is caught while it is received. The second exceeds the limit only with the tags of its
-    // first event, which the admission gate counts.
+    // first events, which the admission gate counts.
     for count in [15_000, 14_222] {
         let mut request = batch(&number(0), &fresh("tagged"), count, true);
         for event in &mut request.proposed_messages {
