@@ -34,6 +34,9 @@ use crate::moved::Moved;
 const BATCH_EVENTS: usize = 500;
 const BATCH_BYTES: usize = 1024 * 1024;
 
+// A batch that is rejected for its cost would be formed again by every retry.
+const _: () = assert!(BATCH_EVENTS < annals_store::UNMEASURED_EVENTS_MAX);
+
 /// The maximum number of batches in flight.
 const WINDOW: usize = 8;
 

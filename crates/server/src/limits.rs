@@ -247,11 +247,24 @@ mod tests {
     }
 
     #[test]
-    fn only_loopback_is_exempt() {
+    fn connections_are_limited_per_address_except_on_loopback() {
+        let config = Config {
+            connections_per_address_max: 2,
+            ..Config::default()
+        };
+        let connections = pools::Pools::new(&config).connections;
+        let open_three = |address: &str| -> Vec<Guard> {
+            let attempts = (0..3).map(|_| connections.try_take(&caller(address), 1));
+            attempts.flatten().collect()
+        };
+        let held = open_three("192.0.2.1");
+        assert_eq!(held.len(), 2);
+        assert_eq!(open_three("192.0.2.2").len(), 2, "it has its own share");
         for local in ["127.0.0.1", "127.8.0.1", "::1", "::ffff:127.0.0.1"] {
-            assert_eq!(caller(local), Key::Exempt);
+            assert_eq!(open_three(local).len(), 3, "{local}");
         }
-        assert_eq!(caller("192.0.2.1"), Key::address([192, 0, 2, 1].into()));
+        drop(held);
+        assert_eq!(open_three("192.0.2.1").len(), 2, "given back");
     }
 
     #[test]

@@ -13,6 +13,7 @@ mod broken_off;
 mod consistency;
 mod delete;
 mod groups;
+mod import;
 mod node;
 mod past;
 mod permissions;

@@ -15,6 +15,7 @@ use annals_proto::event_store::client::users::{self, DetailsReq};
 use annals_proto::event_store::client::{Empty, operations::StartScavengeReq};
 use annals_proto::kurrentdb::protocol::v2::streams as v2;
 use annals_proto::kurrentdb::protocol::v2::streams::streams_service_client::StreamsServiceClient;
+use annals_server::Config;
 use base64::Engine as _;
 use bytes::Bytes;
 use futures::stream;
@@ -22,7 +23,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
-use tonic::{Code, Request, Status};
+use tonic::{Code, Request, Status, Streaming};
 use uuid::Uuid;
 
 use super::node::*;
@@ -219,6 +220,22 @@ impl User {
     }
 
     /// Deletes a consumer group on `order-1`.
+    /// Joins a group as a consumer, for as long as the result is kept.
+    async fn consume(&self, name: &str) -> Result<Streaming<groups::ReadResp>, Status> {
+        use groups::read_req::{Content, Options, options::StreamOption};
+
+        let options = Options {
+            stream_option: identifier("order-1").map(StreamOption::StreamIdentifier),
+            group_name: name.to_owned(),
+            buffer_size: 10,
+            ..Options::default()
+        };
+        let content = Some(Content::Options(options));
+        let mut client = PersistentSubscriptionsClient::new(self.0.clone());
+        let requests = stream::iter([groups::ReadReq { content }]);
+        Ok(client.read(requests).await?.into_inner())
+    }
+
     async fn delete_group(&self, name: &str) -> Result<(), Status> {
         use groups::delete_req::{Options, options::StreamOption};
         let options = Options {
@@ -295,12 +312,18 @@ fn json(json: &str) -> append_req::ProposedMessage {
 /// Starts a node with authentication. Its administrator has created the account `ann`, a group and
 /// a scavenge.
 async fn node_with_users() -> (Node, User, User) {
+    configured_node_with_users(|_| {}).await
+}
+
+/// The same, with changes to the configuration.
+async fn configured_node_with_users(change: fn(&mut Config)) -> (Node, User, User) {
     let directory = tempfile::tempdir().expect("a directory");
     let password = directory.path().join("password");
     std::fs::write(&password, ADMIN.1).expect("written");
     let node = start_with(|config| {
         config.insecure = false;
         config.admin_password_file = Some(password);
+        change(config);
     });
     let endpoint: Endpoint = format!("http://{}", node.address)
         .parse()
@@ -452,6 +475,35 @@ async fn whatever_the_defaults_allow_an_ordinary_account_ends_with_the_permissio
             .contains("$argon2id$")
     );
     node.stop.cancel();
+}
+
+/// Needs a node, because the seat of a consumer depends on its connection.
+#[tokio::test]
+async fn consumers_on_loopback_count_towards_the_share_of_their_account() {
+    const POLICIES: &str = r#"{
+        "streamPolicies": {"own": {"$r": ["ann"], "$w": [], "$d": [], "$mr": [], "$mw": [], "$manage": ["ann"]}},
+        "streamRules": [{"startsWith": "order-", "policy": "own"}]
+    }"#;
+    // The share is one read for each MiB, plus the subscriptions of a caller.
+    let (_node, admin, ann) = configured_node_with_users(|config| {
+        config.account_memory_bytes = 2 << 20;
+        config.subscriptions_per_caller_max = 1;
+    })
+    .await;
+    let policies = append_req::ProposedMessage {
+        data: Bytes::from_static(POLICIES.as_bytes()),
+        ..event("$policy-updated")
+    };
+    admin.append("$policies", policies).await.expect("rules");
+
+    let mut consumers = Vec::new();
+    for _ in 0..3 {
+        consumers.push(ann.consume("mailer").await.expect("within the share"));
+    }
+    let rejected = ann.consume("mailer").await.expect_err("beyond the share");
+    assert_eq!(rejected.code(), Code::ResourceExhausted, "{rejected}");
+    admin.consume("mailer").await.expect("another account");
+    drop(consumers);
 }
 
 /// Needs a node, because the leader orders the creations and truncates the stream of definitions.
