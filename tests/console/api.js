@@ -237,9 +237,9 @@ module.exports = (shop) => {
       ["query", { auth, json: { items: [{ types: ["Raised"] }] } }, 403],
       ["query", { auth, json: { items: [{ types: ["Raised"] }], skipUnreadable: true } }, 200],
       [`events/${shop().secret}`, { auth }, 404],
+      ["streams/$ce-salary", { auth }, 404],
     ])
       assert.equal((await call(`/api/${path}`, options)).status, status, path);
-    assert.deepEqual((await call("/api/streams/$ce-salary", { auth })).json.events, []);
   });
 
   test("API: bad input gets a problem, and writes nothing", async () => {

@@ -210,6 +210,26 @@ impl Cursor {
         })
     }
 
+    /// Removes the entries that a reader cannot see from the end of the index of a counted read. If that
+    /// leaves none, the index is [missing](Cursor::missing), like one that never had any. The work is
+    /// bounded: returns false if it has to be called again. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub fn trim_hidden_end(
+        &mut self,
+        store: &Store,
+        scope: &crate::ReadScope,
+    ) -> Result<bool, Error> {
+        let List::Index { index, len, .. } = &mut self.list else {
+            return Ok(true);
+        };
+        let found = crate::visible_len(store, scope, index, *len)?;
+        let (crate::VisibleLen::Known(left) | crate::VisibleLen::AtMost(left)) = found;
+        *len = left;
+        Ok(matches!(found, crate::VisibleLen::Known(_)))
+    }
+
     /// True if places of the source are numbers in an index, which also count the entries that a
     /// reader cannot see.
     pub fn is_of_index(&self) -> bool {

@@ -1433,6 +1433,33 @@ fn the_known_length_of_an_index_ends_with_a_visible_entry() {
 }
 
 #[test]
+fn an_index_with_only_hidden_entries_is_missing_after_a_search_in_steps() {
+    let (store, _directory) = started_store();
+    for stream in ["a-secret", "b-secret"] {
+        let acl = r#"{"$acl":{"$r":"bob"}}"#;
+        write(&store, &format!("$${stream}"), "", acl);
+    }
+    write(&store, "a-public", "", "{}");
+    for stream in ["a-secret", "b-secret"].repeat(10) {
+        write(&store, stream, "", "{}");
+    }
+
+    let scope = scan::scope_of_ann();
+    for (of, last) in [("a", Some(0)), ("b", None)] {
+        let source = Source::Index {
+            index: category(of),
+            start: Start::Beginning,
+        };
+        let mut cursor = Cursor::counted(&store, source, Direction::Forward, 0).expect("begun");
+        assert!(!cursor.trim_hidden_end(&store, &scope).expect("read"));
+        assert_eq!(cursor.missing(), None);
+        assert!(cursor.trim_hidden_end(&store, &scope).expect("read"));
+        assert_eq!(cursor.last(), last);
+        assert_eq!(cursor.missing().is_some(), last.is_none());
+    }
+}
+
+#[test]
 fn a_query_fails_at_an_unreadable_match_only_until_it_is_deleted() {
     let (store, _directory) = started_store();
     write(&store, "$$secret", "", r#"{"$acl":{"$r":"bob"}}"#);

@@ -17,7 +17,7 @@ use super::operations::{CARTS, LISTS, NOTES};
 use super::projections::{INVOICES, State, States};
 use super::views::{Answer, Links, Row};
 use super::world::{FOLLOWED_INDEX, HISTORY, World};
-use crate::support::{self, Account, WAIT_TIMEOUT};
+use crate::support::{self, WAIT_TIMEOUT};
 
 const STREAMS: [&str; 6] = [CARTS[0], CARTS[1], LISTS[0], LISTS[1], NOTES, INVOICES];
 const INDEXES: [&str; 6] = [
@@ -216,14 +216,7 @@ async fn log(world: &World) -> Result<()> {
 
 async fn indexes(world: &World) -> Result<()> {
     for index in INDEXES {
-        // Only an administrator learns that an index has no entries at all.
-        let expected = |links| match world.model.read_index(index, links) {
-            Answer::NotFound if world.node.caller == Account::Application => {
-                Answer::Rows(Vec::new())
-            }
-            answer => answer,
-        };
-        read_in_all_ways(world, index, expected).await?;
+        read_in_all_ways(world, index, |links| world.model.read_index(index, links)).await?;
     }
     Ok(())
 }

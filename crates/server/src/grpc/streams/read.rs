@@ -21,7 +21,7 @@ use annals_log::{Failure, ReadPacer, blocking};
 use annals_proto::event_store::client::StreamIdentifier;
 use annals_proto::event_store::client::streams::read_resp::{Content as Answer, StreamNotFound};
 use annals_reading::{Cursor, Page, ReadOptions, Source, Span, Step};
-use annals_store::{Direction, IndexName, PageLimit, Store};
+use annals_store::{Direction, PageLimit, Store};
 use bytes::Bytes;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
@@ -229,6 +229,8 @@ struct Reading {
     looked_at: Option<u64>,
     /// True if the last page was made.
     is_over: bool,
+    /// True once a page that was made on a blocking thread had an event.
+    has_events: bool,
     /// Events that were freed before they were sent, and have to be read again.
     dropped: Option<Dropped>,
     memory: ReadMemory,
@@ -259,6 +261,7 @@ impl Reading {
             cursor,
             looked_at,
             is_over: false,
+            has_events: false,
             dropped: None,
             memory: memory.clone(),
             pacer: context.log.read_pacer(Kind::Read, memory.caller().name()),
@@ -408,7 +411,14 @@ impl Reading {
             self.looked_at = answers.pending_beginning();
             return Ok((space.hold(answers.into_bytes()), events - 1));
         }
-        let step = step?;
+        let mut step = step?;
+
+        // An index is not found if the reader can see none of its entries, whether or not it has others.
+        self.has_events |= events > 0;
+        if step.at_end && !self.has_events {
+            let scope = &self.options.scope;
+            step.at_end = self.cursor.trim_hidden_end(&self.store, scope)?;
+        }
         let reports_last = step.at_end && self.style.positions;
         let last = if reports_last {
             self.cursor.last_visible(&self.store, &self.options.scope)?
@@ -421,11 +431,7 @@ impl Reading {
     /// Finishes a page. The last one reports where the stream ends.
     fn finish(&mut self, step: &Step, last: Option<u64>, mut answers: Answers) -> Bytes {
         self.is_over = step.at_end;
-        // To a reader who sees only some entries, an index without any looks like one with only others.
-        let hides_absence =
-            |name: &StreamName| self.options.scope.is_limited() && IndexName::parse(name).is_some();
-        let missing = self.cursor.missing().filter(|name| !hides_absence(name));
-        match (missing, last) {
+        match (self.cursor.missing(), last) {
             // The list of accounts always exists: test suites of official clients wait for it
             // before they begin.
             (Some(missing), _) if missing.as_str() != register::USERS => {

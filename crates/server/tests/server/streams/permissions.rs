@@ -157,6 +157,44 @@ async fn no_events_are_delivered_after_a_permission_is_revoked() {
 }
 
 #[tokio::test]
+async fn an_index_is_not_found_unless_the_reader_can_see_an_entry() {
+    let (node, channel) = start_with_accounts().await;
+    for stream in ["hidden-1", "partly-2"] {
+        let acl = metadata_event(r#"{"$acl":{"$r":"$admins"}}"#);
+        write(&channel, &format!("$${stream}"), acl).await;
+    }
+    for stream in ["hidden-1", "partly-1", "partly-2"] {
+        write(&channel, stream, event("T")).await;
+    }
+
+    // None of these reads of `$ce-partly` returns an event.
+    for (index, is_found) in [
+        ("$ce-absent", false),
+        ("$ce-hidden", false),
+        ("$ce-partly", true),
+    ] {
+        for options in [
+            from_revision(index, 1),
+            from_revision(index, 7),
+            limited(backwards(index), 0),
+        ] {
+            let request = s::ReadReq {
+                options: Some(options),
+            };
+            let started = ann(&channel).read(request).await;
+            let mut answers = started.expect("started").into_inner();
+            let first = answers.message().await.expect("no failure");
+            match first.and_then(|answer| answer.content) {
+                None => assert!(is_found, "{index}"),
+                Some(Content::StreamNotFound(_)) => assert!(!is_found, "{index}"),
+                Some(other) => panic!("{index}: {other:?}"),
+            }
+        }
+    }
+    node.stop.cancel();
+}
+
+#[tokio::test]
 async fn a_long_scan_reveals_neither_protected_events_nor_their_number() {
     let (node, channel) = start_with_accounts().await;
     let acl = metadata_event(r#"{"$acl":{"$r":"$admins"}}"#);
