@@ -122,6 +122,12 @@ fn the_example_of_the_guide_gives_each_caller_its_streams_and_names_the_cause_of
     assert!(typed.out.contains("order-1"), "{typed:#?}");
     assert!(!typed.out.contains("payment-1"), "{typed:#?}");
 
+    // A rule gives the tags with a prefix to their owner.
+    for (tag, code) in [("order:7", 0), ("payment:7", 1)] {
+        let check = format!("auth check shop write $tag-{tag}");
+        cluster.run("admin", &check).exits(code);
+    }
+
     // The explanation is the one in the guide, and in the audit trail.
     let explained = cluster.run("admin", "auth check billing write order-1");
     let explained = explained.exits(1).out;
@@ -192,6 +198,30 @@ fn the_example_of_the_guide_covers_consumer_groups_and_projections() {
     let disable = "projection disable order-totals";
     cluster.denies("report", disable, "projections:disable");
     cluster.run("shop", disable).exits(0);
+}
+
+/// Only a real node runs the script that emits the streams.
+#[test]
+fn a_deletion_that_is_denied_after_its_first_stream_is_no_rejection() {
+    let cluster = Fixture::start(1, &[("ann", "$deployers")]);
+    let undeletable = r#"stream meta set ledger-1 {"$acl":{"$d":"$admins"}}"#;
+    cluster.run("admin", undeletable).exits(0);
+    cluster.run("ann", &append("order-1")).exits(0);
+    let script =
+        "fromStream('order-1').when({T() {emit('ledger-1', 'C', {}); emit('copy-1', 'C', {});}})";
+    let create = "projection create copier --emit --track-emitted-streams --file -";
+    cluster.feed("ann", create, script).exits(0);
+    let has_copy = || cluster.run("ann", "stream read copy-1").code == 0;
+    eventually("the events are emitted", || has_copy().then_some(()));
+
+    let delete = "projection delete copier --emitted-streams --yes";
+    let failed = cluster.run("ann", delete);
+    assert!(failed.err.contains("at least in part"), "{failed:#?}");
+    assert!(!has_copy());
+
+    // The second attempt deletes nothing, so it is a rejection.
+    let denied = cluster.run("ann", delete).exits(1);
+    assert!(!denied.err.contains("at least in part"), "{denied:#?}");
 }
 
 #[test]

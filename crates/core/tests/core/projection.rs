@@ -886,6 +886,35 @@ fn a_result_may_go_to_another_stream_only_if_its_owner_may_write_that() {
 }
 
 #[test]
+fn an_emitted_event_needs_the_permission_of_its_owner_on_its_tags() {
+    let mut both = Both::new();
+    both.happens(&Happening::Create("p"));
+    both.append("$$a", r#"{"$acl":{"$w":"ann"}}"#);
+    both.append("$settings", r#"{"$userStreamAcl":{"$w":[]}}"#);
+    let emit = |metadata: &'static str| {
+        let mut step = Step::new(Id::new(1), 1, Position::START, Position::new(1));
+        let emitted = Event::new(
+            EventId::new(Uuid::from_u128(9)).expect("not nil"),
+            EventType::new("T").expect("a type"),
+            Content::Json,
+            Properties::Opaque,
+            Bytes::from(metadata),
+            Bytes::new(),
+        );
+        step.emitted.push((stream("a"), emitted));
+        for_ann(Command::Project(Box::new(step)))
+    };
+
+    let tagged = both.log.propose(&emit(r#"{"$tags":["x"]}"#));
+    let Outcome::Denied(Denied::Permission { stream: index, .. }) = tagged else {
+        panic!("{tagged:?}");
+    };
+    assert_eq!(index.as_str(), "$tag-x");
+    let untagged = both.log.propose(&emit("{}"));
+    assert!(matches!(untagged, Outcome::Projection(_)), "{untagged:?}");
+}
+
+#[test]
 fn a_rebuild_replaces_the_live_generation_only_at_the_same_checkpoint() {
     let mut both = Both::new();
     both.happens(&Happening::Create("p"));
