@@ -214,10 +214,32 @@ pub fn consumer_verdict(
         return Ok(read);
     }
 
-    // These two exclude all other ways to become a consumer.
-    if let Some(is_listed) = is_listed(store, principal, &consumers_stream(group))? {
-        return decided(is_listed, Source::ConsumerList);
+    // A group's own list excludes all other ways to become a consumer. It also shows that the name is in
+    // use, so a denial names it only if another way would have sufficed.
+    let listed = is_listed(store, principal, &consumers_stream(group))?;
+    if listed == Some(true) {
+        return decided(true, Source::ConsumerList);
     }
+    let general = verdict_without_list(store, principal, &source)?;
+    if listed.is_some() && general.is_allowed {
+        return decided(false, Source::ConsumerList);
+    }
+    Ok(general)
+}
+
+/// Decides whether a reader of a source may consume from its groups that have no list of their own.
+fn verdict_without_list(
+    store: &Store,
+    principal: &Principal,
+    source: &StreamName,
+) -> Result<Verdict, Failure> {
+    let decided = |is_allowed, source| {
+        Ok(Verdict {
+            is_allowed,
+            key: Privilege::Consume.key(),
+            source,
+        })
+    };
     if source.as_str() == CONNECTOR_OWNERS {
         let is_worker = principal.is_in(CONNECTOR_WORKERS);
         return decided(is_worker, Source::Group(CONNECTOR_WORKERS));
@@ -244,7 +266,7 @@ pub fn consumer_verdict(
         }
     }
     if !source.is_system() {
-        let delete = verdict(store, principal, Permission::Delete, &source)?;
+        let delete = verdict(store, principal, Permission::Delete, source)?;
         if delete.is_allowed {
             return Ok(delete);
         }

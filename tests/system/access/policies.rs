@@ -170,6 +170,16 @@ fn the_example_of_the_guide_covers_consumer_groups_and_projections() {
     assert!(consumed.out.contains("order-1"), "{consumed:#?}");
     let check = "auth check billing consume $ce-order --group invoicing";
     cluster.run("admin", check).exits(0);
+
+    // A denial does not reveal that a group has its own list of consumers.
+    let list = "$persistentsubscription-$ce-order::listed-consumers";
+    let set_list = format!(r#"stream meta set {list} {{"$acl":{{"$r":"shop"}}}}"#);
+    cluster.run("admin", &set_list).exits(0);
+    for (login, cause) in [("report", "the rule for"), ("billing", "the list of")] {
+        let check = format!("auth check {login} consume $ce-order --group listed");
+        let denied = cluster.run("admin", &check).exits(1);
+        assert!(denied.out.contains(cause), "{denied:#?}");
+    }
     let delete = "psub delete $ce-order invoicing --yes";
     cluster.run("shop", delete).exits(0);
 
