@@ -199,8 +199,8 @@ pub enum Failure {
     ProjectionExists(String),
     /// The projection's current state does not allow the change.
     ProjectionRejected(String),
-    /// A limit for projections or queries is reached.
-    ProjectionLimit(String),
+    /// A quota or a fixed limit is reached. The text says which.
+    QuotaExceeded(String),
     /// No index has the order of a select, and its limit is too high to sort without one.
     OrderNeedsIndex,
     /// A projection did not reach the position that the client requires in time.
@@ -349,7 +349,7 @@ impl Failure {
             | Failure::ProjectionNotFound(_)
             | Failure::ProjectionExists(_)
             | Failure::ProjectionRejected(_)
-            | Failure::ProjectionLimit(_)
+            | Failure::QuotaExceeded(_)
             | Failure::OrderNeedsIndex
             | Failure::ProjectionBehind { .. } => false,
         }
@@ -415,7 +415,7 @@ impl Failure {
             | Failure::ProjectionExists(_)
             | Failure::OrderNeedsIndex
             | Failure::ProjectionRejected(_) => "invalid",
-            Failure::MaximumSubscribers(_) | Failure::ProjectionLimit(_) => "overloaded",
+            Failure::MaximumSubscribers(_) | Failure::QuotaExceeded(_) => "overloaded",
             Failure::GroupDropped(_) => "dropped",
             Failure::Broken => "broken",
             Failure::Decided { failure, .. } => failure.label(),
@@ -573,7 +573,7 @@ impl Failure {
             }
             Failure::ProjectionNotFound(name) => format!("Projection '{name}' not found"),
             Failure::ProjectionExists(name) => format!("Projection '{name}' already exists"),
-            Failure::ProjectionRejected(why) | Failure::ProjectionLimit(why) => why.clone(),
+            Failure::ProjectionRejected(why) | Failure::QuotaExceeded(why) => why.clone(),
             Failure::OrderNeedsIndex => select::Rejection::OrderNeedsIndex.to_string(),
             // The Python client compares this text.
             Failure::Broken => "Exception was thrown by handler.".to_owned(),
@@ -610,7 +610,7 @@ impl From<annals_store::SelectError> for Failure {
 
 impl From<annals_core::share::Exhausted> for Failure {
     fn from(exhausted: annals_core::share::Exhausted) -> Self {
-        Failure::ProjectionLimit(exhausted.to_string())
+        Failure::QuotaExceeded(exhausted.to_string())
     }
 }
 
@@ -622,7 +622,7 @@ impl From<select::Rejection> for Failure {
             Rejection::OrderNeedsIndex => Failure::OrderNeedsIndex,
             Rejection::StaleToken => Failure::ProjectionRejected(rejection.to_string()),
             Rejection::SortKeyTooLong | Rejection::RowTooLarge(_) => {
-                Failure::ProjectionLimit(rejection.to_string())
+                Failure::QuotaExceeded(rejection.to_string())
             }
         }
     }

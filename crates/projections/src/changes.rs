@@ -45,7 +45,7 @@ pub async fn check(
     check_length(&definition)?;
     let others = count_other_inline(projections, name);
     if Inline::is_definition(&definition.query) && others >= inline::PROJECTIONS_MAX {
-        return Err(Failure::ProjectionLimit(format!(
+        return Err(Failure::QuotaExceeded(format!(
             "The limit of {others} inline projections is reached."
         )));
     }
@@ -230,7 +230,7 @@ pub async fn apply(
              column in one. An edit keeps the existing states, so use a rebuild instead."
         ))),
         Answer::Runs => Err(still_running()),
-        Answer::TooMany => Err(Failure::ProjectionLimit(format!(
+        Answer::TooMany => Err(Failure::QuotaExceeded(format!(
             "The limit of {PROJECTIONS_MAX} projections is reached."
         ))),
         Answer::ShareExhausted(exhausted) => Err(exhausted.into()),

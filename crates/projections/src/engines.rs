@@ -84,7 +84,7 @@ impl Engines {
     /// Returns a turn to run a query.
     ///
     /// # Errors
-    /// [`Failure::ProjectionLimit`]: the account or the node runs too many queries.
+    /// [`Failure::QuotaExceeded`]: the account or the node runs too many queries.
     pub(crate) fn query_turn(&self, account: Option<&str>) -> Result<EngineTurn, Failure> {
         Ok(self.turn(try_turn(&self.queries, account, "queries")?))
     }
@@ -110,14 +110,14 @@ fn key_of(account: Option<&str>) -> Key {
 /// Takes one unit of a pool if it is free. `what` names the things that are limited, in the plural.
 ///
 /// # Errors
-/// [`Failure::ProjectionLimit`].
+/// [`Failure::QuotaExceeded`].
 pub(crate) fn try_turn(pool: &Pool, account: Option<&str>, what: &str) -> Result<Guard, Failure> {
     pool.try_take(&key_of(account), 1).map_err(|exhausted| {
         let (who, limit) = match exhausted {
             Exhausted::Share(limit) => ("This account", limit),
             Exhausted::Node(limit) => ("This node", limit),
         };
-        Failure::ProjectionLimit(format!(
+        Failure::QuotaExceeded(format!(
             "{who} is already running {limit} {what}. Try again, or use another node."
         ))
     })

@@ -352,7 +352,7 @@ impl Folder {
                 Err(HostError::Unconfined(error)) => return Err(error.into()),
                 Err(error @ HostError::TooLarge) => {
                     // Other scripts may have used the memory, so this one is not faulted.
-                    let failure = Failure::ProjectionLimit(error.to_string());
+                    let failure = Failure::QuotaExceeded(error.to_string());
                     return Err(FoldError::Infrastructure(failure));
                 }
                 Err(error) => {

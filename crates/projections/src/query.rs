@@ -219,7 +219,7 @@ impl LiveQuery {
     fn limit_exceeded(&self, limit: &str) -> Failure {
         let position = self.position();
         let end = self.as_of;
-        Failure::ProjectionLimit(format!(
+        Failure::QuotaExceeded(format!(
             "The query {limit}, at position {position} of {end}. A one-time projection has no such limit."
         ))
     }
@@ -251,7 +251,7 @@ async fn before_last(
         let mut latest = VecDeque::new();
         while feed.position() < end {
             if is_out_of_time(started, throttled + feed.throttled())? {
-                return Err(Failure::ProjectionLimit(
+                return Err(Failure::QuotaExceeded(
                     "The last events were not found in time. Request fewer.".to_owned(),
                 ));
             }

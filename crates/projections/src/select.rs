@@ -105,7 +105,7 @@ impl Select {
     /// must call this before it waits for its client.
     ///
     /// # Errors
-    /// [`Failure::ProjectionLimit`]: the account or the node runs too many long selects.
+    /// [`Failure::QuotaExceeded`]: the account or the node runs too many long selects.
     pub fn become_long(&mut self) -> Result<(), Failure> {
         if self.turn.is_none() {
             let turns = &self.projections.long_selects;

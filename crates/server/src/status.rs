@@ -113,7 +113,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
             _ => ErrorCode::InvalidRequest,
         },
         Failure::InvalidScript(_) => ErrorCode::InvalidScript,
-        Failure::MessageTooLarge(_) | Failure::ProjectionLimit(_) => ErrorCode::LimitExceeded,
+        Failure::MessageTooLarge(_) | Failure::QuotaExceeded(_) => ErrorCode::LimitExceeded,
         Failure::AccessDenied { .. } => ErrorCode::AccessDenied,
         Failure::Unauthenticated => ErrorCode::Unauthenticated,
         Failure::NotLeader { .. } => ErrorCode::NotLeader,

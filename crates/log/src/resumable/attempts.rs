@@ -481,7 +481,7 @@ fn is_about_the_cluster(failure: &Failure) -> bool {
             | Failure::TimedOut(_)
             | Failure::Behind { .. }
             | Failure::ProjectionBehind { .. }
-            | Failure::ProjectionLimit(_)
+            | Failure::QuotaExceeded(_)
             | Failure::ProviderUnavailable(_)
             // Another leader has written.
             | Failure::Conflict(_)

@@ -119,7 +119,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         | Failure::ProjectionExists(_)
         | Failure::ProjectionRejected(_)
         | Failure::ProjectionBehind { .. }
-        | Failure::ProjectionLimit(_)
+        | Failure::QuotaExceeded(_)
         | Failure::OrderNeedsIndex
         | Failure::Broken => (Code::Internal, failure.message(), empty()),
         Failure::Decided { failure, .. } => return entry(failure),

@@ -773,7 +773,7 @@ fn every_kind() -> Vec<Failure> {
         Failure::ProjectionNotFound(text()),
         Failure::ProjectionExists(text()),
         Failure::ProjectionRejected(text()),
-        Failure::ProjectionLimit(text()),
+        Failure::QuotaExceeded(text()),
         Failure::OrderNeedsIndex,
         Failure::ProjectionBehind {
             wanted: position,

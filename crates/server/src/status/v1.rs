@@ -152,7 +152,7 @@ pub(super) fn status(failure: &Failure) -> Status {
         Failure::ProjectionNotFound(_) | Failure::ErasureNotFound(_) => Code::NotFound,
         Failure::ProjectionExists(_) => Code::AlreadyExists,
         Failure::ProjectionRejected(_) | Failure::OrderNeedsIndex => Code::FailedPrecondition,
-        Failure::ProjectionLimit(_) => Code::ResourceExhausted,
+        Failure::QuotaExceeded(_) => Code::ResourceExhausted,
         Failure::Broken => Code::Unknown,
         Failure::Decided { failure, .. } => return status(failure),
     };

@@ -278,7 +278,7 @@ pub(super) fn status(failure: &Failure, recipient: Recipient) -> Status {
         | Failure::ProjectionExists(_)
         | Failure::ProjectionRejected(_)
         | Failure::ProjectionBehind { .. }
-        | Failure::ProjectionLimit(_)
+        | Failure::QuotaExceeded(_)
         | Failure::OrderNeedsIndex
         | Failure::Broken => (Code::Internal, server("SERVER_MALFUNCTION", None)),
         Failure::Decided { failure, .. } => return status(failure, recipient),

@@ -191,7 +191,7 @@ async fn send(
         let sending = replies.send(reply(&query, partitions));
         let Ok(sent) = tokio::time::timeout_at(deadline, sending).await else {
             let message = "The client did not read the response in time.";
-            return Err(Failure::ProjectionLimit(message.to_owned()));
+            return Err(Failure::QuotaExceeded(message.to_owned()));
         };
         if sent.is_err() || bytes < QUERY_REPLY_BYTES {
             return Ok(());

@@ -102,7 +102,7 @@ impl RunningSelect {
             },
             () = replies.closed() => return,
             () = context.stopping.cancelled() => Failure::ShuttingDown,
-            () = tokio::time::sleep(TIME_MAX) => Failure::ProjectionLimit(format!(
+            () = tokio::time::sleep(TIME_MAX) => Failure::QuotaExceeded(format!(
                 "The select takes more than {} s. Read it in pages, or add an index.",
                 TIME_MAX.as_secs()
             )),

@@ -47,7 +47,7 @@ pub(super) fn encoded_len_max(json_bytes: usize) -> usize {
 /// empty object. Numbers become doubles. Blocking for large states.
 ///
 /// # Errors
-/// [`Failure::ProjectionLimit`] if it would exceed [`RESPONSE_BYTES_MAX`]. [`Failure::Broken`] if
+/// [`Failure::QuotaExceeded`] if it would exceed [`RESPONSE_BYTES_MAX`]. [`Failure::Broken`] if
 /// it is not JSON.
 pub(super) fn response_frame(json: Option<&[u8]>) -> Result<Vec<u8>, Failure> {
     let json = json
@@ -69,7 +69,7 @@ pub(super) fn response_frame(json: Option<&[u8]>) -> Result<Vec<u8>, Failure> {
         .and_then(|()| parser.end());
     let mut frame = encoder.out;
     if frame.len() > RESPONSE_BYTES_MAX {
-        return Err(Failure::ProjectionLimit(format!(
+        return Err(Failure::QuotaExceeded(format!(
             "The state takes more than {} MiB in this protocol. Read it as JSON with `annals projection partitions` \
              or over HTTP.",
             RESPONSE_BYTES_MAX >> 20
@@ -294,7 +294,7 @@ mod tests {
         }
         assert!(matches!(
             response_frame(Some(nested(2_000_000).as_bytes())),
-            Err(Failure::ProjectionLimit(_))
+            Err(Failure::QuotaExceeded(_))
         ));
     }
 }
