@@ -247,10 +247,13 @@ impl Leading {
         stored: &mut Definitions,
         change: Change,
     ) -> Result<(), Failure> {
+        // After a reload, `stored` is a stale copy, and its successor would not see the change.
+        if self.stop.is_cancelled() {
+            return Err(Failure::NotReady);
+        }
         if let Err(failure) = journal::save_change(&self.log, caller, stored, change).await {
-            // The append may have committed anyway. A reload disconnects the consumers of all groups,
-            // so it is avoided after the rejections that a caller can provoke.
-            if !matches!(failure, Failure::DiskFull { .. } | Failure::Overloaded) {
+            if requires_reload(&failure) {
+                self.stop.cancel();
                 self.reload.notify_one();
             }
             return Err(failure);
@@ -266,6 +269,12 @@ impl Leading {
         }
         Ok(())
     }
+}
+
+/// True if the log may have a change that this node does not know: the failed one, or one with which it
+/// conflicts. A reload disconnects the consumers of all groups, so no other rejection causes one.
+fn requires_reload(failure: &Failure) -> bool {
+    failure.may_have_applied() || matches!(failure, Failure::Decided { .. })
 }
 
 /// Runs a change of a group to its end, even if its caller cancels the request. Otherwise the log could
@@ -304,5 +313,30 @@ fn start_runners(
 async fn limit_checkpoint_stream(log: &Log, definition: &Definition) {
     if let Err(failure) = journal::limit_checkpoint_stream(log, definition).await {
         tracing::warn!(group = %definition.name, failure = failure.message(), "cannot set the retention of the checkpoint stream; old checkpoints are kept");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_core::{Position, StreamName};
+
+    use super::*;
+
+    #[test]
+    fn no_rejection_that_a_caller_can_provoke_restarts_the_groups() {
+        for rejection in [
+            Failure::Unauthenticated,
+            Failure::Overloaded,
+            Failure::invalid("data", "too long"),
+        ] {
+            assert!(!requires_reload(&rejection), "{rejection:?}");
+        }
+
+        let deleted = Failure::StreamDeleted {
+            stream: StreamName::new("definitions").expect("a name"),
+            tombstoned: true,
+        };
+        assert!(requires_reload(&deleted.decided(Position::START)));
+        assert!(requires_reload(&Failure::TimedOut("no quorum".to_owned())));
     }
 }
