@@ -464,6 +464,10 @@ pub(crate) async fn remove(log: &Log, name: &GroupName) -> Result<(), Failure> {
         return Ok(());
     };
     for stream in [streams.checkpoints, streams.parked] {
+        // A stream that has only metadata could be deleted again and again, each time with an event.
+        if log.store().head(&stream)?.metadata.hides_everything() {
+            continue;
+        }
         let command = Command::Delete {
             stream,
             expected: Expected::Exists,
