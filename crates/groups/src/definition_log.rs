@@ -55,11 +55,11 @@ impl Change {
 
     /// Parses the data of an event.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Change, DecodeError> {
-        let change: Change = annals_json::from_slice(bytes)?;
-        if change.version != VERSION {
-            return Err(DecodeError::Version(change.version));
+        // Another version may have another shape, and must not be taken for a foreign event.
+        match annals_json::field::<u32>(bytes, "version") {
+            Some(version) if version != VERSION => Err(DecodeError::Version(version)),
+            Some(_) | None => Ok(annals_json::from_slice(bytes)?),
         }
-        Ok(change)
     }
 }
 
@@ -225,7 +225,7 @@ mod tests {
     fn other_documents_are_no_changes() {
         assert!(matches!(Change::decode(b"{}"), Err(DecodeError::Json(_))));
         assert!(matches!(
-            Change::decode(br#"{"version":2,"entries":[]}"#),
+            Change::decode(br#"{"version":2,"groups":{}}"#),
             Err(DecodeError::Version(2))
         ));
     }
