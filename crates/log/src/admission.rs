@@ -28,6 +28,7 @@ mod cost;
 mod credentials;
 mod declared;
 mod erasure;
+mod groups;
 mod links;
 mod origin;
 mod permissions;

@@ -7,15 +7,14 @@ use annals_core::access::policies::STREAM as POLICIES;
 use annals_core::access::{Defaults, SETTINGS};
 use annals_core::conventions::STREAM as CONVENTIONS;
 use annals_core::system_streams::metadata_keys::THROUGH;
-use annals_core::system_streams::names::GROUP_DEFINITIONS;
 use annals_core::{
-    Acl, Append, Command, Event, Housekeeping, Metadata, Permission, Revision, StreamName, snapshot,
+    Acl, Append, Command, Event, Housekeeping, Permission, Revision, StreamName, snapshot,
 };
 use annals_reading::verdict;
 
 use super::author::Author;
 use super::wait::Wait;
-use super::{conventions, erasure, policies};
+use super::{conventions, erasure, groups, policies};
 use crate::blocking::blocking;
 use crate::failure::Failure;
 use crate::handle::Log;
@@ -56,7 +55,8 @@ pub(super) async fn check(
                     Acl::check_metadata(event.data())
                         .map_err(|why| Failure::invalid("data", why))?;
                     erasure::check_metadata(stream, event)?;
-                    check_group_retention(stream, event)?;
+                    groups::check_retention(stream, event)?;
+                    groups::check_truncation(log, author, stream, event)?;
                     Box::pin(policies::check_metadata(log, author, stream, event, wait)).await?;
                 }
             }
@@ -70,9 +70,10 @@ pub(super) async fn check(
             for imported in &import.events {
                 check_settings(&imported.stream, &imported.event)?;
                 erasure::check_metadata(&imported.stream, &imported.event)?;
-                check_group_retention(&imported.stream, &imported.event)?;
+                groups::check_retention(&imported.stream, &imported.event)?;
                 if imported.revision == Some(Revision::TOMBSTONE) {
                     policies::check_deletion(&imported.stream)?;
+                    groups::check_deletion(&imported.stream)?;
                 }
                 if imported.stream.as_str() == POLICIES {
                     Box::pin(policies::check_document(&imported.event)).await?;
@@ -101,21 +102,6 @@ fn check_settings(stream: &StreamName, event: &Event) -> Result<(), Failure> {
     }
     Defaults::check(event.data())
         .map_err(|why| Failure::invalid("data", format!("{SETTINGS}: {why}")))
-}
-
-/// Rejects a retention that would hide the definitions of groups that have not changed for a while.
-fn check_group_retention(metastream: &StreamName, event: &Event) -> Result<(), Failure> {
-    if metastream.as_str().strip_prefix("$$") != Some(GROUP_DEFINITIONS) {
-        return Ok(());
-    }
-    let metadata = Metadata::parse(event.data());
-    if metadata.max_count.is_some() || metadata.max_age_seconds.is_some() {
-        let why = format!(
-            "{GROUP_DEFINITIONS} is truncated automatically, and cannot have a maximum count or age"
-        );
-        return Err(Failure::invalid("data", why));
-    }
-    Ok(())
 }
 
 /// Rejects snapshots that could never be used, because they do not state the last revision that they

@@ -12,7 +12,7 @@ use annals_core::system_streams::{StreamKind, SystemStream, Writers};
 use annals_core::{Command, Permission, Principal, Proof, Role, StreamName};
 
 use super::author::{Author, Component};
-use super::{origin, policies};
+use super::{groups, origin, policies};
 use crate::caller::Caller;
 use crate::failure::Failure;
 use crate::handle::Log;
@@ -95,10 +95,12 @@ fn check_caller(log: &Log, caller: &Caller, command: &Command) -> Result<Arc<Pri
         Command::Delete { stream, .. } => {
             check(stream, Permission::Delete)?;
             policies::check_deletion(stream)?;
+            groups::check_deletion(stream)?;
         }
         Command::Tombstone { stream, .. } => {
             check(stream, Permission::Delete)?;
             policies::check_deletion(stream)?;
+            groups::check_deletion(stream)?;
             if SystemStream::of(stream.as_str()).is_some_and(|row| row.kind == StreamKind::Audit) {
                 // Nothing could be audited afterwards, and no account could be changed.
                 return Err(denied_to_all(log, caller, stream, Permission::Delete));

@@ -530,12 +530,15 @@ async fn an_account_has_a_share_of_the_groups_and_their_history_is_truncated() {
     assert!(stored.contains("mailer"), "{stored}");
     assert!(stored.matches(r#""version""#).count() < 50, "{stored}");
 
-    // A retention would lose the groups that do not change.
-    let retention = json(r#"{"$maxCount":1}"#);
-    let set = admin
-        .append("$$$persistentSubscriptionConfig", retention)
-        .await;
-    assert_eq!(set.expect_err("rejected").code(), Code::InvalidArgument);
+    // Hiding any other event would lose the groups that do not change.
+    for metadata in [r#"{"$maxCount":1}"#, r#"{"$tb":121}"#] {
+        let set = admin
+            .append("$$$persistentSubscriptionConfig", json(metadata))
+            .await;
+        assert_eq!(set.expect_err("rejected").code(), Code::InvalidArgument);
+    }
+    let deleted = admin.delete("$persistentSubscriptionConfig").await;
+    assert_eq!(deleted.expect_err("rejected").code(), Code::InvalidArgument);
 
     // Concurrent requests do not exceed the share.
     let share = annals_core::share::Kind::Group.limits().account;
