@@ -84,6 +84,7 @@ pub struct Access {
     local_token: LocalToken,
     awaits_admin: AtomicBool,
     secrets: Secrets,
+    session_starts: sessions::SessionStarts,
     tokens: Tokens,
 }
 
@@ -105,6 +106,7 @@ impl Access {
             ldap: Arc::default(),
             local_token,
             secrets,
+            session_starts: sessions::SessionStarts::new(),
             tokens: Tokens::new(data),
         }
     }

@@ -9,7 +9,8 @@
 //! than of its keys and delegates, or a restore into another cluster.
 //!
 //! Operators need the console most when the log cannot be written. A session that starts then is
-//! kept in the memory of one node, and has a shorter lifetime.
+//! kept in the memory of one node, and has a shorter lifetime. So is a session of an account that has
+//! used its share of [`SessionStarts`]: it cannot fill the disk, and is not locked out either.
 //!
 //! `external_sessions` has the rules for callers without an account.
 
@@ -23,6 +24,8 @@ use annals_core::{
 use annals_log::{
     Author, Caller, Component, Failure, Identity, IdentityKind, Log, SessionId, broken,
 };
+use annals_quota::table::SESSION_STARTS;
+use annals_quota::{Key, Pool};
 use annals_raft::Route;
 use bytes::Bytes;
 use uuid::Uuid;
@@ -44,6 +47,34 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time that a request waits for this node to catch up with the leader.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time for which a sign-in counts against the share of its account.
+const START_WINDOW: Duration = Duration::from_secs(60 * 60);
+
+/// The sessions that this node has written recently. A sign-out frees no share, because each session
+/// leaves stubs in the log.
+pub(crate) struct SessionStarts(Pool);
+
+impl SessionStarts {
+    pub(crate) fn new() -> SessionStarts {
+        SessionStarts(Pool::new(&SESSION_STARTS))
+    }
+
+    /// Counts a sign-in, unless the account has used its share.
+    fn admit(&self, login: &str) -> Result<(), Failure> {
+        let Ok(guard) = self.0.try_take(&Key::account(login), 1) else {
+            return Err(Failure::QuotaExceeded(format!(
+                "Quota exceeded: an account can sign in {} times in an hour.",
+                self.0.size().share
+            )));
+        };
+        tokio::spawn(async move {
+            tokio::time::sleep(START_WINDOW).await;
+            drop(guard);
+        });
+        Ok(())
+    }
+}
 
 impl Access {
     /// Starts a session for a caller whose password was verified. Returns its token.
@@ -172,6 +203,10 @@ impl Access {
         event_type: &'static str,
         data: Bytes,
     ) -> Result<(), Failure> {
+        if let Some(Caller::Known(identity)) = starter {
+            self.session_starts.admit(&identity.name)?;
+        }
+
         let event_id = EventId::new(Uuid::new_v4()).expect("a random id is not nil");
         let event_type = EventType::new(event_type).expect("our own types are valid");
         let event = Event::new(
@@ -261,6 +296,20 @@ mod tests {
     use annals_core::system_streams::{Retention, names};
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_account_has_a_share_of_the_sessions_of_an_hour() {
+        let starts = SessionStarts::new();
+        for _ in 0..starts.0.size().share {
+            starts.admit("eve").expect("within the share");
+        }
+        let rejected = starts.admit("eve");
+        assert!(matches!(rejected, Err(Failure::QuotaExceeded(_))));
+        starts.admit("ann").expect("another share");
+
+        tokio::time::sleep(2 * START_WINDOW).await;
+        starts.admit("eve").expect("the share is free again");
+    }
 
     #[test]
     fn a_session_is_kept_for_longer_than_it_lasts() {

@@ -134,6 +134,15 @@ rows! {
         options: &[],
         then: "UNAVAILABLE `Server Is Too Busy`",
     }
+    SESSION_STARTS {
+        name: "session_starts",
+        bounds: "console sessions that were written to the log in the last hour",
+        unit: Unit::Count,
+        per: "account",
+        size: size(Size::UNLIMITED, 1_000),
+        options: &[],
+        then: "the session is valid on this node only, for an hour. The sign-in of an external identity fails",
+    }
     AUDIT_ENTRIES {
         name: "audit_entries",
         bounds: "audit entries of writes that are not in the log yet",
