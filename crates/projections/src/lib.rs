@@ -47,6 +47,7 @@ mod stats;
 mod step;
 mod supervisor;
 pub mod unreadable;
+mod used_names;
 pub mod waiting;
 
 pub use definition::Definition;

@@ -24,25 +24,21 @@ use std::time::Instant;
 
 use annals_core::access::policies::Privilege;
 use annals_core::access::{DEPLOYERS, OPS, Source, Verdict};
-use annals_core::projection::{ALL, Change, Id, Name, Projection, owner_in};
-use annals_core::{Principal, Revision, StreamName};
+use annals_core::projection::{Change, Id, Name, Projection, owner_in};
+use annals_core::{Principal, Revision};
 use annals_log::{Caller, Failure, blocking, broken};
 use annals_reading::{is_projection_reader, may_read_projection, owns_projection};
-use annals_store::{Direction, PageLimit, Store};
+use annals_store::Store;
 
 use crate::changes::run_as;
 use crate::definition::Definition;
 use crate::handle::Projections;
 use crate::owner::owner;
+use crate::used_names;
 use crate::waiting::named;
 
 /// The name of reads in errors and in the audit trail.
 pub const READ: &str = "projections:read";
-
-const NAMES_PAGE: PageLimit = PageLimit {
-    records: 1_000,
-    bytes: 1024 * 1024,
-};
 
 /// The part of a projection that a caller may see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -406,7 +402,7 @@ pub async fn permit_name(
         let mut others = if principal.is_admin() {
             BTreeSet::new()
         } else {
-            overlapping_in_history(store, &name)?
+            used_names::overlapping(store, &name)?
         };
         for other in registry.iter() {
             if other.name.overlaps(&name) {
@@ -440,23 +436,6 @@ pub async fn permit_name(
         Ok(())
     })
     .await
-}
-
-/// Returns the names of all projections ever created that overlap with this one. Blocking.
-fn overlapping_in_history(store: &Store, name: &Name) -> Result<BTreeSet<Name>, Failure> {
-    let list = store.view(&StreamName::new(ALL)?, store.now())?;
-    let mut names = BTreeSet::new();
-    let mut next = Some(list.first_visible);
-    while let Some(from) = next {
-        let page = store.read_stream(&list, from, Direction::Forward, NAMES_PAGE)?;
-        let created = page
-            .records
-            .iter()
-            .filter_map(|record| Name::new(str::from_utf8(record.data_slice()).ok()?).ok());
-        names.extend(created.filter(|other| other.overlaps(name)));
-        next = page.next;
-    }
-    Ok(names)
 }
 
 /// Returns the login name in the last definition under this name, if there is one. Blocking.
