@@ -7,6 +7,7 @@
 use std::time::SystemTime;
 
 use annals_core::group::{GroupName, Origin};
+use annals_core::metadata::with_truncate_before;
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision, State,
     StreamName, rfc3339,
@@ -440,7 +441,8 @@ async fn truncate(log: &Log, stream: StreamName, before: u64) -> Result<(), Fail
             return Ok(());
         }
 
-        let metadata = with_truncation(current.as_ref().map(Record::data_slice), before);
+        let kept = current.as_ref().map_or(&b"{}"[..], Record::data_slice);
+        let metadata = with_truncate_before(kept, Revision::saturating(before)).to_vec();
         let event = json(new_id(), METADATA_TYPE, &serde_json::Value::Null, metadata)?;
         let expected = revision.map_or(Expected::NoStream, Expected::Exactly);
         match append(log, stream.metastream(), expected, event).await {
@@ -448,14 +450,6 @@ async fn truncate(log: &Log, stream: StreamName, before: u64) -> Result<(), Fail
             result => return result.map(|_| ()),
         }
     }
-}
-
-/// Returns the metadata of a stream with `$tb` set to `before`.
-fn with_truncation(metadata: Option<&[u8]>, before: u64) -> Vec<u8> {
-    let parsed = metadata.and_then(|json| annals_json::from_slice(json).ok());
-    let mut keys: serde_json::Map<String, serde_json::Value> = parsed.unwrap_or_default();
-    keys.insert("$tb".to_owned(), before.into());
-    serde_json::Value::Object(keys).to_string().into_bytes()
 }
 
 /// Deletes the streams that a group has written. Idempotent.
@@ -493,13 +487,6 @@ mod tests {
             assert_eq!(parse_place(is_all, "x"), None);
         }
         assert_eq!(written(true, 5), "C:5/P:5");
-    }
-
-    #[test]
-    fn a_truncation_keeps_the_acl() {
-        let truncated = with_truncation(Some(&br#"{"$acl":{"$r":"ann"},"$tb":3}"#[..]), 7);
-        assert_eq!(truncated, br#"{"$acl":{"$r":"ann"},"$tb":7}"#);
-        assert_eq!(with_truncation(None, 7), br#"{"$tb":7}"#);
     }
 
     #[test]
