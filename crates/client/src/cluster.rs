@@ -173,7 +173,8 @@ impl Cluster {
         Ok(reply.version)
     }
 
-    /// Returns the chain hash of the connected node, up to a position or to its last event.
+    /// Returns the chain hash of the connected node, up to a position or to its last event. Requires
+    /// operator permissions.
     ///
     /// # Errors
     /// The node has not reached that position.
@@ -188,8 +189,7 @@ impl Cluster {
         .await
     }
 
-    /// Like [`Cluster::hash`], but also hashes all projection states. Requires operator
-    /// permissions.
+    /// Like [`Cluster::hash`], but also hashes all projection states.
     ///
     /// # Errors
     /// The node has not reached that position.

@@ -78,7 +78,7 @@ def test_83_a_projection_is_read_only_with_a_grant(p, url):
                     read()
             assert all(is_denied(account.url, "projection", command, p.name) for command in commands)
             assert p.name not in names(reader)
-            assert p.name not in succeeds(account.url, "cluster", "hash", "-o", "json")
+            assert is_denied(account.url, "cluster", "hash")
 
         assert_closed()
         with denied():

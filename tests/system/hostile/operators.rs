@@ -37,12 +37,13 @@ pub(crate) const SHAPES: &[Shape] = &[
 const UNAUTHENTICATED: &str = "16";
 
 /// Methods that only an operator may call.
-const OPERATORS: [&str; 46] = [
+const OPERATORS: [&str; 47] = [
     "annals.v1.Cluster/AddNode",
     "annals.v1.Cluster/Promote",
     "annals.v1.Cluster/Remove",
     "annals.v1.Cluster/TransferLeader",
     "annals.v1.Cluster/RaiseClusterVersion",
+    "annals.v1.Cluster/Hash",
     "annals.v1.Cluster/StartScavenge",
     "annals.v1.Cluster/StopScavenge",
     "annals.v1.Maintenance/Drain",
@@ -87,9 +88,8 @@ const OPERATORS: [&str; 46] = [
 ];
 
 /// Methods that others may call too.
-const OTHERS: [&str; 18] = [
+const OTHERS: [&str; 17] = [
     "annals.v1.Cluster/Status",
-    "annals.v1.Cluster/Hash",
     "annals.v1.Cluster/ScavengeStatus",
     "annals.v1.Cluster/ListStreams",
     "annals.v1.Maintenance/Info",

@@ -10,7 +10,7 @@ use annals_core::head::State;
 use annals_core::scavenge::Phase;
 use annals_core::{Head, Position, Scavenge, StreamName, Timestamp};
 use annals_log::audit::Decision;
-use annals_log::{Caller, Failure};
+use annals_log::{Caller, Failure, blocking};
 use annals_proto::annals::v1::cluster_server::{Cluster, ClusterServer};
 use annals_proto::annals::v1::{
     AddNodeRequest, Disk, HashReply, HashRequest, ListStreamsReply, ListStreamsRequest,
@@ -187,21 +187,14 @@ impl Cluster for Service {
     }
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashReply>, Status> {
-        let caller = self.known(&request, "node:hash").await?;
-        let is_operator = self.context.log.is_operator(&caller).unwrap_or(false);
+        // A hash depends on events that the caller may not read, and takes up to a thousand of them to compute.
+        self.operator(&request, "node:hash").await?;
         let store = self.context.log.store().clone();
         let views = request.get_ref().views;
-        if views {
-            self.operator(&request, "node:hashViews").await?;
-        }
-        // Only operators may see the names and the progress of all projections.
-        let projections = if is_operator {
-            blocking(move || digests(&store, views))
-                .await?
-                .map_err(|error| broken(&error))?
-        } else {
-            Vec::new()
-        };
+        let projections = blocking(move || digests(&store, views))
+            .await
+            .map_err(|error| broken(&error))?;
+
         let store = self.context.log.store().clone();
         let at = match request.into_inner().position {
             0 => store.tail(),
@@ -209,7 +202,7 @@ impl Cluster for Service {
         };
         let tail = store.tail();
         let hash = blocking(move || store.chain(at))
-            .await?
+            .await
             .map_err(|error| broken(&error))?;
         match hash {
             Some(hash) => Ok(Response::new(HashReply {
@@ -478,14 +471,6 @@ pub(super) fn rejected(error: &AdminError) -> Status {
 fn broken(error: &annals_store::Error) -> Status {
     tracing::error!(%error, "a read of the store failed");
     Status::internal("this node cannot read its store; see its log")
-}
-
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, Status> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|_| Status::unavailable("this node is stopping"))
 }
 
 /// Returns the digest of each generation of all projections and, if `with_views`, the hash of its
