@@ -280,7 +280,7 @@ rows! {
     }
     SEARCH_STEPS {
         name: "search_steps",
-        bounds: "concurrent steps of searches without an index",
+        bounds: "concurrent steps of searches without an index, and of listings of streams",
         unit: Unit::Count,
         per: "account",
         size: size(2, 1),

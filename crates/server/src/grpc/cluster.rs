@@ -19,17 +19,17 @@ use annals_proto::annals::v1::{
     StatusReply, StatusRequest, StopScavengeRequest, TransferLeaderRequest, list_streams_reply,
     node, scavenge_reply,
 };
+use annals_quota::{Key, Pool};
 use annals_raft::{AdminError, AdminRequest, Member, Role};
 use annals_reading::ReadScope;
 use annals_store::{Store, ViewError};
-use futures::Stream;
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use futures::{Stream, stream};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
 use crate::consistency::reject_v1;
 use crate::context::Context;
+use crate::limits::pools::key_of;
 use crate::{consistency, scavenge, version};
 
 /// The longest time that a change of the membership may take: adding a learner, replicating a
@@ -270,11 +270,16 @@ impl Cluster for Service {
             0 => LIST_DEFAULT,
             limit => limit.min(LIST_MAX),
         };
-        let store = self.context.log.store().clone();
-        // One page may wait for the client while the next one is read.
-        let (pages, receiver) = mpsc::channel(1);
-        tokio::task::spawn_blocking(move || list(&store, &scope, request, limit, &pages));
-        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+        let listing = Listing {
+            store: self.context.log.store().clone(),
+            scope,
+            turns: self.context.pools.search_steps.clone(),
+            key: key_of(&caller),
+            request,
+            left: limit,
+        };
+        let pages = stream::try_unfold(listing, Listing::next_page);
+        Ok(Response::new(Box::pin(pages)))
     }
 }
 
@@ -357,47 +362,59 @@ impl Service {
     }
 }
 
-/// Sends the listing page by page, as long as the client reads it. Contains only streams that the
-/// caller may read.
-fn list(
-    store: &Store,
-    scope: &ReadScope,
+/// A listing of the streams that the caller may read. A page is read when the client is ready for it, so a
+/// client that does not read holds no thread.
+struct Listing {
+    store: Store,
+    scope: ReadScope,
+    turns: Pool,
+    key: Key,
+    /// Its `after` is the last name that was examined.
     request: ListStreamsRequest,
-    limit: usize,
-    pages: &mpsc::Sender<Result<ListStreamsReply, Status>>,
-) {
-    let mut after = request.after;
-    let mut left = limit;
-    while left > 0 {
-        let wanted = left.min(LIST_PAGE);
-        let page = match store.list_streams(&request.prefix, &after, wanted, request.system) {
-            Ok(page) => page,
-            Err(error) => {
-                let _ = pages.blocking_send(Err(broken(&error)));
-                return;
-            }
-        };
-        if let Some((last, _)) = page.last() {
-            after = last.as_str().to_owned();
+    /// The number of names that may still be examined.
+    left: usize,
+}
+
+impl Listing {
+    /// Returns the next page and the rest of the listing, or `None` at its end.
+    async fn next_page(mut self) -> Result<Option<(ListStreamsReply, Listing)>, Status> {
+        if self.left == 0 {
+            return Ok(None);
         }
+        let turn = self.turns.take(&self.key, 1).await;
+        let read = blocking(move || {
+            let _turn = turn;
+            let page = self.read_page();
+            page.map(|page| (page, self))
+        });
+        read.await.map(Some).map_err(|error| broken(&error))
+    }
+
+    /// Reads one page, and advances past it. Blocking.
+    fn read_page(&mut self) -> Result<ListStreamsReply, annals_store::Error> {
+        let request = &mut self.request;
+        let wanted = self.left.min(LIST_PAGE);
+        let page =
+            self.store
+                .list_streams(&request.prefix, &request.after, wanted, request.system)?;
 
         // Streams that the caller may not read are omitted, but count towards the limit.
-        let listed = page.len();
+        if let Some((last, _)) = page.last() {
+            request.after = last.as_str().to_owned();
+        }
+        self.left = if page.len() < wanted {
+            0
+        } else {
+            self.left - wanted
+        };
         let is_readable = |(name, _): &(StreamName, Head)| {
-            scope
-                .includes(store, name)
+            self.scope
+                .includes(&self.store, name)
                 .map_err(Failure::from)
                 .unwrap_or(false)
         };
         let streams = page.into_iter().filter(is_readable).map(listing).collect();
-        if pages
-            .blocking_send(Ok(ListStreamsReply { streams }))
-            .is_err()
-            || listed < wanted
-        {
-            return;
-        }
-        left -= listed;
+        Ok(ListStreamsReply { streams })
     }
 }
 

@@ -1,5 +1,8 @@
 //! Readers that stall for a while and then resume.
 
+use annals_proto::annals::v1::cluster_client::ClusterClient;
+use annals_proto::annals::v1::events_client::EventsClient;
+use annals_proto::annals::v1::{AppendRequest, ListStreamsRequest, NewEvent};
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::streams as s;
 use bytes::Bytes;
@@ -177,4 +180,56 @@ async fn a_partly_sent_event_is_completed_after_truncation() {
         assert_eq!(revisions(&rest(reader).await), [0, 1]);
     }
     node.stop.cancel();
+}
+
+/// The node has 512 blocking threads, and needs one to apply an append.
+#[tokio::test]
+async fn listings_that_are_not_read_hold_no_thread() {
+    let (node, channel) = serving().await;
+    for batch in 0..4 {
+        let new_event = |number| NewEvent {
+            id: uuid::Uuid::new_v4().to_string(),
+            stream: format!("listed-with-a-name-{batch}-{number}"),
+            r#type: "T".to_owned(),
+            ..NewEvent::default()
+        };
+        let request = AppendRequest {
+            events: (0..1_000).map(new_event).collect(),
+            ..AppendRequest::default()
+        };
+        let mut client = EventsClient::new(channel.clone());
+        client.append(request).await.expect("appended");
+    }
+
+    // Start more listings than there are threads, over connections that receive next to nothing.
+    let request = ListStreamsRequest {
+        prefix: "listed-".to_owned(),
+        limit: 10_000,
+        ..ListStreamsRequest::default()
+    };
+    let endpoint: Endpoint = format!("http://{}", node.address)
+        .parse()
+        .expect("an address");
+    let endpoint = endpoint.initial_stream_window_size(1);
+    let mut unread = Vec::new();
+    for _ in 0..3 {
+        let mut client = ClusterClient::new(endpoint.connect().await.expect("it listens"));
+        for _ in 0..180 {
+            let listing = client.list_streams(request.clone()).await;
+            unread.push(listing.expect("it starts"));
+        }
+    }
+
+    // An append of this size is not applied inline.
+    must_append(&channel, "during-listings", &[sized(100_000)]).await;
+
+    // A client that reads gets every page.
+    drop(unread);
+    let listing = ClusterClient::new(channel).list_streams(request).await;
+    let mut pages = listing.expect("it starts").into_inner();
+    let mut listed = 0;
+    while let Some(page) = pages.message().await.expect("a page") {
+        listed += page.streams.len();
+    }
+    assert_eq!(listed, 4_000);
 }
