@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_log::Failure;
 use annals_proto::event_store::client::monitoring::monitoring_server::{
     Monitoring, MonitoringServer,
 };
@@ -15,6 +16,7 @@ use tonic::{Request, Response, Status};
 
 use crate::consistency::reject_v1;
 use crate::context::Context;
+use crate::limits::Seat;
 use crate::statistics::statistics;
 
 /// The bounds for the period that a client requests. Numbers do not change faster, and a client
@@ -31,6 +33,17 @@ pub(crate) struct Service {
     context: Arc<Context>,
 }
 
+impl Service {
+    /// Counts a call as a subscription, because it stays open and causes work in every period.
+    async fn seat(&self, request: &Request<StatsReq>) -> Result<Seat, Failure> {
+        let context = &self.context;
+        let caller = context.known(request, "node:statistics").await?;
+        let quota = context.quota(&caller, request.extensions());
+        let seat = context.seat(quota.as_ref())?;
+        context.consumer_seat(seat, &caller)
+    }
+}
+
 #[tonic::async_trait]
 impl Monitoring for Service {
     type StatsStream = BoxStream<'static, Result<StatsResp, Status>>;
@@ -41,14 +54,14 @@ impl Monitoring for Service {
         &self,
         request: Request<StatsReq>,
     ) -> Result<Response<Self::StatsStream>, Status> {
-        let caller = self.context.known(&request, "node:statistics").await;
-        caller.map_err(|failure| reject_v1(&self.context, &failure))?;
+        let seat = self.seat(&request).await;
+        let seat = seat.map_err(|failure| reject_v1(&self.context, &failure))?;
         let requested = Duration::from_millis(request.into_inner().refresh_time_period_in_ms);
         let mut period = interval(requested.clamp(PERIOD_MIN, PERIOD_MAX));
         // A slow client gets current numbers, not the ones that it missed.
         period.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Ok(Response::new(
-            stats_stream(self.context.clone(), period).boxed(),
+            stats_stream(self.context.clone(), period, seat).boxed(),
         ))
     }
 }
@@ -58,15 +71,16 @@ impl Monitoring for Service {
 fn stats_stream(
     context: Arc<Context>,
     period: Interval,
+    seat: Seat,
 ) -> impl futures::Stream<Item = Result<StatsResp, Status>> + Send {
     let leaving = context.leaving.token();
-    stream::unfold(Some((context, period, leaving)), |state| async move {
-        let (context, mut period, leaving) = state?;
+    stream::unfold(Some((context, period, leaving, seat)), |state| async move {
+        let (context, mut period, leaving, seat) = state?;
         tokio::select! {
             () = leaving.cancelled() => Some((Err(reject_v1(&context, &context.leaving.failure())), None)),
             _ = period.tick() => {
                 let stats = statistics(&context).into_iter().map(|(name, value)| (name, text(value))).collect();
-                Some((Ok(StatsResp { stats }), Some((context, period, leaving))))
+                Some((Ok(StatsResp { stats }), Some((context, period, leaving, seat))))
             }
         }
     })

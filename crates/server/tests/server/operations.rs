@@ -373,6 +373,24 @@ async fn a_scavenge_can_be_stopped_and_runs_once_at_a_time() {
 }
 
 #[tokio::test]
+async fn a_call_for_statistics_counts_as_a_subscription() {
+    let node = node(|config| {
+        config.subscriptions_max = 1;
+        config.subscriptions_per_caller_max = 1;
+    })
+    .await;
+    let mut client = MonitoringClient::new(node.channel.clone());
+    let first = client.stats(StatsReq::default()).await.expect("it starts");
+    let second = client.stats(StatsReq::default()).await;
+    assert_eq!(
+        second.expect_err("rejected").code(),
+        Code::ResourceExhausted
+    );
+    drop(first);
+    node.end().await;
+}
+
+#[tokio::test]
 async fn statistics_are_sent_every_period() {
     let node = node(|_| {}).await;
     let request = StatsReq {
