@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use annals_client::{Cluster, Settings};
+use annals_client::{Cluster, Error, Settings};
 use annals_proto::annals::v1::ProjectionDigest;
 use futures::future::join_all;
 use schemars::JsonSchema;
@@ -95,10 +95,14 @@ pub(super) async fn run(
         } else {
             member.hash(Some(position)).await
         };
-        if let Err(error) = &reply {
-            eprintln!("warning: node {} at {}: {error}", peer.id, peer.address);
-        }
-        let reply = reply.ok();
+        let reply = match reply {
+            Ok(reply) => Some(reply),
+            Err(error @ Error::AccessDenied(_)) => return Err(error.into()),
+            Err(error) => {
+                eprintln!("warning: node {} at {}: {error}", peer.id, peer.address);
+                None
+            }
+        };
         hashes.push(reply.as_ref().map(|reply| reply.hash.clone()));
         projections.extend(reply.into_iter().flat_map(|reply| reply.projections));
     }
