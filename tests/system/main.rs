@@ -6,6 +6,7 @@
 mod support;
 
 mod access;
+mod amplification;
 mod backup;
 mod backup_s3;
 mod bench;
