@@ -11,6 +11,7 @@ mod machine;
 mod names;
 mod owners;
 mod providers;
+mod scavenges;
 mod work;
 
 use std::path::PathBuf;

@@ -317,6 +317,7 @@ impl Service {
             node,
             file_bytes,
             to_give_back,
+            is_scheduled: self.context.config.scavenge_schedule.is_some(),
             ..ScavengeReply::default()
         };
         let Some(scavenge) = scavenge else {

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 use super::clocks::{self, Clock};
 use super::machine::gib;
-use super::{Check, Finding, certificates, erasures, names, owners, providers, work};
+use super::{Check, Finding, certificates, erasures, names, owners, providers, scavenges, work};
 use crate::commands::{host, member};
 use crate::duration;
 
@@ -119,6 +119,7 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
         findings.push(connectors(&all));
     }
     findings.extend(erasures::check(&client).await);
+    findings.extend(scavenges::check(&client).await);
     findings.extend(work::check(&client).await);
     findings.extend(providers::check(&clients).await);
     match client.groups().list(None).await {
