@@ -45,6 +45,9 @@ pub(crate) fn of(error: &anyhow::Error) -> Option<ErrorCode> {
         if let Some(annals_backup::Error::Format { .. }) = cause.downcast_ref() {
             return Some(ErrorCode::UnknownFormat);
         }
+        if let Some(annals_backup::Error::Cluster(error)) = cause.downcast_ref() {
+            return error.code();
+        }
         if let Some(annals_server::verify::VerifyError::Format(_)) = cause.downcast_ref() {
             return Some(ErrorCode::UnknownFormat);
         }

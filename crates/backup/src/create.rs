@@ -12,7 +12,7 @@
 //! backup ends. So that position is fixed only once they are complete. A backup that is resumed
 //! takes them again.
 
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use annals_client::Client;
 use annals_core::{Position, Timestamp, rfc3339};
@@ -94,6 +94,7 @@ pub async fn create(
     delays.next();
     let end = loop {
         let before = writer.builder.reached().position;
+        let started = Instant::now();
         let error = match writer
             .take(client, options, resumed_bytes, &mut on_progress)
             .await
@@ -107,7 +108,8 @@ pub async fn create(
             delays = BACKOFF.build();
         }
         failures += 1;
-        if failures >= ATTEMPTS {
+        let has_begun = writer.manifest.started_at.is_some();
+        if failures >= ATTEMPTS || (!has_begun && client.has_waited_for_leader(started)) {
             return Err(error.into());
         }
         client.backups().disconnect().await;

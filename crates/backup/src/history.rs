@@ -2,7 +2,7 @@
 //! from Annals as from any server that speaks it.
 
 use std::collections::{HashMap, HashSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use annals_client::{
     Client, Cursor, Direction, Filter, Item, ReadOptions, Reading, Recorded, Source,
@@ -122,6 +122,8 @@ pub struct Reader {
     after: Option<u64>,
     reading: Option<Reading>,
     failures: u32,
+    /// True once an event was received.
+    has_begun: bool,
 }
 
 impl Reader {
@@ -134,6 +136,7 @@ impl Reader {
             after,
             reading: None,
             failures: 0,
+            has_begun: false,
         }
     }
 
@@ -143,6 +146,7 @@ impl Reader {
     /// The server rejects, or cannot be reached for some seconds.
     pub async fn next(&mut self) -> Result<Option<Recorded>, Error> {
         loop {
+            let started = Instant::now();
             let error = match self.step().await {
                 Ok(Some(event)) if self.after.is_some_and(|after| event.position <= after) => {
                     continue;
@@ -150,6 +154,7 @@ impl Reader {
                 Ok(Some(event)) => {
                     self.after = Some(event.position);
                     self.failures = 0;
+                    self.has_begun = true;
                     // The conventions may be set after the read has started.
                     if let Some(set) = conventions_in(&event.stream, &event.data) {
                         self.conventions = set;
@@ -164,7 +169,9 @@ impl Reader {
             };
             self.reading = None;
             self.failures += 1;
-            if !self.client.can_resume_after(&error) || self.failures >= ATTEMPTS {
+            let is_exhausted = self.failures >= ATTEMPTS
+                || (!self.has_begun && self.client.has_waited_for_leader(started));
+            if !self.client.can_resume_after(&error) || is_exhausted {
                 return Err(error.into());
             }
             tokio::time::sleep(PAUSE * self.failures).await;

@@ -434,6 +434,13 @@ impl Client {
         error.is_retryable() || (error.is_about_credentials() && self.can_renew_credentials())
     }
 
+    /// Returns true if an attempt that began at `started` has waited for a leader for as long as
+    /// [`Settings::leader_wait`] allows. A transfer that has not begun by then should fail, and not be resumed.
+    pub fn has_waited_for_leader(&self, started: Instant) -> bool {
+        let wait = self.settings().leader_wait;
+        !wait.is_zero() && started.elapsed() >= wait
+    }
+
     /// The diagnostic log of the connected node. Annals only.
     pub fn logs(&self) -> Logs {
         Logs::new(self.clone())

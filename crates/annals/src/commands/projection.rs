@@ -288,7 +288,9 @@ async fn stop_and_delete(
     let Err(error) = delete(projections, name, emitted_streams).await else {
         return Ok(());
     };
-    if matches!(error, Error::AccessDenied(_)) || !projections.info(name).await?.is_running() {
+    let is_final =
+        matches!(error, Error::AccessDenied(_)) || error.kind() == annals_client::Kind::Unavailable;
+    if is_final || !projections.info(name).await?.is_running() {
         return Err(error);
     }
     projections.disable(name).await?;

@@ -166,14 +166,15 @@ pub(super) async fn run(
     if received.is_empty() {
         return Err(Failure::new(
             Code::Unavailable,
-            anyhow::anyhow!("no node returned its hash"),
+            anyhow::anyhow!("no node returned its hash; start them, and run the command again"),
         ));
     }
     if !is_comparison {
         return Err(Failure::new(
             Code::Unavailable,
             anyhow::anyhow!(
-                "nothing was compared: only one of {} nodes returned its hash",
+                "nothing was compared: only one of {} nodes returned its hash; start the others, and run \
+                 the command again",
                 peers.len()
             ),
         ));
