@@ -1,0 +1,222 @@
+"""The rows of the matrix: every command of `annals`, with its arguments and what may keep it from working.
+
+The cells of a list run in order, and the lists run concurrently. In the arguments, {s} is a name that is unique
+to the state, {dir} is a directory with the files from `FILES`, {id} is a UUID, and other names are set by `remember`.
+"""
+
+import dataclasses
+import json
+
+FULL = "disk nearly full"
+OVERLOAD = "overload"
+CLOCK = "wrong clock"
+DOWN = "one node down"
+NO_QUORUM = "no quorum"
+STATES = [FULL, OVERLOAD, CLOCK, DOWN, NO_QUORUM]
+
+PASSWORD = "a password for the matrix"
+
+
+@dataclasses.dataclass
+class Row:
+    """A command line. With a quorum, it must succeed in every state that `may_fail` does not name."""
+
+    line: str
+    may_fail: tuple = ()
+    # True if later rows need its result. Without a quorum, it also runs before the quorum is lost.
+    creates: bool = False
+    stdin: str = ""
+    # The login and the password, if they are not the administrator's.
+    login: str = ""
+    # A name for later rows, and a regular expression that finds its value in the output.
+    remember: tuple = ()
+    # The exit codes that count as success.
+    codes: tuple = (0,)
+
+
+NOT_FOUND = (0, 3)
+UNHEALTHY = (0, 6)
+APPENDS = (FULL, OVERLOAD)
+ID = r"[0-9a-f]{8}-[0-9a-f-]{27}"
+
+# Each has two events before the state begins.
+STREAMS = ["read", "deleted", "ended", "erased", "redacted", "truncated"]
+
+FILES = {
+    "script.js": 'fromStream("{s}-read").when({{ $init: () => ({{ n: 0 }}), $any: (s) => {{ s.n++; }} }});',
+    "provider.toml": 'name = "{s}"\n[oidc]\nissuer = "https://127.0.0.1:1/{s}"\naudience = "annals"\n'
+    '[groups]\nstaff = ["staff"]\n',
+    "connector.toml": 'name = "{s}"\n[source]\ncategories = ["none"]\nfrom = "start"\n'
+    '[target]\nkind = "files"\npath = "{dir}/sink"\nformat = "ndjson"\n',
+    "import.ndjson": '{{"stream": "{s}-imported", "id": "{id}", "type": "T", "data": {{}}}}\n',
+    "policy.json": json.dumps({"streamPolicies": {}, "streamRules": []}).replace("{", "{{").replace("}", "}}"),
+}
+
+CONCURRENT = [
+    [
+        Row("stream append {s}-new --type T --data {{}}", APPENDS),
+        Row("stream read {s}-read"),
+        Row("stream tail {s}-read --from start --limit 1"),
+        Row("stream diff {s}-read --at 1"),
+        Row("stream ls"),
+        Row("stream info {s}-read"),
+        Row("all read --limit 1"),
+        Row("all tail --from start --limit 1"),
+        Row("log locate 1"),
+        Row("export --stream {s}-read"),
+        Row("import --file {dir}/import.ndjson --allow-new-times", (FULL,)),
+    ],
+    [
+        Row("""stream meta set {s}-truncated {{"$tb":1,"$acl":{{"$r":"admin"}}}} --yes"""),
+        Row("stream meta get {s}-truncated"),
+        Row("stream delete {s}-deleted --yes"),
+        Row("stream tombstone {s}-ended --yes"),
+        Row("conventions show"),
+        Row("conventions set --category-separator -", (FULL,)),
+        Row("policy apply {dir}/policy.json", creates=True),
+        Row("policy show"),
+        Row("auth check admin read {s}-read"),
+        Row("policy clear --yes"),
+    ],
+    [
+        Row("hold place {s} --stream {s}-read --reason test", creates=True),
+        Row("hold ls"),
+        Row("hold lift {s} --yes"),
+        Row("event redact {s}-redacted@0 --reason test --yes -o json", creates=True, remember=("erasure", ID)),
+        Row("stream erase {s}-erased --reason test --yes"),
+        Row("erasure status {erasure}", codes=(0, 5)),  # 5: it is pending.
+        Row("erasure ls"),
+        Row("erasure retry {erasure} --yes", tuple(STATES)),  # The erasure may still run.
+    ],
+    [
+        Row("user create {s} --group staff --password-stdin", creates=True, stdin=PASSWORD),
+        Row("user key create {s} -o json", creates=True, remember=("key", r'"id":"(\w+)"')),
+        Row("user key ls {s}"),
+        Row("whoami", login="{s}:" + PASSWORD),
+        Row("user key revoke {s} {key}", login="{s}:" + PASSWORD),
+        Row("user password {s} --password-stdin", stdin=PASSWORD + "!"),
+        Row("user update {s} --no-groups"),
+        Row("user delegates {s} staff"),
+        Row("user disable {s}"),
+        Row("user enable {s}"),
+        Row("user show {s}"),
+        Row("user ls"),
+        Row("user delete {s} --yes"),
+    ],
+    [
+        Row("provider apply {dir}/provider.toml", creates=True),
+        Row("provider ls"),
+        Row("provider show {s}"),
+        Row("user revoke {s}:ann"),
+        Row("provider delete {s} --yes"),
+    ],
+    [
+        Row("psub create {s}-read g --from start", creates=True),
+        Row("psub ls"),
+        Row("psub info {s}-read g"),
+        Row("psub consume {s}-read g --limit 1"),
+        Row("psub consumers {s}-read g --set admin"),
+        Row("psub parked {s}-read g"),
+        Row("psub replay {s}-read g"),
+        Row("psub drop-parked {s}-read g --yes"),
+        Row("work cancel group {s}-read::g"),
+        Row("work ls"),
+        Row("work retry group {s}-read::g"),
+        Row("psub delete {s}-read g --yes"),
+    ],
+    [
+        Row("projection test {dir}/script.js --stream {s}-read"),
+        Row("projection query --file {dir}/script.js"),
+        Row("projection create {s} --file {dir}/script.js", creates=True),
+        Row("projection ls"),
+        Row("projection show {s}"),
+        Row("projection state {s}", codes=NOT_FOUND),
+        Row("projection result {s}", codes=NOT_FOUND),
+        Row("projection partitions {s}"),
+        Row("projection find {s}"),
+        Row("projection failed {s}"),
+        Row("projection retry {s}", codes=NOT_FOUND),
+        Row("projection skip {s} --yes", codes=NOT_FOUND),
+        Row("projection versions {s}"),
+        Row("projection grant {s} staff"),
+        Row("projection revoke {s} staff"),
+        Row("projection disable {s}"),
+        Row("projection enable {s}"),
+        Row("projection edit {s} --file {dir}/script.js"),
+        Row("projection reset {s} --yes"),
+        Row("projection rebuild {s} --no-wait"),
+        Row("projection delete {s} --yes"),
+    ],
+    [
+        Row("connector try {dir}/connector.toml"),
+        Row("connector apply {dir}/connector.toml --no-check", creates=True),
+        Row("connector ls"),
+        Row("connector status {s}", codes=UNHEALTHY),
+        Row("connector pause {s}"),
+        Row("connector resume {s}"),
+        Row("connector reset {s} --to start --yes"),
+        Row("connector parked {s}"),
+        Row("connector replay {s}"),
+        Row("connector skip {s} --event 0@{s}-read --yes"),
+        Row("connector drop {s} --yes"),
+        Row("connector delete {s} --yes"),
+    ],
+    [
+        Row("scavenge start", creates=True),
+        Row("scavenge status"),
+        Row("scavenge stop", codes=NOT_FOUND),
+        Row("backup create --to {dir}/backups --rate 0"),
+        Row("backup forget 00000000-0000-0000-0000-000000000001 --yes", codes=NOT_FOUND),
+    ],
+    [
+        Row("cluster status", codes=UNHEALTHY),
+        Row("cluster hash", (DOWN,)),
+        Row("cluster raise", (DOWN,)),
+        Row("node check", codes=UNHEALTHY),
+        Row("node info"),
+        Row("node log-level"),
+        Row("node logs --last 1"),
+        Row("doctor", codes=UNHEALTHY),
+    ],
+]
+
+# These change the members or the leader, so they run after the others. {spare} is an empty node.
+LAST = [
+    Row("cluster scale 3 --yes --no-wait --timeout 2s", (DOWN,)),
+    Row("cluster add {spare}"),
+    Row("cluster promote {spare}", (OVERLOAD, DOWN)),
+    Row("cluster replace {spare} --with 127.0.0.1:1 --timeout 1s --yes", tuple(STATES)),  # No node is there.
+    Row("cluster remove {spare} --yes"),
+    Row("cluster forget --all --yes"),
+    Row("node drain --timeout 5s", (OVERLOAD, DOWN)),
+    Row("node resume"),
+    Row("cluster transfer-leader"),
+]
+
+# The commands that an operator does not send to a running cluster, by reason.
+EXEMPT = {
+    "uses only this machine": [
+        "new",
+        "certs",
+        "verify",
+        "explain",
+        "completion",
+        "version",
+        "config explain",
+        "config limits",
+        "metrics list",
+        "context add",
+        "context ls",
+        "context select",
+        "context rm",
+        "user key generate",
+        "node recover",
+        "backup ls",
+        "backup verify",
+        "backup restore",
+    ],
+    "talks to an identity provider": ["login", "logout", "token"],
+    "talks to annals-sql, which only reads": ["sql"],
+    "runs until it is stopped": ["serve", "dev", "connector run"],
+    "generates load": ["bench append", "bench read", "bench subscribe", "bench mixed"],
+}
