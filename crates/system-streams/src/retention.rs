@@ -6,7 +6,7 @@
 //! `apply` consults only [`is_permanent`]. A change to the set of permanent streams therefore needs a new
 //! cluster version, and any other change of the column does not.
 
-use crate::{StreamKind, SystemStream};
+use crate::SystemStream;
 
 /// The end of the name of a stream with parked (dead-lettered) events.
 const PARKED: &str = "-parked";
@@ -25,8 +25,8 @@ pub enum Retention {
     Metadata,
     /// This many of its latest events.
     Last(u64),
-    /// As [`Retention::Last`], except for streams of parked events. Those of a group are links, and have
-    /// [`Retention::Metadata`]. Those of a connector can be the only copies, and have [`Retention::Operator`].
+    /// As [`Retention::Last`], but streams of parked events have [`Retention::Operator`]. They can
+    /// quote events, and an erasure removes the content of a stub from the files only if a scavenge made it.
     LastUnlessParked(u64),
     /// The events after the latest one that this other stream, which has [`Retention::Last`], does not keep.
     Like(&'static str),
@@ -37,15 +37,9 @@ pub enum Retention {
 impl Retention {
     /// Returns the retention of a stream. The result is never [`Retention::LastUnlessParked`].
     pub fn of(stream: &str) -> Retention {
-        let Some(row) = SystemStream::of(stream) else {
-            return Retention::Operator;
-        };
-        match row.retention {
-            Retention::LastUnlessParked(events) if !stream.ends_with(PARKED) => {
-                Retention::Last(events)
-            }
-            Retention::LastUnlessParked(_) if row.kind == StreamKind::Group => Retention::Metadata,
-            Retention::LastUnlessParked(_) => Retention::Operator,
+        match SystemStream::of(stream).map_or(Retention::Operator, |row| row.retention) {
+            Retention::LastUnlessParked(_) if stream.ends_with(PARKED) => Retention::Operator,
+            Retention::LastUnlessParked(events) => Retention::Last(events),
             retention => retention,
         }
     }
@@ -102,6 +96,7 @@ mod tests {
             "$snapshot-cart@order-1",
             "$projections-carts-result",
             "$connector-mail-parked",
+            group_streams::parked("order-1", "mail-checkpoint").as_str(),
             "$backups",
             "$system",
             "$mine",
@@ -110,8 +105,6 @@ mod tests {
         }
         let checkpoints = group_streams::checkpoints("order-1", "mail-parked");
         assert_eq!(Retention::of(&checkpoints), Retention::Last(2));
-        let parked = group_streams::parked("order-1", "mail-checkpoint");
-        assert_eq!(Retention::of(&parked), Retention::Metadata);
         assert_eq!(Retention::of("$audit"), Retention::Metadata);
     }
 

@@ -161,28 +161,14 @@ fn a_session_expires_after_it_has_lasted_and_the_audit_trail_only_by_its_metadat
 }
 
 #[test]
-fn a_group_keeps_its_parked_events_until_they_are_dropped() {
-    const PARKED: &str = "$persistentsubscription-a::g-parked";
+fn hidden_events_of_applications_and_parked_events_wait_for_a_scavenge() {
     let mut leader = Leader::new();
-    for _ in 0..5 {
-        leader.append(PARKED, "{}");
-    }
-    leader.expire();
-    assert_eq!(leader.events_in(PARKED), 5);
-
-    leader.append(&format!("$${PARKED}"), r#"{"$tb":2}"#);
-    leader.expire();
-    assert_eq!(leader.events_in(PARKED), 3);
-
-    leader.delete(PARKED);
-    leader.expire();
-    assert_eq!(leader.events_in(PARKED), 0);
-}
-
-#[test]
-fn hidden_events_of_applications_and_parked_events_of_connectors_wait_for_a_scavenge() {
-    let mut leader = Leader::new();
-    let streams = ["order-1", "$connector-mail-parked", "$backups"];
+    let streams = [
+        "order-1",
+        "$persistentsubscription-a::g-parked",
+        "$connector-mail-parked",
+        "$backups",
+    ];
     for stream in streams {
         leader.append(stream, "{}");
         leader.delete(stream);
