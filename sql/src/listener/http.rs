@@ -60,8 +60,7 @@ async fn respond(listener: Arc<Listener>, path: String) -> Result<Response<Strin
             }
         },
         "/metrics" => {
-            let sessions =
-                usize::from(listener.options.sessions_max) - listener.slots.available_permits();
+            let sessions = listener.slots.used();
             (StatusCode::OK, listener.metrics.render(sessions))
         }
         _ => (StatusCode::NOT_FOUND, "not found\n".to_owned()),

@@ -27,6 +27,11 @@ impl Slots {
         }
     }
 
+    /// Returns the number of sessions.
+    pub(super) fn used(&self) -> usize {
+        self.common.usage().used + self.reserved.usage().used
+    }
+
     /// Returns the slot of a new session, or the error for its client.
     pub(super) fn take(&self, login: &Login) -> Result<Guard, Error> {
         let Some(credentials) = &login.credentials else {
@@ -78,6 +83,7 @@ mod tests {
         let slots = Slots::new(32);
         let held = ["eve", "ann", "bob", "admin"].map(|user| fill(&slots, user));
         assert_eq!(held.each_ref().map(Vec::len), [16, 16, 0, 2]);
+        assert_eq!(slots.used(), 34);
         drop(held);
         assert_eq!(fill(&slots, "bob").len(), 16);
     }
