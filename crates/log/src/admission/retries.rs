@@ -9,6 +9,11 @@
 //! - A caller's retry of its own append always succeeds, even if its metadata or data differ.
 //! - The events of another author count only if they have the same types and data, as when a service
 //!   continues with a new account. The caller must be allowed to read them, or it could test guesses.
+//! - Only events that are known to differ cause a conflict, because an application responds to a conflict
+//!   by writing again. A caller who may not compare them is denied instead. They may be its own, which an
+//!   administrator has imported.
+//! - Events without an author, such as those from before accounts were turned on, count as the caller's
+//!   unless it may read them and they differ.
 //! - A stub has no author and no content, and counts as the caller's.
 
 use annals_core::{
@@ -60,8 +65,13 @@ pub(super) async fn confirm(
 
     let mut violations = Vec::new();
     for target in foreign {
-        let may_read = log.has_permission(caller, Permission::Read, &target.violation.stream)?;
-        if !(may_read && target.has_same_events) {
+        let stream = &target.violation.stream;
+        if target.has_author {
+            log.permit(caller, Permission::Read, stream)?;
+        } else if !log.has_permission(caller, Permission::Read, stream)? {
+            continue;
+        }
+        if !target.has_same_events {
             violations.push(target.violation);
         }
     }
@@ -77,6 +87,7 @@ pub(super) async fn confirm(
 /// A stream in which another author has used the ids of an append.
 struct ForeignTarget {
     violation: Violation,
+    has_author: bool,
     has_same_events: bool,
 }
 
@@ -106,6 +117,7 @@ fn foreign_targets(
             continue;
         }
         foreign.push(ForeignTarget {
+            has_author: record.created_by().is_some(),
             has_same_events: ends_with(store, &target.stream, last, &events[index])?,
             violation: Violation {
                 target: u32::try_from(index).expect("an append has few targets"),

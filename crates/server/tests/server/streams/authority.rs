@@ -588,6 +588,12 @@ async fn event_ids_that_another_account_has_used_do_not_pass_for_a_retry() {
     // Without the permission to read, a right guess of the data looks like a wrong one.
     let acl = json(r#"{"$acl":{"$r":"$admins"}}"#);
     assert!(succeeds(&admin, "$$shared-1", &acl).await);
-    assert!(!succeeds(&ann, "shared-1", &first).await);
+    for guess in [first, other_data] {
+        let denial = ann
+            .append("shared-1", guess)
+            .await
+            .expect_err("no conflict");
+        assert_eq!(denial.code(), Code::PermissionDenied);
+    }
     node.stop.cancel();
 }
