@@ -124,12 +124,9 @@ async fn open<T>(
     let mut query = parse(request.into_inner(), context.log.read_scope(&caller)?)?;
     // Wait for the required consistency, then check permissions against that state.
     let wanted = wanted.covering(query.span.needs());
-    let guarded = query.source.guarded();
+    let guarded = subscribe::Guarded::of(&query.source);
     let stamp = wanted.reach(context).await?;
-    context.log.permit(&caller, Permission::Read, &guarded)?;
-    if let Source::Query { query, .. } = &query.source {
-        context.log.permit_query(&caller, query)?;
-    }
+    guarded.permit(&context.log, &caller)?;
     // Resolve the bounds of the read to positions.
     let mut span = Span::default();
     let mut caveats = Caveats::default();
@@ -172,7 +169,7 @@ async fn open<T>(
             }
             let watched = subscribe::Watched {
                 memory: memory.clone(),
-                stream: guarded.clone(),
+                guarded: guarded.clone(),
                 is_via_console,
                 wants_fell_behind,
             };
@@ -189,7 +186,7 @@ async fn open<T>(
         }
     };
     // Check again: the caller may have lost the permission before the read's position was fixed.
-    context.log.permit(&caller, Permission::Read, &guarded)?;
+    guarded.permit(&context.log, &caller)?;
     Ok((stamp, opened, caveats, memory))
 }
 

@@ -16,12 +16,14 @@
 //! A subscription never ends with OK, because some clients never notice and one loops without a
 //! pause. It ends with UNAVAILABLE when the node stops, is drained or is cut off from its cluster.
 
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_background::Kind;
+use annals_core::query::Query;
 use annals_core::{Permission, Position, StreamName};
-use annals_log::{Failure, PagePermit, ReadPacer, blocking};
+use annals_log::{Caller, Failure, Log, PagePermit, ReadPacer, blocking};
 use annals_proto::event_store::client::streams::read_resp::{
     CaughtUp, Content as Answer, FellBehind, Position as Place, SubscriptionConfirmation,
 };
@@ -145,11 +147,40 @@ fn single_response_page(answer: Answer) -> Bytes {
     answers.into_bytes()
 }
 
-/// The subscriber, and the stream that it must be able to read as long as the subscription lasts.
+/// What a caller must be permitted to read, both when a read starts and while a subscription lasts.
+#[derive(Clone)]
+pub(super) struct Guarded {
+    stream: StreamName,
+    query: Option<Arc<Query>>,
+}
+
+impl Guarded {
+    pub(super) fn of(source: &Source) -> Guarded {
+        let mut guarded = Guarded {
+            stream: source.guarded(),
+            query: None,
+        };
+        if let Source::Query { query, .. } = source {
+            guarded.query = Some(query.clone());
+        }
+        guarded
+    }
+
+    /// Checks that a caller may read all of it now.
+    pub(super) fn permit(&self, log: &Log, caller: &Caller) -> Result<(), Failure> {
+        log.permit(caller, Permission::Read, &self.stream)?;
+        match &self.query {
+            Some(query) => log.permit_query(caller, query),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The subscriber, and what it must be able to read as long as the subscription lasts.
 pub(super) struct Watched {
     /// Its memory, which also names it.
     pub(super) memory: ReadMemory,
-    pub(super) stream: StreamName,
+    pub(super) guarded: Guarded,
     /// True if it is the console or the HTTP API.
     pub(super) is_via_console: bool,
     /// True if each page that does not reach the end is followed by a `fell_behind` response.
@@ -385,9 +416,7 @@ impl Subscription {
         let caller = self.watched.memory.caller();
         let as_of = self.store.tail();
         self.options.scope = self.context.log.read_scope(caller)?;
-        self.context
-            .log
-            .permit(caller, Permission::Read, &self.watched.stream)?;
+        self.watched.guarded.permit(&self.context.log, caller)?;
         Ok(as_of)
     }
 

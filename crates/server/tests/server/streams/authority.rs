@@ -597,3 +597,47 @@ async fn event_ids_that_another_account_has_used_do_not_pass_for_a_retry() {
     }
     node.stop.cancel();
 }
+
+#[tokio::test]
+async fn a_watch_ends_when_any_index_of_its_query_is_closed() {
+    use annals_proto::annals::v1::events_client::EventsClient;
+    use annals_proto::annals::v1::{EventsRequest, Query, QueryItem};
+
+    let (node, admin, ann) = node_with_users().await;
+    let item = |tag: &str| QueryItem {
+        types: Vec::new(),
+        tags: vec![tag.to_owned()],
+    };
+    let request = EventsRequest {
+        query: Some(Query {
+            items: vec![item("a"), item("b")],
+        }),
+        ..EventsRequest::default()
+    };
+    let mut client = EventsClient::new(ann.0.clone());
+    let mut watch = client.watch(request).await.expect("open").into_inner();
+    watch.message().await.expect("a confirmation");
+
+    let acl = json(r#"{"$acl":{"$r":"$admins"}}"#);
+    admin.append("$$$tag-b", acl).await.expect("closed");
+    let tagged = append_req::ProposedMessage {
+        custom_metadata: Bytes::from_static(br#"{"$tags":["b"]}"#),
+        ..json("{}")
+    };
+    admin.append("order-2", tagged).await.expect("appended");
+
+    let ended = async {
+        loop {
+            match watch.message().await {
+                Ok(response) => {
+                    let content = response.expect("it ends with an error").content;
+                    assert!(!matches!(content, Some(s::read_resp::Content::Event(_))));
+                }
+                Err(status) => break status,
+            }
+        }
+    };
+    let status = tokio::time::timeout(PATIENCE, ended).await.expect("ended");
+    assert_eq!(status.code(), Code::PermissionDenied);
+    node.stop.cancel();
+}
