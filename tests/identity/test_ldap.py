@@ -93,12 +93,12 @@ def person(cn, *attributes):
     return ldif_entry(f"cn={cn},{USER_BASE}", *fixed, ("memberOf", Directory.group_dn("shop-team")), *attributes)
 
 
-def wait_for_audit(company, login, password, why):
+def wait_for_audit(company, login, password, why, source="127.0.0.1"):
     """Repeats a rejected login until it is audited. Earlier denials may have used up the rate limit of the trail."""
     with KurrentDBClient(company.url) as admin:
 
         def is_audited():
-            assert log_in(company, login, password) == REJECTED
+            assert log_in(company, login, password, source) == REJECTED
             return any(why in json.loads(event.data).get("why", "") for event in admin.get_stream("$audit"))
 
         wait_until(f"the audit trail has: {why}", is_audited)
@@ -194,16 +194,19 @@ def test_guesses_are_throttled_whatever_the_spelling(company, directory):
     password = directory.passwords["ann"]
     assert log_in(company, "ann", password, source="127.0.0.2") == ACCEPTED
 
+    # Earlier tests have not used up the audit entries of this address.
+    attacker = "127.0.0.9"
+
     # Each guess has a new spelling. The backoff doubles, so even a slow machine soon guesses within it.
     def is_throttled(number):
         before = binds(directory, "ann")
-        assert log_in(company, "ANN" + " " * number, f"guess{number}") == REJECTED
+        assert log_in(company, "ANN" + " " * number, f"guess{number}", attacker) == REJECTED
         return binds(directory, "ann") == before
 
     first_throttled = next(number for number in range(20) if is_throttled(number))
     assert first_throttled > FREE_FAILURES
     assert log_in(company, "ann", password, source="127.0.0.3") == ACCEPTED
-    wait_for_audit(company, "ann", f"guess{first_throttled}", "too many wrong passwords")
+    wait_for_audit(company, "ann", f"guess{first_throttled}", "too many wrong passwords", attacker)
 
 
 def test_requests_with_the_same_credentials_share_their_binds(company, directory):

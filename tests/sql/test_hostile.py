@@ -305,6 +305,21 @@ def test_one_account_cannot_keep_the_sessions_or_its_cursors(cluster, departures
         wait_until(lambda: server.metric("annals_sql_sessions") == 0, "the sessions have ended")
 
 
+def test_a_cursor_delivers_nothing_soon_after_its_account_is_disabled(cluster, departures):
+    cluster.annals("user", "create", "leaver", "--password-stdin", stdin="leaver-password")
+    with cluster.start_sql(tls=False) as server, wire.Connection(server.port) as connection:
+        assert connection.log_in("leaver", "leaver-password") is None
+        connection.send(wire.query("BEGIN; DECLARE c CURSOR FOR SELECT * FROM events WHERE category = 'departure'"))
+        connection.until_ready()
+        connection.send(wire.query("FETCH 1 FROM c"))
+        connection.until_ready()
+
+        # The bound is one second. The rest is for a busy machine.
+        cluster.annals("user", "disable", "leaver")
+        connection.socket.settimeout(4)
+        assert connection.until_ready() == [("E", "28P01")]
+
+
 def test_with_the_certificate_of_a_proxy_a_node_tells_the_clients_apart(cluster):
     def log_in(source, password):
         with wire.Connection(server.port, source=source) as connection:

@@ -641,3 +641,31 @@ async fn a_watch_ends_when_any_index_of_its_query_is_closed() {
     assert_eq!(status.code(), Code::PermissionDenied);
     node.stop.cancel();
 }
+
+#[tokio::test]
+async fn guesses_of_the_current_password_are_throttled() {
+    let (node, _admin, ann) = node_with_users().await;
+    let change = async |current: &str| {
+        let options = users::change_password_req::Options {
+            login_name: ANN.0.into(),
+            current_password: current.into(),
+            new_password: "a new password".into(),
+        };
+        let request = users::ChangePasswordReq {
+            options: Some(options),
+        };
+        let mut client = UsersClient::new(ann.0.clone());
+        let result = client.change_password(request).await;
+        result.expect_err("the password is not changed").code()
+    };
+
+    // After the sixth guess, the next one has to wait for two seconds.
+    for guess in 0..6 {
+        assert_eq!(
+            change(&format!("guess {guess}")).await,
+            Code::PermissionDenied
+        );
+    }
+    assert_eq!(change(ANN.1).await, Code::PermissionDenied);
+    node.stop.cancel();
+}
