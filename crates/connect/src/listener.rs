@@ -2,11 +2,13 @@
 //! has to be exposed to third parties.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_quota::table::WEBHOOK_CONNECTIONS;
+use annals_quota::{Exhausted, Guard, Key, Pool};
 use axum::Router;
 use axum::routing::{get, post};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -14,7 +16,6 @@ use hyper_util::service::TowerToHyperService;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
@@ -22,8 +23,6 @@ use tokio_util::either::Either;
 use crate::metrics;
 use crate::sources::webhook::{self, RECEIVE_TIMEOUT, Webhooks};
 
-/// A connection has one request at a time, so this also bounds the memory for request bodies.
-const CONNECTIONS_MAX: usize = 256;
 const HEADER_BYTES_MAX: usize = 32 * 1024;
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -61,11 +60,15 @@ impl WorkerListener {
             .route("/in/{name}", post(webhook::receive))
             .with_state(webhooks);
 
-        let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-        while let Ok(permit) = permits.clone().acquire_owned().await {
-            let Ok((stream, _)) = self.socket.accept().await else {
+        // A connection has one request at a time, so this also bounds the memory for request bodies.
+        let connections = Pool::new(&WEBHOOK_CONNECTIONS);
+        loop {
+            let Ok((stream, peer)) = self.socket.accept().await else {
                 // The process may be out of file descriptors.
                 tokio::time::sleep(Duration::from_millis(100)).await;
+                continue;
+            };
+            let Some(permit) = admit(&connections, peer.ip()).await else {
                 continue;
             };
             let tls = self.tls.as_mut().map(ListenerTls::current_acceptor);
@@ -76,6 +79,21 @@ impl WorkerListener {
                 drop(permit);
             });
         }
+    }
+}
+
+/// Waits until the worker has room for a connection. Returns `None` at once if its address has used up its share.
+async fn admit(connections: &Pool, address: IpAddr) -> Option<Guard> {
+    // A proxy on this machine stands for all senders.
+    let key = if address.to_canonical().is_loopback() {
+        Key::Exempt
+    } else {
+        Key::address(address)
+    };
+    match connections.try_take(&key, 1) {
+        Ok(permit) => Some(permit),
+        Err(Exhausted::Share(_)) => None,
+        Err(Exhausted::Node(_)) => Some(connections.take(&key, 1).await),
     }
 }
 
@@ -134,4 +152,20 @@ fn acceptor((certificate, key): &(PathBuf, PathBuf)) -> io::Result<TlsAcceptor> 
         .with_no_client_auth()
         .with_single_cert(chain, key);
     Ok(Arc::new(config.map_err(io::Error::other)?).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn one_address_cannot_take_all_connections() {
+        let connections = Pool::new(&WEBHOOK_CONNECTIONS);
+        let mut held = Vec::new();
+        while let Some(permit) = admit(&connections, [192, 0, 2, 1].into()).await {
+            held.push(permit);
+        }
+        assert_eq!(held.len(), connections.size().share);
+        assert!(admit(&connections, [192, 0, 2, 2].into()).await.is_some());
+    }
 }

@@ -377,6 +377,15 @@ rows! {
         options: &[],
         then: "waits for 5 s; then HTTP 429",
     }
+    WEBHOOK_CONNECTIONS {
+        name: "webhook_connections",
+        bounds: "connections to the HTTP port of one connector worker",
+        unit: Unit::Count,
+        per: "IP address or IPv6 /64 network, except loopback",
+        size: size(256, 128),
+        options: &[],
+        then: "the connection is closed if the share is used up, and waits otherwise",
+    }
     SQL_SESSIONS {
         name: "sql_sessions",
         bounds: "sessions of one `annals-sql`, which its `--sessions-max` sets",
