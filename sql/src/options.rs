@@ -124,7 +124,7 @@ pub(crate) struct SessionLimits {
         value_parser = parse_size)]
     pub(crate) statement_memory_max: u64,
 
-    /// Size of one session's temporary files.
+    /// Size of the temporary files of one account's sessions.
     #[arg(long, value_name = "SIZE", env = "ANNALS_SQL_SPILL_MAX", default_value = "4GiB",
         value_parser = parse_size)]
     pub(crate) spill_max: u64,

@@ -54,6 +54,7 @@ labels! {
         Cancel = "cancel",
         Credentials = "credentials",
         Memory = "memory",
+        Disk = "disk",
         Shutdown = "shutdown",
         Operator = "operator",
         Crash = "crash",

@@ -12,6 +12,7 @@ mod nodes;
 mod pending;
 mod relay;
 mod slots;
+mod spill;
 mod supervisor;
 mod throttle;
 mod tls;
@@ -144,6 +145,7 @@ impl Listener {
             tokio::spawn(http::serve(self.clone(), bind(address).await?));
         }
         tokio::spawn(memory::watch(self.clone()));
+        tokio::spawn(spill::watch(self.clone()));
         tokio::spawn(self.clone().watch_node());
 
         let address = socket.local_addr().map_err(StartError::system("listen"))?;

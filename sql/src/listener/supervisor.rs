@@ -55,6 +55,10 @@ pub(super) struct SessionHandle {
     pub(super) cancel: Notify,
     /// Kills the session, because it uses too much memory.
     pub(super) out_of_memory: CancellationToken,
+    /// The directory with the session's temporary files.
+    pub(super) temp_dir: PathBuf,
+    /// Ends the session, because its account has too many temporary files.
+    pub(super) out_of_disk: CancellationToken,
 }
 
 /// The process of a session, and the listener's ends of its sockets.
@@ -75,13 +79,8 @@ pub(super) async fn run(
 ) -> Option<Error> {
     let user = login.user.clone();
     let credentials = login.credentials.clone();
-    let handle = Arc::new(SessionHandle {
-        user: user.clone(),
-        cancel_secret: rand::random(),
-        cancel: Notify::new(),
-        out_of_memory: CancellationToken::new(),
-    });
-    let mut process = match Process::start(listener, login, handle.cancel_secret).await {
+    let cancel_secret = rand::random();
+    let mut process = match Process::start(listener, login, cancel_secret).await {
         Ok(process) => process,
         Err(error) => {
             tracing::error!(%peer, user, %error, "cannot start a session");
@@ -91,6 +90,14 @@ pub(super) async fn run(
             ));
         }
     };
+    let handle = Arc::new(SessionHandle {
+        user: user.clone(),
+        cancel_secret,
+        cancel: Notify::new(),
+        out_of_memory: CancellationToken::new(),
+        temp_dir: process.temp_dir.path().to_owned(),
+        out_of_disk: CancellationToken::new(),
+    });
     let pid = process.id;
     tracing::info!(pid, %peer, user, "session started");
     listener.sessions.lock().insert(pid, handle.clone());
@@ -203,6 +210,7 @@ async fn monitor(listener: &Listener, handle: &SessionHandle, control: &mut Unix
                 shutdown_deadline = Some((Instant::now() + listener.options.shutdown_timeout, KillReason::Shutdown));
             }
             () = handle.out_of_memory.cancelled() => return Ending::Kill(KillReason::Memory),
+            () = handle.out_of_disk.cancelled() => return Ending::Kill(KillReason::Disk),
             reason = overrun => return Ending::Kill(reason),
         }
     }
@@ -240,6 +248,11 @@ fn error_for(reason: KillReason) -> Error {
             "terminating connection because it is out of memory",
         )
         .with_hint("Select less data, or raise --session-memory-max and --memory-max."),
+        KillReason::Disk => Error::new(
+            "53100",
+            "terminating connection because the temporary files of its account are too large",
+        )
+        .with_hint("Run fewer large statements at once, or raise --spill-max."),
         KillReason::Shutdown => Error::new(
             "57P01",
             "terminating connection because annals-sql is shutting down",
