@@ -457,6 +457,18 @@ class Objects(unittest.TestCase):
         own = certificate["secretName"]
         self.assertEqual(keys, [("shop-annals-node", "ca.crt"), (own, "tls.crt"), (own, "tls.key")])
 
+    def test_sql_is_a_proxy_if_the_chart_issues_the_certificates(self):
+        objects = render("sql.enabled=true,tls.clusterName=prod")
+        certificate = find(objects, "Certificate", "annals-sql-proxy")["spec"]
+        self.assertEqual(certificate["uris"], ["annals://prod/user/$proxy"])
+        deployment = find(objects, "Deployment", "annals-sql")
+        self.assertIn("userCertFile=", environment(deployment)["ANNALS_SQL_SERVER"])
+        [volume] = [volume for volume in pod(deployment)["spec"]["volumes"] if volume["name"] == "proxy"]
+        self.assertEqual(volume["secret"]["secretName"], certificate["secretName"])
+
+        without_tls = find(render(f"{NO_TLS},sql.enabled=true"), "Deployment", "annals-sql")
+        self.assertNotIn("userCertFile=", environment(without_tls)["ANNALS_SQL_SERVER"])
+
     def test_the_sql_port_is_never_open_to_all_addresses(self):
         # An ingress rule without peers would allow everyone.
         objects = render("sql.enabled=true,networkPolicy.clientsFrom=null,networkPolicy.monitoringFrom=null")

@@ -2,6 +2,7 @@
 {{- if $settings.enabled }}
 {{- $sql := list . "sql" }}
 {{- $tls := include "annals.tls" . }}
+{{- $isProxy := eq .Values.tls.mode "certManager" }}
 # Read-only SQL on the PostgreSQL protocol. It has no state, and no account of its own.
 apiVersion: apps/v1
 kind: Deployment
@@ -42,7 +43,7 @@ spec:
             {{- include "annals.namespaceEnv" . | nindent 12 }}
             # Discovery lets it prefer read replicas and followers to the leader.
             - name: ANNALS_SQL_SERVER
-              value: kurrentdb+discover://{{ include "annals.serviceHost" . }}:2113?{{ if $tls }}tlsCaFile=/etc/annals/tls/ca.crt{{ else }}tls=false{{ end }}
+              value: kurrentdb+discover://{{ include "annals.serviceHost" . }}:2113?{{ if $tls }}tlsCaFile=/etc/annals/tls/ca.crt{{ else }}tls=false{{ end }}{{ if $isProxy }}&userCertFile=/etc/annals/proxy/tls.crt&userKeyFile=/etc/annals/proxy/tls.key{{ end }}
             {{- if $tls }}
             - name: ANNALS_SQL_TLS_CERT
               value: /etc/annals/tls/tls.crt
@@ -81,6 +82,9 @@ spec:
             {{- if $tls }}
             - { name: tls, mountPath: /etc/annals/tls, readOnly: true }
             {{- end }}
+            {{- if $isProxy }}
+            - { name: proxy, mountPath: /etc/annals/proxy, readOnly: true }
+            {{- end }}
       volumes:
         - name: tmp
           emptyDir: { sizeLimit: {{ $settings.tempSize }} }
@@ -95,6 +99,12 @@ spec:
               - secret:
                   name: {{ include "annals.sqlSecret" . | quote }}
                   items: [{ key: tls.crt, path: tls.crt }, { key: tls.key, path: tls.key }]
+        {{- end }}
+        {{- if $isProxy }}
+        - name: proxy
+          secret:
+            secretName: {{ include "annals.fullname" . }}-sql-proxy
+            defaultMode: 288 # 0440
         {{- end }}
 ---
 apiVersion: v1
@@ -135,6 +145,25 @@ spec:
     {{- range $settings.tls.extraDnsNames }}
     - {{ quote . }}
     {{- end }}
+  issuerRef:
+    {{- .Values.tls.certManager.issuerRef | default (dict "name" (printf "%s-ca" $fullname) "kind" "Issuer") | toYaml | nindent 4 }}
+{{- end }}
+{{- if $isProxy }}
+{{- $fullname := include "annals.fullname" . }}
+---
+# It has no permissions. With it, nodes throttle and audit each SQL client by its own address.
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  {{- include "annals.metadata" (list . "-sql-proxy" "sql") | nindent 2 }}
+spec:
+  secretName: {{ $fullname }}-sql-proxy
+  duration: {{ .Values.tls.certManager.duration }}
+  renewBefore: {{ .Values.tls.certManager.renewBefore }}
+  privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
+  usages: [digital signature, client auth]
+  uris:
+    - annals://{{ include "annals.clusterName" . }}/user/$proxy
   issuerRef:
     {{- .Values.tls.certManager.issuerRef | default (dict "name" (printf "%s-ca" $fullname) "kind" "Issuer") | toYaml | nindent 4 }}
 {{- end }}

@@ -149,7 +149,7 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
             # Discovery lets it prefer read replicas and followers to the leader.
             - name: ANNALS_SQL_SERVER
-              value: kurrentdb+discover://annals.$(POD_NAMESPACE).svc:2113?tlsCaFile=/etc/annals/tls/ca.crt
+              value: kurrentdb+discover://annals.$(POD_NAMESPACE).svc:2113?tlsCaFile=/etc/annals/tls/ca.crt&userCertFile=/etc/annals/proxy/tls.crt&userKeyFile=/etc/annals/proxy/tls.key
             - name: ANNALS_SQL_TLS_CERT
               value: /etc/annals/tls/tls.crt
             - name: ANNALS_SQL_TLS_KEY
@@ -183,6 +183,7 @@ spec:
           volumeMounts:
             - { name: tmp, mountPath: /tmp }
             - { name: tls, mountPath: /etc/annals/tls, readOnly: true }
+            - { name: proxy, mountPath: /etc/annals/proxy, readOnly: true }
       volumes:
         - name: tmp
           emptyDir: { sizeLimit: 16Gi }
@@ -196,6 +197,10 @@ spec:
               - secret:
                   name: "annals-sql"
                   items: [{ key: tls.crt, path: tls.crt }, { key: tls.key, path: tls.key }]
+        - name: proxy
+          secret:
+            secretName: annals-sql-proxy
+            defaultMode: 288 # 0440
 ---
 # It has no URI and no client usage, so the nodes take it neither for a node nor for a user.
 apiVersion: cert-manager.io/v1
@@ -219,6 +224,29 @@ spec:
     - annals-sql.annals.svc.cluster.local
     # For `kubectl port-forward`.
     - localhost
+  issuerRef:
+    kind: Issuer
+    name: annals-ca
+---
+# It has no permissions. With it, nodes throttle and audit each SQL client by its own address.
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: "annals-sql-proxy"
+  namespace: "annals"
+  labels:
+    app.kubernetes.io/instance: annals
+    app.kubernetes.io/name: annals
+    app.kubernetes.io/part-of: annals
+    app.kubernetes.io/component: sql
+spec:
+  secretName: annals-sql-proxy
+  duration: 2160h
+  renewBefore: 720h
+  privateKey: { algorithm: ECDSA, size: 256, rotationPolicy: Always }
+  usages: [digital signature, client auth]
+  uris:
+    - annals://annals/user/$proxy
   issuerRef:
     kind: Issuer
     name: annals-ca
