@@ -11,6 +11,7 @@ use annals_log::{Failure, Log};
 use tokio::sync::watch;
 
 use super::Runner;
+use crate::buffers::Buffers;
 use crate::definition::Definition;
 use crate::handle::{Info, Request};
 use crate::requests::Requests;
@@ -53,7 +54,10 @@ pub(super) async fn respond(
                 let _ = reply.send(Err(rejection()));
             }
             Some(Request::Info(reply)) => {
-                let loaded = Runner::load(log.clone(), definition.clone(), stats.clone()).await;
+                // This runner reads no events, so it takes nothing from the account's memory.
+                let buffer = Buffers::default().open(None);
+                let loaded =
+                    Runner::load(log.clone(), definition.clone(), buffer, stats.clone()).await;
                 if let Ok(mut runner) = loaded {
                     let _ = reply.send(Info {
                         halt: Some(halt),
