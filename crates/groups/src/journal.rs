@@ -282,38 +282,19 @@ pub(crate) async fn save_checkpoint(
     append(log, streams_of(definition)?.checkpoints, expected, event).await
 }
 
-/// Sets the checkpoint stream to retain only the latest two events. Also truncates the checkpoints
-/// of an earlier group of this name, because the new metadata replaces the metadata that hid them.
-pub(crate) async fn limit_checkpoint_stream(
-    log: &Log,
-    definition: &Definition,
-) -> Result<(), Failure> {
+/// Hides the checkpoints that an earlier group of this name has left, because its deletion did not finish.
+/// Usually there are none, and nothing is written.
+pub(crate) async fn discard_checkpoints(log: &Log, definition: &Definition) -> Result<(), Failure> {
     let checkpoints = streams_of(definition)?.checkpoints;
-    let before = log
-        .store()
-        .head(&checkpoints)
-        .map_err(|error| broken(&error))?
-        .last;
-    let metadata = match before {
-        None => serde_json::json!({ "$maxCount": 2 }),
-        Some(last) => serde_json::json!({ "$maxCount": 2, "$tb": last.get() + 1 }),
+    let (first_visible, end) = {
+        let store = log.store().clone();
+        let checkpoints = checkpoints.clone();
+        blocking(move || visible_range(&store, &checkpoints)).await?
     };
-    set_metadata(log, &checkpoints, metadata).await
-}
-
-async fn set_metadata(
-    log: &Log,
-    of: &StreamName,
-    metadata: serde_json::Value,
-) -> Result<(), Failure> {
-    let stream = StreamName::new(format!("$${of}"))?;
-    let event = json(
-        new_id(),
-        METADATA_TYPE,
-        &serde_json::Value::Null,
-        metadata.to_string().into_bytes(),
-    )?;
-    append(log, stream, Expected::Any, event).await.map(|_| ())
+    if first_visible == end {
+        return Ok(());
+    }
+    truncate(log, checkpoints, end).await
 }
 
 // --------------------------------------------------------------- parking ----

@@ -135,13 +135,15 @@ impl Leading {
             });
         }
 
+        // The new group must not resume where an earlier one has stopped.
+        journal::discard_checkpoints(&self.log, &definition).await?;
+
         // Commit the definition before the group is served.
         let change = stored.defining(definition.clone());
         let leading = self.clone();
         let caller = caller.clone();
         to_completion(async move {
             leading.save(&caller, &mut stored, change).await?;
-            limit_checkpoint_stream(&leading.log, &definition).await;
             leading.start_runner(name, definition);
             Ok(())
         })
@@ -306,14 +308,6 @@ fn start_runners(
         handles.insert(definition.name.clone(), handle);
     }
     handles
-}
-
-/// Sets the retention of a group's checkpoint stream. A failure is only logged: the stream then
-/// keeps all checkpoints, which is harmless.
-async fn limit_checkpoint_stream(log: &Log, definition: &Definition) {
-    if let Err(failure) = journal::limit_checkpoint_stream(log, definition).await {
-        tracing::warn!(group = %definition.name, failure = failure.message(), "cannot set the retention of the checkpoint stream; old checkpoints are kept");
-    }
 }
 
 #[cfg(test)]
