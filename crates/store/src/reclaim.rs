@@ -268,8 +268,7 @@ impl State {
         let done = self.given_back(&scavenge)?;
         let from = done.next();
         let through = scavenge.cursor;
-        // If nothing was reclaimed, compaction would free nothing.
-        if from > through || scavenge.events == 0 {
+        if from > through || !self.may_free_space(&scavenge) {
             return Ok(None);
         }
         let (end, bytes) = self.stretch_after(done, through);
@@ -284,6 +283,12 @@ impl State {
             through: end,
             is_last: is_whole_rest && !scavenge.is_running(),
         }))
+    }
+
+    /// False if compacting the range of a scavenge would free nothing. An earlier pass over the system
+    /// streams ([`crate::expiry`]) may have left it nothing to reclaim, but such a pass rewrites no file.
+    fn may_free_space(&self, scavenge: &Scavenge) -> bool {
+        scavenge.events > 0 || self.totals().registers.expired > Some(0)
     }
 
     /// Divides the positions in `(done, through]` into ranges to compact. Returns the last position of
@@ -312,8 +317,7 @@ impl State {
     /// compacted yet.
     pub(crate) fn pending_compaction(&self) -> Result<u64, Error> {
         match self.totals().registers.scavenge {
-            // If nothing was reclaimed, compaction would free nothing.
-            Some(scavenge) if scavenge.events > 0 => Ok(scavenge
+            Some(scavenge) if self.may_free_space(&scavenge) => Ok(scavenge
                 .cursor
                 .get()
                 .saturating_sub(self.given_back(&scavenge)?.get())),

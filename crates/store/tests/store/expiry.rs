@@ -217,6 +217,28 @@ fn a_running_scavenge_counts_expired_events_and_frees_their_space() {
 }
 
 #[test]
+fn a_scavenge_that_finds_nothing_frees_the_space_of_an_earlier_pass() {
+    let mut leader = Leader::new();
+    leader.append("$user-ann", "{}");
+    leader.delete("$user-ann");
+    leader.expire();
+    let id = Uuid::from_u128(1);
+    leader.apply(Housekeeping::StartScavenge { id });
+
+    let scavenge = leader.store.registers().scavenge.expect("it runs");
+    let limit = ScanLimit {
+        records: usize::MAX,
+        bytes: usize::MAX,
+    };
+    let gone = leader.store.find_gone(&scavenge, limit).expect("readable");
+    assert!(gone.step.positions.is_empty());
+    leader.apply(Housekeeping::Reclaim(gone.step));
+    let compacted = leader.store.compact_reclaimed().expect("compacted");
+    assert!(compacted.is_some());
+    assert_eq!(leader.store.pending_compaction().expect("readable"), 0);
+}
+
+#[test]
 fn a_node_that_has_missed_a_pass_pulls_its_stubs() {
     let mut leader = Leader::new();
     let mut follower = Leader::new();
