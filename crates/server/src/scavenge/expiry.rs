@@ -27,8 +27,11 @@ const STEP_SIZE: StepSize = StepSize {
     bytes: usize::MAX,
 };
 
-/// Makes the hourly passes whenever this node leads. Runs until the process stops.
+/// Makes the hourly passes whenever this node leads, unless its work is paused. Runs until the process stops.
 pub(crate) async fn run(context: Shared) {
+    if context.config.pause_work {
+        return;
+    }
     let task = LeaderTask {
         name: "expiry",
         stop: context.stopping.clone(),
@@ -36,21 +39,25 @@ pub(crate) async fn run(context: Shared) {
     };
     // It outlives a leadership, so that frequent elections do not postpone the pass for ever.
     let due = &Mutex::new(Instant::now() + INTERVAL);
-    let context = &context;
+    let context: &Context = &context;
     task.run(context.node.watch_status(), |leadership| async move {
-        let passes = repeat(context, due);
+        let passes = repeat(due, move || pass(context));
         let result = leadership.stop.run_until_cancelled(passes).await;
         result.unwrap_or(Ok(()))
     })
     .await;
 }
 
-async fn repeat(context: &Context, due: &Mutex<Instant>) -> Result<(), Failure> {
+/// Starts a pass whenever one is due, until one fails.
+async fn repeat<F>(due: &Mutex<Instant>, start_pass: impl Fn() -> F) -> Result<(), Failure>
+where
+    F: Future<Output = Result<(), Failure>>,
+{
     loop {
         let start = *due.lock();
         tokio::time::sleep_until(start).await;
         *due.lock() = Instant::now() + INTERVAL;
-        pass(context).await?;
+        start_pass().await?;
     }
 }
 
@@ -97,4 +104,27 @@ pub(super) async fn pass(context: &Context) -> Result<(), Failure> {
         tracing::info!(events, "reclaimed expired events of system streams");
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pass_starts_every_hour_although_no_leadership_lasts_that_long() {
+        let due = Mutex::new(Instant::now() + INTERVAL);
+        let passes = Cell::new(0);
+        let count = || {
+            passes.set(passes.get() + 1);
+            std::future::ready(Ok(()))
+        };
+        let leadership = Duration::from_secs(25 * 60);
+        for expected in [0, 0, 1, 1, 2] {
+            let ended = tokio::time::timeout(leadership, repeat(&due, count)).await;
+            assert!(ended.is_err(), "only a failure ends the passes");
+            assert_eq!(passes.get(), expected);
+        }
+    }
 }
