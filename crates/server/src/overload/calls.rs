@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use annals_log::{Caller, Failure};
 use axum::response::Response;
-use http::Extensions;
 use http::request::Parts;
+use http::{Extensions, HeaderMap};
 use hyper::body::{Body as _, Incoming};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -79,16 +79,21 @@ struct PermitSlot(Arc<Mutex<Option<Permit>>>);
 /// The call must be rejected.
 pub(crate) fn admit(context: &Arc<Context>, request: &mut Parts) -> Result<(), Rejected> {
     let sender = sender_before_authentication(context, request);
-    let flow = if request.headers.contains_key(annals_proto::SYSTEM_APPEND) {
-        Flow::System(sender)
-    } else {
-        Flow::Single(sender)
-    };
+    let flow = flow_of(sender, &request.headers);
     let admitted = context.overload.try_admit(flow);
     let permit = admitted.inspect_err(|_| context.log.background().record_overload())?;
     let slot = PermitSlot(Arc::new(Mutex::new(Some(permit))));
     request.extensions.insert(slot);
     Ok(())
+}
+
+/// Returns the flow of a call with one append.
+pub(super) fn flow_of(sender: Sender, headers: &HeaderMap) -> Flow {
+    if headers.contains_key(annals_proto::SYSTEM_APPEND) {
+        Flow::System(sender)
+    } else {
+        Flow::Single(sender)
+    }
 }
 
 /// Returns the permit of a call of an [`AppendMethod`].

@@ -331,6 +331,36 @@ async fn a_batch_call_waits_and_does_not_displace_single_appends() {
     assert!(steady.latency_max <= TARGET + 3 * STEP, "{steady:?}");
 }
 
+/// Returns the flow of an account's calls with the header for system streams.
+fn system_appends(name: &str) -> Flow {
+    let mut headers = http::HeaderMap::new();
+    let yes = http::HeaderValue::from_static("1");
+    headers.insert(annals_proto::SYSTEM_APPEND, yes);
+    calls::flow_of(Sender::Account(name.into()), &headers)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_account_that_overloads_the_node_can_still_change_permissions() {
+    let mut model = Model::new(TARGET);
+    model.run(4, percent(300)).await;
+    percent(300)(&mut model);
+
+    let plain = calls::flow_of(Sender::Account("app".into()), &http::HeaderMap::new());
+    assert!(model.overload.try_admit(plain).is_err());
+    assert!(model.overload.try_admit(system_appends("app")).is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_header_for_system_streams_does_not_escape_the_limit() {
+    let mut model = Model::new(TARGET);
+    let flood = system_appends("app");
+    let load = |model: &mut Model| model.offer(&flood, 3 * CAPACITY, APPEND_BYTES);
+    model.run(4, load).await;
+    let steady = model.run(2, load).await;
+    assert!(steady.rejected.contains_key(&flood), "{steady:?}");
+    assert!(steady.latency_max <= TARGET + 2 * STEP, "{steady:?}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_target_of_zero_disables_the_limit() {
     let mut model = Model::new(Duration::ZERO);
