@@ -140,12 +140,21 @@ CONCURRENT = [
         Row("projection versions {s}"),
         Row("projection grant {s} staff"),
         Row("projection revoke {s} staff"),
-        Row("projection disable {s}"),
-        Row("projection enable {s}"),
         Row("projection edit {s} --file {dir}/script.js"),
-        Row("projection reset {s} --yes"),
-        Row("projection rebuild {s} --no-wait"),
         Row("projection delete {s} --yes"),
+    ],
+    # On a full disk, a command that starts a projection waits 5 s for it. Separate projections overlap the waits.
+    [
+        Row("projection create {s}-paused --file {dir}/script.js", creates=True),
+        Row("projection disable {s}-paused"),
+        Row("projection enable {s}-paused"),
+        Row("projection delete {s}-paused --yes"),
+    ],
+    [
+        Row("projection create {s}-reset --file {dir}/script.js", creates=True),
+        Row("projection reset {s}-reset --yes"),
+        Row("projection rebuild {s}-reset --no-wait"),
+        Row("projection delete {s}-reset --yes"),
     ],
     [
         Row("connector try {dir}/connector.toml"),
