@@ -321,10 +321,11 @@ pub(crate) fn denies<H: Heads>(
         let (stream, permissions) = needed(principal, stream, permission);
         let stream_acl = heads.head(&stream)?.metadata.acl;
         let policies = heads.policies()?;
+        let categories = || heads.registers().category_rule();
         let guarded = Guarded {
             stream: &stream,
             acl: stream_acl.as_deref(),
-            policies: Applicable::of(policies.as_deref(), &stream),
+            policies: Applicable::with_category(policies.as_deref(), &stream, categories),
         };
         for &permission in permissions {
             let settings = || default_permissions(heads);

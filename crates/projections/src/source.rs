@@ -13,6 +13,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
+use annals_core::access::Grant;
 use annals_core::conventions::CategoryRule;
 use annals_core::system_streams::names;
 use annals_core::tag::Tag;
@@ -23,7 +24,7 @@ use annals_projector::selection::Selection;
 use annals_reading::metadata::custom_metadata;
 use annals_reading::{
     Cursor, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, Sink, Start, Wakeup,
-    link_target, permits, shows, view,
+    index_verdict, link_target, permits, shows, view,
 };
 use annals_store::{Author, IndexName, PageLimit, Record, Store, StreamView};
 
@@ -204,8 +205,13 @@ impl SourceFilter {
             return Err(denied(&all_stream()));
         }
         for list in self.lists.iter().flatten() {
-            let is_part_of_log = reads_log && IndexName::parse(list).is_some();
-            if !is_part_of_log && !permits(store, owner, Permission::Read, list)? {
+            // A script sees no revision of an index, so closed defaults need not close it.
+            let may_read = if IndexName::parse(list).is_some() {
+                reads_log || index_verdict(store, owner, list, Grant::AclOrAnyAccount)?.is_allowed
+            } else {
+                permits(store, owner, Permission::Read, list)?
+            };
+            if !may_read {
                 return Err(denied(list));
             }
         }

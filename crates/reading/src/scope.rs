@@ -106,7 +106,7 @@ pub fn verdict(
     let guarded = Guarded {
         stream: &stream,
         acl: head.metadata.acl.as_deref(),
-        policies: Applicable::of(policies.as_deref(), &stream),
+        policies: Applicable::with_category(policies.as_deref(), &stream, || store.category_rule()),
     };
     let judge = |permission| {
         let grant = access::grant(principal, &stream, permission);
@@ -131,7 +131,7 @@ pub fn verdict(
     Ok(verdict)
 }
 
-/// Decides the permission to read an index for a query or a check. `grant` has its sources.
+/// Decides the permission to use an index for a query, a check or a script. `grant` has its sources.
 ///
 /// # Errors
 /// [`Error::Store`].
@@ -146,7 +146,7 @@ pub fn index_verdict(
     let guarded = Guarded {
         stream: index,
         acl: head.metadata.acl.as_deref(),
-        policies: Applicable::of(policies.as_deref(), index),
+        policies: Applicable::with_category(policies.as_deref(), index, || store.category_rule()),
     };
     let settings = || defaults(store);
     access::judge(principal, guarded, Permission::Read, grant, settings)

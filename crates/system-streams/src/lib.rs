@@ -126,11 +126,8 @@ pub enum Readers {
     Acl,
     /// Those whom the stream's own ACL names, or else `$systemStreamAcl` in `$settings`.
     AclOrDefaults,
-    /// Every account, unless the stream's own ACL names readers. Each reader gets only the entries
-    /// that lead to events which it may read.
-    Accounts,
     /// Those whom the stream's own ACL names, or else those who may read application streams by default.
-    /// A read reveals that there are events which the reader may not read.
+    /// A read reveals that there are events which the reader may not read: the revisions of an index count them.
     Applications,
     /// The readers of the stream whose name is part of this one.
     OfSubject,
@@ -189,11 +186,11 @@ mod rows {
 
     pub(crate) const TABLE: [SystemStream; 39] = [
         row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
-        row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
-        row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
-        row(Prefix(CORRELATION),          StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(CORRELATION),          StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(TAG),                  StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
-        row(Exact(STREAMS),               StreamKind::Index,                Readers::Accounts,      Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Exact(STREAMS),               StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(INDEX_FILTER),         StreamKind::Index,                Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(AT),                   StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(LOAD),                 StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),

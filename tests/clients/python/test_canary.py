@@ -294,6 +294,8 @@ class Scene:
 
         # With this permission, a query for the tag reaches the secret events. Closed defaults do not grant it.
         self.set_metadata(f"$tag-{self.word}", {"$acl": {"$r": self.login}})
+        if self.protection == "closed defaults":
+            self.set_metadata(self.mixed_index, {"$acl": {"$r": self.login}})
 
         # An erasure and a hold. Their records have their reasons, and the name of the erased event's stream.
         erased = f"{self.word}erased-{marker['erased']}"
@@ -817,6 +819,15 @@ def test_an_account_without_permissions_gets_the_same_responses_whether_or_not_a
                 else:
                     differences.append(f"{name}\n  with the secret: {with_secret}\n  without it: {without}")
     assert not differences, "\n".join(differences)
+
+
+def test_closed_defaults_close_the_indexes_whose_revisions_count_hidden_events(scene):
+    if scene.protection != "closed defaults":
+        return
+    # The account may read one entry of each.
+    for index in (f"$et-{scene.word}Known", f"$bc-{scene.word}", "$streams"):
+        assert scene.account.api(f"/api/streams/{quote(index)}") == 403, index
+    assert scene.account.api(f"/api/streams/{quote(scene.mixed_index)}") == 200
 
 
 # --- Attacks, in which the account writes. --------------------------------------------------------------------------

@@ -117,10 +117,21 @@ fn the_example_of_the_guide_gives_each_caller_its_streams_and_names_the_cause_of
     cluster.denies("olga", "stream read order-1", &format!("{rule} $r"));
 
     // An index shows the read model only what it may read.
-    let read_index = "stream read $et-T --resolve-links -o json";
-    let typed = cluster.run("report", read_index).exits(0);
-    assert!(typed.out.contains("order-1"), "{typed:#?}");
-    assert!(!typed.out.contains("payment-1"), "{typed:#?}");
+    for (login, stream) in [("shop", "order-1"), ("worker", "payment-1")] {
+        let paid = format!("stream append {stream} --type OrderPaid --data {{}}");
+        cluster.run(login, &paid).exits(0);
+    }
+    for index in ["$ce-order", "$et-OrderPaid"] {
+        let read_index = format!("stream read {index} --resolve-links -o json");
+        let shown = cluster.run("report", &read_index).exits(0);
+        assert!(shown.out.contains("order-1"), "{shown:#?}");
+        assert!(!shown.out.contains("payment-1"), "{shown:#?}");
+    }
+
+    // The revisions of the other indexes would count the events of other teams.
+    for index in ["$et-T", "$bc-1", "$ce-payment", "$streams"] {
+        cluster.denies("report", &format!("stream read {index}"), default);
+    }
 
     // A rule gives the tags with a prefix to their owner.
     for (tag, code) in [("order:7", 0), ("payment:7", 1)] {

@@ -1,8 +1,8 @@
 //! The permissions of [`Account::Application`], as `docs/guides/permissions.md` recommends them.
 //!
 //! Everything is closed by default. The application owns the streams whose names start with a letter,
-//! with their consumer groups, and may use every tag and create projections. A prefix cannot be empty, so
-//! that takes one rule for each letter.
+//! with their consumer groups, and may use every tag, type and correlation id, and create projections. A
+//! prefix cannot be empty, so that takes one rule for each letter.
 
 use std::io::{Read, Write};
 
@@ -61,6 +61,8 @@ impl Policy {
             rule("$projections-", "manage"),
             rule("$persistentsubscription-", "read"),
             rule("$tag-", "tags"),
+            rule("$et-", "read"),
+            rule("$bc-", "read"),
         ];
         for letter in ('a'..='z').chain('A'..='Z') {
             rules.push(rule(&letter.to_string(), "own"));

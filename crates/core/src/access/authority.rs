@@ -21,10 +21,12 @@ pub enum Grant {
     Acl,
     /// A rule in `$policies`, the stream's own ACL, or else the defaults.
     AclOrDefaults,
-    /// A rule, or the stream's own ACL. If neither mentions the permission, every account has it.
+    /// A rule, or the stream's own ACL. If neither mentions the permission, every account has it. This is
+    /// for a use of an index that only finds events, and reveals nothing about its other entries.
     AclOrAnyAccount,
     /// A rule, the stream's own ACL, or else the defaults for application streams. This is for each use of
     /// an index whose result depends on all its entries, including those that the principal may not read.
+    /// The rule for the streams of a category grants it too.
     AclOrApplicationDefaults,
 }
 
@@ -39,13 +41,10 @@ pub fn grant(principal: &Principal, stream: &StreamName, permission: Permission)
             // `asked` has replaced every valid name that has a subject.
             Readers::Admins | Readers::OfSubject => Grant::Never,
             Readers::Acl => Grant::Acl,
-            Readers::Accounts if permission == Permission::Read => Grant::AclOrAnyAccount,
             Readers::Applications if permission == Permission::Read => {
                 Grant::AclOrApplicationDefaults
             }
-            Readers::AclOrDefaults | Readers::Accounts | Readers::Applications => {
-                Grant::AclOrDefaults
-            }
+            Readers::AclOrDefaults | Readers::Applications => Grant::AclOrDefaults,
         },
         Permission::Write | Permission::WriteMetadata => match row.writers {
             Writers::Group(group) if principal.is_in(group) => Grant::Acl,
@@ -183,7 +182,10 @@ mod tests {
         for (name, expected) in [
             ("$all", Grant::AclOrDefaults),
             ("$persistentsubscription-s::g-parked", Grant::AclOrDefaults),
-            ("$ce-order", Grant::AclOrAnyAccount),
+            ("$ce-order", Grant::AclOrApplicationDefaults),
+            ("$et-Paid", Grant::AclOrApplicationDefaults),
+            ("$bc-4711", Grant::AclOrApplicationDefaults),
+            ("$streams", Grant::AclOrApplicationDefaults),
             ("$tag-course:c1", Grant::AclOrApplicationDefaults),
             ("$settings", Grant::Acl),
             ("$audit", Grant::Acl),

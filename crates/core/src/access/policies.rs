@@ -188,6 +188,8 @@ pub struct Applicable<'a> {
     pub default: Option<&'a Arc<Policy>>,
     /// The policy that `defaultStreamRules` names for application streams, whatever the stream's kind is.
     pub application_default: Option<&'a Arc<Policy>>,
+    /// For the index of a category, the rule for its streams. Only [`Applicable::with_category`] sets it.
+    pub category: Option<&'a Arc<Rule>>,
 }
 
 impl<'a> Applicable<'a> {
@@ -206,7 +208,24 @@ impl<'a> Applicable<'a> {
             rule: policies.rule_for(stream.as_str()),
             default: default.as_ref(),
             application_default: policies.user_default.as_ref(),
+            category: None,
         }
+    }
+
+    /// As [`Applicable::of`], for a stream that may be an index. `categories` is called only for that of a category.
+    #[inline]
+    pub fn with_category(
+        policies: Option<&'a Policies>,
+        stream: &StreamName,
+        categories: impl FnOnce() -> CategoryRule,
+    ) -> Self {
+        let mut applicable = Applicable::of(policies, stream);
+        if let Some(policies) = policies
+            && let Some(category) = application_category(stream.as_str())
+        {
+            applicable.category = policies.rule_for(&categories().prefix_of(category));
+        }
+        applicable
     }
 
     /// Returns the stream's own ACL, unless the rule overrides it.
@@ -300,10 +319,7 @@ impl Policies {
         if let Some(rule) = mentioning(source) {
             return Some(rule);
         }
-        let category = source.strip_prefix(names::CATEGORY)?;
-        if category.starts_with('$') {
-            return None;
-        }
+        let category = application_category(source)?;
         mentioning(&categories.prefix_of(category))
     }
 
@@ -329,6 +345,7 @@ impl Policies {
             rule: None,
             default: self.user_default.as_ref(),
             application_default: self.user_default.as_ref(),
+            category: None,
         }
     }
 
@@ -336,6 +353,16 @@ impl Policies {
     pub fn rule_count(&self) -> usize {
         self.rules.len()
     }
+}
+
+/// Returns the category of application streams whose index has this name.
+#[inline]
+fn application_category(index: &str) -> Option<&str> {
+    let category = index.strip_prefix(names::CATEGORY)?;
+    if category.starts_with('$') {
+        return None;
+    }
+    Some(category)
 }
 
 /// True if a rule may match this name, or have it as its prefix.

@@ -7,8 +7,9 @@
 //! 2. The table of system streams reserves the stream ([`Grant`]).
 //! 3. The rule that matches the stream, unless it allows a stream ACL and that mentions the permission.
 //! 4. The stream's own `$acl`.
-//! 5. The defaults: `defaultStreamRules` in `$policies`, or else `$settings`.
-//! 6. Every account has every permission on application streams, and none on system streams.
+//! 5. For reading the index of a category, the rule for its streams, if that grants the permission.
+//! 6. The defaults: `defaultStreamRules` in `$policies`, or else `$settings`.
+//! 7. Every account has every permission on application streams, and none on system streams.
 //!
 //! A stream's own `$acl` shows that the stream exists. So a denial names it only if the rule or the defaults
 //! would have granted the permission.
@@ -205,9 +206,15 @@ pub fn judge<E>(
     }
     match grant {
         Grant::Never | Grant::Acl => return verdict(false, Source::SystemStream),
-        // An index shows each reader only the entries that it may read.
         Grant::AclOrAnyAccount => return verdict(true, Source::BuiltIn),
-        Grant::AclOrDefaults | Grant::AclOrApplicationDefaults => {}
+        Grant::AclOrApplicationDefaults => {
+            if let Some(rule) = policies.category
+                && is_listed_in(rule.policy())
+            {
+                return verdict(true, Source::Rule(rule.clone()));
+            }
+        }
+        Grant::AclOrDefaults => {}
     }
     if let Some(policy) = policies.default {
         return verdict(is_listed_in(policy), Source::DefaultPolicy(policy.clone()));

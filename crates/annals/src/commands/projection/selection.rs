@@ -43,27 +43,38 @@ pub(super) async fn from_server(
     if let Some(name) = stream {
         return Ok(read(client, source, conventions, stream_of(name), limit).await?);
     }
+    let deletion_lists = source.deletion_lists();
     let mut lists = source.event_lists();
-    lists.extend(source.deletion_lists());
+    lists.extend_from_slice(&deletion_lists);
     if lists.is_empty() {
-        let all = ReadSource::All {
-            from: Cursor::Start,
-            filter: None,
-            resolve_links: false,
-        };
-        return Ok(read(client, source, conventions, all, limit).await?);
+        return Ok(read(client, source, conventions, whole_log(), limit).await?);
     }
     let mut events = Vec::new();
     for name in lists {
-        match read(client, source, conventions, stream_of(name), limit).await {
+        match read(client, source, conventions, stream_of(name.clone()), limit).await {
             Ok(found) => events.extend(found),
             Err(Error::StreamNotFound(_) | Error::StreamDeleted(_)) => {}
+            // The script itself needs no permission on the indexes of event types.
+            Err(Error::AccessDenied(_)) if source.all => {
+                return Ok(read(client, source, conventions, whole_log(), limit).await?);
+            }
+            Err(Error::AccessDenied(_)) if deletion_lists.contains(&name) => {
+                eprintln!("warning: deletions may be missing, because you may not read {name}");
+            }
             Err(error) => return Err(error.into()),
         }
     }
     events.sort_by_key(|event| event.position);
     events.truncate(limit);
     Ok(events)
+}
+
+fn whole_log() -> ReadSource {
+    ReadSource::All {
+        from: Cursor::Start,
+        filter: None,
+        resolve_links: false,
+    }
 }
 
 fn stream_of(name: String) -> ReadSource {

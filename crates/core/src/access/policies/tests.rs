@@ -1,6 +1,6 @@
 use std::convert::Infallible;
 
-use annals_system_streams::{Readers, SystemStream, TABLE};
+use annals_system_streams::{Readers, StreamKind, SystemStream, TABLE};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -57,10 +57,11 @@ impl Cluster {
     fn verdict(&self, who: &Principal, permission: Permission, name: &str) -> Verdict {
         let stream = StreamName::new(name.to_owned()).expect("a valid name");
         let (stream, permissions) = needed(who, &stream, permission);
+        let categories = || CategoryRule::DEFAULT;
         let guarded = Guarded {
             stream: &stream,
             acl: self.acl.as_ref(),
-            policies: Applicable::of(Some(&self.policies), &stream),
+            policies: Applicable::with_category(Some(&self.policies), &stream, categories),
         };
         let mut last = None;
         for &permission in permissions {
@@ -204,10 +205,7 @@ fn the_most_generous_document_opens_no_reserved_stream_and_no_system_stream_for_
     let names = TABLE.iter().map(|row| row.pattern.as_str());
     for name in names.chain(["$mine", "$allowed", "$category-order"]) {
         let readers = SystemStream::of(name).expect("a system stream").readers;
-        let is_open = matches!(
-            readers,
-            Readers::AclOrDefaults | Readers::Accounts | Readers::Applications
-        );
+        let is_open = matches!(readers, Readers::AclOrDefaults | Readers::Applications);
         assert_eq!(
             cluster.allows("bob", Permission::Read, name),
             is_open,
@@ -222,6 +220,49 @@ fn the_most_generous_document_opens_no_reserved_stream_and_no_system_stream_for_
             assert!(!may_have_rule(name), "{name}");
         }
     }
+}
+
+#[test]
+fn closed_defaults_close_every_index() {
+    let mut by_settings = Cluster::with(&document(&[], "ann"));
+    by_settings.settings = r#"{"$userStreamAcl":{"$r":"ann"}}"#;
+    let mut closed = document(&[], "ann");
+    closed["defaultStreamRules"] = json!({"userStreams": "ann", "systemStreams": "ann"});
+    let by_policy = Cluster::with(&closed);
+
+    for row in TABLE.iter().filter(|row| row.kind == StreamKind::Index) {
+        let name = row.pattern.as_str();
+        assert!(!by_settings.allows("bob", Permission::Read, name), "{name}");
+        assert!(!by_policy.allows("bob", Permission::Read, name), "{name}");
+        assert!(by_policy.allows("ann", Permission::Read, name), "{name}");
+    }
+}
+
+#[test]
+fn the_rule_of_a_category_lets_its_readers_read_exactly_its_index() {
+    let prefixes = ["order-", "cart-eu-", "$persistentsubscription-"];
+    let mut cluster = Cluster::with(&document(&prefixes, "ann"));
+
+    // With open defaults, the rule takes nothing away.
+    assert!(cluster.allows("bob", Permission::Read, "$ce-order"));
+
+    cluster.settings = r#"{"$userStreamAcl":{"$r":[]}}"#;
+    assert!(cluster.allows("ann", Permission::Read, "$ce-order"));
+    assert!(!cluster.allows("bob", Permission::Read, "$ce-order"));
+    for name in [
+        "$ce-orderbook",
+        "$ce-cart",
+        "$ce-$persistentsubscription",
+        "$et-order",
+        "$$$ce-order",
+    ] {
+        assert!(!cluster.allows("ann", Permission::Read, name), "{name}");
+    }
+
+    // The ACL of the index comes first.
+    cluster.acl = Some(Acl::parse(r#"{"$r":"bob"}"#));
+    assert!(!cluster.allows("ann", Permission::Read, "$ce-order"));
+    assert!(cluster.allows("bob", Permission::Read, "$ce-order"));
 }
 
 #[test]
