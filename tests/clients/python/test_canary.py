@@ -556,7 +556,7 @@ def own_rpc_probes(scene: Scene) -> dict:
         requests += [
             ("Events/Search", {1: prefix, 2: scene.word, 4: 100, 5: categories}) for categories in (False, True)
         ]
-        requests.append(("Cluster/ListStreams", {1: prefix, 4: True}))
+        requests += [("Cluster/ListStreams", {1: prefix, 4: True, **limit}) for limit in ({}, {3: 1})]
     for name in (scene.projection, f"{scene.word}counter"):
         requests += [
             (f"Projections/{method}", {1: name}) for method in ("Describe", "Partitions", "Failed", "Versions")
@@ -618,6 +618,7 @@ def console_probes(scene: Scene) -> dict:
     paths += [f"/streams/{quote(stream)}/0" for stream in (*scene.protected_streams(), scene.public, scene.mixed_index)]
     paths += [f"/streams/{scene.secret}/{revision}" for revision in (1, 2)]
     paths += [f"/events/{scene.secret_position}{part}" for part in ("", "/data", "/metadata")]
+    paths += [f"/events/{scene.secret_id}", f"/streams?part={scene.word}", f"/streams?prefix={scene.word}mixed"]
     paths += [f"/correlations/{scene.word}", f"/correlations/{scene.word}/flow.svg"]
     paths += [
         f"/groups/{quote(source)}/known"
@@ -819,6 +820,12 @@ def test_an_account_without_permissions_gets_the_same_responses_whether_or_not_a
                 else:
                     differences.append(f"{name}\n  with the secret: {with_secret}\n  without it: {without}")
     assert not differences, "\n".join(differences)
+
+
+def test_protected_streams_do_not_count_towards_the_limit_of_a_listing(scene):
+    # Three protected names sort before the public one.
+    listed = scene.account.cli("stream", "ls", "--prefix", f"{scene.word}mixed-", "--limit", 1, "-o", "json")
+    assert scene.public in listed.stdout, listed.stderr
 
 
 def test_closed_defaults_close_the_indexes_whose_revisions_count_hidden_events(scene):

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use annals_background::{Kind, Permit, Task};
 use annals_core::head::State;
 use annals_core::scavenge::Phase;
 use annals_core::{Head, Position, Scavenge, StreamName, Timestamp};
@@ -273,10 +274,12 @@ impl Cluster for Service {
         let listing = Listing {
             store: self.context.log.store().clone(),
             scope,
+            task: Task::new(self.context.log.background(), Kind::Scan, caller.name()),
             turns: self.context.pools.search_steps.clone(),
             key: key_of(&caller),
             request,
             left: limit,
+            page: Vec::new(),
         };
         let pages = stream::try_unfold(listing, Listing::next_page);
         Ok(Response::new(Box::pin(pages)))
@@ -364,16 +367,19 @@ impl Service {
 }
 
 /// A listing of the streams that the caller may read. A page is read when the client is ready for it, so a
-/// client that does not read holds no thread.
+/// client that does not read holds no thread. Other streams affect neither the limit nor the pages.
 struct Listing {
     store: Store,
     scope: ReadScope,
+    task: Task,
     turns: Pool,
     key: Key,
     /// Its `after` is the last name that was examined.
     request: ListStreamsRequest,
-    /// The number of names that may still be examined.
+    /// The number of streams that may still be listed, or 0 after the last name.
     left: usize,
+    /// The streams of the next page that were found so far.
+    page: Vec<list_streams_reply::Stream>,
 }
 
 impl Listing {
@@ -382,40 +388,59 @@ impl Listing {
         if self.left == 0 {
             return Ok(None);
         }
-        let turn = self.turns.take(&self.key, 1).await;
-        let read = blocking(move || {
-            let _turn = turn;
-            let page = self.read_page();
-            page.map(|page| (page, self))
-        });
-        read.await.map(Some).map_err(|error| broken(&error))
+
+        // One step suffices unless it meets unreadable streams. Skipping those is background work.
+        let mut permit = Permit::foreground();
+        let mut names_max = self.left.min(LIST_PAGE);
+        loop {
+            let turn = self.turns.take(&self.key, 1).await;
+            let step = blocking(move || {
+                let _turn = turn;
+                let examined = permit.run(|| self.examine(names_max));
+                examined.map(|()| self)
+            });
+            self = step.await.map_err(|error| broken(&error))?;
+            if self.is_page_complete() {
+                break;
+            }
+            permit = self.task.admit().await;
+            names_max = LIST_PAGE;
+        }
+        let streams = std::mem::take(&mut self.page);
+        Ok(Some((ListStreamsReply { streams }, self)))
     }
 
-    /// Reads one page, and advances past it. Blocking.
-    fn read_page(&mut self) -> Result<ListStreamsReply, annals_store::Error> {
-        let request = &mut self.request;
-        let wanted = self.left.min(LIST_PAGE);
-        let page =
-            self.store
-                .list_streams(&request.prefix, &request.after, wanted, request.system)?;
+    fn is_page_complete(&self) -> bool {
+        self.left == 0 || self.page.len() == LIST_PAGE
+    }
 
-        // Streams that the caller may not read are omitted, but count towards the limit.
-        if let Some((last, _)) = page.last() {
-            request.after = last.as_str().to_owned();
-        }
-        self.left = if page.len() < wanted {
-            0
-        } else {
-            self.left - wanted
-        };
-        let is_readable = |(name, _): &(StreamName, Head)| {
-            self.scope
-                .includes(&self.store, name)
+    /// Examines at most `names_max` names, and stops when the page is complete. Blocking.
+    fn examine(&mut self, names_max: usize) -> Result<(), annals_store::Error> {
+        let request = &self.request;
+        let streams =
+            self.store
+                .list_streams(&request.prefix, &request.after, names_max, request.system)?;
+        let has_last_name = streams.len() < names_max;
+
+        for (name, head) in streams {
+            name.as_str().clone_into(&mut self.request.after);
+            let is_readable = self
+                .scope
+                .includes(&self.store, &name)
                 .map_err(Failure::from)
-                .unwrap_or(false)
-        };
-        let streams = page.into_iter().filter(is_readable).map(listing).collect();
-        Ok(ListStreamsReply { streams })
+                .unwrap_or(false);
+            if is_readable {
+                self.page.push(listing((name, head)));
+                self.left -= 1;
+                if self.is_page_complete() {
+                    return Ok(());
+                }
+            }
+        }
+        if has_last_name {
+            self.left = 0;
+        }
+        Ok(())
     }
 }
 

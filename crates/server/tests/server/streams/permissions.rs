@@ -1,7 +1,8 @@
 //! Reads while permissions change.
 
+use annals_proto::annals::v1::cluster_client::ClusterClient;
 use annals_proto::annals::v1::events_client::EventsClient;
-use annals_proto::annals::v1::{ScanRequest, scan_request};
+use annals_proto::annals::v1::{ListStreamsRequest, ScanRequest, scan_request};
 use annals_proto::event_store::client::streams as s;
 use annals_proto::event_store::client::streams::streams_client::StreamsClient;
 use annals_proto::event_store::client::users::users_client::UsersClient;
@@ -190,6 +191,41 @@ async fn an_index_is_not_found_unless_the_reader_can_see_an_entry() {
                 Some(other) => panic!("{index}: {other:?}"),
             }
         }
+    }
+    node.stop.cancel();
+}
+
+#[tokio::test]
+async fn unreadable_streams_affect_neither_the_limit_nor_the_pages_of_a_listing() {
+    let (node, channel) = start_with_accounts().await;
+    for stream in ["named-1", "named-2", "named-4", "named-6"] {
+        let acl = metadata_event(r#"{"$acl":{"$r":"$admins"}}"#);
+        write(&channel, &format!("$${stream}"), acl).await;
+    }
+    for number in 1..=6 {
+        write(&channel, &format!("named-{number}"), event("T")).await;
+    }
+
+    let login = |request| Ok(authorized(request, ANN));
+    let mut client = ClusterClient::with_interceptor(channel.clone(), login);
+    for (limit, expected) in [
+        (1, "named-3"),
+        (2, "named-3 named-5"),
+        (3, "named-3 named-5"),
+    ] {
+        let request = ListStreamsRequest {
+            prefix: "named-".to_owned(),
+            limit,
+            ..ListStreamsRequest::default()
+        };
+        let started = client.list_streams(request).await;
+        let mut replies = started.expect("started").into_inner();
+        let mut pages = Vec::new();
+        while let Some(reply) = replies.message().await.expect("a page") {
+            let names: Vec<String> = reply.streams.into_iter().map(|found| found.name).collect();
+            pages.push(names.join(" "));
+        }
+        assert_eq!(pages, [expected], "limit {limit}");
     }
     node.stop.cancel();
 }
