@@ -103,7 +103,7 @@ impl Engines {
 }
 
 /// Returns the key of a login name. Without authentication, all callers are one account.
-fn key_of(account: Option<&str>) -> Key {
+pub(crate) fn key_of(account: Option<&str>) -> Key {
     Key::account(account.unwrap_or_default())
 }
 

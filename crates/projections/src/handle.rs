@@ -6,7 +6,7 @@ use annals_access::Access;
 use annals_core::projection::Id;
 use annals_log::Log;
 use annals_quota::Pool;
-use annals_quota::table::LONG_SELECTS;
+use annals_quota::table::{LONG_SELECTS, STARTING_SELECTS};
 
 use crate::engines::Engines;
 use crate::erasure::LogCache;
@@ -20,6 +20,7 @@ pub struct Projections {
     pub(crate) access: Arc<Access>,
     pub(crate) settings: Settings,
     pub(crate) engines: Engines,
+    pub(crate) starting_selects: Pool,
     pub(crate) long_selects: Pool,
     pub(crate) erasure_cache: Arc<LogCache>,
 }
@@ -32,6 +33,7 @@ impl Projections {
             log,
             access,
             engines: Engines::new(&settings),
+            starting_selects: Pool::new(&STARTING_SELECTS),
             long_selects: Pool::new(&LONG_SELECTS),
             erasure_cache: Arc::default(),
             settings,

@@ -4,6 +4,7 @@
 //! thread only waits for the next step. Everything else is async and can be cancelled, which ends it.
 //!
 //! # Invariants
+//! - A thread starts only with a turn, which it holds until its first step has ended.
 //! - The first step is foreground work. A select that needs another one is *long*: it takes one of a
 //!   limited number of turns, and each further step waits for the background budget.
 //! - The caller's permission is checked by the server, around [`Select::begin`].
@@ -20,7 +21,7 @@ use annals_store::{
 };
 use tokio::sync::{mpsc, oneshot};
 
-use crate::engines::try_turn;
+use crate::engines::{key_of, try_turn};
 use crate::handle::Projections;
 use crate::waiting::{self, AtLeast};
 
@@ -64,11 +65,14 @@ impl Select {
         allow_stalled: bool,
     ) -> Result<Select, Failure> {
         let request = Arc::new(request);
+        let key = key_of(account.as_deref());
         loop {
             let reached = waiting::settle(projections, name, wanted, allow_stalled).await?;
+            let turn = projections.starting_selects.take(&key, 1).await;
             let store = projections.log.store().clone();
             let (steps, requested_steps) = mpsc::channel(1);
-            match spawn(store, reached.projection, request.clone(), requested_steps).await {
+            let projection = reached.projection;
+            match spawn(store, projection, request.clone(), requested_steps, turn).await {
                 None => return Err(Failure::ShuttingDown),
                 Some(Ok(mut summary)) => {
                     summary.as_of = summary.as_of.max(reached.through);
@@ -141,6 +145,7 @@ async fn spawn(
     projection: Arc<Projection>,
     request: Arc<Request>,
     steps: mpsc::Receiver<StepRequest>,
+    turn: Guard,
 ) -> Option<Result<SelectSummary, SelectError>> {
     let (planned, mut summary) = mpsc::channel(1);
     // Not `blocking`: its few permits are for work that waits for nothing but the disk.
@@ -149,7 +154,7 @@ async fn spawn(
         let ran = store.select(projection.id, generation, &request, |selection| {
             // If nobody listens any more, there will be no step either.
             let _ = planned.try_send(Ok(selection.summary().clone()));
-            serve_steps(selection, steps);
+            serve_steps(selection, steps, turn);
         });
         if let Err(error) = ran {
             let _ = planned.try_send(Err(error));
@@ -159,7 +164,8 @@ async fn spawn(
 }
 
 /// Takes each requested step, until the select is complete or was dropped. Blocking.
-fn serve_steps(mut selection: Selection<'_>, mut steps: mpsc::Receiver<StepRequest>) {
+fn serve_steps(mut selection: Selection<'_>, mut steps: mpsc::Receiver<StepRequest>, turn: Guard) {
+    let mut starting_turn = Some(turn);
     while let Some(StepRequest { permit, page }) = steps.blocking_recv() {
         let size = permit.size(STEP);
         let limit = PageLimit {
@@ -167,6 +173,7 @@ fn serve_steps(mut selection: Selection<'_>, mut steps: mpsc::Receiver<StepReque
             bytes: size.bytes,
         };
         let stepped = permit.run(|| selection.step(limit));
+        drop(starting_turn.take());
         let continues = stepped.as_ref().is_ok_and(|stepped| !stepped.is_last);
         if page.send(stepped).is_err() || !continues {
             return;

@@ -332,6 +332,15 @@ rows! {
         options: &[],
         then: "RESOURCE_EXHAUSTED",
     }
+    STARTING_SELECTS {
+        name: "starting_selects",
+        bounds: "selects of states until the end of their first step, each with a thread and a snapshot",
+        unit: Unit::Count,
+        per: "account",
+        size: size(32, 8),
+        options: &[],
+        then: "waits",
+    }
     LONG_SELECTS {
         name: "long_selects",
         bounds: "selects of states that need more than one step, each with a thread and a snapshot",
