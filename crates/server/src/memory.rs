@@ -87,6 +87,7 @@ struct Budget {
 
 /// All memory budgets. Even at their minimum, the largest event fits into a message and an append.
 const BUDGETS: [Budget; 7] = [
+    // Up to three more wait for their flush while the disk is slow. They fit into the rest of the limit.
     Budget {
         of: |config| &mut config.memtable_bytes,
         least: 4 * MIB,
@@ -272,6 +273,8 @@ mod tests {
                 .unwrap_or_else(|error| panic!("{limit} MiB: {error}"));
             let planned = config.planned_bytes();
             assert!(planned <= limit * MIB / 10 * 6, "{limit} MiB: {planned}");
+            let with_all_memtables = planned + 3 * config.memtable_bytes;
+            assert!(with_all_memtables <= limit * MIB / 10 * 7, "{limit} MiB");
             assert!(planned > before, "{limit} MiB: more where there is more");
             before = planned;
         }
