@@ -5,8 +5,8 @@
 //! timestamp of the log, and for the timestamps themselves. It is derived in three stages:
 //!
 //! 1. The *steady* time is this machine's clock without recent forward steps. A step, measured against
-//!    the monotonic clock, counts once the voters confirm it or it has lasted for [`PROBATION`]. So a
-//!    short excursion has no effect, and a correction or a paused machine causes no outage.
+//!    the time since boot, counts once the voters confirm it or it has lasted for [`PROBATION`]. So a
+//!    short excursion has no effect, and a correction causes no outage. A suspend is not a step.
 //! 2. The *wall* time is the steady time, unless that is ahead of the median of the voters' steady
 //!    times. Then it is that median.
 //! 3. The *log's* time is the wall time, unless the log is already ahead of it. Then it continues from
@@ -21,10 +21,11 @@
 //! gets into the log, and only scavenges distrust it ([`Store::find_certainly_gone`]).
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use annals_core::{Registers, Scavenge, Timestamp};
 use parking_lot::Mutex;
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::error::Error;
 use crate::reclaim::{Gone, ScanLimit};
@@ -64,26 +65,41 @@ impl Default for ClockSource {
     }
 }
 
-/// A clock's value at a given instant of this process.
+/// A clock's value at a given instant.
 #[derive(Clone, Copy, Debug)]
 pub struct ClockReading {
-    /// When the clock was read.
-    pub at: Instant,
-    /// What it showed.
-    pub shows: Timestamp,
+    /// When the clock was read, by [`since_boot`].
+    at: Duration,
+    shows: Timestamp,
 }
 
 impl ClockReading {
-    /// Extrapolates the reading to `now`.
-    fn at(self, now: Instant) -> Timestamp {
-        self.shows.plus(now.saturating_duration_since(self.at))
+    /// Returns the reading of a clock that showed this time `ago`.
+    pub fn new(shows: Timestamp, ago: Duration) -> Self {
+        let at = since_boot().saturating_sub(ago);
+        ClockReading { at, shows }
     }
+
+    /// Extrapolates the reading to `now`.
+    fn at(self, now: Duration) -> Timestamp {
+        self.shows.plus(now.saturating_sub(self.at))
+    }
+}
+
+/// Returns the time since this machine booted. Nobody can set it and, unlike [`std::time::Instant`], it
+/// includes the time for which the machine was suspended.
+fn since_boot() -> Duration {
+    #[cfg(target_os = "linux")]
+    const CLOCK: ClockId = ClockId::Boottime;
+    #[cfg(not(target_os = "linux"))]
+    const CLOCK: ClockId = ClockId::Monotonic;
+    Duration::try_from(clock_gettime(CLOCK)).expect("the time since boot is not negative")
 }
 
 impl Store {
     /// Replaces the source of the time, and forgets what the previous one showed.
     pub fn set_clock(&self, source: ClockSource) {
-        *self.inner.clock.state.lock() = ClockState::new(source, Instant::now());
+        *self.inner.clock.state.lock() = ClockState::new(source, since_boot());
     }
 
     /// Returns the log's time: the timestamp that an event would get now. Never waits for `apply`.
@@ -128,11 +144,7 @@ impl Store {
     /// are too few to be a majority.
     pub fn compare_clocks(&self, readings: &[ClockReading], other_voters: usize) -> bool {
         let clock = &self.inner.clock;
-        let steady = clock.present().steady;
-        let own = ClockReading {
-            at: Instant::now(),
-            shows: steady,
-        };
+        let own = ClockReading::new(clock.present().steady, Duration::ZERO);
         clock.state.lock().compare(own, readings, other_voters)
     }
 
@@ -177,7 +189,7 @@ impl Store {
         };
         let last_before = self.locate(start.shows)?.position;
         let stopped = self.created(last_before)?.unwrap_or_default();
-        let without_downtime = stopped.plus(start.at.elapsed());
+        let without_downtime = stopped.plus(since_boot().saturating_sub(start.at));
         let bound = without_downtime.plus_seconds(TOLERANCE_SECONDS);
         Ok(present.unstepped.min(bound))
     }
@@ -239,7 +251,7 @@ impl Clock {
     pub(crate) fn new() -> Self {
         Clock {
             newest: AtomicU64::new(0),
-            state: Mutex::new(ClockState::new(ClockSource::default(), Instant::now())),
+            state: Mutex::new(ClockState::new(ClockSource::default(), since_boot())),
         }
     }
 
@@ -254,7 +266,7 @@ impl Clock {
         let newest = Timestamp::from_ticks(self.newest.load(Ordering::Acquire));
         let mut state = self.state.lock();
         let machine = ClockReading {
-            at: Instant::now(),
+            at: since_boot(),
             shows: (state.source.machine)(),
         };
         state.present(machine, newest)
@@ -294,7 +306,7 @@ struct ClockState {
     /// The last reading of this machine's clock that counted.
     trusted: ClockReading,
     /// Since when this machine's clock has contradicted `trusted`.
-    stepped_at: Option<Instant>,
+    stepped_at: Option<Duration>,
     /// The forward steps that have counted, less the backward steps since.
     stepped_by: Duration,
     /// The time that the voters last agreed on. `None` without other voters.
@@ -304,7 +316,7 @@ struct ClockState {
 }
 
 impl ClockState {
-    fn new(source: ClockSource, at: Instant) -> Self {
+    fn new(source: ClockSource, at: Duration) -> Self {
         let start = ClockReading {
             at,
             shows: (source.machine)(),
@@ -332,14 +344,14 @@ impl ClockState {
         };
 
         // Continue from the latest timestamp, in case that is ahead.
-        let elapsed = at.saturating_duration_since(self.latest.at);
+        let elapsed = at.saturating_sub(self.latest.at);
         let mut continued = self.latest.shows.plus(elapsed - elapsed / 10);
         if newest > continued {
             self.latest = ClockReading { at, shows: newest };
             continued = newest;
         }
 
-        let uptime = at.saturating_duration_since(self.start.at);
+        let uptime = at.saturating_sub(self.start.at);
         let is_recent_restart = self.source.is_restart && uptime < START_PROBATION;
         let unstepped = self.trusted.at(at).minus(self.stepped_by);
         Present {
@@ -364,7 +376,7 @@ impl ClockState {
             if self.stepped_at.is_none() {
                 tracing::warn!(seconds, is_forward, "this node's clock has jumped");
             }
-            let lasted = at.saturating_duration_since(*self.stepped_at.get_or_insert(at));
+            let lasted = at.saturating_sub(*self.stepped_at.get_or_insert(at));
             let is_confirmed = self
                 .agreed
                 .is_some_and(|agreed| distance(agreed.at(at)) <= self.source.ahead_max);
@@ -431,10 +443,14 @@ mod tests {
         Timestamp::default().plus_seconds(50 * YEAR + seconds)
     }
 
+    fn reading(uptime: u64, shows: Timestamp) -> ClockReading {
+        let at = Duration::from_secs(uptime);
+        ClockReading { at, shows }
+    }
+
     /// A node whose clocks the test sets.
     struct Node {
         state: ClockState,
-        started: Instant,
         newest: Timestamp,
     }
 
@@ -444,21 +460,14 @@ mod tests {
                 machine,
                 ..ClockSource::default()
             };
-            let started = Instant::now();
             Node {
-                state: ClockState::new(source, started),
-                started,
+                state: ClockState::new(source, Duration::ZERO),
                 newest: Timestamp::default(),
             }
         }
 
-        fn reading(&self, uptime: u64, shows: Timestamp) -> ClockReading {
-            let at = self.started + Duration::from_secs(uptime);
-            ClockReading { at, shows }
-        }
-
         fn read(&mut self, uptime: u64, machine: Timestamp) -> Present {
-            let machine = self.reading(uptime, machine);
+            let machine = reading(uptime, machine);
             self.state.present(machine, self.newest)
         }
 
@@ -473,11 +482,9 @@ mod tests {
 
         fn compare(&mut self, uptime: u64, machine: Timestamp, others: &[Timestamp]) -> bool {
             let steady = self.read(uptime, machine).steady;
-            let own = self.reading(uptime, steady);
-            let readings: Vec<ClockReading> = others
-                .iter()
-                .map(|shows| self.reading(uptime, *shows))
-                .collect();
+            let own = reading(uptime, steady);
+            let readings: Vec<ClockReading> =
+                others.iter().map(|shows| reading(uptime, *shows)).collect();
             self.state.compare(own, &readings, 2)
         }
     }
@@ -506,6 +513,17 @@ mod tests {
         let mut node = Node::start(|| real(0));
         assert_eq!(node.append(10, real(30)), real(10));
         assert_eq!(node.append(30, real(50)), real(50));
+    }
+
+    #[test]
+    fn a_suspend_counts_at_once_and_for_everything() {
+        let mut node = Node::start(|| real(0));
+        node.compare(0, real(0), &[real(0), real(0)]);
+        assert_eq!(node.append(8 * HOUR, real(8 * HOUR)), real(8 * HOUR));
+        assert_eq!(
+            node.read(8 * HOUR, real(8 * HOUR)).unstepped,
+            real(8 * HOUR)
+        );
     }
 
     #[test]

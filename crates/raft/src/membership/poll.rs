@@ -71,10 +71,7 @@ async fn poll_all(node: &Node) {
 async fn poll_member(node: &Node, cluster: Uuid, member: &Member) -> Option<(u64, MemberReport)> {
     let started = Instant::now();
     let reply = bootstrap::probe(node, &member.address).await.ok()?;
-    let reading = ClockReading {
-        at: started + started.elapsed() / 2,
-        shows: Timestamp::from_ticks(reply.clock),
-    };
+    let reading = ClockReading::new(Timestamp::from_ticks(reply.clock), started.elapsed() / 2);
 
     // Another node may have the address by now.
     if reply.address != member.address {
