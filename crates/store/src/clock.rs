@@ -19,7 +19,11 @@
 //! # Limitations
 //! A majority that starts with a clock that is ahead cannot tell that from a long downtime. The jump
 //! gets into the log, and only scavenges distrust it ([`Store::find_certainly_gone`]).
+//!
+//! The pause of a virtual machine can look like a step. Unless voters confirm it, the timestamps of the
+//! probation are too early, and only this process remembers that ([`Store::is_ambiguous`]).
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
@@ -203,7 +207,10 @@ impl Store {
         let present = self.inner.clock.present();
         let tolerated = |time: Timestamp| time.plus_seconds(TOLERANCE_SECONDS);
 
-        // If a step that is distrusted is right, the latest events have timestamps that are too early.
+        // If a step is right, the events written while it is distrusted have timestamps that are too early.
+        if self.inner.clock.state.lock().backdated.contains(&time) {
+            return Ok(true);
+        }
         if time > tolerated(present.log) {
             return Ok(
                 time <= tolerated(present.machine) && present.machine > tolerated(present.log)
@@ -309,6 +316,8 @@ struct ClockState {
     stepped_at: Option<Duration>,
     /// The forward steps that have counted, less the backward steps since.
     stepped_by: Duration,
+    /// The times skipped by the last step during whose probation events were written.
+    backdated: Range<Timestamp>,
     /// The time that the voters last agreed on. `None` without other voters.
     agreed: Option<ClockReading>,
     /// The timestamp from which the log's time continues, and when it was first seen.
@@ -327,6 +336,7 @@ impl ClockState {
             trusted: start,
             stepped_at: None,
             stepped_by: Duration::ZERO,
+            backdated: Timestamp::default()..Timestamp::default(),
             agreed: None,
             latest: ClockReading {
                 at,
@@ -337,7 +347,7 @@ impl ClockState {
 
     fn present(&mut self, machine: ClockReading, newest: Timestamp) -> Present {
         let at = machine.at;
-        let steady = self.steady(machine);
+        let steady = self.steady(machine, newest);
         let wall = match self.agreed.map(|agreed| agreed.at(at)) {
             Some(agreed) if steady > agreed.plus(self.source.ahead_max) => agreed,
             Some(_) | None => steady,
@@ -364,7 +374,7 @@ impl ClockState {
         }
     }
 
-    fn steady(&mut self, machine: ClockReading) -> Timestamp {
+    fn steady(&mut self, machine: ClockReading, newest: Timestamp) -> Timestamp {
         let ClockReading { at, shows } = machine;
         let distance = |other: Timestamp| shows.since(other).max(other.since(shows));
         let expected = self.trusted.at(at);
@@ -389,6 +399,9 @@ impl ClockState {
                 is_forward,
                 "accepting the jump of this node's clock"
             );
+            if is_forward && !is_confirmed && newest > self.trusted.shows {
+                self.backdated = expected.plus_seconds(TOLERANCE_SECONDS)..shows;
+            }
             self.stepped_by = if is_forward {
                 self.stepped_by.saturating_add(step)
             } else {
@@ -513,6 +526,22 @@ mod tests {
         let mut node = Node::start(|| real(0));
         assert_eq!(node.append(10, real(30)), real(10));
         assert_eq!(node.append(30, real(50)), real(50));
+    }
+
+    #[test]
+    fn the_times_that_a_step_skips_are_noted_if_events_were_written_meanwhile() {
+        let mut idle = Node::start(|| real(0));
+        idle.append(5, real(5));
+        idle.read(10, real(HOUR + 10));
+        idle.read(310, real(HOUR + 310));
+        assert!(idle.state.backdated.is_empty());
+
+        let mut busy = Node::start(|| real(0));
+        let early = busy.append(10, real(HOUR + 10));
+        let right = busy.append(310, real(HOUR + 310));
+        let backdated = &busy.state.backdated;
+        assert!(backdated.contains(&real(HOUR)));
+        assert!(!backdated.contains(&early) && !backdated.contains(&right));
     }
 
     #[test]
