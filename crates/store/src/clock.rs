@@ -27,10 +27,11 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use annals_core::{Registers, Scavenge, Timestamp};
+use annals_core::{Position, Registers, Scavenge, Timestamp};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::database::Reach;
 use crate::error::Error;
 use crate::reclaim::{Gone, ScanLimit};
 use crate::store::Store;
@@ -192,8 +193,16 @@ impl Store {
             return Ok(present.unstepped);
         };
         let last_before = self.locate(start.shows)?.position;
-        let stopped = self.created(last_before)?.unwrap_or_default();
-        let without_downtime = stopped.plus(since_boot().saturating_sub(start.at));
+        if last_before == Position::START {
+            return Ok(present.unstepped);
+        }
+
+        // The downtime began with the last event, unless that is dated by an imported history.
+        let last = self.state().record(last_before, Reach::Disk)?;
+        if last.marks().is_clock_held {
+            return Ok(present.unstepped);
+        }
+        let without_downtime = last.created().plus(since_boot().saturating_sub(start.at));
         let bound = without_downtime.plus_seconds(TOLERANCE_SECONDS);
         Ok(present.unstepped.min(bound))
     }

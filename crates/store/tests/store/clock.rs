@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tempfile::TempDir;
 use uuid::Uuid;
 
-use crate::common::{filler, mark, proposals, small};
+use crate::common::{filler, first_entry, mark, proposals, small};
 
 const HOUR: u64 = 3_600;
 const YEAR: u64 = 365 * 24 * HOUR;
@@ -89,6 +89,22 @@ fn a_scavenge_after_a_restart_does_not_count_the_downtime() {
         ..ClockSource::default()
     });
     assert_eq!(scavenge(&store, store.now()), [2]);
+}
+
+#[test]
+fn the_time_since_an_event_with_a_held_clock_is_no_downtime() {
+    let data = tempfile::tempdir().expect("a temporary directory");
+    let store = Store::open(data.path(), small()).expect("opens");
+    apply(&store, real(), first_entry());
+    let created = store.created(store.tail()).expect("readable");
+    assert_eq!(created, Some(Timestamp::default()));
+
+    let restarted = real();
+    store.set_clock(ClockSource {
+        is_restart: true,
+        ..ClockSource::default()
+    });
+    assert!(store.certain_time().expect("readable") >= restarted);
 }
 
 #[test]
