@@ -4,7 +4,9 @@
 //! its console session for a minute could keep access after the password was reset. An account may list
 //! and revoke its own keys. No caller with a key changes anything (`annals_log::Log::reject_key`).
 
+use annals_core::Timestamp;
 use annals_log::{Caller, Deadline, Failure, blocking};
+use annals_store::Store;
 use zeroize::Zeroizing;
 
 use crate::api_key::{self, ApiKey};
@@ -55,15 +57,7 @@ impl Access {
             return Err(Failure::invalid("lifetime_seconds", why));
         }
 
-        let secret = api_key::generate();
-        // A jump of the clock must not extend the life of the key.
-        let now = self.log.store().wall_time().ticks() / annals_core::Timestamp::TICKS_PER_SECOND;
-        let key = ApiKey {
-            description,
-            created: now,
-            expires: lifetime_seconds.map(|seconds| now + seconds),
-            ..ApiKey::of(&secret).expect("a generated key is well-formed")
-        };
+        let (key, secret) = issue(self.log.store(), description, lifetime_seconds);
         let add = |account: &mut Account| {
             account.keys.push(key.clone());
             Ok(())
@@ -174,5 +168,49 @@ impl Access {
         let store = self.log.store().clone();
         let login = login.to_owned();
         blocking(move || register::find(&store, &login)).await
+    }
+}
+
+/// Generates a key. Returns its stored form, and the key itself.
+fn issue(
+    store: &Store,
+    description: String,
+    lifetime_seconds: Option<u64>,
+) -> (ApiKey, Zeroizing<String>) {
+    let secret = api_key::generate();
+    // A jump of the clock must not extend the life of the key.
+    let now = store.wall_time().ticks() / Timestamp::TICKS_PER_SECOND;
+    let key = ApiKey {
+        description,
+        created: now,
+        expires: lifetime_seconds.map(|seconds| now + seconds),
+        ..ApiKey::of(&secret).expect("a generated key is well-formed")
+    };
+    (key, secret)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use annals_store::{ClockSource, Options};
+
+    use super::*;
+
+    #[test]
+    fn a_jump_of_the_clock_does_not_extend_the_life_of_a_key() {
+        static DAYS: AtomicU64 = AtomicU64::new(1);
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let store = Store::open(directory.path(), Options::default()).expect("a new store");
+        store.set_clock(ClockSource {
+            machine: || {
+                Timestamp::default().plus_seconds(DAYS.load(Ordering::Relaxed) * DAY_SECONDS)
+            },
+            ..ClockSource::default()
+        });
+
+        DAYS.store(365, Ordering::Relaxed);
+        let (key, _) = issue(&store, String::new(), Some(DAY_SECONDS));
+        assert_eq!(key.expires.map(|seconds| seconds / DAY_SECONDS), Some(2));
     }
 }

@@ -252,10 +252,7 @@ impl Directory {
             Some(record) => record,
             None => stored_session(log, id)?.ok_or(Failure::Unauthenticated)?,
         };
-        // A session that ends later than any can was started by a clock that was ahead.
-        let now = unix_seconds();
-        let plausible = now + 1..now + 2 * LIFETIME.as_secs();
-        if !plausible.contains(&record.expires) || record.cluster != cluster_id(log) {
+        if !is_current(record.expires, unix_seconds()) || record.cluster != cluster_id(log) {
             return Err(Failure::Unauthenticated);
         }
 
@@ -270,6 +267,12 @@ impl Directory {
             _ => Err(Failure::Unauthenticated),
         }
     }
+}
+
+/// True if a session that expires at this time is valid `now`. One that ends much later than any can was
+/// started by a clock that was ahead.
+fn is_current(expires: u64, now: u64) -> bool {
+    now < expires && expires < now + 2 * LIFETIME.as_secs()
 }
 
 /// Returns a session that is stored in the log and has not been ended.
@@ -309,6 +312,17 @@ mod tests {
 
         tokio::time::sleep(2 * START_WINDOW).await;
         starts.admit("eve").expect("the share is free again");
+    }
+
+    #[test]
+    fn a_session_tolerates_skew_but_does_not_last_until_the_date_of_a_wrong_clock() {
+        const HOUR: u64 = 3_600;
+        let started = 10_000 * HOUR;
+        let expires = started + LIFETIME.as_secs();
+        assert!(is_current(expires, started - HOUR));
+        assert!(is_current(expires, expires - 1));
+        assert!(!is_current(expires, expires));
+        assert!(!is_current(expires, started - 24 * HOUR));
     }
 
     #[test]

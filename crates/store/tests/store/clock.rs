@@ -1,7 +1,8 @@
 //! What a store does after a clock that was a year ahead has got into its log.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use annals_core::lease::Acquire;
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position,
     Properties, StreamName, Timestamp,
@@ -115,6 +116,27 @@ fn a_scavenge_after_a_jump_reclaims_what_has_really_expired() {
     apply(&store, later, filler("a-1", 4, 1));
     assert!(store.now() >= later);
     assert_eq!(scavenge(&store, store.now()), [2, 4]);
+}
+
+#[test]
+fn a_lease_that_was_taken_under_a_wrong_clock_expires() {
+    let (_data, store) = store();
+    let acquire = |node| {
+        let request = Acquire {
+            node,
+            boot: Uuid::from_u128(1),
+            seconds: 1,
+        };
+        batch_of(Housekeeping::AcquireLease(request).into())
+    };
+    let holder = || store.registers().lease.expect("granted").node;
+    apply(&store, a_year_ahead(), acquire(1));
+    apply(&store, store.now(), acquire(2));
+    assert_eq!(holder(), 1);
+
+    std::thread::sleep(Duration::from_millis(1_200));
+    apply(&store, store.now(), acquire(2));
+    assert_eq!(holder(), 2);
 }
 
 #[test]
