@@ -181,7 +181,9 @@ async fn take_steps(
         if needs_expiry && scavenge.cursor.get() == 0 {
             // This comes first, so that the scavenge also frees the disk space of these events.
             needs_expiry = false;
-            let pass = leadership.stop.run_until_cancelled(expiry::pass(context));
+            let pass = leadership
+                .stop
+                .run_until_cancelled(expiry::pass(context, None));
             let Some(result) = pass.await else {
                 return Ok(());
             };

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 
 use annals_core::scavenge::{EVENTS_MAX, is_gone};
 use annals_core::system_streams::{NamePattern, Retention, TABLE};
-use annals_core::{Head, Position, Revision, StreamName, Timestamp};
+use annals_core::{Head, Metadata, Position, Revision, StreamName, Timestamp};
 
 use crate::error::Error;
 use crate::reclaim::authenticates;
@@ -27,6 +27,8 @@ const LIST_PAGE_STREAMS: usize = 1_000;
 pub struct ExpirySearch {
     /// The time against which ages are judged.
     now: Timestamp,
+    /// If this is set, only the events are found that had already expired at that earlier time.
+    expired_by: Option<Timestamp>,
     /// The rows of the table that are not listed completely.
     rows: VecDeque<NamePattern>,
     /// The last name of the first row that was listed.
@@ -43,10 +45,21 @@ impl ExpirySearch {
         let rows = TABLE.iter().filter(|row| row.retention.is_automatic());
         ExpirySearch {
             now,
+            expired_by: None,
             rows: rows.map(|row| row.pattern).collect(),
             after: String::new(),
             streams: VecDeque::new(),
             next: None,
+        }
+    }
+
+    /// Restricts the search to the events that expired at least this long ago. What remains is enough to
+    /// restore any point in that period.
+    #[must_use]
+    pub fn with_grace_period(self, seconds: u64) -> ExpirySearch {
+        ExpirySearch {
+            expired_by: Some(self.now.minus_seconds(seconds)),
+            ..self
         }
     }
 
@@ -131,31 +144,64 @@ impl ExpirySearch {
 
     /// Judges an event by the current head of its stream, because metadata may have changed since the listing.
     fn has_expired(&self, store: &Store, record: &Record) -> Result<bool, Error> {
-        let event = record.facts();
-        let head = store.head(&event.stream)?;
-        if authenticates(&event, &head) {
+        let stream = record.stream_name();
+        if !is_expired(store, record, &store.head(&stream)?, self.now)? {
             return Ok(false);
         }
-        let is_hidden = is_gone(record.position(), &event, &head, None, self.now);
-        Ok(match Retention::of(event.stream.as_str()) {
-            Retention::Derived | Retention::Permanent | Retention::Operator => false,
-            Retention::Metadata => is_hidden,
-            Retention::Last(events) | Retention::LastUnlessParked(events) => {
-                is_hidden || Some(event.revision) <= last_beyond(&head, events)
-            }
-            Retention::Like(other) => {
-                is_hidden || Some(record.position()) <= last_expired(store, other)?
-            }
-            Retention::UntilEnded(seconds) => is_hidden || self.has_ended(record, &head, seconds),
-        })
+        let Some(earlier) = self.expired_by else {
+            return Ok(true);
+        };
+        let position = store.locate(earlier)?.position;
+        if record.position() > position {
+            return Ok(false);
+        }
+        is_expired(store, record, &head_at(store, &stream, position)?, earlier)
     }
+}
 
-    fn has_ended(&self, record: &Record, head: &Head, seconds: u64) -> bool {
-        // While the clock of the log is held, a timestamp is earlier than its event.
-        let is_old =
-            !record.marks().is_clock_held && record.created() < self.now.minus_seconds(seconds);
-        is_old || head.last > Some(Revision::FIRST)
+/// True if the retention of a stream with this head does not keep an event at this time.
+fn is_expired(store: &Store, record: &Record, head: &Head, time: Timestamp) -> Result<bool, Error> {
+    let event = record.facts();
+    if authenticates(&event, head) {
+        return Ok(false);
     }
+    let is_hidden = is_gone(record.position(), &event, head, None, time);
+    Ok(match Retention::of(event.stream.as_str()) {
+        Retention::Derived | Retention::Permanent | Retention::Operator => false,
+        Retention::Metadata => is_hidden,
+        Retention::Last(events) | Retention::LastUnlessParked(events) => {
+            is_hidden || Some(event.revision) <= last_beyond(head, events)
+        }
+        Retention::Like(other) => {
+            is_hidden || Some(record.position()) <= last_expired(store, other)?
+        }
+        Retention::UntilEnded(seconds) => {
+            // While the clock of the log is held, a timestamp is earlier than its event.
+            let is_old =
+                !record.marks().is_clock_held && record.created() < time.minus_seconds(seconds);
+            is_hidden || is_old || head.last > Some(Revision::FIRST)
+        }
+    })
+}
+
+/// Returns the last revision and the metadata that a stream had at a position.
+fn head_at(store: &Store, stream: &StreamName, at: Position) -> Result<Head, Error> {
+    let last_of = |stream: &StreamName| -> Result<Option<Revision>, Error> {
+        let events = store.stream_len_at(stream, at)?;
+        Ok(events.checked_sub(1).map(Revision::saturating))
+    };
+    let mut head = Head {
+        last: last_of(stream)?,
+        ..Head::default()
+    };
+    // The stub of a metadata event keeps its data.
+    let metastream = stream.metastream();
+    if let Some(revision) = last_of(&metastream)?
+        && let Some(record) = store.state().record_at(&metastream, revision)?
+    {
+        head.metadata = Metadata::parse(record.data_slice());
+    }
+    Ok(head)
 }
 
 /// Returns the last revision that is not among the latest `events` of a stream.

@@ -3,6 +3,8 @@
 //! The leader makes a pass every hour, and at the start of each scavenge. A pass appends no event and
 //! stores no progress: the next one finds whatever it has left. Only a scavenge rewrites the files at once.
 //! After an hourly pass, RocksDB's own compactions free the space.
+//!
+//! No operator has asked for the hourly pass, so it keeps what a restore to a recent point needs.
 
 use std::time::Duration;
 
@@ -20,6 +22,10 @@ use crate::context::{Context, Shared};
 /// The time between two passes, and before the first one. A pass that crashes its node therefore
 /// cannot keep the cluster down.
 const INTERVAL: Duration = Duration::from_secs(60 * 60);
+
+/// The time for which an hourly pass keeps an expired event. If backups are at most this far apart, each
+/// point that they can restore has the checkpoints, groups and accounts of its time.
+const GRACE_SECONDS: u64 = 7 * 24 * 60 * 60;
 
 /// The most that one step examines.
 const STEP_SIZE: StepSize = StepSize {
@@ -41,7 +47,7 @@ pub(crate) async fn run(context: Shared) {
     let due = &Mutex::new(Instant::now() + INTERVAL);
     let context: &Context = &context;
     task.run(context.node.watch_status(), |leadership| async move {
-        let passes = repeat(due, move || pass(context));
+        let passes = repeat(due, move || pass(context, Some(GRACE_SECONDS)));
         let result = leadership.stop.run_until_cancelled(passes).await;
         result.unwrap_or(Ok(()))
     })
@@ -61,11 +67,11 @@ where
     }
 }
 
-/// Reclaims everything that has expired. This node must be the leader.
+/// Reclaims everything that has expired, or that did so before a grace period. This node must be the leader.
 ///
 /// # Errors
 /// The store cannot be read, or a command has failed.
-pub(super) async fn pass(context: &Context) -> Result<(), Failure> {
+pub(super) async fn pass(context: &Context, grace_seconds: Option<u64>) -> Result<(), Failure> {
     // A removal cannot be undone, so a jump of the clock must not make an event old.
     let log = &context.log;
     let store = log.store().clone();
@@ -73,6 +79,9 @@ pub(super) async fn pass(context: &Context) -> Result<(), Failure> {
     let now = now.map_err(|error| broken(&error))?;
     let task = Task::new(log.background(), Kind::Scavenge, "");
     let mut search = ExpirySearch::new(now);
+    if let Some(seconds) = grace_seconds {
+        search = search.with_grace_period(seconds);
+    }
     let mut events = 0;
 
     while !search.is_done() {

@@ -71,8 +71,11 @@ impl Leader {
 
     /// Makes one pass. Returns the number of events that it has examined, at most.
     fn expire(&mut self) -> usize {
+        self.reclaim(ExpirySearch::new(self.now))
+    }
+
+    fn reclaim(&mut self, mut search: ExpirySearch) -> usize {
         const STEP_EVENTS: usize = 100;
-        let mut search = ExpirySearch::new(self.now);
         let mut examined = 0;
         while !search.is_done() {
             let positions = search.step(&self.store, STEP_EVENTS).expect("readable");
@@ -158,6 +161,39 @@ fn a_session_expires_after_it_has_lasted_and_the_audit_trail_only_by_its_metadat
     leader.append("$$$audit", r#"{"$maxAge":3600}"#);
     leader.expire();
     assert_eq!(leader.events_in("$audit"), 1);
+}
+
+#[test]
+fn a_grace_period_starts_when_an_event_expires_and_not_when_it_is_written() {
+    const CHECKPOINTS: &str = "$persistentsubscription-a::g-checkpoint";
+    const DEFINITIONS: &str = "$persistentSubscriptionConfig";
+    let streams = [CHECKPOINTS, DEFINITIONS, "$user-ann"];
+    let pass_after = |leader: &mut Leader, hours: u64| {
+        leader.now = leader.now.plus_seconds(hours * HOUR);
+        leader.reclaim(ExpirySearch::new(leader.now).with_grace_period(24 * HOUR));
+        streams.map(|stream| leader.events_in(stream))
+    };
+    let mut leader = Leader::new();
+    leader.append("order-1", "{}");
+    for stream in streams {
+        leader.append(stream, "{}");
+    }
+    assert_eq!(pass_after(&mut leader, 1_000), [1, 1, 1]);
+
+    // The first event of each stream expires now.
+    leader.append(CHECKPOINTS, "{}");
+    leader.append(CHECKPOINTS, "{}");
+    leader.append(DEFINITIONS, "{}");
+    leader.append("$$$persistentSubscriptionConfig", r#"{"$tb":1}"#);
+    leader.delete("$user-ann");
+    assert_eq!(pass_after(&mut leader, 23), [3, 2, 1]);
+
+    // Later changes do not prolong its period.
+    leader.append(CHECKPOINTS, "{}");
+    leader.append(DEFINITIONS, "{}");
+    leader.append("$$$persistentSubscriptionConfig", r#"{"$tb":2}"#);
+    assert_eq!(pass_after(&mut leader, 2), [3, 2, 0]);
+    assert_eq!(pass_after(&mut leader, 24), [2, 1, 0]);
 }
 
 #[test]
