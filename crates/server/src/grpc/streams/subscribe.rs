@@ -149,29 +149,25 @@ fn single_response_page(answer: Answer) -> Bytes {
 
 /// What a caller must be permitted to read, both when a read starts and while a subscription lasts.
 #[derive(Clone)]
-pub(super) struct Guarded {
-    stream: StreamName,
-    query: Option<Arc<Query>>,
+pub(super) enum Guarded {
+    Stream(StreamName),
+    /// A type beside a tag needs less than a read of its index does.
+    Query(Arc<Query>),
 }
 
 impl Guarded {
     pub(super) fn of(source: &Source) -> Guarded {
-        let mut guarded = Guarded {
-            stream: source.guarded(),
-            query: None,
-        };
-        if let Source::Query { query, .. } = source {
-            guarded.query = Some(query.clone());
+        match source {
+            Source::Query { query, .. } => Guarded::Query(query.clone()),
+            other => Guarded::Stream(other.guarded()),
         }
-        guarded
     }
 
     /// Checks that a caller may read all of it now.
     pub(super) fn permit(&self, log: &Log, caller: &Caller) -> Result<(), Failure> {
-        log.permit(caller, Permission::Read, &self.stream)?;
-        match &self.query {
-            Some(query) => log.permit_query(caller, query),
-            None => Ok(()),
+        match self {
+            Guarded::Stream(stream) => log.permit(caller, Permission::Read, stream),
+            Guarded::Query(query) => log.permit_query(caller, query),
         }
     }
 }
