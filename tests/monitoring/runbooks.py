@@ -21,6 +21,7 @@ PLACEHOLDERS = {
     "PARTITION": "runbook-1",
     "POSITION": "0",
     "CODE": "ANN-2010",
+    "LOGIN": "runbook",
     "HOST:PORT": "127.0.0.1:1",
 }
 
@@ -40,6 +41,7 @@ NOT_EXECUTED = (
     "annals node logs -f",
     "annals projection skip",
     "annals scavenge stop",
+    "annals user disable",
     "annals work cancel",
     "annals work retry",
 )
