@@ -205,6 +205,8 @@ class Attempts:
             raise ConflictError(message, status, code, position, _failed_checks(error)) from error
         else:
             if "denied-by" in trailers:
+                if "stream-name" in trailers:
+                    message = f'{message} for "{unquote(trailers["stream-name"])}"'
                 message = f"{message}: {unquote(trailers['denied-by'])}"
             failure = RequestError(message, status, code)
             if self._may_be_written:
