@@ -538,7 +538,7 @@ fn of_groups() -> Vec<(&'static str, Vec<u8>)> {
         with(7, ack.encode_to_vec()),
         (
             "definitions",
-            br#"{"version":1,"entries":[{"source":"orders","group":"g","incarnation":"00112233-4455-6677-8899-aabbccddeeff","after":7,"fromEnd":false,"selection":{"byStream":true,"prefixes":["a"]},"settings":{"resolveLinkTos":false,"extraStatistics":false,"messageTimeoutMs":30000,"maxRetryCount":10,"checkpointAfterMs":2000,"minCheckpointCount":10,"maxCheckpointCount":1000,"maxSubscriberCount":0,"liveBufferSize":500,"readBatchSize":20,"historyBufferSize":500,"consumerStrategy":"RoundRobin"}}]}"#
+            br#"{"version":2,"entries":[{"source":"orders","group":"g","incarnation":"00112233-4455-6677-8899-aabbccddeeff","after":7,"fromEnd":false,"selection":{"byStream":true,"prefixes":["a"]},"settings":{"resolveLinkTos":false,"extraStatistics":false,"messageTimeoutMs":30000,"maxRetryCount":10,"checkpointAfterMs":2000,"minCheckpointCount":10,"maxCheckpointCount":1000,"maxSubscriberCount":0,"liveBufferSize":500,"readBatchSize":20,"historyBufferSize":500,"consumerStrategy":"RoundRobin"}}]}"#
                 .to_vec(),
         ),
     ]

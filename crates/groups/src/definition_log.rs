@@ -22,7 +22,8 @@ use crate::definition::Definition;
 /// The number of superseded events that are not worth a repetition or a truncation.
 pub(crate) const SLACK_EVENTS: u64 = 16;
 
-const VERSION: u32 = 1;
+/// In version 1, each event had all definitions.
+const VERSION: u32 = 2;
 
 /// The data of one event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +41,7 @@ pub(crate) enum DecodeError {
     /// It is not a valid document.
     #[error("cannot parse the consumer group definitions")]
     Json(#[from] serde_json::Error),
-    /// A later release wrote it.
+    /// Another release wrote it.
     #[error(
         "the consumer group definitions have version {0}, but this release supports version {VERSION}"
     )]
@@ -225,8 +226,8 @@ mod tests {
     fn other_documents_are_no_changes() {
         assert!(matches!(Change::decode(b"{}"), Err(DecodeError::Json(_))));
         assert!(matches!(
-            Change::decode(br#"{"version":2,"groups":{}}"#),
-            Err(DecodeError::Version(2))
+            Change::decode(br#"{"version":1,"entries":[]}"#),
+            Err(DecodeError::Version(1))
         ));
     }
 }
