@@ -7,20 +7,20 @@
 //!
 //! # Invariants
 //! - A caller's retry of its own append always succeeds, even if its metadata or data differ.
-//! - The events of another author count only if they have the same types and data, as when a service
+//! - The events of another author count only if they have the same types, data and tags, as when a service
 //!   continues with a new account. The caller must be allowed to read them, or it could test guesses.
 //! - Only events that are known to differ cause a conflict, because an application responds to a conflict
 //!   by writing again. A caller who may not compare them is denied instead. They may be its own, which an
 //!   administrator has imported.
 //! - Events without an author, such as those from before accounts were turned on, count as the caller's
 //!   unless it may read them and they differ.
-//! - A stub has no author and no content, and counts as the caller's.
+//! - A stub has no author and no content, and counts as the caller's. Comparing its checksum would confirm
+//!   guesses at erased data.
 
 use annals_core::{
-    Append, Appended, Command, Event, Outcome, Permission, Rejection, Revision, StreamName,
-    Violation,
+    Append, Appended, Command, Event, Outcome, Permission, Rejection, Revision, Violation,
 };
-use annals_store::Store;
+use annals_store::{Record, Store, tags_of};
 
 use super::author::Author;
 use super::wait::Wait;
@@ -107,18 +107,24 @@ fn foreign_targets(
     let mut foreign = Vec::new();
     for (index, (target, last)) in append.targets.iter().zip(revisions).enumerate() {
         let Some(last) = *last else { continue };
-        if events[index].is_empty() {
+
+        // Compare each event of another author. The events before `last` may have several.
+        let mut found = Vec::new();
+        for (number, event) in (0..=last.get()).rev().zip(events[index].iter().rev()) {
+            let revision = Revision::saturating(number);
+            if let Some(record) = store.record_at(&target.stream, revision)?
+                && record.created_by().unwrap_or_default() != name
+            {
+                found.push((record.created_by().is_some(), is_same(&record, event)));
+            }
+        }
+        if found.is_empty() {
             continue;
         }
-        let Some(record) = store.record_at(&target.stream, last)? else {
-            continue;
-        };
-        if record.created_by().unwrap_or_default() == name {
-            continue;
-        }
+
         foreign.push(ForeignTarget {
-            has_author: record.created_by().is_some(),
-            has_same_events: ends_with(store, &target.stream, last, &events[index])?,
+            has_author: found.iter().any(|(has_author, _)| *has_author),
+            has_same_events: found.iter().all(|(_, is_same)| *is_same),
             violation: Violation {
                 target: u32::try_from(index).expect("an append has few targets"),
                 stream: target.stream.clone(),
@@ -130,24 +136,11 @@ fn foreign_targets(
     Ok(foreign)
 }
 
-/// Returns true if the events of a stream up to `last` have the ids, types and data of `events`.
-fn ends_with(
-    store: &Store,
-    stream: &StreamName,
-    last: Revision,
-    events: &[&Event],
-) -> Result<bool, annals_store::Error> {
-    for (number, event) in (0..=last.get()).rev().zip(events.iter().rev()) {
-        let revision = Revision::saturating(number);
-        let Some(record) = store.record_at(stream, revision)? else {
-            continue;
-        };
-        let is_same = record.id() == event.id()
-            && record.event_type() == event.event_type().as_str()
-            && record.data_slice() == &event.data()[..];
-        if !is_same {
-            return Ok(false);
-        }
-    }
-    Ok(true)
+/// Returns true if a record has the id, type, data and tags of an event. Other metadata may differ, because
+/// clients add the ids of traces to it.
+fn is_same(record: &Record, event: &Event) -> bool {
+    record.id() == event.id()
+        && record.event_type() == event.event_type().as_str()
+        && record.data_slice() == &event.data()[..]
+        && record.tags().eq(tags_of(event).iter())
 }

@@ -581,9 +581,28 @@ async fn event_ids_that_another_account_has_used_do_not_pass_for_a_retry() {
     assert!(succeeds(&admin, "shared-1", &first).await);
     assert!(succeeds(&admin, "shared-1", &other_data).await, "its own");
     assert!(!succeeds(&ann, "shared-1", &other_data).await);
+    let other_tags = append_req::ProposedMessage {
+        custom_metadata: Bytes::from_static(br#"{"$tags":["name:ann"]}"#),
+        ..first.clone()
+    };
+    assert!(!succeeds(&ann, "shared-1", &other_tags).await);
     assert!(succeeds(&ann, "shared-1", &first).await, "the same event");
     let stored = admin.read(forwards("shared-1")).await.expect("read");
     assert_eq!(stored, r#"{"n":1}"#);
+
+    // The caller's own last event does not vouch for those before it.
+    let own = json(r#"{"n":3}"#);
+    assert!(succeeds(&admin, "shared-2", &first).await);
+    assert!(succeeds(&ann, "shared-2", &own).await);
+    let frames = [
+        append_options("shared-2", Any),
+        frame(other_data.clone()),
+        frame(own),
+    ];
+    let mut client = StreamsClient::new(ann.0.clone());
+    let response = client.append(stream::iter(frames)).await;
+    let result = response.expect("a response").into_inner().result;
+    assert!(!matches!(result, Some(s::append_resp::Result::Success(_))));
 
     // Without the permission to read, a right guess of the data looks like a wrong one.
     let acl = json(r#"{"$acl":{"$r":"$admins"}}"#);
