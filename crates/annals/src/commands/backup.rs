@@ -449,7 +449,7 @@ fn warn_about_differences(report: &RestoreReport, end: u64) {
     if report.reclaimed > 0 && report.reached.position.get() < end {
         eprintln!(
             "warning: {} events were scavenged before they were backed up. They are missing, even if they still existed \
-             at position {}",
+             at position {}. That includes consumer groups, checkpoints and accounts that changed after it",
             report.reclaimed, report.reached.position
         );
     }
