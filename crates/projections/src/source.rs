@@ -204,10 +204,17 @@ impl SourceFilter {
         if !reads_log && (self.source.all || self.is_inline) {
             return Err(denied(&all_stream()));
         }
+        let deletion_lists = stream_names(self.source.deletion_lists())?;
         for list in self.lists.iter().flatten() {
-            // A script sees no revision of an index, so closed defaults need not close it.
             let may_read = if IndexName::parse(list).is_some() {
-                reads_log || index_verdict(store, owner, list, Grant::AclOrAnyAccount)?.is_allowed
+                // The checkpoint also stops at hidden entries, and so reveals their positions. Every script
+                // that handles deletions needs their indexes, which do not say whose an entry is.
+                let grant = if deletion_lists.contains(list) {
+                    Grant::AclOrAnyAccount
+                } else {
+                    Grant::AclOrApplicationDefaults
+                };
+                reads_log || index_verdict(store, owner, list, grant)?.is_allowed
             } else {
                 permits(store, owner, Permission::Read, list)?
             };

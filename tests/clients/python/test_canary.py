@@ -33,6 +33,7 @@ from eavesdropper import TIMEOUT_S, Eavesdropper, contains_count, contains_marke
 from form_browser import FormBrowser
 from identity_servers import Directory, TokenIssuer
 from kurrentdbclient import NewEvents
+from kurrentdbclient.exceptions import AccessDeniedError
 from support import ANY, append_raw_records, event, events, fresh_word
 
 pytestmark = pytest.mark.skipif(not os.environ.get("ANNALS_USERS"), reason="this server has no accounts")
@@ -1073,6 +1074,13 @@ def test_the_accounts_own_scripts_reveal_nothing(scene):
     name = f"{scene.word}deployed"
     copies = scene.share(f"{name}-copies")
     linker = f"fromStream('{scene.public}').when({{ $any() {{ linkTo('{copies}', {{ streamId: '{scene.secret}', sequenceNumber: 0 }}); }} }})"
+    if scene.protection == "closed defaults":
+        # Its checkpoint would be the position of the latest hidden event.
+        for source in (sources[1], f"fromStream('$et-{scene.word}Known')"):
+            with pytest.raises(AccessDeniedError):
+                scene.account.client.create_projection(name=name, query=source + collect)
+        scene.set_metadata(f"$ce-{scene.word}vault", {"$acl": {"$r": scene.login}})
+        scene.wait_for_nodes()
     for number, script in enumerate([sources[1] + collect, linker, f"fromStream('{copies}')" + collect]):
         scene.account.client.create_projection(name=f"{name}{number}", query=script, emit_enabled=True)
         scene.cleanups.append(("projection", "delete", f"{name}{number}", "--yes"))
