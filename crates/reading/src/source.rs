@@ -100,21 +100,6 @@ impl Source {
             None => Source::Stream { name, start },
         }
     }
-
-    /// Returns the stream on which the reader needs read permission. For merged streams this is
-    /// `$all`; a reader without that permission must be checked for each stream. A query also needs
-    /// all of [`Query::permissions`].
-    pub fn guarded(&self) -> StreamName {
-        match self {
-            Source::Stream { name, .. } | Source::Loaded { stream: name, .. } => name.clone(),
-            Source::Index { index, .. } => index.name(),
-            Source::Tag { tag, .. } => tag.stream(),
-            Source::Query { query, .. } => query.permissions().swap_remove(0).0,
-            Source::All { .. } | Source::Merged { .. } => {
-                StreamName::new(names::ALL).expect("our own names are valid")
-            }
-        }
-    }
 }
 
 /// A selection of the log's events.

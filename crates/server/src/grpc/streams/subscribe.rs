@@ -22,6 +22,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use annals_background::Kind;
 use annals_core::query::Query;
+use annals_core::system_streams::names;
 use annals_core::{Permission, Position, StreamName};
 use annals_log::{Caller, Failure, Log, PagePermit, ReadPacer, blocking};
 use annals_proto::event_store::client::streams::read_resp::{
@@ -158,8 +159,15 @@ pub(super) enum Guarded {
 impl Guarded {
     pub(super) fn of(source: &Source) -> Guarded {
         match source {
+            Source::Stream { name, .. } | Source::Loaded { stream: name, .. } => {
+                Guarded::Stream(name.clone())
+            }
+            Source::Index { index, .. } => Guarded::Stream(index.name()),
+            Source::Tag { tag, .. } => Guarded::Stream(tag.stream()),
             Source::Query { query, .. } => Guarded::Query(query.clone()),
-            other => Guarded::Stream(other.guarded()),
+            Source::All { .. } | Source::Merged { .. } => {
+                Guarded::Stream(StreamName::new(names::ALL).expect("our own names are valid"))
+            }
         }
     }
 
