@@ -18,6 +18,9 @@ const AGE_MAX: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 /// The keys of a stream's metadata that hide events.
 const RETENTION_KEYS: [&str; 3] = ["$maxAge", "$maxCount", "$tb"];
 
+/// The event type under which the deletions of streams are indexed.
+const DELETIONS: &str = "$deleted";
+
 const SCAVENGES: Check = Check {
     name: "scavenge",
     code: ErrorCode::DoctorDiskSpace,
@@ -30,7 +33,7 @@ pub(super) async fn check(client: &Client) -> Option<Finding> {
         return None;
     }
     let metadata = latest(client, "$metadata", true).await;
-    let deletions = latest(client, "$deleted", false).await;
+    let deletions = latest(client, DELETIONS, false).await;
     let has_retention = metadata
         .iter()
         .any(|event| hides_events(&event.stream, &event.data));
