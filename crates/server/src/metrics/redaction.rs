@@ -13,7 +13,7 @@ use ring::hmac;
 use ring::rand::SystemRandom;
 
 /// Labels whose values come from the program or its configuration, never from a client.
-const PUBLIC_LABELS: [&str; 22] = [
+const PUBLIC_LABELS: [&str; 23] = [
     "address",
     "api",
     "cf",
@@ -29,6 +29,7 @@ const PUBLIC_LABELS: [&str; 22] = [
     "node",
     "peer",
     "phase",
+    "pool",
     "provider",
     "reason",
     "result",
