@@ -161,7 +161,9 @@ impl Fixture {
     fn read(&self, stream: &str) -> Vec<Value> {
         let read = ["stream", "read", stream, "-o", "json"];
         // Listing the providers includes a read barrier.
-        self.refresh();
+        let identities = self.nodes.client(self.first).identities();
+        let providers = self.runtime.block_on(identities.providers());
+        providers.expect("listed");
         eventually(&format!("{stream} exists"), || {
             let output = self.try_admin(&read);
             (output.code == 0).then(|| output.lines())
