@@ -35,6 +35,8 @@ def test_c13_two_owners_at_once_write_each_event_once(kinds, **variables):
     workers = [Worker(**variables), Worker(**variables)]
     sinks.flow(EVENTS // 4, SECONDS).result()
     workers[0].kill()
+    # It may have claimed a connector last. Without an election, the other one notices that only when it has work.
+    sinks.append(1)
     sinks.verify()
 
 
