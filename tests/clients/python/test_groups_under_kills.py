@@ -14,6 +14,7 @@ import os
 import threading
 import time
 from collections import Counter, defaultdict
+from concurrent.futures import ThreadPoolExecutor
 from queue import Empty
 
 import pytest
@@ -97,11 +98,9 @@ def append_all(category: str, keys: int, each: int) -> float:
                     new = [event("T", {"n": at}) for at in range(n, min(n + 10, each))]
                     client.append_events(f"{category}-{key}", events=new, current_version=ANY)
 
-    threads = [threading.Thread(target=append, args=(first,)) for first in range(4)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
+    # A failed append must fail the test. The consumers would wait for its events for ever.
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(append, range(4)))
     return time.monotonic() - began
 
 
