@@ -199,7 +199,11 @@ fn the_example_of_the_guide_covers_consumer_groups_and_projections() {
     let create = |login: &str, name: &str| {
         cluster.feed(login, &format!("projection create {name} --file -"), script)
     };
-    let squatted = create("olga", "order-totals").exits(1);
+    let open_to_olga = r#"stream meta set $ce-draft {"$acl":{"$r":"olga"}}"#;
+    cluster.run("admin", open_to_olga).exits(0);
+    let squat = "projection create order-totals --file -";
+    let readable = "fromCategory('draft').when({T: () => ({seen: true})})";
+    let squatted = cluster.feed("olga", squat, readable).exits(1);
     assert!(squatted.err.contains("grant $manage"), "{squatted:#?}");
     assert!(squatted.err.contains("order-totals"), "{squatted:#?}");
     let elsewhere = create("shop", "totals").exits(1);
