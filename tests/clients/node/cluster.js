@@ -68,11 +68,15 @@ describe("a cluster", { skip, concurrency: false }, () => {
     });
     await clients[1].createPersistentSubscriptionToStream(stream, group, settings);
     const seen = hosts.map(() => []);
+    // A node may have to hash the password first. The other consumers must not take all events meanwhile.
+    let haveAllJoined;
+    const allJoined = new Promise((resolve) => (haveAllJoined = resolve));
     const subscriptions = clients.map((client, n) => {
       const subscription = client.subscribeToPersistentSubscriptionToStream(stream, group, { bufferSize: 3 });
       subscription.on("data", async (e) => {
         seen[n].push(e.event.revision);
-        await sleep(20);
+        if (seen.every((one) => one.length > 0)) haveAllJoined();
+        await allJoined;
         await subscription.ack(e);
       });
       return subscription;
