@@ -59,8 +59,7 @@ async fn assert_not_delivered(consumer: &mut GroupConsumer, marker: &str, last_p
 async fn retry_append(client: &Client, copies: &Copies) {
     for expected in [Expected::Exactly(MARKED_REVISION - 1), Expected::Any] {
         let retried = client.append(ADA, expected, vec![copies.event.clone()]);
-        let appended = retried.await.expect("a retry gets the original response");
-        assert_eq!(appended.position, Some(copies.position));
+        assert_rejected(retried.await, ErrorCode::InvalidRequest);
     }
 }
 
@@ -198,7 +197,7 @@ async fn a_retry_of_the_append_does_not_bring_the_event_back() {
     erasures.wait(&request.id).await;
     retry_append(&cluster.admin().await, &copies).await;
 
-    // After a restart, the node recognizes the retry by the stub.
+    // After a restart, the node finds the id in the stub.
     let port = cluster.leader().await;
     cluster.nodes.kill(port);
     cluster.spawn(port);
@@ -314,7 +313,7 @@ async fn a_retry_just_before_a_shutdown_is_scrubbed_after_the_restart() {
 
     // The node waits for a second before it requests the scrub.
     let retried = client.append(ADA, Expected::NoStream, vec![marked]).await;
-    retried.expect("a retry succeeds");
+    assert_rejected(retried, ErrorCode::InvalidRequest);
     assert_eq!(cluster.nodes.terminate(port), Some(0));
     cluster.spawn(port);
     cluster.wait_until_current().await;

@@ -203,6 +203,15 @@ impl Model {
         revision >= self.next_revision(stream) && !self.is_tombstoned(stream)
     }
 
+    /// True if the latest event with one of these ids is reclaimed. Its author is then unknown.
+    pub(crate) fn repeats_reclaimed_event(&self, part: &Part) -> bool {
+        part.events.iter().any(|draft| {
+            let events = self.events(&part.stream);
+            let latest = events.filter(|event| event.draft.id == draft.id).last();
+            latest.is_some_and(|event| event.is_reclaimed)
+        })
+    }
+
     /// The number of events that the log had at noon of a day in January 2020.
     pub(crate) fn log_len_on(&self, day: usize) -> usize {
         let is_earlier = |event: &&Event| event.day.is_some_and(|own| own <= day);

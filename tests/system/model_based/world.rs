@@ -356,7 +356,15 @@ impl World {
 
         let last_position = result.as_ref().ok().copied();
         let log_len = self.model.log.len();
-        same_outcome(outcome(result)?, self.model.append(&parts))?;
+        let expected = self.model.append(&parts);
+        if expected == Outcome::Accepted && self.model.repeats_reclaimed_event(&parts[0]) {
+            ensure!(
+                matches!(&result, Err(Error::Status(status)) if status.code() == Code::InvalidArgument),
+                "the retry of a reclaimed event returned {result:?}"
+            );
+            return Ok(());
+        }
+        same_outcome(outcome(result)?, expected)?;
 
         // Remember a new append for later retries and restores.
         let Some(last_position) = last_position.filter(|_| self.model.log.len() > log_len) else {

@@ -3,10 +3,10 @@
 //! `apply` recognises a retry by its ids alone, and reports success without writing. Many ids can be
 //! predicted, such as those of webhooks and of commands with a key. Another writer of the stream could use
 //! them first, and the real events would be acknowledged and lost. So the gate confirms a retry, and
-//! turns any other match into a conflict. Nothing was written in either case, so `apply` needs no rule.
+//! rejects any other match. Nothing was written in either case, so `apply` needs no rule.
 //!
 //! # Invariants
-//! - A caller's retry of its own append always succeeds, even if its metadata or data differ.
+//! - A caller's retry of its own stored events succeeds, even if its metadata or data differ.
 //! - The events of another author count only if they have the same types, data and tags, as when a service
 //!   continues with a new account. The caller must be allowed to read them, or it could test guesses.
 //! - Only events that are known to differ cause a conflict, because an application responds to a conflict
@@ -14,8 +14,8 @@
 //!   administrator has imported.
 //! - Events without an author, such as those from before accounts were turned on, count as the caller's
 //!   unless it may read them and they differ.
-//! - A stub has no author and no content, and counts as the caller's. Comparing its checksum would confirm
-//!   guesses at erased data.
+//! - A stub has no author and no content, so it confirms no retry. Every caller gets the same rejection,
+//!   whatever it sends. Any other result would reveal an erased author, or confirm a guess at erased data.
 
 use annals_core::{
     Append, Appended, Command, Event, Outcome, Permission, Rejection, Revision, Violation,
@@ -93,12 +93,15 @@ struct ForeignTarget {
 
 /// Returns the targets whose matching events are not by the caller `name`. `revisions` has the revision
 /// of the last matching event of each target.
+///
+/// # Errors
+/// [`Failure::Invalid`] if a matching event is a stub, and the errors of the store.
 fn foreign_targets(
     store: &Store,
     name: &str,
     append: &Append,
     revisions: &[Option<Revision>],
-) -> Result<Vec<ForeignTarget>, annals_store::Error> {
+) -> Result<Vec<ForeignTarget>, Failure> {
     let mut events: Vec<Vec<&Event>> = vec![Vec::new(); append.targets.len()];
     for (target, event) in &append.events {
         events[*target as usize].push(event);
@@ -112,9 +115,10 @@ fn foreign_targets(
         let mut found = Vec::new();
         for (number, event) in (0..=last.get()).rev().zip(events[index].iter().rev()) {
             let revision = Revision::saturating(number);
-            if let Some(record) = store.record_at(&target.stream, revision)?
-                && record.created_by().unwrap_or_default() != name
-            {
+            let Some(record) = store.record_at(&target.stream, revision)? else {
+                return Err(unconfirmed(event));
+            };
+            if record.created_by().unwrap_or_default() != name {
                 found.push((record.created_by().is_some(), is_same(&record, event)));
             }
         }
@@ -134,6 +138,17 @@ fn foreign_targets(
         });
     }
     Ok(foreign)
+}
+
+/// Returns the rejection of an event whose id belongs to a stub. It is no conflict, because the stub may be
+/// of the caller's first attempt, and an application responds to a conflict by writing again.
+fn unconfirmed(event: &Event) -> Failure {
+    let why = format!(
+        "The id {} belongs to an event that was scavenged or erased. It is unknown whether that was an \
+         earlier attempt of this append, or an event of another account. This request wrote nothing.",
+        event.id()
+    );
+    Failure::invalid("id", why)
 }
 
 /// Returns true if a record has the id, type, data and tags of an event. Other metadata may differ, because

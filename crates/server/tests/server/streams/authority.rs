@@ -1,8 +1,10 @@
 //! An ordinary account cannot give permissions to itself, whatever the defaults in
 //! `$settings` allow: every kind of write, on every stream that the server itself wrote.
 
-use annals_proto::annals::v1::ListStreamsRequest;
 use annals_proto::annals::v1::cluster_client::ClusterClient;
+use annals_proto::annals::v1::erasures_client::ErasuresClient;
+use annals_proto::annals::v1::scavenge_reply::Phase;
+use annals_proto::annals::v1::{ListStreamsRequest, ScavengeStatusRequest, StartErasureRequest};
 use annals_proto::event_store::client::operations::operations_client::OperationsClient;
 use annals_proto::event_store::client::persistent_subscriptions as groups;
 use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
@@ -178,6 +180,23 @@ impl User {
             }
         }
         Ok(shown)
+    }
+
+    /// Waits until no scavenge is running.
+    async fn wait_for_scavenge(&self) {
+        let mut cluster = ClusterClient::new(self.0.clone());
+        let ended = async {
+            loop {
+                let status = cluster.scavenge_status(ScavengeStatusRequest {}).await;
+                if status.expect("a status").into_inner().phase() != Phase::Running {
+                    break;
+                }
+                tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, ended)
+            .await
+            .expect("the scavenge ends");
     }
 
     /// Creates a consumer group on `order-1`.
@@ -615,6 +634,72 @@ async fn event_ids_that_another_account_has_used_do_not_pass_for_a_retry() {
         assert_eq!(denial.code(), Code::PermissionDenied);
     }
     node.stop.cancel();
+}
+
+/// Lets `ann` use an id in `inbox-1` and has the event removed. Asserts that the id then confirms no retry.
+async fn assert_a_stub_confirms_no_retry(remove: impl AsyncFnOnce(&User)) {
+    let (node, admin, ann) = node_with_users().await;
+    let first = json(r#"{"n":1}"#);
+    let other_data = append_req::ProposedMessage {
+        id: first.id.clone(),
+        ..json(r#"{"n":2}"#)
+    };
+    let appended = ann.append("inbox-1", first.clone()).await;
+    appended.expect("appended");
+    remove(&admin).await;
+
+    // The response reveals neither the author nor the data.
+    let mut messages = Vec::new();
+    for user in [&admin, &ann] {
+        for event in [&other_data, &first] {
+            let appended = user.append("inbox-1", event.clone()).await;
+            let rejection = appended.expect_err("no retry");
+            assert_eq!(rejection.code(), Code::InvalidArgument);
+            messages.push(rejection.message().to_owned());
+        }
+    }
+    messages.dedup();
+    assert_eq!(messages.len(), 1, "{messages:?}");
+
+    // The id was not written again, and a new id is accepted.
+    let appended = ann.append("inbox-1", json(r#"{"n":3}"#)).await;
+    appended.expect("appended");
+    let stored = admin.read(forwards("inbox-1")).await.expect("read");
+    assert_eq!(stored, r#"{"n":3}"#);
+    node.stop.cancel();
+}
+
+#[tokio::test]
+async fn the_id_of_a_scavenged_event_does_not_pass_for_a_retry() {
+    let scavenge = async |admin: &User| {
+        admin.delete("inbox-1").await.expect("deleted");
+
+        // The scavenge that the fixture has started may have begun before the deletion.
+        admin.wait_for_scavenge().await;
+        OperationsClient::new(admin.0.clone())
+            .start_scavenge(StartScavengeReq::default())
+            .await
+            .expect("a scavenge");
+        admin.wait_for_scavenge().await;
+    };
+    assert_a_stub_confirms_no_retry(scavenge).await;
+}
+
+#[tokio::test]
+async fn the_id_of_an_erased_event_does_not_pass_for_a_retry() {
+    let erase = async |admin: &User| {
+        let request = StartErasureRequest {
+            id: Uuid::new_v4().to_string(),
+            reason: "a test".to_owned(),
+            stream: "inbox-1".to_owned(),
+            ..StartErasureRequest::default()
+        };
+        ErasuresClient::new(admin.0.clone())
+            .start(request)
+            .await
+            .expect("erased");
+    };
+    assert_a_stub_confirms_no_retry(erase).await;
 }
 
 #[tokio::test]
