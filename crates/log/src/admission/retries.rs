@@ -113,11 +113,13 @@ fn foreign_targets(
 
         // Compare each event of another author. The events before `last` may have several.
         let mut found = Vec::new();
+        let mut ids_in_place = 0;
         for (number, event) in (0..=last.get()).rev().zip(events[index].iter().rev()) {
             let revision = Revision::saturating(number);
             let Some(record) = store.record_at(&target.stream, revision)? else {
                 return Err(unconfirmed(event));
             };
+            ids_in_place += usize::from(record.id() == event.id());
             if record.created_by().unwrap_or_default() != name {
                 found.push((record.created_by().is_some(), is_same(&record, event)));
             }
@@ -126,9 +128,11 @@ fn foreign_targets(
             continue;
         }
 
+        // The idempotency window finds ids in any order. An event that is elsewhere was not compared.
+        let is_complete = ids_in_place == events[index].len();
         foreign.push(ForeignTarget {
             has_author: found.iter().any(|(has_author, _)| *has_author),
-            has_same_events: found.iter().all(|(_, is_same)| *is_same),
+            has_same_events: is_complete && found.iter().all(|(_, is_same)| *is_same),
             violation: Violation {
                 target: u32::try_from(index).expect("an append has few targets"),
                 stream: target.stream.clone(),

@@ -623,6 +623,19 @@ async fn event_ids_that_another_account_has_used_do_not_pass_for_a_retry() {
     let result = response.expect("a response").into_inner().result;
     assert!(!matches!(result, Some(s::append_resp::Result::Success(_))));
 
+    // Nor does an equal last event, if the others are not directly before it.
+    let last = json(r#"{"n":4}"#);
+    assert!(succeeds(&admin, "shared-3", &last).await);
+    assert!(succeeds(&admin, "shared-3", &first).await);
+    let frames = [
+        append_options("shared-3", Any),
+        frame(other_data.clone()),
+        frame(last),
+    ];
+    let response = client.append(stream::iter(frames)).await;
+    let result = response.expect("a response").into_inner().result;
+    assert!(!matches!(result, Some(s::append_resp::Result::Success(_))));
+
     // Without the permission to read, a right guess of the data looks like a wrong one.
     let acl = json(r#"{"$acl":{"$r":"$admins"}}"#);
     assert!(succeeds(&admin, "$$shared-1", &acl).await);
