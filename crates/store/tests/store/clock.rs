@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use annals_core::lease::Acquire;
+use annals_core::lease::{Acquire, SECONDS_MAX};
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position,
     Properties, StreamName, Timestamp,
@@ -121,21 +121,27 @@ fn a_scavenge_after_a_jump_reclaims_what_has_really_expired() {
 #[test]
 fn a_lease_that_was_taken_under_a_wrong_clock_expires() {
     let (_data, store) = store();
-    let acquire = |node| {
+    let acquire = |node, boot, seconds| {
         let request = Acquire {
             node,
-            boot: Uuid::from_u128(1),
-            seconds: 1,
+            boot: Uuid::from_u128(boot),
+            seconds,
         };
         batch_of(Housekeeping::AcquireLease(request).into())
     };
     let holder = || store.registers().lease.expect("granted").node;
-    apply(&store, a_year_ahead(), acquire(1));
-    apply(&store, store.now(), acquire(2));
+
+    // No stall of this test outlasts the first lease.
+    apply(&store, a_year_ahead(), acquire(1, 1, SECONDS_MAX));
+    apply(&store, store.now(), acquire(2, 1, 1));
     assert_eq!(holder(), 1);
 
+    // Another boot of the node takes it over for a second. A stall only adds to the time that passes.
+    apply(&store, store.now(), acquire(1, 2, 1));
+    let lease = store.registers().lease.expect("granted");
+    assert!(lease.since > real().plus_seconds(YEAR / 2));
     std::thread::sleep(Duration::from_millis(1_200));
-    apply(&store, store.now(), acquire(2));
+    apply(&store, store.now(), acquire(2, 1, 1));
     assert_eq!(holder(), 2);
 }
 
