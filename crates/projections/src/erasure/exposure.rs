@@ -129,12 +129,13 @@ impl Exposure {
         }
 
         // A generation that is gone may have read everything up to its end.
-        let was_live = |number: u32| {
-            let mut runs = history.runs.iter();
-            entry.is_some_and(|entry| entry.live.number == number)
-                || runs.any(|run| run.generation == number && run.is_live)
-        };
-        let writers = history.runs.iter().filter(|run| was_live(run.generation));
+        let live_runs = history.runs.iter().filter(|run| run.is_live);
+        let mut ever_live: BTreeSet<u32> = live_runs.map(|run| run.generation).collect();
+        ever_live.extend(entry.map(|entry| entry.live.number));
+        let writers = history
+            .runs
+            .iter()
+            .filter(|run| ever_live.contains(&run.generation));
         let span_of = |run: &Run| spans.get(&run.generation).copied().unwrap_or(Span::ALL);
         exposure.outputs = Reach::of(writers.map(|run| (run, span_of(run))), inputs).map(Arc::new);
         exposure

@@ -21,6 +21,9 @@ pub(super) struct History {
     pub(super) entry: Projection,
     /// In the order in which they started.
     pub(super) runs: Vec<Run>,
+    /// The indexes in `runs` of those that the last change has not ended, at most two. A change examines only
+    /// these, because an owner can make any number of changes.
+    open: Vec<usize>,
     /// The position at which the live generation of `entry` became live.
     pub(super) live_since: Position,
 }
@@ -80,6 +83,7 @@ impl History {
         History {
             entry,
             runs: Vec::new(),
+            open: Vec::new(),
             live_since: at,
         }
     }
@@ -95,13 +99,20 @@ impl History {
         if let Some(rebuild) = &entry.rebuild {
             current.push(self.run(&entry, &rebuild.generation, rebuild.definition, at));
         }
-        for run in self.runs.iter_mut().filter(|run| run.ended_at.is_none()) {
+        for open in std::mem::take(&mut self.open) {
+            let run = &mut self.runs[open];
             match current.iter().position(|new| new.continues(run)) {
-                Some(index) => drop(current.remove(index)),
+                Some(index) => {
+                    current.remove(index);
+                    self.open.push(open);
+                }
                 None => run.ended_at = Some(at),
             }
         }
-        self.runs.extend(current);
+        for run in current {
+            self.open.push(self.runs.len());
+            self.runs.push(run);
+        }
         self.entry = entry;
     }
 
@@ -113,7 +124,8 @@ impl History {
         definition: Revision,
         at: Position,
     ) -> Run {
-        let mut runs = self.runs.iter();
+        // A generation that the previous entry did not have is new, because numbers are never used again.
+        let mut runs = self.open.iter().map(|open| &self.runs[*open]);
         let earlier = runs.find(|run| run.generation == generation.number);
         Run {
             generation: generation.number,
@@ -218,6 +230,23 @@ pub(super) mod tests {
             history.record(entry.clone(), Position::new(at));
         }
         history
+    }
+
+    #[test]
+    fn a_change_examines_only_the_runs_that_have_not_ended() {
+        // Each generation has two definitions, and is then reset.
+        let entry = |change: u32| {
+            let mut entry = fixtures::projection();
+            entry.live.number = 1 + change / 2;
+            entry.definition = Revision::saturating(u64::from(change));
+            entry
+        };
+        let entries: Vec<Projection> = (0..1_000).map(entry).collect();
+
+        let history = history_of(&entries);
+        assert_eq!(history.open, [999]);
+        assert_eq!(history.runs[998].ended_at, Some(Position::new(10_000)));
+        assert_eq!(history.runs[999].created_at, Position::new(9_990));
     }
 
     #[test]
