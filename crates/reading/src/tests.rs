@@ -1,6 +1,7 @@
 //! Reads of a small store, source by source.
 
 mod scan;
+mod scope;
 mod skip;
 
 use std::sync::Arc;
