@@ -213,10 +213,12 @@ mod rows {
         row(Exact(ERASURES),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
         row(Prefix(ERASURE),              StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
         row(Exact(SCRUBS),                StreamKind::Erasure,              Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
+        // Evidence of what was held when. Only administrators add to it.
         row(Exact(HOLDS),                 StreamKind::Holds,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
         row(Exact(HALTS),                 StreamKind::Halts,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
         row(Exact(GROUP_DEFINITIONS),     StreamKind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Metadata),
         row(Prefix(GROUP),                StreamKind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     CLOSED, LastUnlessParked(2)),
+        // An erasure needs every change and every script. Without a script it must assume the worst, so none expires.
         row(Exact(PROJECTION_REGISTRY),   StreamKind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Permanent),
         row(Prefix(PROJECTION),           StreamKind::Projection,           Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Operator),
         row(Exact(CONNECTOR_DEFINITIONS), StreamKind::ConnectorDefinitions, Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   VERSIONS),
