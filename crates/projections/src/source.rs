@@ -120,7 +120,9 @@ impl SourceFilter {
             );
             return Err(Failure::invalid("query", reason));
         }
-        if !lists.is_empty() {
+        // A category lists the deletions of its own streams. The indexes of all deletions are only for
+        // `fromAll()`, because a checkpoint would reveal the positions of their entries.
+        if source.all && !lists.is_empty() {
             lists.extend(stream_names(source.deletion_lists())?);
         }
         if source.streams.len() > STREAMS_MAX {
@@ -172,12 +174,21 @@ impl SourceFilter {
                 .selected_category(self.category_rule, partition)
                 .is_some()
         };
-        // An owner who may read the log receives the events of a stream whatever its ACL says.
-        let may_read = permits(store, owner, Permission::Read, &stream)?;
-        if is_equivalent && may_read {
-            let mut lists = stream_names(source.deletion_lists())?;
-            lists.push(stream);
-            self.lists = Some(lists);
+        if !is_equivalent {
+            return Ok(());
+        }
+
+        // The owner may be permitted to read the source, but not this stream or the indexes of all deletions.
+        let mut lists = stream_names(source.deletion_lists())?;
+        lists.push(stream);
+        let restricted = SourceFilter {
+            lists: Some(lists),
+            ..self.clone()
+        };
+        match restricted.check(store, owner) {
+            Ok(_) => *self = restricted,
+            Err(Failure::AccessDenied { .. }) => {}
+            Err(failure) => return Err(failure),
         }
         Ok(())
     }
@@ -204,16 +215,10 @@ impl SourceFilter {
         if !reads_log && (self.source.all || self.is_inline) {
             return Err(denied(&all_stream()));
         }
-        let deletion_lists = stream_names(self.source.deletion_lists())?;
         for list in self.lists.iter().flatten() {
             let may_read = if IndexName::parse(list).is_some() {
-                // The checkpoint also stops at hidden entries, and so reveals their positions. Every script
-                // that handles deletions needs their indexes, which do not say whose an entry is.
-                let grant = if deletion_lists.contains(list) {
-                    Grant::AclOrAnyAccount
-                } else {
-                    Grant::AclOrApplicationDefaults
-                };
+                // The checkpoint also stops at hidden entries, and so reveals their positions.
+                let grant = Grant::AclOrApplicationDefaults;
                 reads_log || index_verdict(store, owner, list, grant)?.is_allowed
             } else {
                 permits(store, owner, Permission::Read, list)?
@@ -565,6 +570,7 @@ impl SourceReader {
         let source = match &filter.lists {
             Some(lists) => annals_reading::Source::Merged {
                 lists: lists.clone(),
+                with_deletions: filter.source.handles_deletions,
                 start,
             },
             None => annals_reading::Source::All {
@@ -676,20 +682,24 @@ mod tests {
         store.apply(mark, Some(batch)).expect("applied");
     }
 
+    fn new_event(id: u128, event_type: &'static str) -> annals_core::Event {
+        annals_core::Event::new(
+            EventId::new(Uuid::from_u128(id)).expect("not nil"),
+            EventType::new(event_type).expect("a type"),
+            Content::Json,
+            Properties::Opaque,
+            Bytes::new(),
+            Bytes::new(),
+        )
+    }
+
     /// Returns a store with only the stubs of events of these types, in the deleted stream `a-1`.
     fn scavenged(directory: &std::path::Path, types: &[&'static str]) -> Store {
         let store = Store::open(directory, Options::default()).expect("a new store");
         let stream = StreamName::new("a-1").expect("a name");
         let mut events = Vec::new();
         for (id, event_type) in (1..).zip(types) {
-            events.push(annals_core::Event::new(
-                EventId::new(Uuid::from_u128(id)).expect("not nil"),
-                EventType::new(*event_type).expect("a type"),
-                Content::Json,
-                Properties::Opaque,
-                Bytes::new(),
-                Bytes::new(),
-            ));
+            events.push(new_event(id, event_type));
         }
         let expected = Expected::Any;
         apply(
@@ -748,6 +758,56 @@ mod tests {
         assert_eq!(page.first_missing, Some(Position::new(151)));
     }
 
+    /// Whatever a reader examines can move a checkpoint, which the owner sees.
+    #[test]
+    fn a_category_yields_its_own_deletions_and_examines_no_others() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = Store::open(directory.path(), Options::default()).expect("a new store");
+        let name = |stream: &str| StreamName::new(stream.to_owned()).expect("a name");
+        let expected = Expected::Any;
+        for (id, stream) in (1..).zip(["a-1", "a-2", "b-1", "b-2"]) {
+            let append = Append::single(name(stream), expected, vec![new_event(id, "T")]);
+            apply(&store, Command::Append(append));
+        }
+        for stream in ["a-1", "b-1"].map(name) {
+            apply(&store, Command::Delete { stream, expected });
+        }
+        for stream in ["a-2", "b-2"].map(name) {
+            apply(&store, Command::Tombstone { stream, expected });
+        }
+
+        let source = Source {
+            categories: vec!["a".to_owned()],
+            handles_deletions: true,
+            ..Source::default()
+        };
+        let filter =
+            SourceFilter::of(source, false, CategoryRule::DEFAULT).expect("a valid source");
+        let mut reader =
+            SourceReader::open(&store, Arc::new(filter), Position::START).expect("opened");
+        let limit = PageLimit {
+            records: 20,
+            bytes: 1 << 20,
+        };
+        let page = reader
+            .read(&store, Principal::open(), store.tail(), limit)
+            .expect("read");
+
+        let received: Vec<_> = page
+            .events
+            .iter()
+            .map(|event| (event.stream.as_str(), event.kind()))
+            .collect();
+        assert_eq!(
+            received,
+            [
+                ("a-1", EventKind::SoftDeleted),
+                ("a-2", EventKind::Tombstoned)
+            ]
+        );
+        assert_eq!(page.examined, 4, "two events and two deletions");
+    }
+
     fn numbered(count: usize) -> Vec<String> {
         (0..count).map(|number| format!("name{number}")).collect()
     }
@@ -780,13 +840,21 @@ mod tests {
     }
 
     #[test]
-    fn deletions_add_lists_unless_the_log_is_read() {
+    fn deletions_add_lists_only_to_the_types_of_the_whole_log() {
         let category = Source {
             categories: numbered(1),
             handles_deletions: true,
             ..Source::default()
         };
-        assert_eq!(list_count(category), Some(3));
+        assert_eq!(list_count(category), Some(1));
+
+        let one_type = Source {
+            all: true,
+            event_types: numbered(1),
+            handles_deletions: true,
+            ..Source::default()
+        };
+        assert_eq!(list_count(one_type), Some(3));
 
         let only_deletions = Source {
             all: true,

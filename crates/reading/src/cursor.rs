@@ -90,7 +90,11 @@ enum List {
         tail: Position,
     },
     /// Several streams and indexes, by position.
-    Merged { parts: Vec<Part>, tail: Position },
+    Merged {
+        parts: Vec<Part>,
+        with_deletions: bool,
+        tail: Position,
+    },
     /// The events of the log that an index contains, by their numbers in the index. Other events
     /// count as examined without being read.
     Selected {
@@ -655,7 +659,7 @@ impl Cursor {
                     .map(|record| (record.position().get(), record));
                 Ok((records.len(), self.take(page, entries)?))
             }
-            List::Merged { parts, tail } => {
+            List::Merged { parts, tail, .. } => {
                 let from = Position::new(from);
                 let tail = *tail;
                 let now = page.now();
@@ -769,10 +773,13 @@ impl Cursor {
             List::Index { name, .. } => return page.entry(name, number, record),
             List::Matching(matching) => return matching.show(page, record),
             List::Stream { .. } | List::All { by: None, .. } | List::Union(_) => {}
-            List::Merged { parts, .. } => {
-                if record.is_of_metastream()
-                    && !parts.iter().any(|part| part.selects_metadata(record))
-                {
+            List::Merged {
+                parts,
+                with_deletions,
+                ..
+            } => {
+                let selects = |part: &Part| part.selects_metadata(record, *with_deletions);
+                if record.is_of_metastream() && !parts.iter().any(selects) {
                     return Ok(false);
                 }
             }

@@ -51,16 +51,17 @@ impl Part {
     }
 
     /// True if this part can have selected an event of a metastream. A category has entries for
-    /// soft deletions, but they are not events of the category: a merged read returns them only if
-    /// another part selects them.
-    pub(crate) fn selects_metadata(&self, record: &Record) -> bool {
+    /// soft deletions, but they are not events of the category: it selects them only
+    /// `with_deletions`.
+    pub(crate) fn selects_metadata(&self, record: &Record, with_deletions: bool) -> bool {
         match self {
             Part::Stream(name) => name.as_str() == record.stream(),
             Part::Index(IndexName::EventType(name)) => {
                 name == record.event_type() || name == DELETIONS
             }
             Part::Index(IndexName::Correlation(_)) => !record.metadata_slice().is_empty(),
-            Part::Index(IndexName::Category(_) | IndexName::Streams) => false,
+            Part::Index(IndexName::Category(_)) => with_deletions,
+            Part::Index(IndexName::Streams) => false,
         }
     }
 

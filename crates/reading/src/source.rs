@@ -74,6 +74,8 @@ pub enum Source {
     Merged {
         /// The names of the streams, or those under which indexes are read.
         lists: Vec<StreamName>,
+        /// True if a category also yields the soft deletions of its streams, which are events of metastreams.
+        with_deletions: bool,
         /// The place.
         start: Start<Position>,
     },

@@ -188,9 +188,14 @@ impl Source {
                 start: position,
                 selection,
             },
-            Source::Merged { lists, .. } => Source::Merged {
+            Source::Merged {
+                lists,
+                with_deletions,
+                ..
+            } => Source::Merged {
                 start: position,
                 lists,
+                with_deletions,
             },
         })
     }

@@ -267,6 +267,7 @@ fn several_streams_and_indexes_are_read_in_the_order_of_the_log() {
     let (store, _directory) = store(&streams);
     let merged = |start| Source::Merged {
         lists: vec![name("$ce-a"), name("b-1"), name("a-1"), name("x")],
+        with_deletions: false,
         start,
     };
     let expected = [1, 2, 4, 5, 6, 8, 11];
@@ -392,6 +393,7 @@ fn agrees_with_a_filter(
     };
     let merged: Make = |start| Source::Merged {
         lists: vec![name("$ce-a"), name("a-1")],
+        with_deletions: false,
         start,
     };
     let sources: [(Make, Chosen); 6] = [
@@ -963,6 +965,7 @@ fn a_category_reports_soft_and_hard_deletions_also_after_a_scavenge() {
     // events.
     let merged = Source::Merged {
         lists: vec![name("$ce-a")],
+        with_deletions: false,
         start: Start::Beginning,
     };
     for source in [merged, log(SelectedBy::Index(category("a")))] {

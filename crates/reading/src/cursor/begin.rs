@@ -159,13 +159,22 @@ impl Cursor {
                 let next = first_position(start, last, direction).map(Position::get);
                 (tail, List::All { by, tail: last }, next, bounds)
             }
-            Source::Merged { lists, start } => {
+            Source::Merged {
+                lists,
+                with_deletions,
+                start,
+            } => {
                 let tail = store.tail();
                 let bounds = span.of_log(tail)?;
                 let last = before(Position::new(bounds.end));
                 let parts = lists.into_iter().map(Part::new).collect();
                 let next = first_position(start, last, direction).map(Position::get);
-                (tail, List::Merged { parts, tail: last }, next, bounds)
+                let list = List::Merged {
+                    parts,
+                    with_deletions,
+                    tail: last,
+                };
+                (tail, list, next, bounds)
             }
         };
         let as_of = span.as_of.map_or(now, |at| at.min(now));
@@ -386,11 +395,16 @@ impl Cursor {
                     by => (List::All { by, tail }, next, progress),
                 }
             }
-            Source::Merged { lists, start } => {
+            Source::Merged {
+                lists,
+                with_deletions,
+                start,
+            } => {
                 let parts = lists.into_iter().map(Part::new).collect();
                 (
                     List::Merged {
                         parts,
+                        with_deletions,
                         tail: Position::START,
                     },
                     after_position(store, start)?,

@@ -115,6 +115,7 @@ fn every_source(direction: Direction) -> Vec<Source> {
     }
     sources.push(Source::Merged {
         lists: vec![name("$ce-a"), name("$bc-c"), name("a-1")],
+        with_deletions: false,
         start: start(direction),
     });
     sources
