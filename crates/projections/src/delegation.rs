@@ -15,7 +15,7 @@ use annals_reading::acts_for;
 
 use crate::changes::run_as;
 use crate::handle::Projections;
-use crate::permissions::{NameUsage, permit_name};
+use crate::permissions::{NameUsage, check_name_is_free, permit_name};
 
 /// The name of the permission in errors and in the audit trail.
 const ACTION: &str = "projections:runAs";
@@ -88,14 +88,9 @@ pub async fn permit_new_owner(
             projection.name
         )));
     }
-    permit_name(
-        projections,
-        caller,
-        Some(account),
-        &projection.name,
-        NameUsage::NewOwner,
-    )
-    .await
+    let usage = NameUsage::NewOwner;
+    permit_name(projections, caller, &projection.name, usage).await?;
+    check_name_is_free(projections, Some(account), &projection.name, usage).await
 }
 
 /// Checks that a caller may have a projection run as an account.

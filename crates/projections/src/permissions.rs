@@ -85,7 +85,7 @@ pub enum ChangeKind {
     Modify,
 }
 
-/// The reason why [`permit_name`] checks a name.
+/// The reason why [`permit_name`] and [`check_name_is_free`] check a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameUsage {
     /// A projection is created with it.
@@ -349,15 +349,14 @@ pub async fn permit_change(
     Ok(ChangePermit { owned })
 }
 
-/// Checks that a caller may use a name, and that a projection of `owner` could not read or write the streams of
-/// another account's projection. `$projections-a-b-result` can belong to `a` or to `a-b`, and it outlives both.
+/// Checks that a caller may use a name. It must precede every check whose result depends on whether a projection
+/// has that name.
 ///
 /// # Errors
-/// [`Failure::AccessDenied`], or [`Failure::ProjectionRejected`].
+/// [`Failure::AccessDenied`].
 pub async fn permit_name(
-    projections: &Arc<Projections>,
+    projections: &Projections,
     caller: &Caller,
-    owner: Option<&str>,
     name: &Name,
     usage: NameUsage,
 ) -> Result<(), Failure> {
@@ -386,6 +385,25 @@ pub async fn permit_name(
             ));
         }
     }
+    Ok(())
+}
+
+/// Checks that a projection of `owner` with this name could not read or write the streams of another account's
+/// projection. `$projections-a-b-result` can belong to `a` or to `a-b`, and it outlives both. The caller must have
+/// passed [`permit_name`].
+///
+/// # Errors
+/// [`Failure::ProjectionExists`], or [`Failure::ProjectionRejected`].
+pub async fn check_name_is_free(
+    projections: &Arc<Projections>,
+    owner: Option<&str>,
+    name: &Name,
+    usage: NameUsage,
+) -> Result<(), Failure> {
+    projections
+        .log
+        .read_barrier(Instant::now() + projections.log.request_timeout())
+        .await?;
 
     // The owner can read the projection's streams, whoever has created it.
     let principal = self::owner(projections, owner)?;

@@ -211,6 +211,10 @@ fn the_example_of_the_guide_covers_consumer_groups_and_projections() {
         elsewhere.err.contains("not in $deployers"),
         "{elsewhere:#?}"
     );
+
+    // The name is checked before the script, whose checks can depend on the projection that has the name.
+    let unchecked = cluster.feed("olga", squat, "not a script").exits(1);
+    assert!(unchecked.err.contains("grant $manage"), "{unchecked:#?}");
     create("shop", "order-totals").exits(0);
 
     let state = "projection state order-totals";

@@ -158,6 +158,9 @@ async fn create_as(
     let name = name(requested_name)?;
     let projections = &context.projections;
     let owner = delegation::choose_owner(projections, caller, run_as).await?;
+    let usage = NameUsage::NewProjection;
+    permissions::permit_name(projections, caller, &name, usage).await?;
+
     let definition = Definition {
         query,
         mode: mode_name(mode).to_owned(),
@@ -166,14 +169,9 @@ async fn create_as(
         ..Definition::default()
     };
     let definition = changes::check(projections, name.as_str(), definition, emits).await?;
-    permissions::permit_name(
-        projections,
-        caller,
-        owner.as_deref(),
-        &name,
-        NameUsage::NewProjection,
-    )
-    .await?;
+
+    // This comes last, because loading the script takes time, in which other projections can be created.
+    permissions::check_name_is_free(projections, owner.as_deref(), &name, usage).await?;
     Ok(Change::Create {
         name,
         mode,
