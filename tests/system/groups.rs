@@ -210,6 +210,26 @@ fn groups_whose_names_are_alike_have_their_own_parked_events() {
 }
 
 #[test]
+fn a_new_group_has_none_of_the_parked_events_of_an_earlier_one() {
+    let node = Running::dev(1, &[]);
+    node.run(&["stream", "append", "X", "--type", "T", "--data", "{}"])
+        .exits(0);
+    let stream = "$persistentsubscription-X::mailer-parked";
+    let park = [
+        "stream", "append", stream, "--type", "$>", "--data", "0@X", "--binary",
+    ];
+    let list = ["psub", "parked", "X", "mailer", "-o", "json"];
+
+    // A deletion that fails after it has removed the definition leaves this state.
+    node.run(&park).exits(0);
+    node.run(&["psub", "create", "X", "mailer"]).exits(0);
+    assert_eq!(node.run(&list).exits(0).lines().len(), 0);
+
+    node.run(&park).exits(0);
+    assert_eq!(node.run(&list).exits(0).lines().len(), 1);
+}
+
+#[test]
 fn the_exit_code_of_a_program_acknowledges_retries_or_parks() {
     let node = Running::dev(1, &[]);
     for kind in ["Good", "Invalid", "Failing", "Last"] {

@@ -282,21 +282,6 @@ pub(crate) async fn save_checkpoint(
     append(log, streams_of(definition)?.checkpoints, expected, event).await
 }
 
-/// Hides the checkpoints that an earlier group of this name has left, because its deletion did not finish.
-/// Usually there are none, and nothing is written.
-pub(crate) async fn discard_checkpoints(log: &Log, definition: &Definition) -> Result<(), Failure> {
-    let checkpoints = streams_of(definition)?.checkpoints;
-    let (first_visible, end) = {
-        let store = log.store().clone();
-        let checkpoints = checkpoints.clone();
-        blocking(move || visible_range(&store, &checkpoints)).await?
-    };
-    if first_visible == end {
-        return Ok(());
-    }
-    truncate(log, checkpoints, end).await
-}
-
 // --------------------------------------------------------------- parking ----
 
 /// The result of an attempt to park a message.
@@ -431,6 +416,26 @@ async fn truncate(log: &Log, stream: StreamName, before: u64) -> Result<(), Fail
             result => return result.map(|_| ()),
         }
     }
+}
+
+/// Hides the events that an earlier group of this name has left, because its deletion did not finish.
+/// Usually there are none, and nothing is written.
+pub(crate) async fn discard_leftovers(log: &Log, definition: &Definition) -> Result<(), Failure> {
+    let GroupStreams {
+        checkpoints,
+        parked,
+    } = streams_of(definition)?;
+    for stream in [checkpoints, parked] {
+        let (first_visible, end) = {
+            let store = log.store().clone();
+            let stream = stream.clone();
+            blocking(move || visible_range(&store, &stream)).await?
+        };
+        if first_visible < end {
+            truncate(log, stream, end).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes the streams that a group has written. Idempotent.

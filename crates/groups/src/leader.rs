@@ -135,8 +135,8 @@ impl Leading {
             });
         }
 
-        // The new group must not resume where an earlier one has stopped.
-        journal::discard_checkpoints(&self.log, &definition).await?;
+        // The new group must not resume where an earlier one has stopped, or replay what that has parked.
+        journal::discard_leftovers(&self.log, &definition).await?;
 
         // Commit the definition before the group is served.
         let change = stored.defining(definition.clone());
