@@ -28,8 +28,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use annals_core::{Position, Registers, Scavenge, Timestamp};
+use nix::time::ClockId;
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
 
 use crate::database::Reach;
 use crate::error::Error;
@@ -95,10 +95,12 @@ impl ClockReading {
 /// includes the time for which the machine was suspended.
 fn since_boot() -> Duration {
     #[cfg(target_os = "linux")]
-    const CLOCK: ClockId = ClockId::Boottime;
+    const CLOCK: ClockId = ClockId::CLOCK_BOOTTIME;
     #[cfg(not(target_os = "linux"))]
-    const CLOCK: ClockId = ClockId::Monotonic;
-    Duration::try_from(clock_gettime(CLOCK)).expect("the time since boot is not negative")
+    const CLOCK: ClockId = ClockId::CLOCK_MONOTONIC;
+
+    // Through libc. rustix calls the vDSO itself, which crashes under Valgrind.
+    Duration::from(CLOCK.now().expect("the kernel has this clock"))
 }
 
 impl Store {
