@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::buffers::Buffers;
 use crate::definition::Definition;
 use crate::definition_log::{Change, Definitions};
 use crate::handle::Handle;
@@ -83,14 +82,14 @@ impl Leading {
         }
 
         let stop = leadership.lost.child_token();
-        let buffers = Arc::new(Buffers::default());
-        let handles = start_runners(log, &buffers, &definitions, &stop);
+        let shared = Arc::new(runner::Shared::default());
+        let handles = start_runners(log, &shared, &definitions, &stop);
         Ok(Arc::new(Leading {
             log: log.clone(),
             reload: groups.reload.clone(),
             term: leadership.term,
             stop,
-            buffers,
+            shared,
             definitions: Arc::new(tokio::sync::Mutex::new(definitions)),
             handles: Mutex::new(handles),
         }))
@@ -216,14 +215,14 @@ impl Leading {
         let stored = self.definitions.lock().await;
         self.close_all(|name| Failure::GroupDropped(name.clone()))
             .await;
-        let handles = start_runners(&self.log, &self.buffers, &stored, &self.stop);
+        let handles = start_runners(&self.log, &self.shared, &stored, &self.stop);
         *self.handles.lock() = handles;
     }
 
     fn start_runner(&self, name: GroupName, definition: Definition) {
         let handle = runner::start(
             self.log.clone(),
-            self.buffers.clone(),
+            self.shared.clone(),
             definition,
             self.stop.clone(),
         );
@@ -293,7 +292,7 @@ async fn to_completion(
 /// Starts a runner for each group.
 fn start_runners(
     log: &Arc<Log>,
-    buffers: &Arc<Buffers>,
+    shared: &Arc<runner::Shared>,
     definitions: &Definitions,
     stop: &CancellationToken,
 ) -> BTreeMap<GroupName, Handle> {
@@ -301,7 +300,7 @@ fn start_runners(
     for definition in definitions.iter() {
         let handle = runner::start(
             log.clone(),
-            buffers.clone(),
+            shared.clone(),
             definition.clone(),
             stop.clone(),
         );

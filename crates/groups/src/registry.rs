@@ -14,11 +14,11 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::buffers::Buffers;
 use crate::definition::Definition;
 use crate::definition_log::Definitions;
 use crate::handle::Handle;
 use crate::journal;
+use crate::runner::Shared;
 use crate::stats::GroupStats;
 
 /// The longest time that a drained node waits for its last checkpoints.
@@ -39,7 +39,7 @@ pub struct Leading {
     pub(crate) reload: Arc<Notify>,
     pub(crate) term: u64,
     pub(crate) stop: CancellationToken,
-    pub(crate) buffers: Arc<Buffers>,
+    pub(crate) shared: Arc<Shared>,
     /// Locked for the whole of each change, so that changes are serialized.
     pub(crate) definitions: Arc<tokio::sync::Mutex<Definitions>>,
     pub(crate) handles: Mutex<BTreeMap<GroupName, Handle>>,

@@ -55,7 +55,7 @@ use crate::replay::Replay;
 use crate::requests::Requests;
 use crate::source::{Loaded, SourceBatch};
 use crate::stats::GroupStats;
-use crate::unread::Unread;
+use crate::unread::{Counter, Unread};
 
 /// The interval between checks for message timeouts and due checkpoints.
 const TICK: Duration = Duration::from_millis(250);
@@ -72,6 +72,13 @@ const LOADED_BYTES: usize = 16 * 1024 * 1024;
 /// The size of the loaded events at which a group stops reading while it withholds events for lack
 /// of permission. It is higher than usual, so that one large withheld event cannot block the rest.
 pub const LOADED_BYTES_WITHHOLDING: usize = 4 * LOADED_BYTES;
+
+/// What the runners of one leader share.
+#[derive(Default)]
+pub(crate) struct Shared {
+    buffers: Buffers,
+    counter: Arc<Counter>,
+}
 
 /// The result of background work.
 enum Completion {
@@ -155,6 +162,7 @@ struct Runner {
     rate: Rate,
     reading_backlog: bool,
     backlog: Backlog,
+    counter: Arc<Counter>,
     counting_unread: bool,
     unread: Unread,
     stats: watch::Sender<GroupStats>,
@@ -164,7 +172,7 @@ struct Runner {
 /// immediately, without a final checkpoint.
 pub(crate) fn start(
     log: Arc<Log>,
-    buffers: Arc<Buffers>,
+    shared: Arc<Shared>,
     definition: Definition,
     stop: CancellationToken,
 ) -> Handle {
@@ -172,7 +180,7 @@ pub(crate) fn start(
     tokio::spawn(async move {
         tokio::select! {
             () = stop.cancelled() => {}
-            () = keep_serving(log, buffers, definition, requests, stats) => {}
+            () = keep_serving(log, shared, definition, requests, stats) => {}
         }
     });
     handle
@@ -181,7 +189,7 @@ pub(crate) fn start(
 /// Serves a group until it is closed. After a failure, restarts it from the last checkpoint.
 async fn keep_serving(
     log: Arc<Log>,
-    buffers: Arc<Buffers>,
+    shared: Arc<Shared>,
     definition: Definition,
     requests: mpsc::Receiver<Request>,
     stats: watch::Sender<GroupStats>,
@@ -190,9 +198,8 @@ async fn keep_serving(
     let work = definition.work();
     loop {
         let serve = async {
-            let buffer = buffers.open(definition.account.as_deref());
             let runner =
-                Runner::load(log.clone(), definition.clone(), buffer, stats.clone()).await?;
+                Runner::load(log.clone(), definition.clone(), &shared, stats.clone()).await?;
             runner.run(&mut requests).await
         };
         let attempted = log.attempt(&work, serve).await;
@@ -225,7 +232,7 @@ impl Runner {
     async fn load(
         log: Arc<Log>,
         definition: Definition,
-        buffer: Buffer,
+        shared: &Shared,
         stats: watch::Sender<GroupStats>,
     ) -> Result<Runner, Failure> {
         let (checkpoint_revision, checkpoint) = {
@@ -251,6 +258,7 @@ impl Runner {
             None => Group::new(settings, definition.after, Duration::ZERO),
         };
         let source = StreamName::new(definition.name.source.clone())?;
+        let buffer = shared.buffers.open(definition.account.as_deref());
 
         Ok(Runner {
             log,
@@ -278,6 +286,7 @@ impl Runner {
             rate: Rate::new(started),
             reading_backlog: false,
             backlog: Backlog::default(),
+            counter: shared.counter.clone(),
             counting_unread: false,
             unread: Unread::default(),
             stats,

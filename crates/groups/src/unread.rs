@@ -4,8 +4,12 @@
 //! leave any part of it. So the events are counted with the group's own kind of cursor, one page at a
 //! time, as background work. A group that is blocked counts each event once for each scavenge. The
 //! events of a stream need no cursor, because its visible revisions are dense.
+//!
+//! A new leader starts all counts at once, and its background budget has no limit before it has seen
+//! writes. So the groups take turns at one [`Counter`], which uses at most a tenth of one processor.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use annals_background::{Kind, StepSize, Task};
 use annals_core::tag::Tag;
@@ -13,6 +17,7 @@ use annals_core::{State, StreamName, Timestamp};
 use annals_log::{Failure, Log, blocking};
 use annals_reading::view;
 use annals_store::{IndexName, PageLimit, Store};
+use tokio::time::Instant;
 
 use crate::definition::Definition;
 use crate::source::{self, GroupSource};
@@ -22,6 +27,35 @@ const STEP_SIZE: StepSize = StepSize {
     entries: 4_000,
     bytes: 4 * 1024 * 1024,
 };
+
+/// The pause after a step, as a multiple of the time that the step took.
+const PAUSE_FACTOR: u32 = 9;
+
+/// The longest pause, so that one stall of the disk does not stop all counts for minutes.
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+/// Runs the steps of all groups of a leader one at a time, in the order of their arrival.
+#[derive(Default)]
+pub(crate) struct Counter {
+    /// The end of the pause after the last step. The lock is held during a step.
+    paused_until: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl Counter {
+    /// Waits for a turn, and then runs `step`.
+    async fn in_turn<T>(&self, step: impl Future<Output = T>) -> T {
+        let mut paused_until = self.paused_until.lock().await;
+        if let Some(end) = *paused_until {
+            tokio::time::sleep_until(end).await;
+        }
+
+        let started = Instant::now();
+        let result = step.await;
+        let pause = (started.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX);
+        *paused_until = Some(Instant::now() + pause);
+        result
+    }
+}
 
 /// A count of the events after a place in a source.
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,13 +84,15 @@ impl Unread {
     pub(crate) async fn advance(
         self,
         log: Arc<Log>,
+        counter: Arc<Counter>,
         definition: Definition,
         after: Option<u64>,
     ) -> Result<Unread, Failure> {
         let task = Task::new(log.background(), Kind::Group, "");
         let permit = task.admit().await;
         let size = permit.size(STEP_SIZE);
-        blocking(move || permit.run(|| self.step(log.store(), &definition, after, size))).await
+        let step = move || permit.run(|| self.step(log.store(), &definition, after, size));
+        counter.in_turn(async { blocking(step).await }).await
     }
 
     fn step(
@@ -129,6 +165,17 @@ fn next(place: Option<u64>) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn all_groups_together_count_for_a_tenth_of_the_time() {
+        let counter = Counter::default();
+        let started = Instant::now();
+        let step = || async { tokio::time::sleep(Duration::from_millis(10)).await };
+        futures::future::join_all((0..50).map(|_| counter.in_turn(step()))).await;
+
+        // There are 50 steps, and 49 pauses between them.
+        assert_eq!(started.elapsed(), Duration::from_millis(50 * 10 + 49 * 90));
+    }
 
     #[test]
     fn a_count_starts_again_when_the_group_has_read_or_a_scavenge_has_ended() {

@@ -10,8 +10,7 @@ use annals_log::resumable::Halt;
 use annals_log::{Failure, Log};
 use tokio::sync::watch;
 
-use super::Runner;
-use crate::buffers::Buffers;
+use super::{Runner, Shared};
 use crate::definition::Definition;
 use crate::handle::{Info, Request};
 use crate::requests::Requests;
@@ -55,9 +54,9 @@ pub(super) async fn respond(
             }
             Some(Request::Info(reply)) => {
                 // This runner reads no events, so it takes nothing from the account's memory.
-                let buffer = Buffers::default().open(None);
+                let shared = Shared::default();
                 let loaded =
-                    Runner::load(log.clone(), definition.clone(), buffer, stats.clone()).await;
+                    Runner::load(log.clone(), definition.clone(), &shared, stats.clone()).await;
                 if let Ok(mut runner) = loaded {
                     let _ = reply.send(Info {
                         halt: Some(halt),

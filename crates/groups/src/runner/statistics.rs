@@ -58,7 +58,9 @@ impl Runner {
             self.counting_unread = true;
             let log = self.log.clone();
             let definition = self.definition.clone();
-            let count = self.unread.advance(log, definition, self.group.read_to());
+            let counter = self.counter.clone();
+            let read_to = self.group.read_to();
+            let count = self.unread.advance(log, counter, definition, read_to);
             self.run_in_background(async move { Completion::Unread(count.await) });
         }
     }
