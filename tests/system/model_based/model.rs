@@ -203,8 +203,12 @@ impl Model {
         revision >= self.next_revision(stream) && !self.is_tombstoned(stream)
     }
 
-    /// True if the latest event with one of these ids is reclaimed. Its author is then unknown.
-    pub(crate) fn repeats_reclaimed_event(&self, part: &Part) -> bool {
+    /// True if the latest event with one of these ids is reclaimed, in a stream with an erasure.
+    pub(crate) fn may_repeat_erased_event(&self, part: &Part) -> bool {
+        let mut erasures = self.erasures.iter();
+        if !erasures.any(|erasure| erasure.stream == part.stream) {
+            return false;
+        }
         part.events.iter().any(|draft| {
             let events = self.events(&part.stream);
             let latest = events.filter(|event| event.draft.id == draft.id).last();

@@ -357,10 +357,10 @@ impl World {
         let last_position = result.as_ref().ok().copied();
         let log_len = self.model.log.len();
         let expected = self.model.append(&parts);
-        if expected == Outcome::Accepted && self.model.repeats_reclaimed_event(&parts[0]) {
+        if expected == Outcome::Accepted && self.model.may_repeat_erased_event(&parts[0]) {
             ensure!(
                 matches!(&result, Err(Error::Status(status)) if status.code() == Code::InvalidArgument),
-                "the retry of a reclaimed event returned {result:?}"
+                "the retry of an erased event returned {result:?}"
             );
             return Ok(());
         }

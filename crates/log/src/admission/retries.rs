@@ -14,11 +14,15 @@
 //!   administrator has imported.
 //! - Events without an author, such as those from before accounts were turned on, count as the caller's
 //!   unless it may read them and they differ.
-//! - A stub has no author and no content, so it confirms no retry. Every caller gets the same rejection,
-//!   whatever it sends. Any other result would reveal an erased author, or confirm a guess at erased data.
+//! - A stub has no author and no content. It counts only if its checksum is that of the event, and the caller
+//!   may read the stream. In a stream with a redaction it never counts, because that would confirm guesses
+//!   at erased data.
+//! - The events of one append are stored next to each other. Ids that are stored in any other way confirm
+//!   no retry.
 
 use annals_core::{
-    Append, Appended, Command, Event, Outcome, Permission, Rejection, Revision, Violation,
+    Append, Appended, Command, Event, Outcome, Permission, Rejection, Revision, StreamName,
+    Violation,
 };
 use annals_store::{Record, Store, tags_of};
 
@@ -61,17 +65,23 @@ pub(super) async fn confirm(
     let name = caller.name().to_owned();
     let store = log.store().clone();
     let revisions = appended.revisions.clone();
-    let foreign = blocking(move || foreign_targets(&store, &name, &append, &revisions)).await?;
+    let targets = blocking(move || compare_targets(&store, &name, &append, &revisions)).await?;
 
     let mut violations = Vec::new();
-    for target in foreign {
+    for target in targets {
         let stream = &target.violation.stream;
-        if target.has_author {
-            log.permit(caller, Permission::Read, stream)?;
-        } else if !log.has_permission(caller, Permission::Read, stream)? {
-            continue;
-        }
-        if !target.has_same_events {
+        let may_read = || log.has_permission(caller, Permission::Read, stream);
+        let is_conflict = match target.stored {
+            Stored::Own => false,
+            Stored::Foreign { is_same } => {
+                log.permit(caller, Permission::Read, stream)?;
+                !is_same
+            }
+            Stored::Anonymous { is_same } => may_read()? && !is_same,
+            Stored::Scavenged if may_read()? => false,
+            Stored::Scavenged | Stored::Unknown => return Err(unconfirmed(stream)),
+        };
+        if is_conflict {
             violations.push(target.violation);
         }
     }
@@ -84,55 +94,45 @@ pub(super) async fn confirm(
     }))
 }
 
-/// A stream in which another author has used the ids of an append.
-struct ForeignTarget {
-    violation: Violation,
-    has_author: bool,
-    has_same_events: bool,
+/// The events that a stream has under the ids of an append.
+enum Stored {
+    /// They are the caller's.
+    Own,
+    /// Another author wrote some of them.
+    Foreign { is_same: bool },
+    /// Some of them have no author, and the others are the caller's.
+    Anonymous { is_same: bool },
+    /// Some of them are stubs, and all are the same as the events of the append.
+    Scavenged,
+    /// They cannot be compared.
+    Unknown,
 }
 
-/// Returns the targets whose matching events are not by the caller `name`. `revisions` has the revision
-/// of the last matching event of each target.
-///
-/// # Errors
-/// [`Failure::Invalid`] if a matching event is a stub, and the errors of the store.
-fn foreign_targets(
+/// A stream to which an append would have written.
+struct Target {
+    stored: Stored,
+    /// What is reported if the events cause a conflict.
+    violation: Violation,
+}
+
+/// Compares the events of an append by the caller `name` with the stored ones. `revisions` has the
+/// revision of the last matching event of each target.
+fn compare_targets(
     store: &Store,
     name: &str,
     append: &Append,
     revisions: &[Option<Revision>],
-) -> Result<Vec<ForeignTarget>, Failure> {
+) -> Result<Vec<Target>, annals_store::Error> {
     let mut events: Vec<Vec<&Event>> = vec![Vec::new(); append.targets.len()];
     for (target, event) in &append.events {
         events[*target as usize].push(event);
     }
 
-    let mut foreign = Vec::new();
+    let mut targets = Vec::new();
     for (index, (target, last)) in append.targets.iter().zip(revisions).enumerate() {
         let Some(last) = *last else { continue };
-
-        // Compare each event of another author. The events before `last` may have several.
-        let mut found = Vec::new();
-        let mut ids_in_place = 0;
-        for (number, event) in (0..=last.get()).rev().zip(events[index].iter().rev()) {
-            let revision = Revision::saturating(number);
-            let Some(record) = store.record_at(&target.stream, revision)? else {
-                return Err(unconfirmed(event));
-            };
-            ids_in_place += usize::from(record.id() == event.id());
-            if record.created_by().unwrap_or_default() != name {
-                found.push((record.created_by().is_some(), is_same(&record, event)));
-            }
-        }
-        if found.is_empty() {
-            continue;
-        }
-
-        // The idempotency window finds ids in any order. An event that is elsewhere was not compared.
-        let is_complete = ids_in_place == events[index].len();
-        foreign.push(ForeignTarget {
-            has_author: found.iter().any(|(has_author, _)| *has_author),
-            has_same_events: is_complete && found.iter().all(|(_, is_same)| *is_same),
+        targets.push(Target {
+            stored: compare(store, name, &target.stream, &events[index], last)?,
             violation: Violation {
                 target: u32::try_from(index).expect("an append has few targets"),
                 stream: target.stream.clone(),
@@ -141,16 +141,72 @@ fn foreign_targets(
             },
         });
     }
-    Ok(foreign)
+    Ok(targets)
 }
 
-/// Returns the rejection of an event whose id belongs to a stub. It is no conflict, because the stub may be
-/// of the caller's first attempt, and an application responds to a conflict by writing again.
-fn unconfirmed(event: &Event) -> Failure {
+/// Compares `events` with the events of a stream that end at the revision `last`.
+fn compare(
+    store: &Store,
+    name: &str,
+    stream: &StreamName,
+    events: &[&Event],
+    last: Revision,
+) -> Result<Stored, annals_store::Error> {
+    let mut ids_in_place = 0;
+    let mut has_stub = false;
+    let mut has_other_author = false;
+    let mut has_anonymous = false;
+    let mut differs = false;
+    for (number, event) in (0..=last.get()).rev().zip(events.iter().rev()) {
+        let record = match store.position_at(stream, Revision::saturating(number))? {
+            Some(position) => store.stored_record(position)?,
+            None => None,
+        };
+        let Some(record) = record else {
+            return Ok(Stored::Unknown);
+        };
+        ids_in_place += usize::from(record.id() == event.id());
+
+        if record.is_reclaimed() {
+            has_stub = true;
+            differs |= record.checksum() != event.checksum();
+        } else if record.created_by() != Some(name) {
+            has_other_author |= record.created_by().is_some();
+            has_anonymous |= record.created_by().is_none();
+            differs |= !is_same(&record, event);
+        }
+    }
+
+    // The idempotency window finds ids in any order. An event that is elsewhere was not compared.
+    let is_complete = ids_in_place == events.len();
+    let is_same = is_complete && !differs;
+
+    // The head is read after the stubs, so it has every redaction that has made one of them.
+    let stored = if has_stub {
+        let may_be_erased = store.head(stream)?.redacted_at.is_some();
+        if is_same && !may_be_erased {
+            Stored::Scavenged
+        } else {
+            Stored::Unknown
+        }
+    } else if has_other_author {
+        Stored::Foreign { is_same }
+    } else if !is_complete {
+        Stored::Unknown
+    } else if has_anonymous {
+        Stored::Anonymous { is_same }
+    } else {
+        Stored::Own
+    };
+    Ok(stored)
+}
+
+/// Returns the rejection of an append whose ids are taken by events that cannot be compared. It is no
+/// conflict, because they may be the caller's, and an application responds to a conflict by writing again.
+fn unconfirmed(stream: &StreamName) -> Failure {
     let why = format!(
-        "The id {} belongs to an event that was scavenged or erased. It is unknown whether that was an \
-         earlier attempt of this append, or an event of another account. This request wrote nothing.",
-        event.id()
+        "The ids are already used in {stream}, by events that were erased, scavenged or written by separate \
+         appends. It is unknown whether those were an earlier attempt of this append. This request wrote nothing."
     );
     Failure::invalid("id", why)
 }

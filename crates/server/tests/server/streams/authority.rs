@@ -636,6 +636,22 @@ async fn event_ids_that_another_account_has_used_do_not_pass_for_a_retry() {
     let result = response.expect("a response").into_inner().result;
     assert!(!matches!(result, Some(s::append_resp::Result::Success(_))));
 
+    // Nor do own events with other ids in their place.
+    let own = json(r#"{"n":5}"#);
+    assert!(succeeds(&admin, "shared-4", &first).await);
+    assert!(succeeds(&ann, "shared-4", &json("{}")).await);
+    assert!(succeeds(&ann, "shared-4", &own).await);
+    let frames = [
+        append_options("shared-4", Any),
+        frame(other_data.clone()),
+        frame(own),
+    ];
+    let rejection = client.append(stream::iter(frames)).await;
+    assert_eq!(
+        rejection.expect_err("no retry").code(),
+        Code::InvalidArgument
+    );
+
     // Without the permission to read, a right guess of the data looks like a wrong one.
     let acl = json(r#"{"$acl":{"$r":"$admins"}}"#);
     assert!(succeeds(&admin, "$$shared-1", &acl).await);
@@ -649,8 +665,9 @@ async fn event_ids_that_another_account_has_used_do_not_pass_for_a_retry() {
     node.stop.cancel();
 }
 
-/// Lets `ann` use an id in `inbox-1` and has the event removed. Asserts that the id then confirms no retry.
-async fn assert_a_stub_confirms_no_retry(remove: impl AsyncFnOnce(&User)) {
+/// Lets `ann` use an id in `inbox-1` and has the event removed. Asserts that other data with that id is
+/// rejected, and whether the same event passes for a retry.
+async fn assert_retries_of_a_stub(remove: impl AsyncFnOnce(&User), is_same_accepted: bool) {
     let (node, admin, ann) = node_with_users().await;
     let first = json(r#"{"n":1}"#);
     let other_data = append_req::ProposedMessage {
@@ -661,11 +678,15 @@ async fn assert_a_stub_confirms_no_retry(remove: impl AsyncFnOnce(&User)) {
     appended.expect("appended");
     remove(&admin).await;
 
-    // The response reveals neither the author nor the data.
+    // The response does not reveal the author.
     let mut messages = Vec::new();
     for user in [&admin, &ann] {
-        for event in [&other_data, &first] {
+        for (event, is_accepted) in [(&other_data, false), (&first, is_same_accepted)] {
             let appended = user.append("inbox-1", event.clone()).await;
+            if is_accepted {
+                appended.expect("a retry");
+                continue;
+            }
             let rejection = appended.expect_err("no retry");
             assert_eq!(rejection.code(), Code::InvalidArgument);
             messages.push(rejection.message().to_owned());
@@ -683,7 +704,7 @@ async fn assert_a_stub_confirms_no_retry(remove: impl AsyncFnOnce(&User)) {
 }
 
 #[tokio::test]
-async fn the_id_of_a_scavenged_event_does_not_pass_for_a_retry() {
+async fn only_the_same_event_passes_for_the_retry_of_a_scavenged_one() {
     let scavenge = async |admin: &User| {
         admin.delete("inbox-1").await.expect("deleted");
 
@@ -695,7 +716,7 @@ async fn the_id_of_a_scavenged_event_does_not_pass_for_a_retry() {
             .expect("a scavenge");
         admin.wait_for_scavenge().await;
     };
-    assert_a_stub_confirms_no_retry(scavenge).await;
+    assert_retries_of_a_stub(scavenge, true).await;
 }
 
 #[tokio::test]
@@ -712,7 +733,7 @@ async fn the_id_of_an_erased_event_does_not_pass_for_a_retry() {
             .await
             .expect("erased");
     };
-    assert_a_stub_confirms_no_retry(erase).await;
+    assert_retries_of_a_stub(erase, false).await;
 }
 
 #[tokio::test]
