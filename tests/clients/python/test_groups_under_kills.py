@@ -54,13 +54,6 @@ def stop_when(done, subscription) -> None:
 
 def consume(url: str, group: str, source: str, told, done) -> None:
     """A consumer process. Tells (key, n, received, answered) of every delivery."""
-
-    def flush(batch):
-        if batch:
-            told.put(list(batch))
-            batch.clear()
-
-    batch: list[tuple[int, int, float, float]] = []
     while not done.value:
         try:
             with KurrentDBClient(url) as client:
@@ -73,17 +66,14 @@ def consume(url: str, group: str, source: str, told, done) -> None:
                     received = time.monotonic()
                     key, n = int(recorded.stream_name.rsplit("-", 1)[1]), recorded.stream_position
                     time.sleep(WORK_S)
-                    answered = time.monotonic()
+                    # Before the answer, so that the test knows of every event that the group has finished.
+                    told.put((key, n, received, time.monotonic()))
                     if is_parked(key, n):
                         subscription.nack(recorded, "park")
                     else:
                         subscription.ack(recorded)
-                    batch.append((key, n, received, answered))
-                    if len(batch) >= 100 or n % 20 == 19:
-                        flush(batch)
         except KurrentDBClientError:
             time.sleep(0.05)
-        flush(batch)
     told.close()
 
 
@@ -142,11 +132,11 @@ def test_every_event_is_acked_or_parked_while_leaders_die(strategy):
 
     def take(timeout: float):
         try:
-            batch = told.get(timeout=timeout)
+            delivery = told.get(timeout=timeout)
         except Empty:
             return
-        deliveries.extend(batch)
-        seen.update((key, n) for key, n, _, _ in batch)
+        deliveries.append(delivery)
+        seen.add(delivery[:2])
 
     try:
         while not seen:
