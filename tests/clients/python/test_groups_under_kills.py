@@ -106,6 +106,7 @@ def test_every_event_is_acked_or_parked_while_leaders_die(strategy):
             source,
             resolve_links=True,
             consumer_strategy=strategy,
+            max_subscriber_count=0,
             history_buffer_size=WAITING,
             read_batch_size=500,
             max_checkpoint_count=1_000,
