@@ -36,8 +36,8 @@ WORK_S = 0.004
 WAITING, AT_HAND = 2_000, 100
 # One of so many is parked.
 PARKED_ONE_OF = 1_000
-# At least so many events a second, kills included.
-SLOWEST = 200
+# The longest time without a new event, kills included. The speed is printed, but depends on the machine.
+STALL_MAX_S = 30
 
 
 def is_parked(key: int, n: int) -> bool:
@@ -139,14 +139,21 @@ def test_every_event_is_acked_or_parked_while_leaders_die(strategy):
         deliveries.append(delivery)
         seen.add(delivery[:2])
 
+    def missing():
+        return sorted(set(itertools.product(range(KEYS), range(each))) - seen)
+
     try:
         while not seen:
             take(60)
         began = min(received for _, _, received, _ in deliveries)
-        deadline, kill_at = began + 30 + total / SLOWEST, began + min(KILL_EVERY_S, total * WORK_S / CONSUMERS / 2)
+        kill_at = began + min(KILL_EVERY_S, total * WORK_S / CONSUMERS / 2)
+        deadline = began + STALL_MAX_S
         while len(seen) < total:
-            assert time.monotonic() < deadline, f"{len(seen)} of {total} after {time.monotonic() - began:.0f} s"
+            assert time.monotonic() < deadline, f"never delivered: {missing()[:20]}, {len(seen)} of {total} were"
+            seen_before = len(seen)
             take(0.2)
+            if len(seen) > seen_before:
+                deadline = time.monotonic() + STALL_MAX_S
             if time.monotonic() >= kill_at and (killing is None or not killing.is_alive()):
                 kills, kill_at = kills + 1, kill_at + KILL_EVERY_S
                 killing = threading.Thread(target=kill)
@@ -154,6 +161,7 @@ def test_every_event_is_acked_or_parked_while_leaders_die(strategy):
         took = max(answered for _, _, _, answered in deliveries) - began
         if killing:
             killing.join()
+        deadline = time.monotonic() + STALL_MAX_S
         with KurrentDBClient(cluster_url()) as client:
             expected = (str(total - 1), sum(is_parked(key, n) for key in range(KEYS) for n in range(each)))
 
