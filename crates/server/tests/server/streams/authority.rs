@@ -4,7 +4,9 @@
 use annals_proto::annals::v1::cluster_client::ClusterClient;
 use annals_proto::annals::v1::erasures_client::ErasuresClient;
 use annals_proto::annals::v1::scavenge_reply::Phase;
-use annals_proto::annals::v1::{ListStreamsRequest, ScavengeStatusRequest, StartErasureRequest};
+use annals_proto::annals::v1::{
+    EventReference, ListStreamsRequest, ScavengeStatusRequest, StartErasureRequest,
+};
 use annals_proto::event_store::client::operations::operations_client::OperationsClient;
 use annals_proto::event_store::client::persistent_subscriptions as groups;
 use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
@@ -722,10 +724,16 @@ async fn only_the_same_event_passes_for_the_retry_of_a_scavenged_one() {
 #[tokio::test]
 async fn the_id_of_an_erased_event_does_not_pass_for_a_retry() {
     let erase = async |admin: &User| {
+        // A named event is redacted before the response. Those of a whole stream are redacted later.
+        let event = EventReference {
+            position: 0,
+            stream: "inbox-1".to_owned(),
+            revision: 0,
+        };
         let request = StartErasureRequest {
             id: Uuid::new_v4().to_string(),
             reason: "a test".to_owned(),
-            stream: "inbox-1".to_owned(),
+            events: vec![event],
             ..StartErasureRequest::default()
         };
         ErasuresClient::new(admin.0.clone())
