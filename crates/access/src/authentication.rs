@@ -152,7 +152,7 @@ impl Access {
                         &unauthenticated,
                         "authenticate",
                         "",
-                        "the password is wrong, or there is no such account",
+                        "the password is wrong, or there is no such enabled account",
                     );
                 }
                 Err(failure)
