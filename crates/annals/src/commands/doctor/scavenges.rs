@@ -3,7 +3,9 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_client::system_streams::names;
-use annals_client::{Client, Cursor, Direction, ErrorCode, Item, ReadOptions, Recorded, Source};
+use annals_client::{
+    Client, Cursor, Direction, Error, ErrorCode, Item, ReadOptions, Recorded, Source,
+};
 use annals_proto::annals::v1::ScavengeReply;
 
 use super::{Check, Finding};
@@ -34,6 +36,13 @@ pub(super) async fn check(client: &Client) -> Option<Finding> {
     }
     let metadata = latest(client, "$metadata", true).await;
     let deletions = latest(client, DELETIONS, false).await;
+    let (Some(metadata), Some(deletions)) = (metadata, deletions) else {
+        return Some(Finding::warn(
+            SCAVENGES,
+            "no scavenge is scheduled, and this account may not see whether streams are deleted or have a retention",
+            "run annals doctor as an administrator, or set scavenge_schedule on all nodes",
+        ));
+    };
     let has_retention = metadata
         .iter()
         .any(|event| hides_events(&event.stream, &event.data));
@@ -72,8 +81,8 @@ fn leads_to_application(link: &[u8]) -> bool {
         .is_some_and(|(_, stream)| !stream.starts_with('$'))
 }
 
-/// Returns the latest entries of the index of an event type; none if it cannot be read.
-async fn latest(client: &Client, event_type: &str, resolve_links: bool) -> Vec<Recorded> {
+/// Returns the latest entries of the index of an event type, or `None` if the caller may not read it.
+async fn latest(client: &Client, event_type: &str, resolve_links: bool) -> Option<Vec<Recorded>> {
     let options = ReadOptions {
         source: Source::Stream {
             name: format!("{}{event_type}", names::EVENT_TYPE),
@@ -84,15 +93,21 @@ async fn latest(client: &Client, event_type: &str, resolve_links: bool) -> Vec<R
         count: EXAMINED_MAX,
     };
     let mut events = Vec::new();
-    let Ok(mut reading) = client.read(options).await else {
-        return events;
-    };
-    while let Ok(Some(item)) = reading.next().await {
-        if let Item::Event(resolved) = item {
-            events.extend(resolved.event);
+    let read = async {
+        let mut reading = client.read(options).await?;
+        while let Some(item) = reading.next().await? {
+            if let Item::Event(resolved) = item {
+                events.extend(resolved.event);
+            }
         }
+        Ok::<(), Error>(())
+    };
+
+    // The index may not exist. Other checks report a node that fails.
+    match read.await {
+        Err(Error::AccessDenied(_)) => None,
+        Ok(()) | Err(_) => Some(events),
     }
-    events
 }
 
 #[cfg(test)]
