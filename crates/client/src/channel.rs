@@ -4,6 +4,7 @@
 //! or to a node chosen from gossip. It moves when a node redirects to the leader, and is dropped
 //! when the node is unreachable.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -28,7 +29,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
 /// How long discovery waits for one host before it also asks the next. A machine that is down does
 /// not refuse connections, and would otherwise cost every new client the whole gossip timeout.
-const NEXT_HOST_DELAY: Duration = Duration::from_millis(500);
+pub(crate) const NEXT_HOST_DELAY: Duration = Duration::from_millis(500);
 
 pub(crate) struct Connector {
     settings: Settings,
@@ -161,23 +162,30 @@ impl Connector {
         let timeout = self.settings.leader_wait.max(self.settings.gossip_timeout);
         let contacted = self.settings.hosts.len();
         let mut attempts = 0;
+
+        // A query to a silent host continues through later rounds, which do not wait for its timeout.
+        let mut queries = FuturesUnordered::new();
+        let mut pending_hosts = HashSet::new();
         loop {
-            let mut responded = 0;
+            let mut responders = HashSet::new();
             let mut is_leaderless = false;
             let mut last = Error::NoNode("no host is configured".to_owned());
-            let mut hosts = self.settings.hosts.iter();
-            let mut queries = FuturesUnordered::new();
+            let mut hosts = self.settings.hosts.iter().enumerate();
             loop {
                 // Get a host's view of the cluster. If it is slow, also ask the next one.
-                if let Some(host) = hosts.next() {
-                    queries.push(async move { (host, self.gossip(host).await) });
+                let next_host = hosts.find(|(index, _)| !pending_hosts.contains(index));
+                if let Some((index, host)) = next_host {
+                    pending_hosts.insert(index);
+                    queries.push(async move { (index, host, self.gossip(host).await) });
                 }
-                let (host, gossip) =
+                let (index, host, gossip) =
                     match tokio::time::timeout(NEXT_HOST_DELAY, queries.next()).await {
                         Ok(Some(response)) => response,
                         Ok(None) => break,
+                        Err(_elapsed) if next_host.is_none() && !responders.is_empty() => break,
                         Err(_elapsed) => continue,
                     };
+                pending_hosts.remove(&index);
                 let members = match gossip {
                     Ok(info) => info.members,
                     Err(error) => {
@@ -185,7 +193,7 @@ impl Connector {
                         continue;
                     }
                 };
-                responded += 1;
+                responders.insert(index);
 
                 // Choose a member, and connect to it.
                 let Some(chosen) = choose(&members, self.settings.node_preference, host) else {
@@ -208,6 +216,7 @@ impl Connector {
 
             // The round has failed. While hosts respond, keep trying until `leader_wait` expires.
             attempts += 1;
+            let responded = responders.len();
             let may_wait = responded > 0 && started.elapsed() < self.settings.leader_wait;
             if attempts >= self.settings.max_discover_attempts && !may_wait {
                 return Err(if is_leaderless {
@@ -260,7 +269,13 @@ impl Connector {
                 .tls_config(tls)
                 .map_err(|error| Error::Tls(causes(&error)))?;
         }
-        endpoint.connect().await.map_err(|error| {
+
+        // The endpoint's own timeout ends with the TCP handshake, which even a frozen process completes.
+        let connecting = tokio::time::timeout(self.settings.gossip_timeout, endpoint.connect());
+        let connected = connecting
+            .await
+            .map_err(|_| Error::NoNode(format!("cannot connect to {host}: it does not respond")))?;
+        connected.map_err(|error| {
             let why = causes(&error);
             Error::NoNode(format!(
                 "cannot connect to {host}: {why}{}",

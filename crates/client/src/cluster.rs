@@ -10,9 +10,10 @@ use annals_proto::annals::v1::{
 };
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::gossip::gossip_client::GossipClient;
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use tonic::transport::Channel;
 
-use crate::channel::even_without_quorum;
+use crate::channel::{NEXT_HOST_DELAY, even_without_quorum};
 use crate::client::Deadline;
 use crate::{Client, Error, Settings};
 
@@ -44,14 +45,23 @@ impl Cluster {
             Err(error @ (Error::NoLeader { .. } | Error::NoNode(_))) if settings.discover => error,
             result => return result,
         };
-        for host in &settings.hosts {
+
+        // Ask each host directly, in their order. A silent one delays the next only briefly.
+        let mut queries = FuturesUnordered::new();
+        for (host, earlier_hosts) in settings.hosts.iter().zip(0_u32..) {
             let alone = Settings {
                 hosts: vec![host.clone()],
                 discover: false,
                 ..settings.clone()
             };
-            if let Ok(status) = status(&Client::new(alone)).await {
-                return Ok(status);
+            queries.push(async move {
+                tokio::time::sleep(NEXT_HOST_DELAY * earlier_hosts).await;
+                status(&Client::new(alone)).await
+            });
+        }
+        while let Some(result) = queries.next().await {
+            if result.is_ok() {
+                return result;
             }
         }
         Err(unreachable)

@@ -101,6 +101,11 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
         &clocks,
     ));
 
+    // Each of the remaining checks would wait for a leader, and fail.
+    if status.leader == 0 {
+        return findings;
+    }
+
     // Request the status again after a pause, to detect elections and lag.
     tokio::time::sleep(RECHECK_DELAY).await;
     if let Ok(later) = cluster.status().await {
