@@ -164,7 +164,8 @@ struct Runner {
     backlog: Backlog,
     counter: Arc<Counter>,
     counting_unread: bool,
-    unread: Unread,
+    /// `None` until the first step after the group has fallen behind.
+    unread: Option<Unread>,
     stats: watch::Sender<GroupStats>,
 }
 
@@ -288,7 +289,7 @@ impl Runner {
             backlog: Backlog::default(),
             counter: shared.counter.clone(),
             counting_unread: false,
-            unread: Unread::default(),
+            unread: None,
             stats,
         })
     }
@@ -529,7 +530,7 @@ impl Runner {
             } => self.park_unreadable(next_consumer, result),
             Completion::Unread(result) => {
                 self.counting_unread = false;
-                self.unread = result.unwrap_or(self.unread);
+                self.unread = result.ok().or(self.unread);
             }
             Completion::Backlog(result) => {
                 self.reading_backlog = false;

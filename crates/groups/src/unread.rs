@@ -58,7 +58,7 @@ impl Counter {
 }
 
 /// A count of the events after a place in a source.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct Unread {
     /// The place up to which the group had read.
     after: Option<u64>,
@@ -72,6 +72,18 @@ pub(crate) struct Unread {
 }
 
 impl Unread {
+    /// Returns the upper bound that applies until a group has had its first turn: all places after
+    /// `after`, up to the `last` one of the source.
+    pub(crate) fn not_counted(after: Option<u64>, last: Option<u64>) -> Unread {
+        Unread {
+            after,
+            scavenged: None,
+            counted_to: after,
+            counted: 0,
+            uncounted: next(last).saturating_sub(next(after)),
+        }
+    }
+
     /// Returns the number of events, or an upper bound until the count has reached the end.
     pub(crate) fn events(&self) -> u64 {
         self.counted + self.uncounted
@@ -117,6 +129,7 @@ impl Unread {
                 }
                 _ => 0,
             };
+            count.uncounted = 0;
             return Ok(count);
         }
 
@@ -175,6 +188,13 @@ mod tests {
 
         // There are 50 steps, and 49 pauses between them.
         assert_eq!(started.elapsed(), Duration::from_millis(50 * 10 + 49 * 90));
+    }
+
+    #[test]
+    fn all_places_count_until_the_first_step() {
+        assert_eq!(Unread::not_counted(Some(399), Some(9_999)).events(), 9_600);
+        assert_eq!(Unread::not_counted(None, Some(0)).events(), 1);
+        assert_eq!(Unread::not_counted(Some(5), None).events(), 0);
     }
 
     #[test]

@@ -17,10 +17,10 @@ impl Runner {
         let (waiting, _, in_flight) = self.group.sizes();
 
         // Consumer lag, in events and in time.
-        self.count_unread();
+        let unread = self.count_unread();
         let places = self.loaded.keys();
         let unfinished = places.filter(|place| matches!(place, Origin::Source(_)));
-        let lag_events = unfinished.count() as u64 + self.unread.events();
+        let lag_events = unfinished.count() as u64 + unread;
         let first_unfinished = self
             .group
             .first_unfinished()
@@ -50,19 +50,24 @@ impl Runner {
         }
     }
 
-    /// Starts the next step of the count of the unread events, if there are any.
-    fn count_unread(&mut self) {
+    /// Returns the number of unread events, or an upper bound. Starts the next step of their count.
+    fn count_unread(&mut self) -> u64 {
         if self.feed.is_live() {
-            self.unread = Unread::default();
-        } else if !self.counting_unread {
+            self.unread = None;
+            return 0;
+        }
+
+        let read_to = self.group.read_to();
+        let upper_bound = Unread::not_counted(read_to, self.backlog.known);
+        let unread = self.unread.unwrap_or(upper_bound);
+        if !self.counting_unread {
             self.counting_unread = true;
             let log = self.log.clone();
-            let definition = self.definition.clone();
             let counter = self.counter.clone();
-            let read_to = self.group.read_to();
-            let count = self.unread.advance(log, counter, definition, read_to);
+            let count = unread.advance(log, counter, self.definition.clone(), read_to);
             self.run_in_background(async move { Completion::Unread(count.await) });
         }
+        unread.events()
     }
 
     pub(super) async fn info(&mut self) -> Info {
