@@ -11,7 +11,7 @@ use annals_backup::line::{PortableEvent, Rolling};
 use annals_client::event_json::EventJson;
 use annals_client::printable;
 use annals_client::system_streams::{StreamKind, kind_of};
-use annals_client::{Client, Place};
+use annals_client::{Client, Error as ClientError, Place};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -137,10 +137,17 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Some(until) => boundary(&client, until).await?,
         None => u64::MAX,
     };
-    let end = last_position(&client).await.map(|last| last.min(until));
 
     // Find out whether a scavenge affects the range. Only Annals servers support this request.
-    let located = client.events().locate(Place::Position(0), None).await.ok();
+    let located = match client.events().locate(Place::Position(0), None).await {
+        Ok(located) => Some(located),
+        // Each of the following requests would search for a node again.
+        Err(error @ (ClientError::NoLeader { .. } | ClientError::NoNode(_))) => {
+            return Err(error.into());
+        }
+        Err(_) => None,
+    };
+    let end = last_position(&client).await.map(|last| last.min(until));
     let scavenged = located
         .and_then(|located| located.scavenged)
         .filter(|through| *through > after.unwrap_or(0));
