@@ -4,7 +4,7 @@ use annals_client::conventions::{CategoryRule, Conventions};
 use annals_client::event_json::EventJson;
 use annals_client::system_streams::names;
 use annals_client::{Direction, Filter, Item, Place, Query, Recorded};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use uuid::Uuid;
 
@@ -68,10 +68,16 @@ pub(super) async fn download(
     id_or_position: &str,
     part: &str,
 ) -> Result<Response> {
-    let search = selection::find(&context.client, id_or_position, None).await?;
-    let bytes = match (search, part) {
-        (EventSearch::Found(event), "data") => event.data,
-        (EventSearch::Found(event), "event.json") => EventJson::new(&event).to_line().into(),
+    let from = context.params.number("from")?;
+    let event = match selection::find(&context.client, id_or_position, from).await? {
+        EventSearch::Found(event) => event,
+        EventSearch::Unfinished(next) => {
+            return Ok(Redirect::temporary(&format!("?from={next}")).into_response());
+        }
+    };
+    let bytes = match part {
+        "data" => event.data,
+        "event.json" => EventJson::new(&event).to_line().into(),
         _ => return Err(HttpProblem::not_found("download not found")),
     };
     let body = context.console.budget.hold(&context.client, bytes)?;
