@@ -10,7 +10,6 @@
 //! ```
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
 
 use chrono::{DateTime, SecondsFormat, Utc};
 
@@ -49,7 +48,12 @@ pub fn write_row<T: AsRef<str>>(out: &mut String, fields: impl IntoIterator<Item
 
 fn write_field(out: &mut String, text: &str) {
     // PostgreSQL reads a line with only `\.` as the end of the data.
-    let needs_quotes = text.is_empty() || text == r"\." || text.contains([',', '"', '\r', '\n']);
+    let is_special = text.is_empty() || text == r"\.";
+    // A search for one character is many times faster than a search for any of several.
+    let needs_quotes = is_special
+        || [',', '"', '\r', '\n']
+            .iter()
+            .any(|mark| text.contains(*mark));
     if !needs_quotes {
         out.push_str(text);
         return;
@@ -101,14 +105,19 @@ fn text_or_hex(bytes: &[u8]) -> (Option<Cow<'_, str>>, Option<Cow<'_, str>>) {
     match std::str::from_utf8(bytes) {
         // Many readers of CSV reject a zero byte.
         Ok(text) if !text.contains('\0') => (Some(text.into()), None),
-        Ok(_) | Err(_) => {
-            let mut hex = String::with_capacity(2 * bytes.len());
-            for byte in bytes {
-                write!(hex, "{byte:02x}").expect("writing to a string cannot fail");
-            }
-            (None, Some(hex.into()))
-        }
+        Ok(_) | Err(_) => (None, Some(hexadecimal(bytes).into())),
     }
+}
+
+/// Returns two lower-case digits for each byte. Formatting them would take seconds for the largest event.
+fn hexadecimal(bytes: &[u8]) -> String {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let mut digits = Vec::with_capacity(2 * bytes.len());
+    for byte in bytes {
+        digits.push(DIGITS[usize::from(byte >> 4)]);
+        digits.push(DIGITS[usize::from(byte & 0xf)]);
+    }
+    String::from_utf8(digits).expect("the digits are ASCII")
 }
 
 /// Returns the names of the fields of [`state`].
