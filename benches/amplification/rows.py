@@ -28,7 +28,7 @@ NEWEST_ID = "33333333-3333-3333-3333-333333333333"
 COSTLY_REGEX = r"^(?:\w{1,9}a)*(?:[ab]*a[ab]{14})c$"
 
 # The services whose messages have another limit than 4 MiB.
-MESSAGE_BYTES_MAX = {"Backup": 17 * MIB, "Erasures": 64 * 1024, "Identities": 96 * 1024}
+MESSAGE_BYTES_MAX = {"Backup": 17 * MIB, "Erasures": 64 * 1024, "Identities": 96 * 1024, "Permissions": 64 * 1024}
 
 # The CPU seconds of a row that is not cheap: it moves up to a gigabyte, or reads events of 16 MB again and again.
 HEAVY = 15
