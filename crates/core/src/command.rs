@@ -359,10 +359,12 @@ pub(crate) fn read_expected(input: &mut Input) -> Result<Expected, DecodeError> 
     })
 }
 
+#[inline]
 pub(crate) fn put_len(out: &mut BytesMut, len: usize) {
     out.put_u32_le(u32::try_from(len).expect("limits keep every length far below 4 GiB"));
 }
 
+#[inline]
 pub(crate) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     put_len(out, bytes.len());
     out.put_slice(bytes);
