@@ -11,7 +11,7 @@ use annals_backup::line::{PortableEvent, Rolling};
 use annals_client::event_json::EventJson;
 use annals_client::printable;
 use annals_client::system_streams::{StreamKind, kind_of};
-use annals_client::{Client, Error as ClientError, Place};
+use annals_client::{Client, Place};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -139,23 +139,17 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     };
 
     // Find out whether a scavenge affects the range. Only Annals servers support this request.
-    let located = match client.events().locate(Place::Position(0), None).await {
-        Ok(located) => Some(located),
-        // Each of the following requests would search for a node again.
-        Err(error @ (ClientError::NoLeader { .. } | ClientError::NoNode(_))) => {
-            return Err(error.into());
-        }
-        Err(_) => None,
-    };
-    let end = last_position(&client).await.map(|last| last.min(until));
+    let located = client.events().locate(Place::Position(0), None).await;
+    let located = if_offered(located.map_err(annals_backup::Error::from))?;
     let scavenged = located
         .and_then(|located| located.scavenged)
         .filter(|through| *through > after.unwrap_or(0));
 
     // The same for erasures and legal holds. A caller that may not read them gets no warning.
-    let last_redaction = history::last_redaction(&client).await.unwrap_or_default();
+    let last_redaction = if_offered(history::last_redaction(&client).await)?.flatten();
     let erased = last_redaction.filter(|through| *through > after.unwrap_or(0));
-    let holds = history::holds_in_force(&client).await.unwrap_or_default();
+    let holds = if_offered(history::holds_in_force(&client).await)?.unwrap_or_default();
+    let end = last_position(&client).await.map(|last| last.min(until));
 
     // An export that is denied, or cannot reach a node, fails here and touches no file.
     let mut reader = Reader::new(client.clone(), selection, after);
@@ -283,6 +277,18 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
     }
     Ok(result?)
+}
+
+/// Returns the result of a request, or `None` if the server does not offer it to this caller.
+///
+/// # Errors
+/// The cluster is unavailable. An export that continued would lack its warnings.
+fn if_offered<T>(result: Result<T, annals_backup::Error>) -> Result<Option<T>, Failure> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(annals_backup::Error::Cluster(error)) if error.is_retryable() => Err(error.into()),
+        Err(_) => Ok(None),
+    }
 }
 
 /// Warns that an import lacks what the source keeps of its erased and scavenged events.
