@@ -482,8 +482,9 @@ APPENDS = Scene(
             expect="INVALID_ARGUMENT",
             shows="too many tags",
         ),
-        # These two have nearly the highest cost that an append may have.
-        heavy(indexed_batch(14_200, most_tags), "14,200 events with 32 tags", 4),
+        # These three have nearly the highest cost that an append may have.
+        heavy(indexed_batch(3_870, most_tags), "3,870 events with 32 tags", 4),
+        heavy(indexed_batch(63_900, lambda n: {"$tags": [f"{n:x}"]}), "63,900 events with a tag", 1),
         heavy(indexed_batch(42_600, lambda n: {"$correlationId": f"{n:x}"}), "42,600 correlation ids", 1),
         heavy(
             append("inline-1", lambda: [f'{{"padding":{numbers(LARGE - 200)},"field7":1}}']),

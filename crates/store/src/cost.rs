@@ -20,8 +20,10 @@ use crate::correlation;
 use crate::store::Store;
 use crate::tags::tags_of;
 
-/// The cost of an event without its index entries. The unit of all costs is that of one tag.
+/// The cost of an event without its index entries.
 pub const EVENT_COST: usize = 4;
+/// The cost of each tag of each event. Its key goes to a place of its own in the index.
+const TAG_COST: usize = 4;
 /// The cost of each distinct type and correlation id.
 const LIST_COST: usize = 8;
 /// The cost of each distinct stream, which may have a category of its own.
@@ -30,13 +32,13 @@ const STREAM_COST: usize = 2 * LIST_COST;
 const FOLD_COST: usize = 8;
 
 const EVENT_COST_MAX: usize = EVENT_COST
-    + tag::PER_EVENT_MAX
+    + tag::PER_EVENT_MAX * TAG_COST
     + 2 * LIST_COST
     + STREAM_COST
     + inline::PROJECTIONS_MAX * FOLD_COST;
 
 /// A command with at most this many events cannot exceed [`APPEND_COST_MAX`].
-pub const UNMEASURED_EVENTS_MAX: usize = 2_500;
+pub const UNMEASURED_EVENTS_MAX: usize = 1_500;
 
 const _: () = assert!(UNMEASURED_EVENTS_MAX * EVENT_COST_MAX <= APPEND_COST_MAX);
 const _: () =
@@ -112,7 +114,7 @@ impl CostMeter {
         cost += self.if_new(List::Stream(name), STREAM_COST);
         cost += self.if_new(List::EventType(event_type), LIST_COST);
         if !event.metadata().is_empty() {
-            cost += tags_of(event).iter().count();
+            cost += tags_of(event).iter().count() * TAG_COST;
             let key = self.correlation_key.as_deref();
             if let Some(id) = correlation::in_metadata(event.metadata(), event.properties(), key) {
                 cost += self.if_new(List::Correlation(&id), LIST_COST);
@@ -179,8 +181,8 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_append_may_have_a_tag_on_each_event_and_repeat_its_lists() {
-        let metadata = r#"{"$tags":["a"],"$correlationId":"c"}"#;
+    fn the_largest_append_may_repeat_its_lists() {
+        let metadata = r#"{"$correlationId":"c"}"#;
         let ordinary = |n: usize| {
             [
                 format!("a-{}", n % 500),
@@ -195,7 +197,9 @@ mod tests {
     fn every_kind_of_index_entry_is_charged() {
         let tags: Vec<String> = (0..32).map(|tag| format!("\"{tag}\"")).collect();
         let tags = format!(r#"{{"$tags":[{}]}}"#, tags.join(","));
-        assert_eq!(fitting(|_| with_metadata(tags.clone())), 14_221);
+        assert_eq!(fitting(|_| with_metadata(tags.clone())), 3_878);
+        let one_tag = r#"{"$tags":["a"]}"#;
+        assert_eq!(fitting(|_| with_metadata(one_tag.to_owned())), 63_997);
 
         let types = |n: usize| ["a-1".to_owned(), format!("T{n}"), String::new()];
         assert_eq!(fitting(types), 42_665);

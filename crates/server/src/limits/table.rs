@@ -485,9 +485,9 @@ fn appends(config: &Config) -> Vec<Limit> {
             "INVALID_ARGUMENT",
         ),
         limit(
-            "cost of an append, an import batch or a step of a projection: 4 for an event, 1 for a \
+            "cost of an append, an import batch or a step of a projection: 4 for an event, 4 for a \
              tag, 8 for each distinct type and correlation id, 16 for each distinct stream, and 8 \
-             each time an inline projection folds an event. Any 2,500 events are within it",
+             each time an inline projection folds an event. Any 1,500 events are within it",
             count(core::APPEND_COST_MAX as u64),
             None,
             "`server/grpc/streams/append`, event by event; `log/admission/cost`",

@@ -163,7 +163,7 @@ async fn a_batch_with_too_many_tags_is_rejected() {
 
     // The first is caught while it is received. The second exceeds the limit only with the tags of its
     // first events, which the admission gate counts.
-    for count in [15_000, 14_222] {
+    for count in [4_000, 3_879] {
         let mut request = batch(&number(0), &fresh("tagged"), count, true);
         for event in &mut request.proposed_messages {
             event.custom_metadata = metadata.clone();
