@@ -595,12 +595,14 @@ def streams(prefix):
 
 
 def tagged(_):
-    return {"events": [event("tagged-1", tags=alternating_tags(number)) for number in range(1_000)]}
+    return {"events": [event("tagged-1", tags=alternating_tags(number)) for number in range(2_000)]}
 
 
-def conditional(_):
+def conditional(items):
+    """Each item takes a lookup for each of the 10,000 tagged events, and a condition may take 100,000."""
     checks = [{"stream": f"checked-{number}", "expected": -1} for number in range(999)]
-    return {"events": event("s-1"), "checks": checks, "condition": {"fail_if_events_match": COSTLY_QUERY}}
+    condition = {"fail_if_events_match": {"items": COSTLY_QUERY["items"][:items]}}
+    return Rpc("Events/Append", lambda _: {"events": event("s-1"), "checks": checks, "condition": condition})
 
 
 def deletion(rpc):
@@ -616,14 +618,15 @@ MANY_STREAMS = Scene(
     setup=[
         Row(streams(LONG_PREFIX), count=5),
         Row(streams(SHORT_PREFIX), count=10),
-        Row(Rpc("Events/Append", tagged), count=10),
+        Row(Rpc("Events/Append", tagged), count=5),
     ],
     rows=[
         stalled(read(live=True, regex=COSTLY_REGEX), "subscribed with a costly filter", 100, ""),
         heavy(Rpc("Events/Search", {"contains": "z", "limit": 1_000}), "without a match", 200),
         stalled(Rpc("Cluster/ListStreams", {"prefix": "b", "limit": 10_000}), "10,000 names", 600, SHORT_PREFIX),
         heavy(Rpc("Events/Read", {"query": COSTLY_QUERY}), "64 items that never match", 8, cpu_seconds=REREADING),
-        heavy(Rpc("Events/Append", conditional), "999 checks and 64 items that never match", 4, cpu_seconds=REREADING),
+        heavy(conditional(9), "999 checks and 9 items that never match", 4),
+        heavy(conditional(64), "64 items that never match", 4, expect="INVALID_ARGUMENT", shows="index lookups"),
         heavy(
             Rpc("Events/Scan", {"streams": [f"{SHORT_PREFIX}-0-{n}" for n in range(1_000)], "fields": SCAN_ALL_FIELDS}),
             "1,000 streams",

@@ -30,6 +30,10 @@ pub const APPEND_EVENTS_MAX: usize = 100_000;
 /// wait while a command is applied, so none may take much longer than the largest one with plain events.
 pub const APPEND_COST_MAX: usize = 512_000;
 
+/// The index lookups that the accepting node spends on the condition of one append. They take about two
+/// seconds. A longer search would outlast its request, and every retry would start it again.
+pub const CONDITION_LOOKUPS_MAX: usize = 100_000;
+
 /// Streams one append may write or check.
 pub const APPEND_STREAMS_MAX: usize = 1_000;
 

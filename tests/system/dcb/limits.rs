@@ -66,7 +66,26 @@ fn a_request_at_a_limit_is_accepted_and_one_beyond_it_writes_nothing() {
     assert_eq!(at_tail, Outcome::Appended(tail + 1));
 }
 
-/// `ANNALS_DCB_EVENTS` sets the size of the log. Such a search may exceed the deadline of its request.
+#[test]
+fn a_condition_that_is_too_long_to_search_is_rejected_with_a_remedy_that_works() {
+    let cluster = nodes::start(1, &[]);
+    let api = Api::new(&cluster.ports());
+    api.fill(SEARCHED_EVENTS);
+    let tail = api.write(&[probe()]);
+    let query = vec![Item::new(&[], &DISJOINT_TAGS); 64];
+
+    let response = api.post("/api/append", &append_if(&[probe()], &query, None));
+    assert_eq!(response.status, 400, "{response:?}");
+    assert!(
+        format!("{response:?}").contains("Read its query first"),
+        "{response:?}"
+    );
+
+    let after_a_read = api.append(&append_if(&[probe()], &query, Some(tail)));
+    assert_eq!(after_a_read, Outcome::Appended(tail + 1));
+}
+
+/// `ANNALS_DCB_EVENTS` sets the size of the log. Such a search may exceed the limit on its lookups.
 #[test]
 fn two_frequent_tags_that_never_occur_together_cause_no_election() {
     let large_size = std::env::var("ANNALS_DCB_EVENTS").ok();
@@ -85,7 +104,7 @@ fn two_frequent_tags_that_never_occur_together_cause_no_election() {
 
     for search in searches {
         let response = search.response().expect("a response");
-        let has_given_up = large_size.is_some() && response.status == 503;
+        let has_given_up = large_size.is_some() && response.status == 400;
         assert!(response.status == 201 || has_given_up, "{response:?}");
     }
     let after = leader_status(&cluster);

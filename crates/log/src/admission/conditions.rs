@@ -2,11 +2,12 @@
 //!
 //! `apply` decides every condition, but may spend only a few seeks on it. So this node first searches the
 //! part of the log that it has, and moves the condition's start to the end of that part. A long search is
-//! background work.
+//! background work, and one that is too long for a request is rejected.
 
 use std::sync::Arc;
 
 use annals_background::{Kind, Permit, Task};
+use annals_core::limits::CONDITION_LOOKUPS_MAX;
 use annals_core::query::{Condition, Search, SearchStep};
 use annals_core::system_streams::{StreamKind, kind_of};
 use annals_core::tag::Tag;
@@ -109,7 +110,9 @@ pub(super) fn ahead_of_log(tail: Position) -> Failure {
 /// Searches for a match of the command's condition, if it has one, up to the tail of this node.
 ///
 /// # Errors
-/// [`Failure::Overloaded`]: the deadline has passed. Nothing was proposed.
+/// Nothing was proposed after these:
+/// - [`Failure::Invalid`]: the search needs more than [`CONDITION_LOOKUPS_MAX`] seeks.
+/// - [`Failure::Overloaded`]: the deadline has passed.
 pub(super) async fn advance(
     log: &Log,
     author: Author<'_>,
@@ -158,7 +161,7 @@ async fn finish(
     let query = Arc::new(condition.query.clone());
     let task = Task::new(log.background(), Kind::Scan, owner);
     let mut permit = Permit::foreground();
-    loop {
+    for _ in 0..CONDITION_LOOKUPS_MAX / STEP_SEEKS {
         let store = log.store().clone();
         let query = query.clone();
         let run_step = move || {
@@ -172,4 +175,12 @@ async fn finish(
         search = continued;
         permit = task.admit().await;
     }
+
+    let why = format!(
+        "the condition needs more than {CONDITION_LOOKUPS_MAX} index lookups, because too many events \
+         after position {} have only some tags or types of an item. Read its query first, and pass \
+         the position of that read as `after`",
+        condition.after
+    );
+    Err(Failure::invalid("condition.after", why))
 }

@@ -873,6 +873,13 @@ fn queries() -> Vec<Limit> {
         invalid("types of an item", number(query::TYPES_MAX)),
         invalid("tags of an item", number(query::TAGS_MAX)),
         invalid("all types and tags of a query", size(query::BYTES_MAX)),
+        limit(
+            "index lookups for the condition of an append",
+            number(core::CONDITION_LOOKUPS_MAX),
+            None,
+            "`log/admission/conditions`",
+            "INVALID_ARGUMENT; read the query first, and pass its position as `after`",
+        ),
     ]
 }
 
