@@ -13,8 +13,8 @@
 //! - An `$acl` that cannot be parsed admits only administrators.
 //! - No permission can be escalated to another: see [`judge`] for metadata and [`needed`] for
 //!   snapshots.
-//! - A tag has the permissions of its index, `$tag-X`: see [`judge_tagging`] and
-//!   [`crate::query::Query::permissions`].
+//! - A tag or an event type has the permissions of its index, `$tag-X` or `$et-T`: see
+//!   [`judge_indexing`] and [`crate::query::Query::permissions`].
 //! - The table of system streams limits what ACLs and defaults can grant ([`grant`]). That is
 //!   checked before a command is proposed.
 
@@ -22,8 +22,8 @@ mod account;
 mod acl;
 mod authority;
 pub mod external;
+mod indexing;
 pub mod policies;
-mod tags;
 mod verdict;
 
 pub use self::account::{
@@ -31,7 +31,7 @@ pub use self::account::{
 };
 pub use self::acl::{Acl, Defaults};
 pub use self::authority::{Grant, grant, holds_secrets, is_implied};
-pub use self::tags::judge_tagging;
+pub use self::indexing::judge_indexing;
 pub use self::verdict::{Guarded, Source, Verdict, judge};
 
 use std::sync::{Arc, LazyLock};
@@ -311,6 +311,8 @@ pub(crate) fn denies<H: Heads>(
         return Ok(None);
     }
 
+    let policies = heads.policies()?;
+    let policies = policies.as_deref();
     let lacks_by = |stream: &StreamName,
                     permission: Permission,
                     grant: Grant|
@@ -320,12 +322,11 @@ pub(crate) fn denies<H: Heads>(
         }
         let (stream, permissions) = needed(principal, stream, permission);
         let stream_acl = heads.head(&stream)?.metadata.acl;
-        let policies = heads.policies()?;
         let categories = || heads.registers().category_rule();
         let guarded = Guarded {
             stream: &stream,
             acl: stream_acl.as_deref(),
-            policies: Applicable::with_category(policies.as_deref(), &stream, categories),
+            policies: Applicable::with_category(policies, &stream, categories),
         };
         for &permission in permissions {
             let settings = || default_permissions(heads);
@@ -371,7 +372,7 @@ pub(crate) fn denies<H: Heads>(
             let events = append.events.iter();
             let events =
                 events.map(|(target, event)| (&append.targets[*target as usize].stream, event));
-            tags::denies(heads, principal, events)
+            indexing::denies(heads, principal, policies, events)
         }
         Command::Project(step) => {
             let registry = heads.projections();
@@ -384,7 +385,7 @@ pub(crate) fn denies<H: Heads>(
                 }
             }
             let events = step.emitted.iter().map(|(stream, event)| (stream, event));
-            tags::denies(heads, principal, events)
+            indexing::denies(heads, principal, policies, events)
         }
         Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => {
             lacks(stream, Permission::Delete)

@@ -51,8 +51,8 @@ pub use index_end::{VisibleLen, visible_len};
 pub use page::{Page, ReadOptions, Sink, entry_at, tagged_at};
 pub use scan::{Conditions, Plan, Rows, Scan, ScanRange};
 pub use scope::{
-    ReadScope, index_verdict, is_projection_reader, may_read_projection, owns_projection, permits,
-    tagging_verdict, verdict, writers_may_read,
+    ReadScope, index_verdict, indexing_verdict, is_projection_reader, may_read_projection,
+    owns_projection, permits, verdict, writers_may_read,
 };
 pub use source::{SelectedBy, Selection, Source, Start};
 pub use span::{Bound, Span};

@@ -152,17 +152,17 @@ pub fn index_verdict(
     access::judge(principal, guarded, Permission::Read, grant, settings)
 }
 
-/// Decides the permission to use the tag whose index has this name.
+/// Decides the permission to use the tag or the event type whose index has this name.
 ///
 /// # Errors
 /// [`Error::Store`].
-pub fn tagging_verdict(
+pub fn indexing_verdict(
     store: &Store,
     principal: &Principal,
     index: &StreamName,
 ) -> Result<Verdict, Error> {
     let policies = store.policies()?;
-    access::judge_tagging(principal, policies.as_deref(), index, || defaults(store))
+    access::judge_indexing(principal, policies.as_deref(), index, || defaults(store))
 }
 
 /// Decides a read of a stream that may belong to a projection. `plain` is the verdict if it belongs to none.

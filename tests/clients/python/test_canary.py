@@ -233,7 +233,10 @@ class Scene:
             "closed": dict.fromkeys(PERMISSIONS, [self.markers["policy_member"]]),
             "open": dict.fromkeys(PERMISSIONS, [self.login]),
         }
-        rules = [{"startsWith": self.markers["rule"], "policy": "closed"}]
+        rules = [
+            {"startsWith": self.markers["rule"], "policy": "closed"},
+            {"startsWith": f"$et-{self.word}Reserved", "policy": "closed"},
+        ]
         if self.protection == "prefix rules":
             rules += [
                 {"startsWith": self.public, "policy": "open"},
@@ -871,6 +874,19 @@ def test_failed_conditions_and_checks_on_indexes_reveal_no_content_and_no_count(
         probes |= calls("api", ["/api/append", {"events": [new_event], "checks": checks}])
         probes |= calls("rpc", ["Events/Append", {1: {1: str(uuid4()), 2: own, 3: "T"}, 2: {1: index, 2: 0}}])
     assert len(scene.findings(scene.admin, probes)["count"]) >= 4
+    scene.assert_nothing_leaks(probes)
+
+
+def test_an_account_cannot_use_a_reserved_type_and_does_not_learn_who_can(scene):
+    own = scene.share(f"{scene.word}own-types")
+    scene.wait_for_nodes()
+    path = f"/api/streams/{quote(own)}"
+    reserved = {"type": f"{scene.word}Reserved", "data": {}}
+    assert scene.account.api(path, {"type": "T", "data": {}}) == 201
+    assert scene.account.api(path, reserved) == 403
+
+    probes = calls("api", [path, reserved])
+    probes |= official("append_to_stream", own, events=[event(reserved["type"])], current_version=ANY)
     scene.assert_nothing_leaks(probes)
 
 

@@ -116,8 +116,20 @@ fn the_example_of_the_guide_gives_each_caller_its_streams_and_names_the_cause_of
     cluster.run("olga", "cluster status").exits(0);
     cluster.denies("olga", "stream read order-1", &format!("{rule} $r"));
 
+    // The application also owns its event types.
+    let foreign = "stream append payment-1 --type OrderPaid --data {}";
+    cluster.denies("worker", foreign, r#"the rule for "$et-Order""#);
+    for (login, index, code) in [
+        ("shop", "$et-OrderPaid", 0),
+        ("worker", "$et-OrderPaid", 1),
+        ("worker", "$et-T", 0),
+    ] {
+        let check = format!("auth check {login} write {index}");
+        cluster.run(login, &check).exits(code);
+    }
+
     // An index shows the read model only what it may read.
-    for (login, stream) in [("shop", "order-1"), ("worker", "payment-1")] {
+    for (login, stream) in [("shop", "order-1"), ("admin", "payment-1")] {
         let paid = format!("stream append {stream} --type OrderPaid --data {{}}");
         cluster.run(login, &paid).exits(0);
     }

@@ -22,7 +22,8 @@ pub enum Grant {
     /// A rule in `$policies`, the stream's own ACL, or else the defaults.
     AclOrDefaults,
     /// A rule, or the stream's own ACL. If neither mentions the permission, every account has it. This is
-    /// for a use of an index that only finds events, and reveals nothing about its other entries.
+    /// for a use of an index that only finds events, and reveals nothing about its other entries, and
+    /// for the use of an event type.
     AclOrAnyAccount,
     /// A rule, the stream's own ACL, or else the defaults for application streams. This is for each use of
     /// an index whose result depends on all its entries, including those that the principal may not read.

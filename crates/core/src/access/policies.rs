@@ -35,7 +35,7 @@ use annals_system_streams::conventions::CategoryRule;
 use annals_system_streams::names;
 
 pub use self::document::Invalid;
-use super::{Acl, Principal};
+use super::{ADMINS, Acl, Permission, Principal};
 use crate::StreamName;
 
 /// The stream whose events are the documents.
@@ -135,6 +135,8 @@ pub struct Rule {
     prefix: String,
     policy: Arc<Policy>,
     allows_stream_acl: bool,
+    /// See [`Policies::type_rule_for`].
+    reserves_types: bool,
 }
 
 impl Rule {
@@ -169,6 +171,8 @@ pub struct Policies {
     system_default: Option<Arc<Policy>>,
     /// The rule for all streams, if the document is unreadable.
     closed: Option<Arc<Rule>>,
+    /// True if any of the rules reserves event types.
+    reserves_types: bool,
 }
 
 /// A rule with its place in the tree of prefixes.
@@ -271,6 +275,7 @@ impl Policies {
                 prefix: String::new(),
                 policy,
                 allows_stream_acl: false,
+                reserves_types: false,
             };
             Policies {
                 closed: Some(Arc::new(rule)),
@@ -286,7 +291,30 @@ impl Policies {
         {
             return Some(closed);
         }
+        self.longest_match(name, |_| true)
+    }
 
+    /// Returns the rule that decides who may use an event type. `index` is the type's `$et-…`.
+    ///
+    /// This is the longest of the matching rules that *reserve* types. Other rules neither close a type, nor
+    /// open one that a shorter rule reserves. These do not reserve:
+    ///
+    /// - A rule whose `$w` names nobody but administrators. It exists to let accounts read the index.
+    /// - The rule for `$et-` itself, which names no type.
+    /// - A rule for types that start with `$`. Every team needs them for metadata and links.
+    pub fn type_rule_for(&self, index: &str) -> Option<&Arc<Rule>> {
+        self.longest_match(index, |rule| rule.reserves_types)
+    }
+
+    /// False if [`Policies::type_rule_for`] finds no rule for any type.
+    #[inline]
+    pub fn reserves_types(&self) -> bool {
+        self.reserves_types
+    }
+
+    /// Returns the rule with the longest prefix of a name, among those that `counts` accepts.
+    #[inline]
+    fn longest_match(&self, name: &str, counts: impl Fn(&Rule) -> bool) -> Option<&Arc<Rule>> {
         // Every prefix of the name is also a prefix of the last rule that does not sort after the name.
         let after = self
             .rules
@@ -294,7 +322,7 @@ impl Policies {
         let mut candidate = after.checked_sub(1);
         while let Some(index) = candidate {
             let IndexedRule { rule, parent } = &self.rules[index];
-            if name.starts_with(&rule.prefix) {
+            if name.starts_with(&rule.prefix) && counts(rule) {
                 return Some(rule);
             }
             candidate = *parent;
@@ -363,6 +391,15 @@ fn application_category(index: &str) -> Option<&str> {
         return None;
     }
     Some(category)
+}
+
+/// True if a rule with this prefix and policy reserves event types. See [`Policies::type_rule_for`].
+fn is_type_reservation(prefix: &str, policy: &Policy) -> bool {
+    let Some(types) = prefix.strip_prefix(names::EVENT_TYPE) else {
+        return false;
+    };
+    let writers = policy.acl.names(Permission::Write).unwrap_or_default();
+    !types.is_empty() && !types.starts_with('$') && writers.iter().any(|name| name != ADMINS)
 }
 
 /// True if a rule may match this name, or have it as its prefix.

@@ -1,4 +1,4 @@
-//! The permissions on tags, conditions and checks, as `apply` decides them.
+//! The permissions on tags, types, conditions and checks, as `apply` decides them.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 /// An empty log in which Ann owns the streams `order-…` and the tags `order:…`, and may query `shared:…`.
+/// Bob owns the types `Pay…`, except for `PayLater…` and `PayAny…`.
 /// It has no indexes, so a condition that is not denied must not have to search.
 struct Log {
     /// The policy for everything else: `open` or `closed`.
@@ -85,14 +86,24 @@ impl Heads for Log {
             "streamPolicies": {
                 "own": policy(&["ann"], &["ann"]),
                 "read": policy(&["ann"], &[]),
+                "all-permissions": {"$r": ["ann"], "$w": ["ann"], "$d": ["ann"], "$mr": ["ann"], "$mw": ["ann"]},
+                "bob": policy(&["ann"], &["bob"]),
+                "admins": policy(&["ann"], &["$admins"]),
                 "open": policy(&["$all"], &["$all"]),
                 "closed": policy(&[], &[]),
             },
             "streamRules": [
                 {"startsWith": "order-", "policy": "own"},
+                {"startsWith": "mine-", "policy": "all-permissions"},
                 {"startsWith": "$tag-order:", "policy": "own"},
                 {"startsWith": "$tag-shared:", "policy": "read"},
                 {"startsWith": "$et-Order", "policy": "read"},
+                {"startsWith": "$et-Invoice", "policy": "admins"},
+                {"startsWith": "$et-PayLater", "policy": "own"},
+                {"startsWith": "$et-PayAny", "policy": "open"},
+                {"startsWith": "$et-PayOut", "policy": "read"},
+                {"startsWith": "$et-Pay", "policy": "bob"},
+                {"startsWith": "$et-$", "policy": "bob"},
             ],
             "defaultStreamRules": {"userStreams": self.defaults, "systemStreams": "closed"},
         });
@@ -172,6 +183,69 @@ fn every_tag_of_every_event_needs_the_permission_to_write_its_index() {
         let found = log.lacks(Permission::Write, append("order-1", &[own, "", metadata]));
         assert_eq!(found.as_deref(), lacking, "{metadata}");
     }
+}
+
+/// Returns an append of one event for each type.
+fn append_types(stream: &str, types: &[&str], metadata: &'static str) -> Append {
+    let mut events = Vec::new();
+    for (id, event_type) in (1..).zip(types) {
+        events.push(Event::new(
+            EventId::new(Uuid::from_u128(id)).expect("not nil"),
+            EventType::new((*event_type).to_owned()).expect("a type"),
+            Content::Json,
+            Properties::Opaque,
+            Bytes::from(metadata),
+            Bytes::new(),
+        ));
+    }
+    Append::single(name(stream), Expected::Any, events)
+}
+
+#[test]
+fn a_type_needs_the_permission_to_write_its_index_only_if_a_rule_reserves_it() {
+    for (event_type, lacking) in [
+        ("Payment", Some("$et-Payment")),
+        // The longest reserving rule decides. A rule for readers does not lift a reservation.
+        ("PayLaterChosen", None),
+        ("PayAnyone", None),
+        ("PayOutSent", Some("$et-PayOutSent")),
+        // Neither the defaults nor the rules for readers and for the server's types reserve anything.
+        ("Unlisted", None),
+        ("OrderPaid", None),
+        ("InvoiceSent", None),
+        ("$>", None),
+    ] {
+        for log in [OPEN, CLOSED] {
+            let append = append_types("order-1", &["T", "PayLater", event_type], "");
+            let found = log.lacks(Permission::Write, append);
+            assert_eq!(found.as_deref(), lacking, "{event_type}");
+        }
+    }
+}
+
+#[test]
+fn a_reserved_type_is_denied_in_a_system_stream_too() {
+    for stream in ["$$mine-1", "$snapshot-s@mine-1"] {
+        let found = OPEN.lacks(Permission::Write, append_types(stream, &["Payment"], ""));
+        assert_eq!(found.as_deref(), Some("$et-Payment"), "{stream}");
+    }
+}
+
+#[test]
+fn a_type_without_an_index_is_allowed_and_does_not_open_the_others_of_its_rule() {
+    let too_long = "Pay".repeat(200);
+    for unindexed in ["Pay\n", too_long.as_str()] {
+        let append = append_types("order-1", &[unindexed, "Payment"], "");
+        let found = CLOSED.lacks(Permission::Write, append);
+        assert_eq!(found.as_deref(), Some("$et-Payment"));
+    }
+}
+
+#[test]
+fn a_type_without_a_rule_does_not_open_the_tags_without_one() {
+    let append = append_types("order-1", &["T"], r#"{"$tags":["x"]}"#);
+    let found = CLOSED.lacks(Permission::Write, append);
+    assert_eq!(found.as_deref(), Some("$tag-x"));
 }
 
 #[test]

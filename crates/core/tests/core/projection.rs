@@ -126,8 +126,11 @@ impl Heads for Log {
         Timestamp::default()
     }
     fn registers(&self) -> Registers {
+        let is_document = |placed: &&Placed| placed.stream.as_str() == "$policies";
+        let document = self.events.iter().rfind(is_document);
         Registers {
             last_redaction: self.last_redaction,
+            policies: document.map(|placed| placed.position),
             ..Registers::default()
         }
     }
@@ -912,6 +915,30 @@ fn an_emitted_event_needs_the_permission_of_its_owner_on_its_tags() {
     assert_eq!(index.as_str(), "$tag-x");
     let untagged = both.log.propose(&emit("{}"));
     assert!(matches!(untagged, Outcome::Projection(_)), "{untagged:?}");
+}
+
+#[test]
+fn an_emitted_event_needs_the_permission_of_its_owner_on_a_reserved_type() {
+    let mut both = Both::new();
+    both.happens(&Happening::Create("p"));
+    let document = r#"{
+        "streamPolicies": {"bob": {"$r": [], "$w": ["bob"], "$d": [], "$mr": [], "$mw": []}},
+        "streamRules": [{"startsWith": "$et-Pay", "policy": "bob"}]
+    }"#;
+    both.append("$policies", document);
+    let emit = |event_type: &str| {
+        let mut step = Step::new(Id::new(1), 1, Position::START, Position::new(1));
+        step.emitted.push((stream("a"), event(9, event_type, "{}")));
+        for_ann(Command::Project(Box::new(step)))
+    };
+
+    let reserved = both.log.propose(&emit("Payment"));
+    let Outcome::Denied(Denied::Permission { stream: index, .. }) = reserved else {
+        panic!("{reserved:?}");
+    };
+    assert_eq!(index.as_str(), "$et-Payment");
+    let free = both.log.propose(&emit("T"));
+    assert!(matches!(free, Outcome::Projection(_)), "{free:?}");
 }
 
 #[test]

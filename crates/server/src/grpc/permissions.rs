@@ -13,6 +13,7 @@ use annals_core::access::policies::{self, Privilege};
 use annals_core::access::{Source, Verdict};
 use annals_core::group::GroupName;
 use annals_core::projection::{self, Name};
+use annals_core::system_streams::names;
 use annals_core::tag::Tag;
 use annals_core::{Permission, Principal, Revision, StreamName, moment, snapshot};
 use annals_log::{Caller, Failure, blocking, broken, is_closed_to_all};
@@ -43,8 +44,8 @@ pub(crate) struct Service {
 /// The operation about which a request asks.
 enum Question {
     Stream(StreamName, Permission),
-    /// Put the tag on an event whose index has this name.
-    UseTag(StreamName),
+    /// Write an event with the tag or the type whose index has this name.
+    AddEntry(StreamName),
     Consume(GroupName),
     ManageGroups(StreamName),
     ManageProjection(Name),
@@ -195,7 +196,7 @@ impl Question {
         // Name the stream as a request would, so that it is resolved in the same way.
         Ok(match permission {
             Permission::Read => Question::Stream(viewed_stream(stream)?, permission),
-            Permission::Write if Tag::of_stream(&stream).is_some() => Question::UseTag(stream),
+            Permission::Write if is_index_of_tag_or_type(&stream) => Question::AddEntry(stream),
             Permission::Write | Permission::Delete => Question::Stream(stream, permission),
             Permission::ReadMetadata => Question::Stream(stream.metastream(), Permission::Read),
             Permission::WriteMetadata => Question::Stream(stream.metastream(), Permission::Write),
@@ -209,7 +210,7 @@ impl Question {
                 is_closed_to_all(stream, *permission)
                     || (*permission == Permission::Delete && is_permanent)
             }
-            Question::UseTag(_)
+            Question::AddEntry(_)
             | Question::Consume(_)
             | Question::ManageGroups(_)
             | Question::ManageProjection(_) => false,
@@ -230,8 +231,8 @@ impl Question {
                 *permission,
                 stream,
             )?),
-            Question::UseTag(index) => {
-                Ok(annals_reading::tagging_verdict(store, principal, index)?)
+            Question::AddEntry(index) => {
+                Ok(annals_reading::indexing_verdict(store, principal, index)?)
             }
             Question::Consume(group) => annals_groups::consumer_verdict(store, principal, group),
             Question::ManageGroups(source) => {
@@ -242,6 +243,11 @@ impl Question {
             }
         }
     }
+}
+
+/// True for the indexes on which `$w` is the permission to write events that they list.
+fn is_index_of_tag_or_type(stream: &StreamName) -> bool {
+    Tag::of_stream(stream).is_some() || stream.as_str().starts_with(names::EVENT_TYPE)
 }
 
 /// Returns the stream that a read of `$at-…` or `$load-…` shows. Any other name is returned unchanged.

@@ -13,7 +13,7 @@ use serde_json::value::RawValue;
 
 use super::{
     DOCUMENT_BYTES_MAX, IndexedRule, NAME_BYTES_MAX, POLICIES_MAX, Policies, Policy, RULES_MAX,
-    Rule, SYSTEM_PREFIXES, may_have_rule,
+    Rule, SYSTEM_PREFIXES, is_type_reservation, may_have_rule,
 };
 use crate::access::Acl;
 use crate::limits::STREAM_NAME_BYTES_MAX;
@@ -126,8 +126,10 @@ pub(super) fn parse(json: &[u8]) -> Result<Policies, Invalid> {
 
     let policies = parse_policies(document.stream_policies.get())?;
     let rules = parse_rules(document.stream_rules.get(), &policies)?;
+    let reserves_types = rules.iter().any(|rule| rule.reserves_types);
     let mut parsed = Policies {
         rules: index(rules)?,
+        reserves_types,
         ..Policies::default()
     };
 
@@ -217,10 +219,12 @@ fn parse_rules(json: &str, policies: &PoliciesByName) -> Result<Vec<Rule>, Inval
                 policy: rule.policy,
             });
         };
+        let reserves_types = is_type_reservation(&rule.starts_with, policy);
         rules.push(Rule {
             prefix: rule.starts_with,
             policy: policy.clone(),
             allows_stream_acl: rule.allow_stream_acl,
+            reserves_types,
         });
     }
     Ok(rules)

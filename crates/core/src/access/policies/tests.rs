@@ -83,6 +83,22 @@ impl Cluster {
 }
 
 #[test]
+fn only_a_rule_that_names_types_of_applications_reserves_them() {
+    for (prefix, reserves) in [
+        ("$et-Order", true),
+        ("$et-", false),
+        ("$et-$", false),
+        ("$tag-Order", false),
+        ("Order", false),
+    ] {
+        let policies = parse(&document(&[prefix], "ann")).expect("a valid document");
+        assert_eq!(policies.reserves_types(), reserves, "{prefix}");
+        let rule = policies.type_rule_for("$et-OrderPaid");
+        assert_eq!(rule.is_some(), reserves, "{prefix}");
+    }
+}
+
+#[test]
 fn the_default_document_of_kurrentdb_is_accepted() {
     let indexes = ["$et-", "$ce-", "$bc-", "$category-", "$streams"];
     let mut default = document(&indexes, "projectionsDefault");
