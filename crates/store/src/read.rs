@@ -117,12 +117,26 @@ impl<T> Page<T> {
     pub(crate) fn is_full(&self) -> bool {
         !self.items.is_empty() && (self.left.records == 0 || self.left.bytes == 0)
     }
+
+    /// Returns how many records to look up next, if they are like the `latest` ones on this page.
+    ///
+    /// A lookup reads all of its records, whether or not they fit. The size of a record is not known before
+    /// it is read, so the first one of a page is looked up alone.
+    pub(crate) fn next_batch<'r>(&self, latest: impl Iterator<Item = &'r Record>) -> usize {
+        let sizes = latest.map(|record| record.encoded().len());
+        let Some(largest) = sizes.max() else {
+            return 1;
+        };
+        let grown = (2 * self.items.len()).clamp(LOOKED_UP_MIN, LOOKED_UP_MAX);
+        let fitting = self.left.bytes.div_ceil(largest);
+        grown.min(fitting).min(self.left.records).max(1)
+    }
 }
 
-/// Entries that are looked up together, at first and at most. Small at first,
-/// because a page's limit in bytes may be reached soon.
-pub(crate) const LOOKED_UP_FIRST: usize = 16;
-pub(crate) const LOOKED_UP_MAX: usize = 256;
+/// The bounds of the entries that are looked up together, if they fit on their page. The lower one is the
+/// default page of a consumer group.
+const LOOKED_UP_MIN: usize = 20;
+const LOOKED_UP_MAX: usize = 256;
 
 /// From this many neighbouring records on, a scan is cheaper than lookups.
 const SCAN_MIN: usize = 4;
@@ -443,14 +457,17 @@ impl State {
         reach: Reach,
     ) -> Result<Vec<(u64, Record)>, Error> {
         let mut entries = self.entries(list, from, to, direction, reach)?;
-        let mut page = Page::new(limit, from.abs_diff(to).saturating_add(1));
-        let mut count = LOOKED_UP_FIRST;
+        let mut page: Page<(u64, Record)> = Page::new(limit, from.abs_diff(to).saturating_add(1));
+        let mut batch_start = 0;
         let mut numbers = Vec::new();
         let mut positions = Vec::new();
         while !page.is_full() {
+            let latest = page.items[batch_start..].iter().map(|(_, record)| record);
+            let count = page.next_batch(latest);
+            batch_start = page.items.len();
             numbers.clear();
             positions.clear();
-            for entry in entries.by_ref().take(count.min(page.left.records.max(1))) {
+            for entry in entries.by_ref().take(count) {
                 let (number, position) = entry?;
                 numbers.push(number);
                 positions.push(position);
@@ -465,7 +482,6 @@ impl State {
                 }
                 page.items.push((*number, record));
             }
-            count = (count * 2).min(LOOKED_UP_MAX);
         }
         Ok(page.items)
     }

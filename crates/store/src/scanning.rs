@@ -11,7 +11,7 @@ use crate::database::{Reach, reading};
 use crate::error::Error;
 use crate::index::{DELETIONS, IndexName};
 use crate::keys::{self, Column, ListId, ListKind};
-use crate::read::{Direction, LOOKED_UP_FIRST, LOOKED_UP_MAX, Page, PageLimit};
+use crate::read::{Direction, Page, PageLimit};
 use crate::record::{Corruption, Record};
 use crate::state::{State, corrupt_head};
 use crate::store::Store;
@@ -120,11 +120,13 @@ impl State {
     }
 
     fn records_at(&self, positions: &[Position], limit: PageLimit) -> Result<Vec<Record>, Error> {
-        let mut page = Page::new(limit, positions.len() as u64);
+        let mut page: Page<Record> = Page::new(limit, positions.len() as u64);
         let mut rest = &positions[..positions.len().min(limit.records.max(1))];
-        let mut batch_max = LOOKED_UP_FIRST;
+        let mut batch_start = 0;
         while !rest.is_empty() && !page.is_full() {
-            let (batch, later) = rest.split_at(batch_max.min(rest.len()));
+            let count = page.next_batch(page.items[batch_start..].iter());
+            batch_start = page.items.len();
+            let (batch, later) = rest.split_at(count.min(rest.len()));
             for record in self.look_up(batch, Reach::Uncached)? {
                 if !page.takes(&record) {
                     return Ok(page.items);
@@ -132,7 +134,6 @@ impl State {
                 page.items.push(record);
             }
             rest = later;
-            batch_max = (batch_max * 2).min(LOOKED_UP_MAX);
         }
         Ok(page.items)
     }

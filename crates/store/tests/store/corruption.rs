@@ -123,6 +123,28 @@ fn a_scan_visits_the_records_before_a_damaged_one_and_then_fails() {
     assert_eq!(visited, [1, 2, 3, 4, 5, 6]);
 }
 
+#[test]
+fn a_page_does_not_read_far_beyond_its_bytes() {
+    // The damage shows whether a record was read.
+    let data = written();
+    change(data.path(), "records", &7u64.to_be_bytes(), flipped(0));
+    let store = Store::open(data.path(), small()).expect("opens");
+    let first = store.record(Position::new(1)).expect("readable");
+    let limit = PageLimit {
+        records: 100,
+        bytes: first.expect("it exists").encoded().len() * 5 / 2,
+    };
+
+    let stream = StreamName::new("a-1").expect("a name");
+    let view = store.view(&stream, Timestamp::default()).expect("readable");
+    let page = store.read_stream(&view, Revision::FIRST, Direction::Forward, limit);
+    assert_eq!(page.expect("it ends before the damage").records.len(), 2);
+
+    let positions: Vec<Position> = (1..=20).map(Position::new).collect();
+    let records = store.records_at(&positions, limit);
+    assert_eq!(records.expect("it ends before the damage").len(), 2);
+}
+
 /// The key of the first chunk of the saved idempotency window.
 const FIRST_IDS: &[u8] = b"ids\0\0";
 
