@@ -11,8 +11,13 @@ use annals_core::projection::select::{KeyRanges, Place, SORTED_ROWS_MAX};
 
 use super::scanner::Scanner;
 
-/// The maximum size of the sort keys that a pass keeps, in bytes.
-const KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The maximum memory for the entries that a pass keeps, in bytes. A stalled select holds it, so an
+/// account can hold this much for each of its long selects.
+const KEPT_BYTES_MAX: usize = 3 * 1024 * 1024;
+
+/// The memory of an entry besides its strings: its slot in a node of the tree that is half full, and the
+/// rounding of two allocations.
+const ENTRY_BYTES: usize = 2 * size_of::<(Vec<u8>, Partition)>() + 16;
 
 /// The states of the keys with one prefix, on their way to being sorted.
 pub(super) struct Sorter<'s> {
@@ -70,18 +75,20 @@ impl<'s> Sorter<'s> {
     }
 
     /// Adds a matching state to the current pass.
-    pub(super) fn offer(&mut self, sort_key: Vec<u8>, partition: Partition) {
+    pub(super) fn offer(&mut self, mut sort_key: Vec<u8>, partition: Partition) {
         assert!(self.is_reading, "states are offered during a pass");
         let was_returned = self.floor.as_ref().is_some_and(|floor| sort_key <= *floor);
         let is_for_later = self.ceiling.as_ref().is_some_and(|least| sort_key > *least);
         if was_returned || is_for_later {
             return;
         }
-        self.kept_bytes += sort_key.len();
+        // A key that was built piece by piece can have twice the capacity that it needs.
+        sort_key.shrink_to_fit();
+        self.kept_bytes += entry_bytes(&sort_key, &partition);
         self.kept.insert(sort_key, partition);
         while self.kept.len() > self.kept_max || self.kept_bytes > KEPT_BYTES_MAX {
-            let (dropped, _) = self.kept.pop_last().expect("a limit is exceeded");
-            self.kept_bytes -= dropped.len();
+            let (dropped, partition) = self.kept.pop_last().expect("a limit is exceeded");
+            self.kept_bytes -= entry_bytes(&dropped, &partition);
             self.ceiling = Some(dropped);
         }
         assert!(!self.kept.is_empty(), "any one sort key fits");
@@ -98,7 +105,7 @@ impl<'s> Sorter<'s> {
             return SorterNeeds::States;
         }
         if let Some((sort_key, partition)) = self.kept.pop_first() {
-            self.kept_bytes -= sort_key.len();
+            self.kept_bytes -= entry_bytes(&sort_key, &partition);
             self.floor = Some(sort_key.clone());
             let prefix = self.prefix.clone();
             return SorterNeeds::Return(partition, Place::Sorted { prefix, sort_key });
@@ -110,4 +117,9 @@ impl<'s> Sorter<'s> {
         self.is_reading = true;
         SorterNeeds::States
     }
+}
+
+/// Returns the memory of one kept entry.
+fn entry_bytes(sort_key: &[u8], partition: &Partition) -> usize {
+    ENTRY_BYTES + sort_key.len() + partition.as_str().len()
 }

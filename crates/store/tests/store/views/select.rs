@@ -329,6 +329,26 @@ fn cut_texts_are_sorted_even_if_they_do_not_fit_into_memory_at_once() {
 }
 
 #[test]
+fn the_memory_of_a_sort_includes_more_than_its_keys() {
+    // The keys alone have 2.5 MB, which would fit.
+    const STATES: usize = 10_000;
+    let state = |number: usize| json!({ "t": format!("{number:0240}") });
+    let writes = numbered(STATES, state);
+    let entries: Vec<Vec<Write>> = writes.chunks(1_000).map(<[Write]>::to_vec).collect();
+    let history = History::of(&entries, false);
+    let mut unindexed_order = ordered_by("d", false);
+    unindexed_order.extend(ordered_by("t", true));
+    let request = Request {
+        order: unindexed_order,
+        limit: Some(STATES as u64),
+        ..Request::default()
+    };
+    let page = run(&history, &request, 1_000).expect("a valid select");
+    assert_eq!(page.rows.len(), STATES);
+    assert_eq!(page.examined, 3 * STATES as u64, "two passes, and the rows");
+}
+
+#[test]
 fn a_text_that_is_too_long_to_sort_is_an_error() {
     let long = json!({ "t": "x".repeat(SORT_KEY_BYTES_MAX + 1) });
     let history = History::of(&[numbered(1, |_| long.clone())], false);
