@@ -2,8 +2,9 @@
 
 use annals_client::conventions::{CategoryRule, Conventions};
 use annals_client::event_json::EventJson;
+use annals_client::scan::{Field, ScanQuery};
 use annals_client::system_streams::names;
-use annals_client::{Direction, Filter, Item, Place, Query, Recorded};
+use annals_client::{Client, Direction, Filter, Item, Place, Query, Recorded};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use uuid::Uuid;
@@ -24,7 +25,7 @@ const LINK: &str = "$>";
 /// Links to an event are not indexed. This many events after it are searched for them.
 const LINK_SEARCH_EVENTS: u64 = 10_000;
 const LINKS_MAX: usize = 20;
-/// The tags for which the previous and the next event are looked up. Each costs two reads.
+/// The tags for which the previous and the next event are looked up. Each costs two scans.
 const NEIGHBOUR_TAGS_MAX: usize = 4;
 /// Larger events are not offered as code or as a template.
 const COPY_BYTES_MAX: usize = 8 * 1024;
@@ -193,23 +194,55 @@ fn facts(
     }
 }
 
-/// Returns the kind and the name of each index that contains an event.
-fn indexes(
+/// Returns the stream of an event and each index that contains it: its kind, its name, and a scan for the
+/// position and the type of one of its events. Unlike a read, such a scan transfers no content.
+fn lists(
     event: &Recorded,
     rule: CategoryRule,
     correlation: Option<&str>,
-) -> Vec<(&'static str, String)> {
-    let mut indexes = Vec::new();
+    tags: &[String],
+) -> Vec<(&'static str, String, ScanQuery)> {
+    let one_event = ScanQuery {
+        limit: Some(1),
+        system: event.stream.starts_with('$'),
+        fields: vec![Field::Position, Field::Type],
+        ..ScanQuery::default()
+    };
+    let of_stream = ScanQuery {
+        streams: vec![event.stream.clone()],
+        ..one_event.clone()
+    };
+    let mut lists = vec![("stream", event.stream.clone(), of_stream)];
     if let Some(category) = rule.category_of(&event.stream) {
-        indexes.push(("category", format!("{}{category}", names::CATEGORY)));
+        let query = ScanQuery {
+            categories: vec![category.to_owned()],
+            ..one_event.clone()
+        };
+        lists.push(("category", format!("{}{category}", names::CATEGORY), query));
     }
     if event.event_type != LINK {
-        indexes.push(("type", format!("{}{}", names::EVENT_TYPE, event.event_type)));
+        let query = ScanQuery {
+            types: vec![event.event_type.clone()],
+            ..one_event.clone()
+        };
+        let name = format!("{}{}", names::EVENT_TYPE, event.event_type);
+        lists.push(("type", name, query));
     }
     if let Some(id) = correlation {
-        indexes.push(("correlation", format!("{}{id}", names::CORRELATION)));
+        let query = ScanQuery {
+            correlations: vec![id.to_owned()],
+            ..one_event.clone()
+        };
+        lists.push(("correlation", format!("{}{id}", names::CORRELATION), query));
     }
-    indexes
+    for tag in tags.iter().take(NEIGHBOUR_TAGS_MAX) {
+        let query = ScanQuery {
+            tags: vec![tag.clone()],
+            ..one_event.clone()
+        };
+        lists.push(("tag", format!("{}{tag}", names::TAG), query));
+    }
+    lists
 }
 
 /// Returns a table of the previous and the next event in the event's stream and in each of its indexes.
@@ -220,31 +253,19 @@ async fn neighbours(
     correlation: Option<&str>,
     tags: &[String],
 ) -> Markup {
-    let mut sources = vec![("stream", event.stream.clone())];
-    sources.extend(indexes(event, rule, correlation));
-    for tag in tags.iter().take(NEIGHBOUR_TAGS_MAX) {
-        sources.push(("tag", format!("{}{tag}", names::TAG)));
-    }
-
     let mut rows = Vec::new();
-    for (kind, name) in sources {
-        let one_event = Query {
-            stream: Some(name.clone()),
-            limit: Some(1),
-            resolve_links: kind != "stream",
-            ..Query::default()
-        };
-        let previous = Query {
+    for (kind, name, one_event) in lists(event, rule, correlation, tags) {
+        let previous = ScanQuery {
             direction: Direction::Backwards,
             until: Some(Place::Position(event.position - 1)),
             ..one_event.clone()
         };
-        let next = Query {
+        let next = ScanQuery {
             after: Some(Place::Position(event.position)),
             ..one_event
         };
-        let previous = neighbour_link(context, &previous).await;
-        let next = neighbour_link(context, &next).await;
+        let previous = neighbour_link(&context.client, &previous).await;
+        let next = neighbour_link(&context.client, &next).await;
         rows.push(html! {
             tr {
                 td.name { (links::stream(&name)) }
@@ -262,14 +283,19 @@ async fn neighbours(
     )
 }
 
-async fn neighbour_link(context: &RequestContext, query: &Query) -> Markup {
-    let events = selection::read(&context.client, query)
-        .await
-        .unwrap_or_default();
-    match events.last() {
-        Some(event) => links::event(event.position, &event.event_type),
-        None => html! { (NO_VALUE) },
+/// Links to the event that a scan with a limit of 1 finds.
+async fn neighbour_link(client: &Client, query: &ScanQuery) -> Markup {
+    let Ok(mut scanning) = client.events().scan(query).await else {
+        return html! { (NO_VALUE) };
+    };
+    while let Ok(Some(page)) = scanning.next().await {
+        if let Some(position) = page.positions.first()
+            && let Some(types) = &page.types
+        {
+            return links::event(*position, &String::from_utf8_lossy(&types.bytes));
+        }
     }
+    html! { (NO_VALUE) }
 }
 
 /// Lists the streams that contain a link to an event.
@@ -342,6 +368,19 @@ fn as_javascript(event: &Recorded) -> String {
 mod tests {
     use super::*;
     use crate::testing::event;
+
+    #[test]
+    fn neighbours_are_found_without_their_content() {
+        let event = event("order-1", "T", "{}");
+        let tags = ["large".to_owned()];
+        let lists = lists(&event, CategoryRule::default(), Some("flow"), &tags);
+        let kinds: Vec<&str> = lists.iter().map(|(kind, ..)| *kind).collect();
+        assert_eq!(kinds, ["stream", "category", "type", "correlation", "tag"]);
+        for (_, name, query) in &lists {
+            assert_eq!(query.fields, [Field::Position, Field::Type], "{name}");
+            assert_eq!(query.limit, Some(1), "{name}");
+        }
+    }
 
     #[test]
     fn content_does_not_become_code_when_it_is_copied() {
