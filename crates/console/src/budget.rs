@@ -103,6 +103,37 @@ impl BodyBudget {
         BodyReservation(self.take(&self.bytes, client, charged_bytes(bytes)).await)
     }
 
+    /// Builds a body in a response slot, and charges it. This waits for memory instead of failing, for a
+    /// response that has begun. The body is expected to have about `expected_bytes`.
+    ///
+    /// A larger body that does not fit is dropped and built again later, so nothing is held while it waits.
+    pub(crate) async fn build_when_free<T, F>(
+        &self,
+        client: &Client,
+        mut expected_bytes: usize,
+        build: impl Fn() -> F,
+    ) -> Result<(Bytes, T)>
+    where
+        F: Future<Output = Result<(String, T)>>,
+    {
+        loop {
+            // With the margin, a body that is slightly larger need not be built twice.
+            let reserved_bytes = expected_bytes + expected_bytes / 8;
+            let reservation = self.reserve(client, reserved_bytes).await;
+            let _slot = self.response_slot(client).await;
+            let (body, rest) = build().await?;
+            if body.len() <= reserved_bytes {
+                return Ok((reservation.hold(body), rest));
+            }
+
+            drop(reservation);
+            if let Ok(reservation) = self.try_reserve(client, body.len()) {
+                return Ok((reservation.hold(body), rest));
+            }
+            expected_bytes = body.len();
+        }
+    }
+
     /// Receives a request body, and charges it as it arrives.
     ///
     /// Fails with 413 if it exceeds `limit` bytes, and with 429 if it does not fit into the budget.
@@ -323,6 +354,25 @@ mod tests {
         );
         slots.pop();
         assert!(budget.response_slot(&ann).now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn a_body_of_a_begun_response_waits_for_memory_without_a_slot() {
+        let budget = budget();
+        let ann = caller("Basic", "ann");
+        let all = budget
+            .try_reserve(&ann, SHARE_BYTES + SMALL_BYTES)
+            .expect("it fits");
+
+        let build = || std::future::ready(Ok(("x".repeat(SMALL_BYTES + 10), ())));
+        let mut building = std::pin::pin!(budget.build_when_free(&ann, 0, build));
+        assert!(building.as_mut().now_or_never().is_none());
+        assert_eq!(budget.responses.usage().used, 0);
+
+        drop(all);
+        let (body, ()) = building.await.expect("it fits now");
+        assert_eq!(body.len(), SMALL_BYTES + 10);
+        assert_eq!(charged(&budget), 10);
     }
 
     #[tokio::test]

@@ -6,7 +6,8 @@
 //! - An export that fails after its first byte cannot be taken for a complete one: the response is
 //!   aborted, and its last line has a quote that is never closed.
 //! - An export of a stream has no gap. It fails if a truncation overtakes it.
-//! - An export holds one chunk at a time, which is charged to the budget.
+//! - An export holds one chunk at a time, which is charged to the budget. Once its response has begun,
+//!   it waits for that memory.
 
 use std::io;
 use std::sync::Arc;
@@ -95,6 +96,7 @@ pub(crate) async fn first_events(
         client: client.clone(),
         source,
         left: limit,
+        previous_bytes: None,
     };
 
     // Read the first chunk before responding, so that a rejection gets its own status.
@@ -126,6 +128,8 @@ struct EventExport {
     client: Client,
     source: EventSource,
     left: usize,
+    /// The size of the previous chunk. `None` until the response has begun.
+    previous_bytes: Option<usize>,
 }
 
 struct EventChunk {
@@ -133,6 +137,14 @@ struct EventChunk {
     as_of: u64,
     first_missing: u64,
     rest: Option<EventExport>,
+}
+
+/// An [`EventPage`] with only the number of its events.
+struct RenderedPage {
+    events: usize,
+    next: Option<u64>,
+    as_of: u64,
+    first_missing: Option<u64>,
 }
 
 impl EventExport {
@@ -147,14 +159,21 @@ impl EventExport {
     }
 
     async fn read_chunk(mut self) -> Result<EventChunk> {
-        let _slot = self.console.budget.response_slot(&self.client).await;
-        let limit = self.left.min(CHUNK_EVENTS_MAX);
-        let page = self.source.page(&self.client, limit).await?;
-        self.left -= page.events.len();
+        let budget = &self.console.budget;
+        let (text, page) = match self.previous_bytes {
+            Some(bytes) => {
+                let build = || self.read_lines();
+                budget.build_when_free(&self.client, bytes, build).await?
+            }
+            None => {
+                let _slot = budget.response_slot(&self.client).await;
+                let (text, page) = self.read_lines().await?;
+                (budget.hold(&self.client, text)?, page)
+            }
+        };
+        self.left -= page.events;
+        self.previous_bytes = Some(text.len());
 
-        let events = page.events;
-        let text = render_blocking(move || event_lines(&events)).await;
-        let text = self.console.budget.hold(&self.client, text)?;
         let rest = match page.next {
             Some(next) if self.left > 0 => {
                 self.source.continue_at(next, page.as_of);
@@ -168,6 +187,21 @@ impl EventExport {
             first_missing: page.first_missing.unwrap_or(0),
             rest,
         })
+    }
+
+    /// Reads the next page, and renders it. The export does not advance.
+    async fn read_lines(&self) -> Result<(String, RenderedPage)> {
+        let limit = self.left.min(CHUNK_EVENTS_MAX);
+        let page = self.source.page(&self.client, limit).await?;
+        let rendered = RenderedPage {
+            events: page.events.len(),
+            next: page.next,
+            as_of: page.as_of,
+            first_missing: page.first_missing,
+        };
+        let events = page.events;
+        let text = render_blocking(move || event_lines(&events)).await;
+        Ok((text, rendered))
     }
 }
 
@@ -217,11 +251,13 @@ impl StateExport {
             return Ok(None);
         };
         let mut text = String::new();
-        for row in &rows {
-            csv::write_row(&mut text, csv::state(row, self.with_state));
+        for row in rows {
+            csv::write_row(&mut text, csv::state(&row, self.with_state));
         }
-        let text = self.console.budget.hold(&self.client, text)?;
-        Ok(Some((text, self)))
+        // A select cannot repeat a page, so the text is kept while it waits.
+        let budget = &self.console.budget;
+        let reservation = budget.reserve(&self.client, text.len()).await;
+        Ok(Some((reservation.hold(text), self)))
     }
 }
 
