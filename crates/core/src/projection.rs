@@ -37,6 +37,7 @@ mod failed;
 mod fault;
 pub mod inline;
 mod name;
+mod outline;
 mod registry;
 mod replay;
 pub mod schema;
@@ -56,6 +57,7 @@ pub use self::inline::Inline;
 pub use self::name::{
     ALL, InvalidName, InvalidPartition, Name, PARTITION_BYTES_MAX, Partition, REGISTRY, STREAMS,
 };
+pub use self::outline::{Outline, is_definition};
 pub use self::registry::{
     Checkpoint, Digest, Generation, Id, Mode, PROJECTIONS_MAX, Projection, REASON_BYTES_MAX,
     Reason, Rebuild, Registry, RunStatus,

@@ -18,7 +18,7 @@ use annals_raft::{Route, WaitLimits};
 use bytes::Bytes;
 use futures::future::join_all;
 
-use crate::definition::{Definition, SCRIPT_BYTES_MAX};
+use crate::definition::{Definition, SCRIPT_BYTES_MAX, check_source_length};
 use crate::folder::{FoldError, Folder};
 use crate::handle::Projections;
 use crate::owner::owner;
@@ -78,6 +78,7 @@ pub async fn check(
     }
 
     let schema = folder.schema()?;
+    check_source_length(folder.source())?;
     check_categories(projections, folder.source()).await?;
 
     // Store the source with the definition, and check that the owner may read it.

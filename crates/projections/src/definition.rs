@@ -3,7 +3,7 @@
 use std::num::NonZero;
 
 use annals_core::Revision;
-use annals_core::projection::{Inline, Name};
+use annals_core::projection::{Inline, Name, Outline};
 use annals_log::Failure;
 use annals_projector::messages::Source;
 use annals_store::Store;
@@ -17,6 +17,9 @@ use crate::source::SourceFilter;
 
 /// The maximum size of a script, in bytes.
 pub const SCRIPT_BYTES_MAX: usize = 1024 * 1024;
+
+/// The maximum size of a script's encoded [`Source`], in bytes. Unlike the script, it is kept for ever.
+pub const SOURCE_BYTES_MAX: usize = 64 * 1024;
 
 /// The definition of a projection. `query`, `mode`, `emit_enabled` and `track_emitted_streams` are stored as in
 /// KurrentDB, whose deployment tool reads them.
@@ -69,11 +72,24 @@ impl Definition {
 
     /// Reads a definition that the registry names. Blocking.
     ///
+    /// After a restore to an earlier point, the registry can name a definition that is reclaimed. Its script is
+    /// then empty, so that the projection faults, and can be edited or deleted.
+    ///
     /// # Errors
     /// The store cannot be read, or there is no such event.
     pub fn load(store: &Store, name: &Name, revision: Revision) -> Result<Definition, Failure> {
-        let record = store.record_at(&name.definitions(), revision)?;
-        let definition = record.and_then(|record| annals_json::from_slice(&record.data()).ok());
+        let definition = match store.stored_record_at(&name.definitions(), revision)? {
+            Some(stub) if stub.is_reclaimed() => {
+                Outline::parse(stub.data_slice()).map(|outline| Definition {
+                    mode: outline.mode,
+                    track_emitted_streams: outline.track_emitted_streams,
+                    run_as: outline.run_as,
+                    ..Definition::default()
+                })
+            }
+            Some(record) => annals_json::from_slice(record.data_slice()).ok(),
+            None => None,
+        };
         definition.ok_or_else(|| {
             tracing::error!(projection = %name, "the definition of a projection cannot be read");
             Failure::Broken
@@ -90,16 +106,7 @@ impl Definition {
     /// # Errors
     /// The definition is damaged.
     pub(crate) fn filter(&self, store: &Store) -> Result<SourceFilter, Failure> {
-        let bytes = STANDARD
-            .decode(&self.source)
-            .map_err(|error| Failure::broken("reading a definition", &error))?;
-        let source = Source::decode(&bytes[..])
-            .map_err(|error| Failure::broken("reading a definition", &error))?;
-        SourceFilter::of(
-            source,
-            Inline::is_definition(&self.query),
-            store.category_rule(),
-        )
+        decode_filter(store, &self.source, Inline::is_definition(&self.query))
     }
 
     /// Returns the same definition with what its script selects.
@@ -108,5 +115,52 @@ impl Definition {
             source: STANDARD.encode(source.encode_to_vec()),
             ..self
         }
+    }
+}
+
+/// Returns what the `source` of a definition or of an [`Outline`] selects in the log of this store.
+///
+/// # Errors
+/// It is damaged.
+pub(crate) fn decode_filter(
+    store: &Store,
+    source: &str,
+    is_inline: bool,
+) -> Result<SourceFilter, Failure> {
+    let bytes = STANDARD
+        .decode(source)
+        .map_err(|error| Failure::broken("reading a definition", &error))?;
+    let source = Source::decode(&bytes[..])
+        .map_err(|error| Failure::broken("reading a definition", &error))?;
+    SourceFilter::of(source, is_inline, store.category_rule())
+}
+
+/// Checks that a new script's source is small enough to be kept for ever.
+///
+/// # Errors
+/// [`Failure::Invalid`].
+pub(crate) fn check_source_length(source: &Source) -> Result<(), Failure> {
+    if source.encoded_len() > SOURCE_BYTES_MAX {
+        let reason = format!(
+            "the streams, categories, event types and options that a script names may have at most \
+             {SOURCE_BYTES_MAX} bytes in total"
+        );
+        return Err(Failure::invalid("query", reason));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_cannot_move_its_bulk_into_the_part_that_is_kept() {
+        let with_types = |count: usize| Source {
+            event_types: vec!["T".repeat(62); count],
+            ..Source::default()
+        };
+        assert!(check_source_length(&with_types(1_024)).is_ok());
+        assert!(check_source_length(&with_types(1_025)).is_err());
     }
 }

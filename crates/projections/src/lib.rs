@@ -61,7 +61,7 @@ pub use supervisor::EngineUsage;
 
 /// The limits of scripts, of engine processes, and of the events that one event may cause.
 pub mod limits {
-    pub use crate::definition::SCRIPT_BYTES_MAX;
+    pub use crate::definition::{SCRIPT_BYTES_MAX, SOURCE_BYTES_MAX};
     pub use crate::engines::PROCESSES_MAX;
     pub use crate::lineage::{CHAIN_MAX, INDIRECT_MAX, LOOP_MAX, Volume, WIDE_LOOPS_MAX};
     pub use crate::supervisor::PROCESS_BYTES_MAX;

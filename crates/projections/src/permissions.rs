@@ -463,7 +463,7 @@ fn last_owner(store: &Store, name: &Name) -> Result<Option<String>, Failure> {
         return Ok(None);
     };
     Ok(store
-        .record_at(&definitions, last)?
+        .stored_record_at(&definitions, last)?
         .and_then(|record| owner_in(record.data_slice())))
 }
 

@@ -53,7 +53,7 @@ fn find_by_streams(store: &Store, name: &Name) -> Result<Option<BTreeSet<Name>>,
         let Some(last) = head.last else {
             continue;
         };
-        let Some(record) = store.record_at(&stream, last)? else {
+        let Some(record) = store.stored_record_at(&stream, last)? else {
             return Ok(None);
         };
         if record.event_type() == UPDATED {

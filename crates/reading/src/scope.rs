@@ -225,7 +225,7 @@ fn permits_through_projections(
 
 /// True if a stream may have been left by a deleted projection that the principal neither owned nor
 /// may read. The stream of definitions outlives a projection, and has its last owner and its
-/// readers. If an operator has reclaimed the last definition, only the readers remain. Blocking.
+/// readers. The stub of a definition still names the owner. Blocking.
 fn is_closed_by_deleted_projection(
     store: &Store,
     principal: &Principal,
@@ -254,17 +254,13 @@ fn is_closed_by_deleted_projection(
         let Some(last) = store.head(&definitions)?.last else {
             continue;
         };
-        let Some(position) = store.position_at(&definitions, last)? else {
-            continue;
-        };
-        let Some(record) = store.stored_record(position)? else {
+        let Some(record) = store.stored_record_at(&definitions, last)? else {
             continue;
         };
         if record.event_type() != projection::UPDATED {
             continue;
         }
 
-        // A stub has its type, but no data, and so names no owner.
         let was_owner = match owner_in(record.data_slice()) {
             Some(owner) => acts_for(store, principal, &owner)?,
             None => false,
@@ -339,7 +335,7 @@ pub fn owns_projection(
         .map(|rebuild| rebuild.definition);
     for revision in std::iter::once(projection.definition).chain(rebuilt) {
         let owner = store
-            .record_at(&stream, revision)?
+            .stored_record_at(&stream, revision)?
             .and_then(|record| owner_in(record.data_slice()));
         let Some(owner) = owner else {
             return Ok(false);

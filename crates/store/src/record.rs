@@ -35,6 +35,8 @@
 //! The stub of a snapshot has its `$through` (u64) in place of data. A node that catches up needs
 //! it to find the same furthest snapshot as the nodes that applied the whole record.
 //!
+//! The stub of a projection's definition has its [`Outline`] in place of data.
+//!
 //! A stub is a function of the record, so that it is the same on every node.
 //!
 //! Versions 3 and 4 are a record and a stub that are followed by optional fields, such as the author
@@ -49,6 +51,7 @@ mod fields;
 use annals_core::decide::Placed;
 use annals_core::erasure::Redacted;
 use annals_core::origin::Origin;
+use annals_core::projection::{self, Outline};
 use annals_core::scavenge::{Facts, keeps_data};
 use annals_core::tag::{self, TagList};
 use annals_core::{
@@ -287,8 +290,12 @@ impl Record {
             return self.clone();
         }
         let correlation = correlation.unwrap_or_default().as_bytes();
-        let kept = if keeps_data(&self.stream_name()) {
+        let outline;
+        let kept: &[u8] = if keeps_data(&self.stream_name()) {
             self.data_slice()
+        } else if self.is_definition() {
+            outline = Outline::for_stub(self.data_slice());
+            &outline
         } else {
             &[]
         };
@@ -453,6 +460,11 @@ impl Record {
             self.event_type(),
             self.data_slice(),
         )
+    }
+
+    /// True if the event is a definition of a projection. Also known of a stub.
+    pub(crate) fn is_definition(&self) -> bool {
+        projection::is_definition(self.stream(), self.position(), self.id(), self.event_type())
     }
 
     /// True if the event belongs to a metastream.
@@ -779,7 +791,10 @@ fn verify_stub(bytes: &[u8]) -> Result<&[u8], Corruption> {
     } else {
         u32_at(bytes, DATA_LEN_AT) as usize
     };
-    if kept > 0 && kept != keepable {
+    // The length of an outline does not follow from the header. The checksum covers it.
+    let may_have_outline = bytes[STREAM_AT..type_at].starts_with(projection::STREAMS.as_bytes())
+        && &bytes[type_at..correlation_at - 2] == projection::UPDATED.as_bytes();
+    if kept > 0 && kept != keepable && !may_have_outline {
         return Err(short(overhead + keepable));
     }
     if header_crc(bytes) != u32_at(bytes, CRC_AT) {

@@ -613,6 +613,18 @@ impl Store {
             .filter(|record| !record.is_reclaimed()))
     }
 
+    /// As [`Store::record_at`], but returns the stub of an event that is reclaimed.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn stored_record_at(
+        &self,
+        stream: &StreamName,
+        revision: Revision,
+    ) -> Result<Option<Record>, Error> {
+        self.state().record_at(stream, revision)
+    }
+
     /// The position of the event at a revision, even if it is hidden or reclaimed; `None` if there
     /// never was one.
     ///

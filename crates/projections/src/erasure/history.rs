@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use annals_core::projection::{DELETED, Generation, Id, Inline, Projection, REGISTRY};
+use annals_core::projection::{DELETED, Generation, Id, Inline, Outline, Projection, REGISTRY};
 use annals_core::{Position, Revision, StreamName};
 use annals_log::{Failure, blocking};
 use annals_projector::messages::Partitions;
 use annals_store::Store;
 
-use crate::definition::Definition;
+use crate::definition::{Definition, decode_filter};
 use crate::source::SourceFilter;
 
 /// The history of one projection.
@@ -53,19 +53,30 @@ pub(super) struct Script {
 
 impl Script {
     pub(super) fn of(store: &Store, definition: &Definition) -> Result<Script, Failure> {
-        let filter = definition.filter(store)?;
+        let is_keyed_by_stream = Inline::is_definition(&definition.query)
+            && Inline::parse(&definition.query).is_ok_and(|inline| inline.is_keyed_by_stream());
+        Ok(Script::new(definition.filter(store)?, is_keyed_by_stream))
+    }
+
+    fn of_outline(store: &Store, outline: &Outline) -> Result<Script, Failure> {
+        let filter = decode_filter(store, &outline.source, outline.is_inline)?;
+        Ok(Script::new(filter, outline.is_keyed_by_stream))
+    }
+
+    /// `is_keyed_by_stream` has a meaning only for an inline projection.
+    fn new(filter: SourceFilter, is_keyed_by_stream: bool) -> Script {
         let source = filter.source();
         let is_by_stream = if filter.is_inline {
-            Inline::parse(&definition.query).is_ok_and(|inline| inline.is_keyed_by_stream())
+            is_keyed_by_stream
         } else {
             source.partitions() == Partitions::ByStream
                 && source.streams.is_empty()
                 && !source.bi_state
         };
-        Ok(Script {
+        Script {
             filter,
             is_by_stream,
-        })
+        }
     }
 }
 
@@ -153,12 +164,11 @@ impl History {
                 run.script = Some(Arc::clone(script));
                 continue;
             }
-            // Retention can remove a definition that is no longer in use.
-            let Some(record) = store.record_at(&stream, run.definition)? else {
+            let Some(record) = store.stored_record_at(&stream, run.definition)? else {
                 continue;
             };
-            if let Ok(definition) = annals_json::from_slice::<Definition>(record.data_slice())
-                && let Ok(script) = Script::of(store, &definition)
+            if let Some(outline) = Outline::parse(record.data_slice())
+                && let Ok(script) = Script::of_outline(store, &outline)
             {
                 let script = Arc::new(script);
                 scripts.insert(run.definition, Arc::clone(&script));

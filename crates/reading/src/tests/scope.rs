@@ -6,7 +6,7 @@ use annals_core::{Permission, Proof};
 use super::*;
 
 #[test]
-fn the_results_of_a_deleted_projection_stay_closed_when_its_scripts_are_reclaimed() {
+fn the_results_of_a_deleted_projection_keep_their_readers_when_its_scripts_are_reclaimed() {
     let (store, _directory) = started_store();
     let settings = r#"{"$systemStreamAcl":{"$r":"$all"},"$projectionAcl":{"$r":"bob"}}"#;
     write(&store, "$settings", "", settings);
@@ -51,8 +51,5 @@ fn the_results_of_a_deleted_projection_stay_closed_when_its_scripts_are_reclaime
     scavenge(&store);
     let script = store.record_at(&scripts, Revision::FIRST).expect("read");
     assert!(script.is_none());
-    assert_eq!(
-        owner_reader_and_stranger.map(may_read),
-        [false, true, false]
-    );
+    assert_eq!(owner_reader_and_stranger.map(may_read), [true, true, false]);
 }

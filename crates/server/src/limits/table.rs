@@ -762,6 +762,13 @@ fn projections(config: &Config) -> Vec<Limit> {
             invalid,
         ),
         limit(
+            "streams, categories, event types and options that a script names, in total",
+            bytes(limits::SOURCE_BYTES_MAX as u64),
+            None,
+            "the request",
+            invalid,
+        ),
+        limit(
             "failed partitions of a projection",
             count(FAILED_PARTITIONS_MAX as u64),
             None,
