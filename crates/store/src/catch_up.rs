@@ -223,7 +223,10 @@ impl CatchUp {
                 record.data_slice(),
             );
             // System streams expire without a scavenge, so their stubs are no sign of one.
-            if record.is_reclaimed() && !Retention::of(record.stream()).is_automatic() {
+            if record.is_reclaimed()
+                && !Retention::of(record.stream()).is_automatic()
+                && !record.is_definition()
+            {
                 self.last_stub = Some(position);
             }
             effects.add(record, stream)?;

@@ -2,11 +2,14 @@
 //!
 //! The search visits only the streams whose retention is automatic, so its cost does not depend on the
 //! events of applications. It reads a few stubs of each such stream, and the events that have expired.
+//! The scripts of projections have a search of their own (`scripts`), to which the invariants do not apply.
 //!
 //! # Invariants
 //! - The expired events of a stream are its oldest ones, so the search leaves a stream at the first event
 //!   that it keeps.
 //! - For the same reason, the stubs of a stream precede its other events, unless one was redacted.
+
+mod scripts;
 
 use std::collections::VecDeque;
 
@@ -14,6 +17,7 @@ use annals_core::scavenge::{EVENTS_MAX, is_gone};
 use annals_core::system_streams::{NamePattern, Retention, TABLE};
 use annals_core::{Head, Metadata, Position, Revision, StreamName, Timestamp};
 
+use self::scripts::ScriptSearch;
 use crate::error::Error;
 use crate::reclaim::authenticates;
 use crate::record::Record;
@@ -21,6 +25,9 @@ use crate::store::Store;
 
 /// The number of streams that are listed at once.
 const LIST_PAGE_STREAMS: usize = 1_000;
+
+/// A step ends when it has found this many bytes of scripts, because `apply` parses them.
+const STEP_SCRIPT_BYTES: u64 = 1024 * 1024;
 
 /// One pass over all system streams, in steps.
 #[derive(Debug)]
@@ -37,6 +44,8 @@ pub struct ExpirySearch {
     streams: VecDeque<(StreamName, Revision)>,
     /// The revision at which the first of them is continued. `None` if it was not started.
     next: Option<Revision>,
+    /// The search that follows those streams.
+    scripts: ScriptSearch,
 }
 
 impl ExpirySearch {
@@ -50,6 +59,7 @@ impl ExpirySearch {
             after: String::new(),
             streams: VecDeque::new(),
             next: None,
+            scripts: ScriptSearch::new(),
         }
     }
 
@@ -65,6 +75,10 @@ impl ExpirySearch {
 
     /// True if all streams were examined.
     pub fn is_done(&self) -> bool {
+        self.has_examined_rows() && self.scripts.is_done()
+    }
+
+    fn has_examined_rows(&self) -> bool {
         self.rows.is_empty() && self.streams.is_empty()
     }
 
@@ -74,10 +88,45 @@ impl ExpirySearch {
     /// # Errors
     /// The store cannot be read.
     pub fn step(&mut self, store: &Store, events_max: usize) -> Result<Vec<Position>, Error> {
+        let mut expired = self.step_in_rows(store, events_max)?;
+        if expired.is_empty() && self.has_examined_rows() {
+            expired = self.step_in_scripts(store, events_max)?;
+        }
+        expired.sort_unstable();
+        Ok(expired)
+    }
+
+    fn step_in_scripts(
+        &mut self,
+        store: &Store,
+        events_max: usize,
+    ) -> Result<Vec<Position>, Error> {
+        let holds = store.state().holds()?;
+        let through = match self.expired_by {
+            Some(earlier) => store.locate(earlier)?.position,
+            None => store.tail(),
+        };
+        let mut expired = Vec::new();
+        let mut bytes = 0;
+        for _ in 0..events_max.max(1) {
+            if self.scripts.is_done() || expired.len() == EVENTS_MAX || bytes >= STEP_SCRIPT_BYTES {
+                break;
+            }
+            if let Some(script) = self.scripts.step(store, through)?
+                && holds.covering(script.stream()).is_none()
+            {
+                bytes += script.content_bytes();
+                expired.push(script.position());
+            }
+        }
+        Ok(expired)
+    }
+
+    fn step_in_rows(&mut self, store: &Store, events_max: usize) -> Result<Vec<Position>, Error> {
         let holds = store.state().holds()?;
         let mut expired = Vec::new();
         for _ in 0..events_max.max(1) {
-            if self.is_done() || expired.len() == EVENTS_MAX {
+            if self.has_examined_rows() || expired.len() == EVENTS_MAX {
                 break;
             }
             let Some((stream, last)) = self.streams.front().cloned() else {
@@ -107,7 +156,6 @@ impl ExpirySearch {
                 }
             }
         }
-        expired.sort_unstable();
         Ok(expired)
     }
 
@@ -167,7 +215,10 @@ fn is_expired(store: &Store, record: &Record, head: &Head, time: Timestamp) -> R
     }
     let is_hidden = is_gone(record.position(), &event, head, None, time);
     Ok(match Retention::of(event.stream.as_str()) {
-        Retention::Derived | Retention::Permanent | Retention::Operator => false,
+        Retention::Derived
+        | Retention::Permanent
+        | Retention::Operator
+        | Retention::LastScripts(_) => false,
         Retention::Metadata => is_hidden,
         Retention::Last(events) | Retention::LastUnlessParked(events) => {
             is_hidden || Some(event.revision) <= last_beyond(head, events)

@@ -168,7 +168,7 @@ pub const UNLISTED: &SystemStream = &rows::UNLISTED;
 #[rustfmt::skip]
 mod rows {
     use crate::NamePattern::{Exact, Prefix};
-    use crate::Retention::{Derived, Last, LastUnlessParked, Like, Metadata, Operator, Permanent, UntilEnded};
+    use crate::Retention::{Derived, Last, LastScripts, LastUnlessParked, Like, Metadata, Operator, Permanent, UntilEnded};
     use crate::Sensitivity::{Credentials, Ordinary, Permissions};
     use crate::names::*;
     use crate::{CONNECTOR_WORKERS, StreamKind, NamePattern, Readers, Retention, Sensitivity, SystemStream, Writers};
@@ -218,9 +218,9 @@ mod rows {
         row(Exact(HALTS),                 StreamKind::Halts,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
         row(Exact(GROUP_DEFINITIONS),     StreamKind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Metadata),
         row(Prefix(GROUP),                StreamKind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     CLOSED, LastUnlessParked(2)),
-        // An erasure needs every change and every script. Without a script it must assume the worst, so none expires.
+        // An erasure needs every change. Of a script, it needs only what the stub keeps.
         row(Exact(PROJECTION_REGISTRY),   StreamKind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Permanent),
-        row(Prefix(PROJECTION),           StreamKind::Projection,           Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Operator),
+        row(Prefix(PROJECTION),           StreamKind::Projection,           Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     CLOSED, LastScripts(20)),
         row(Exact(CONNECTOR_DEFINITIONS), StreamKind::ConnectorDefinitions, Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   VERSIONS),
         row(Exact(CONNECTOR_OWNERS),      StreamKind::Connector,            Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Operator),
         row(Prefix(CONNECTOR),            StreamKind::Connector,            Readers::Acl,           WORKERS,            Ordinary,    NOT_AUDITED, OPEN,   LastUnlessParked(20)),

@@ -28,6 +28,10 @@ pub enum Retention {
     /// As [`Retention::Last`], but streams of parked events have [`Retention::Operator`]. They can
     /// quote events, and an erasure removes the content of a stub from the files only if a scavenge made it.
     LastUnlessParked(u64),
+    /// As [`Retention::Operator`], but a projection's script expires when it is no longer in use, unless the
+    /// projection exists and the script is among this many of its latest. The name of a stream does not show
+    /// whether it has scripts or results, so the search finds them through the registry.
+    LastScripts(u64),
     /// The events after the latest one that this other stream, which has [`Retention::Last`], does not keep.
     Like(&'static str),
     /// Its first event, for this many seconds. A second event ends the stream, and both expire at once.
@@ -35,19 +39,24 @@ pub enum Retention {
 }
 
 impl Retention {
-    /// Returns the retention of a stream. The result is never [`Retention::LastUnlessParked`].
+    /// Returns the retention of a stream. The result is never [`Retention::LastUnlessParked`] or
+    /// [`Retention::LastScripts`].
     pub fn of(stream: &str) -> Retention {
         match SystemStream::of(stream).map_or(Retention::Operator, |row| row.retention) {
             Retention::LastUnlessParked(_) if stream.ends_with(PARKED) => Retention::Operator,
             Retention::LastUnlessParked(events) => Retention::Last(events),
+            Retention::LastScripts(_) => Retention::Operator,
             retention => retention,
         }
     }
 
-    /// True if events are reclaimed without an operator's scavenge.
+    /// True if any event of such a stream can be reclaimed without an operator's scavenge.
     pub fn is_automatic(self) -> bool {
         match self {
-            Retention::Derived | Retention::Permanent | Retention::Operator => false,
+            Retention::Derived
+            | Retention::Permanent
+            | Retention::Operator
+            | Retention::LastScripts(_) => false,
             Retention::Metadata
             | Retention::Last(_)
             | Retention::LastUnlessParked(_)
@@ -113,7 +122,9 @@ mod tests {
         for row in TABLE {
             match row.retention {
                 Retention::Derived => assert_eq!(row.writers, Writers::Derived, "{row:?}"),
-                Retention::Last(events) | Retention::LastUnlessParked(events) => {
+                Retention::Last(events)
+                | Retention::LastUnlessParked(events)
+                | Retention::LastScripts(events) => {
                     assert!(events > 0, "{row:?}");
                 }
                 Retention::Like(other) => {

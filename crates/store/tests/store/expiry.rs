@@ -1,8 +1,9 @@
 //! The retention of system streams, which needs no scavenge.
 
+use annals_core::projection::{Change, Mode, Name, owner_in};
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position,
-    Properties, Proposal, StreamName, Timestamp,
+    Properties, Proposal, Revision, StreamName, Timestamp,
 };
 use annals_store::{Direction, ExpirySearch, PageLimit, Record, ScanLimit, Store};
 use bytes::Bytes;
@@ -62,6 +63,35 @@ impl Leader {
         });
     }
 
+    fn create_projection(&mut self) {
+        self.apply(Housekeeping::ChangeProjection(Change::Create {
+            name: projection(),
+            mode: Mode::Continuous,
+            emits: false,
+            definition: script(),
+        }));
+    }
+
+    fn delete_projection(&mut self) {
+        self.apply(Housekeeping::ChangeProjection(Change::Disable {
+            name: projection(),
+            abort: false,
+        }));
+        self.apply(Housekeeping::ChangeProjection(Change::Delete {
+            name: projection(),
+        }));
+    }
+
+    /// Returns the revisions of the projection's definitions that are not stubs.
+    fn scripts(&self) -> Vec<u64> {
+        let mut content = self.content();
+        content.retain(|record| record.stream() == "$projections-p");
+        content
+            .iter()
+            .map(|record| record.revision().get())
+            .collect()
+    }
+
     /// Starts and stops a scavenge, which leaves its history.
     fn record_a_scavenge(&mut self) {
         let id = Uuid::from_u128(u128::from(self.entries) + 1);
@@ -103,6 +133,15 @@ impl Leader {
         let content = self.content();
         content.iter().filter(|it| it.stream() == stream).count()
     }
+}
+
+fn projection() -> Name {
+    Name::new("p").expect("a name")
+}
+
+fn script() -> Bytes {
+    let query = "x".repeat(1_000);
+    Bytes::from(format!(r#"{{"query":"{query}","runAs":"ann"}}"#))
 }
 
 fn name(text: &str) -> StreamName {
@@ -289,4 +328,55 @@ fn a_node_that_has_missed_a_pass_pulls_its_stubs() {
     let residue = durable.expect("something was applied").residue;
     let catch_up = follower.store.begin_catch_up().expect("begins");
     assert!(catch_up.lacks_stubs(&residue).expect("readable"));
+}
+
+#[test]
+fn a_projection_keeps_its_latest_scripts_and_those_in_use() {
+    let mut leader = Leader::new();
+    leader.create_projection();
+
+    // Each rebuild replaces the one before, so the first script stays live.
+    for _ in 0..50 {
+        leader.apply(Housekeeping::ChangeProjection(Change::Rebuild {
+            name: projection(),
+            definition: script(),
+        }));
+    }
+    leader.expire();
+    let expected: Vec<u64> = std::iter::once(0).chain(31..=50).collect();
+    assert_eq!(leader.scripts(), expected);
+
+    // It expires when it is replaced, although stubs follow it.
+    leader.apply(Housekeeping::ChangeProjection(Change::Update {
+        name: projection(),
+        definition: script(),
+        emits: None,
+    }));
+    leader.expire();
+    let expected: Vec<u64> = (32..=51).collect();
+    assert_eq!(leader.scripts(), expected);
+}
+
+#[test]
+fn a_deleted_projection_leaves_only_outlines_and_results_after_the_grace_period() {
+    let mut leader = Leader::new();
+    leader.create_projection();
+    leader.append("$projections-p-result", "{}");
+
+    // The period starts with the deletion, however old the script is.
+    leader.now = leader.now.plus_seconds(48 * HOUR);
+    leader.delete_projection();
+    for expected in [vec![0], vec![]] {
+        leader.reclaim(ExpirySearch::new(leader.now).with_grace_period(24 * HOUR));
+        assert_eq!(leader.scripts(), expected);
+        leader.now = leader.now.plus_seconds(25 * HOUR);
+    }
+
+    let definitions = projection().definitions();
+    let stub = leader.store.stored_record_at(&definitions, Revision::FIRST);
+    let stub = stub.expect("readable").expect("a stub");
+    assert_eq!(owner_in(stub.data_slice()).as_deref(), Some("ann"));
+    assert!(stub.encoded().len() < 300);
+    assert_eq!(Record::from_slice(stub.encoded()), Ok(stub.clone()));
+    assert_eq!(leader.events_in("$projections-p-result"), 1);
 }

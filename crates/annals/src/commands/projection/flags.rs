@@ -198,7 +198,7 @@ Examples:
         #[command(flatten)]
         consent: Consent,
     },
-    /// Print all versions of a projection's script, latest first.
+    /// Print the kept versions of a projection's script, latest first.
     #[command(after_help = "\
 Examples:
   annals projection versions totals
