@@ -131,6 +131,23 @@ impl Inputs {
         Ok(inputs)
     }
 
+    /// Returns the scripts that may have followed a link to one of the events.
+    fn link_followers(&self, histories: &[Arc<History>]) -> Vec<Follower> {
+        let mut followers = Vec::new();
+        for script in histories.iter().flat_map(|history| history.scripts()) {
+            let source = script.filter.source();
+            let handles_any = self.types.keys().any(|of| source.handles_type(of));
+            if script.filter.resolves_links() && handles_any {
+                followers.push(Follower::Known(Arc::clone(script)));
+            }
+        }
+        let mut runs = histories.iter().flat_map(|history| &history.runs);
+        if runs.any(|run| run.script.is_none()) {
+            followers.push(Follower::Unknown);
+        }
+        followers
+    }
+
     /// Adds the links that any script may have followed.
     async fn with_links(
         self,
@@ -141,14 +158,7 @@ impl Inputs {
         let Some(first_event) = self.events.keys().min().copied() else {
             return Ok(Arc::new(self));
         };
-        let mut scripts = Vec::new();
-        for script in histories.iter().flat_map(|history| history.scripts()) {
-            let source = script.filter.source();
-            let handles_any = self.types.keys().any(|of| source.handles_type(of));
-            if script.filter.resolves_links() && handles_any {
-                scripts.push(Arc::clone(script));
-            }
-        }
+        let scripts = self.link_followers(histories);
         if scripts.is_empty() {
             return Ok(Arc::new(self));
         }
@@ -157,7 +167,7 @@ impl Inputs {
         let last_redaction = self.types.values().max().copied().unwrap_or_default();
         let end = last_redaction.min(projections.log.store().tail());
         let cache = self.cache.clone();
-        let needs_system_links = scripts.iter().any(|of| of.filter.follows_system_links());
+        let needs_system_links = scripts.iter().any(Follower::follows_system_links);
         let mut search = LinkSearch {
             streams: self.list.iter().map(|input| input.stream.clone()).collect(),
             inputs: self,
@@ -188,6 +198,30 @@ impl Inputs {
     }
 }
 
+/// A script that may have followed links.
+#[derive(Clone)]
+enum Follower {
+    Known(Arc<Script>),
+    /// Any script that is not known. It may have followed every link.
+    Unknown,
+}
+
+impl Follower {
+    fn follows_links_in(&self, stream: &StreamName) -> bool {
+        match self {
+            Follower::Known(script) => script.filter.follows_links_in(stream),
+            Follower::Unknown => true,
+        }
+    }
+
+    fn follows_system_links(&self) -> bool {
+        match self {
+            Follower::Known(script) => script.filter.follows_system_links(),
+            Follower::Unknown => true,
+        }
+    }
+}
+
 /// The state of the search for links.
 struct LinkSearch {
     inputs: Inputs,
@@ -195,9 +229,9 @@ struct LinkSearch {
     streams: HashSet<StreamName>,
     first_event: Position,
     /// The scripts that follow links.
-    scripts: Vec<Arc<Script>>,
+    scripts: Vec<Follower>,
     /// Those of them for which no lost link is known. The first one is enough for each.
-    without_lost_link: Vec<Arc<Script>>,
+    without_lost_link: Vec<Follower>,
     needs_system_links: bool,
     /// True if an application's stream has a link in the current block.
     block_has_links: bool,
@@ -241,7 +275,7 @@ impl LinkSearch {
         }
         let stream = link.stream_name();
         let mut scripts = self.scripts.iter();
-        if !scripts.any(|script| script.filter.follows_links_in(&stream)) {
+        if !scripts.any(|script| script.follows_links_in(&stream)) {
             return Ok(None);
         }
         let target = target_of(store, link)?;
@@ -254,7 +288,7 @@ impl LinkSearch {
             return Ok(None);
         }
         let stream = stub.stream_name();
-        let follows = |script: &Arc<Script>| script.filter.follows_links_in(&stream);
+        let follows = |script: &Follower| script.follows_links_in(&stream);
         // The erasure that redacted a link has also dealt with the projections that had followed it.
         if !self.without_lost_link.iter().any(follows)
             || self.inputs.is_erased(store, stub.position())?
@@ -290,4 +324,19 @@ pub(super) fn target_of(store: &Store, link: &Record) -> Result<Option<Position>
         return Ok(store.position_at(&stream, revision)?);
     }
     Ok(Some(entry.record.position()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::history::tests::history_of;
+    use super::*;
+    use crate::fixtures;
+
+    #[test]
+    fn links_are_searched_for_a_script_that_is_unknown() {
+        let inputs = Inputs::new(&[], Arc::default(), |_| Ok(NO_END)).expect("no events");
+        let history = Arc::new(history_of(&[fixtures::projection()]));
+        let followers = inputs.link_followers(&[history]);
+        assert!(matches!(followers[..], [Follower::Unknown]));
+    }
 }
