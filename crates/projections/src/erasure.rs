@@ -47,7 +47,7 @@ use futures::future::try_join_all;
 
 pub(crate) use self::cache::LogCache;
 use self::exposure::Exposure;
-use self::history::History;
+use self::history::{Histories, History};
 use self::inputs::Inputs;
 use self::refold::Refolded;
 use crate::failures;
@@ -84,12 +84,28 @@ pub async fn preview(
     rebuild: bool,
 ) -> Result<Vec<CopyStatus>, Failure> {
     let store = projections.log.store();
-    let histories = history::load(store).await?;
-    let deadline = Instant::now() + PREVIEW_SEARCH_MAX;
-    let inputs = Inputs::for_preview(projections, events, &histories, deadline).await?;
-
+    let mut histories = Histories::load(store).await?;
+    let mut deadline = None;
     let mut copies = Vec::new();
-    for history in &histories {
+    while let Some(batch) = histories.next_batch(store).await? {
+        // All batches share the time for the search.
+        let until = *deadline.get_or_insert_with(|| Instant::now() + PREVIEW_SEARCH_MAX);
+        let inputs = Inputs::for_preview(projections, events, &batch, until).await?;
+        copies.extend(preview_batch(projections, &batch, inputs, rebuild).await?);
+    }
+    Ok(copies)
+}
+
+/// Returns the expected entries for some projections.
+async fn preview_batch(
+    projections: &Projections,
+    histories: &[Arc<History>],
+    inputs: Arc<Inputs>,
+    rebuild: bool,
+) -> Result<Vec<CopyStatus>, Failure> {
+    let store = projections.log.store();
+    let mut copies = Vec::new();
+    for history in histories {
         let entry = store.projections().get(history.entry.id).cloned();
         let exposure = Exposure::of(history, &inputs, entry.clone(), store.tail()).await;
         let name = history.entry.name.as_str();
@@ -128,17 +144,20 @@ pub async fn erase(
     events: &[RedactedEvent],
     rebuild: bool,
 ) -> Result<Erased, Failure> {
-    let histories = history::load(projections.log.store()).await?;
-    let inputs = Inputs::redacted(projections, events, &histories).await?;
-
-    // A long rebuild of one projection must not delay the others.
-    let each = histories
-        .iter()
-        .map(|history| erase_in(projections, history, &inputs, rebuild));
+    let store = projections.log.store();
+    let mut histories = Histories::load(store).await?;
     let mut erased = Erased::default();
-    for part in try_join_all(each).await? {
-        erased.copies.extend(part.copies);
-        erased.redact.extend(part.redact);
+    while let Some(batch) = histories.next_batch(store).await? {
+        let inputs = Inputs::redacted(projections, events, &batch).await?;
+
+        // A long rebuild of one projection must not delay the others. Nearly every log has only one batch.
+        let each = batch
+            .iter()
+            .map(|history| erase_in(projections, history, &inputs, rebuild));
+        for part in try_join_all(each).await? {
+            erased.copies.extend(part.copies);
+            erased.redact.extend(part.redact);
+        }
     }
     erased.redact.sort_unstable();
     erased.redact.dedup();

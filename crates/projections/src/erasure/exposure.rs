@@ -58,7 +58,7 @@ impl Received {
 }
 
 const NOT_BY_STREAM: &str = "its states do not each follow from one stream";
-const UNKNOWN_SCRIPT: &str = "an earlier definition is gone, so what it read is unknown";
+const UNKNOWN_SCRIPT: &str = "it has had too many different scripts to trace what each one read";
 const LOST_LINK: &str = "it has followed links that were scavenged, so their targets are unknown";
 
 impl Exposure {

@@ -2,8 +2,10 @@
 //!
 //! The current entry is not enough. An update keeps the states that an earlier script has folded, and
 //! the results of replaced generations and of deleted projections stay in the log.
+//!
+//! An account can make any number of changes, so the scripts are loaded for one batch of projections at a time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use annals_core::projection::{DELETED, Generation, Id, Inline, Outline, Projection, REGISTRY};
@@ -14,6 +16,16 @@ use annals_store::Store;
 
 use crate::definition::{Definition, decode_filter};
 use crate::source::SourceFilter;
+
+/// The memory for the scripts of one projection, and the size at which a batch is complete. It is enough for
+/// tens of thousands of ordinary scripts with different sources, or for about 15 of the largest.
+const SCRIPTS_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// The histories of all projections that were ever created, in the order of their creation.
+pub(super) struct Histories {
+    /// Those that no batch has had yet. They lack their scripts.
+    remaining: VecDeque<History>,
+}
 
 /// The history of one projection.
 pub(super) struct History {
@@ -40,7 +52,7 @@ pub(super) struct Run {
     pub(super) after: Position,
     /// The position of the change that ended it. `None` if it continues.
     pub(super) ended_at: Option<Position>,
-    /// `None` if the event with the definition is gone.
+    /// `None` if the definition cannot be read, or is beyond [`SCRIPTS_BYTES_MAX`].
     pub(super) script: Option<Arc<Script>>,
 }
 
@@ -61,6 +73,13 @@ impl Script {
     fn of_outline(store: &Store, outline: &Outline) -> Result<Script, Failure> {
         let filter = decode_filter(store, &outline.source, outline.is_inline)?;
         Ok(Script::new(filter, outline.is_keyed_by_stream))
+    }
+
+    /// Estimates the memory for it and its outline, in bytes.
+    fn memory_bytes(&self, outline: &Outline) -> usize {
+        let source = self.filter.source();
+        let names = source.streams.len() + source.categories.len() + source.event_types.len();
+        512 + 3 * outline.source.len() + 128 * names
     }
 
     /// `is_keyed_by_stream` has a meaning only for an inline projection.
@@ -155,27 +174,36 @@ impl History {
         }
     }
 
-    /// Reads the definition of each run. Blocking.
-    fn load_scripts(&mut self, store: &Store) -> Result<(), Failure> {
+    /// Reads the definition of each run, latest first. Equal ones share their memory. Once `bytes_max` is
+    /// reached, all others stay unknown. Returns the bytes that it has used. Blocking.
+    fn load_scripts(&mut self, store: &Store, bytes_max: usize) -> Result<usize, Failure> {
         let stream = self.entry.name.definitions();
-        let mut scripts = BTreeMap::new();
-        for run in &mut self.runs {
-            if let Some(script) = scripts.get(&run.definition) {
-                run.script = Some(Arc::clone(script));
+        let mut by_revision: BTreeMap<Revision, Option<Arc<Script>>> = BTreeMap::new();
+        let mut by_outline: HashMap<Outline, Arc<Script>> = HashMap::new();
+        let mut bytes = 0;
+        for run in self.runs.iter_mut().rev() {
+            if let Some(script) = by_revision.get(&run.definition) {
+                run.script = script.clone();
                 continue;
             }
-            let Some(record) = store.stored_record_at(&stream, run.definition)? else {
+            let record = store.stored_record_at(&stream, run.definition)?;
+            let Some(outline) = record.and_then(|record| Outline::parse(record.data_slice()))
+            else {
                 continue;
             };
-            if let Some(outline) = Outline::parse(record.data_slice())
+            if let Some(script) = by_outline.get(&outline) {
+                run.script = Some(Arc::clone(script));
+            } else if bytes < bytes_max
                 && let Ok(script) = Script::of_outline(store, &outline)
             {
+                bytes += script.memory_bytes(&outline);
                 let script = Arc::new(script);
-                scripts.insert(run.definition, Arc::clone(&script));
+                by_outline.insert(outline, Arc::clone(&script));
                 run.script = Some(script);
             }
+            by_revision.insert(run.definition, run.script.clone());
         }
-        Ok(())
+        Ok(bytes)
     }
 }
 
@@ -188,13 +216,54 @@ impl Run {
     }
 }
 
-/// Returns the history of every projection that was ever created.
-pub(super) async fn load(store: &Store) -> Result<Vec<Arc<History>>, Failure> {
-    let store = store.clone();
-    blocking(move || read(&store)).await
+impl Histories {
+    /// Reads the changes of all projections, but no script.
+    pub(super) async fn load(store: &Store) -> Result<Histories, Failure> {
+        let store = store.clone();
+        let remaining = blocking(move || read(&store)).await?;
+        Ok(Histories { remaining })
+    }
+
+    /// Returns the next histories with their scripts, or `None` after the last one. Drop a batch before the next.
+    pub(super) async fn next_batch(
+        &mut self,
+        store: &Store,
+    ) -> Result<Option<Vec<Arc<History>>>, Failure> {
+        if self.remaining.is_empty() {
+            return Ok(None);
+        }
+        let store = store.clone();
+        let mut remaining = std::mem::take(&mut self.remaining);
+        let (batch, rest) = blocking(move || {
+            let batch = take_batch(&store, &mut remaining, SCRIPTS_BYTES_MAX);
+            (batch, remaining)
+        })
+        .await;
+        self.remaining = rest;
+        batch.map(Some)
+    }
 }
 
-fn read(store: &Store) -> Result<Vec<Arc<History>>, Failure> {
+/// Takes histories, and loads their scripts until those have `bytes_max`. Each projection has that limit for
+/// itself, so that none makes the scripts of another one unknown. Blocking.
+fn take_batch(
+    store: &Store,
+    remaining: &mut VecDeque<History>,
+    bytes_max: usize,
+) -> Result<Vec<Arc<History>>, Failure> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    while bytes < bytes_max
+        && let Some(mut history) = remaining.pop_front()
+    {
+        bytes += history.load_scripts(store, bytes_max)?;
+        batch.push(Arc::new(history));
+    }
+    Ok(batch)
+}
+
+/// Returns the histories without their scripts. Blocking.
+fn read(store: &Store) -> Result<VecDeque<History>, Failure> {
     let stream = StreamName::new(REGISTRY).expect("our own names are valid");
     let end = Revision::after(store.head(&stream)?.last);
     let mut histories: BTreeMap<Id, History> = BTreeMap::new();
@@ -213,22 +282,25 @@ fn read(store: &Store) -> Result<Vec<Arc<History>>, Failure> {
             .record(entry, at);
     }
 
-    let mut loaded = Vec::with_capacity(histories.len());
+    let mut loaded = VecDeque::with_capacity(histories.len());
     for (id, mut history) in histories {
         if let Some((deleted_at, true)) = last_changes.get(&id) {
             for run in &mut history.runs {
                 run.ended_at.get_or_insert(*deleted_at);
             }
         }
-        history.load_scripts(store)?;
-        loaded.push(Arc::new(history));
+        loaded.push_back(history);
     }
     Ok(loaded)
 }
 
 #[cfg(test)]
 pub(super) mod tests {
-    use annals_core::projection::Rebuild;
+    use annals_core::projection::{Change, Mode, Name, Rebuild};
+    use annals_core::{Batch, Housekeeping, Proposal, Timestamp};
+    use annals_projector::messages::Source;
+    use annals_store::{Mark, Options};
+    use bytes::Bytes;
 
     use super::*;
     use crate::fixtures;
@@ -240,6 +312,92 @@ pub(super) mod tests {
             history.record(entry.clone(), Position::new(at));
         }
         history
+    }
+
+    fn apply(store: &Store, command: Housekeeping) {
+        let mark = Mark {
+            index: store.mark().map_or(1, |mark| mark.index + 1),
+            opaque: Bytes::new(),
+        };
+        let batch = Batch {
+            stamped: Timestamp::from_ticks(1),
+            proposals: vec![Proposal::of_node(command.into())],
+        };
+        store.apply(mark, Some(batch)).expect("applied");
+    }
+
+    /// Creates a projection, and edits it so that it reads each of the categories in turn.
+    fn define(store: &Store, name: &str, categories: &[&str]) {
+        for (index, category) in categories.iter().enumerate() {
+            let source = Source {
+                categories: vec![(*category).to_owned()],
+                all_events: true,
+                ..Source::default()
+            };
+            let name = Name::new(name).expect("a name");
+            let definition = Definition::default().with_source(&source).encode();
+            let change = if index == 0 {
+                Change::Create {
+                    name,
+                    mode: Mode::Continuous,
+                    emits: false,
+                    definition,
+                }
+            } else {
+                Change::Update {
+                    name,
+                    definition,
+                    emits: None,
+                }
+            };
+            apply(store, Housekeeping::ChangeProjection(change));
+        }
+    }
+
+    /// Returns the category of each run, or `?` if its script is unknown.
+    fn categories(history: &History) -> Vec<&str> {
+        let mut categories = Vec::new();
+        for run in &history.runs {
+            categories.push(match &run.script {
+                Some(script) => script.filter.source().categories[0].as_str(),
+                None => "?",
+            });
+        }
+        categories
+    }
+
+    #[test]
+    fn a_reclaimed_script_is_still_known() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = Store::open(directory.path(), Options::default()).expect("a new store");
+        define(&store, "p", &["user", "order"]);
+        let positions = (1..=store.tail().get()).map(Position::new).collect();
+        apply(&store, Housekeeping::Expire { positions });
+
+        let name = Name::new("p").expect("a name");
+        let reclaimed = Definition::load(&store, &name, Revision::FIRST).expect("an outline");
+        assert!(reclaimed.is_empty());
+
+        let mut remaining = read(&store).expect("readable");
+        let batch = take_batch(&store, &mut remaining, SCRIPTS_BYTES_MAX).expect("readable");
+        assert_eq!(categories(&batch[0]), ["user", "order"]);
+    }
+
+    #[test]
+    fn the_scripts_of_one_projection_neither_exceed_the_limit_nor_displace_others() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = Store::open(directory.path(), Options::default()).expect("a new store");
+        define(&store, "greedy", &["c", "a", "b", "c"]);
+        define(&store, "modest", &["user"]);
+
+        // The limit is reached by one script.
+        let mut remaining = read(&store).expect("readable");
+        for expected in [vec!["c", "?", "?", "c"], vec!["user"]] {
+            let batch = take_batch(&store, &mut remaining, 1).expect("readable");
+            assert_eq!(batch.len(), 1);
+            assert_eq!(categories(&batch[0]), expected);
+        }
+        assert!(remaining.is_empty());
     }
 
     #[test]
