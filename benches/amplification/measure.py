@@ -152,7 +152,7 @@ def read_all(account, row, requests):
         seen = Seen(row.shows)
         return account.start(row.request, requests[number], number, len(requests)).outcome(seen, True), seen
 
-    with ThreadPoolExecutor(min(row.at_once, len(requests))) as pool:
+    with ThreadPoolExecutor(min(row.at_once, len(requests)), initializer=os.nice, initargs=[row.niceness]) as pool:
         return list(pool.map(call, range(len(requests))))
 
 

@@ -418,7 +418,9 @@ SMALL = Scene(
         flood(Rpc("Logs/Level"), what="denied 3,000 times", count=3_000, expect="PERMISSION_DENIED", audit_events=100),
         heavy(Page("POST /sign-in", f"login=victim&password={PASSWORD}"), "new sessions", 200, caller=None),
         heavy(Rpc("Users/ChangePassword", change_password), "two hashes each", 20, at_once=1, caller="victim"),
-        heavy(Page("POST /sign-in", wrong_password), "wrong passwords", 500, caller=None, expect="401"),
+        # The throttle releases all 200 threads at once, and each begins a TLS handshake. Their side of that would take
+        # nearly all CPU time from the node and the other account.
+        heavy(Page("POST /sign-in", wrong_password), "wrong passwords", 500, caller=None, expect="401", niceness=19),
     ],
 )
 

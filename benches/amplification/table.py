@@ -118,6 +118,8 @@ class Row:
     # The number of requests, and how many of them run at a time.
     count: int = 1
     at_once: int = 200
+    # The scheduling priority of those threads. Lower it only if their own work starves the node on shared cores.
+    niceness: int = 0
     # The account, or None for no credentials.
     caller: str | None = "attacker"
     # All requests are started, and no response is read for a while.
