@@ -8,8 +8,9 @@
 //! - The decision follows from the kind of the failure, never from the text of an error.
 //! - The script is to blame for an error that it throws for an ordinary event.
 //! - A stream that the script names literally is the script's choice, so it is the script's fault if that stream
-//!   cannot be written. Other targets may come from the event.
+//!   cannot be written. Other targets may come from the event. The same holds for a type or a tag.
 
+use annals_core::system_streams::names;
 use annals_json::nesting_levels;
 use annals_projector::messages::{Event, Problem, ProblemKind, Source};
 
@@ -117,7 +118,9 @@ impl EventFailure {
             FailureKind::Target(None) => literal_targets(script).contains(&None),
             FailureKind::Target(Some(stream)) => {
                 let is_result_stream = source.result_stream.as_ref() == Some(stream);
-                !is_result_stream && !is_literal_target(script, stream)
+                !is_result_stream
+                    && !is_literal_target(script, stream)
+                    && !is_literal_index(script, event, stream)
             }
         }
     }
@@ -147,6 +150,18 @@ fn mentions(event: &Event, stream: &str) -> bool {
 
 fn is_literal_target(script: &str, stream: &str) -> bool {
     literal_targets(script).contains(&Some(stream))
+}
+
+/// Returns true if a stream is the index of a type or a tag that the script spells out, and the event does not.
+/// Writing such an index is the permission to emit events with that type or tag.
+fn is_literal_index(script: &str, event: &Event, stream: &str) -> bool {
+    let prefixes = [names::EVENT_TYPE, names::TAG];
+    let Some(name) = prefixes.iter().find_map(|of| stream.strip_prefix(of)) else {
+        return false;
+    };
+    let is_quoted_with = |quote: &char| script.contains(&format!("{quote}{name}{quote}"));
+    let is_in_script = ['\'', '"', '`'].iter().any(is_quoted_with);
+    is_in_script && !mentions(event, name) && !mentions(event, stream)
 }
 
 /// Returns the target of each call to one of the [`EMITTERS`], or `None` for a target that is computed.
@@ -207,6 +222,16 @@ mod tests {
             failure.is_due_to(&Event::default(), script, &Source::default())
         };
         assert_eq!(["a", "b-1", "T"].map(is_events_fault), [false, true, true]);
+    }
+
+    #[test]
+    fn the_script_is_to_blame_for_a_forbidden_type_or_tag_that_it_spells_out() {
+        let denied = |index: &str| FailureKind::Target(Some(index.to_owned()));
+        assert!(!blames_event(denied("$et-T"), "{}"));
+        assert!(!blames_event(denied("$tag-T"), "{}"));
+        assert!(blames_event(denied("$et-Computed"), "{}"));
+        assert!(blames_event(denied("$et-T"), r#"{"kind":"T"}"#));
+        assert!(blames_event(denied("$et-T"), r#"{"replyTo":"$et-T"}"#));
     }
 
     #[test]
