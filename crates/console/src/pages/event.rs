@@ -208,41 +208,41 @@ fn lists(
         fields: vec![Field::Position, Field::Type],
         ..ScanQuery::default()
     };
-    let of_stream = ScanQuery {
-        streams: vec![event.stream.clone()],
-        ..one_event.clone()
-    };
-    let mut lists = vec![("stream", event.stream.clone(), of_stream)];
+    let mut lists = vec![("stream", event.stream.clone())];
     if let Some(category) = rule.category_of(&event.stream) {
-        let query = ScanQuery {
-            categories: vec![category.to_owned()],
-            ..one_event.clone()
-        };
-        lists.push(("category", format!("{}{category}", names::CATEGORY), query));
+        lists.push(("category", format!("{}{category}", names::CATEGORY)));
     }
     if event.event_type != LINK {
-        let query = ScanQuery {
-            types: vec![event.event_type.clone()],
-            ..one_event.clone()
-        };
-        let name = format!("{}{}", names::EVENT_TYPE, event.event_type);
-        lists.push(("type", name, query));
+        lists.push(("type", format!("{}{}", names::EVENT_TYPE, event.event_type)));
     }
     if let Some(id) = correlation {
-        let query = ScanQuery {
-            correlations: vec![id.to_owned()],
-            ..one_event.clone()
-        };
-        lists.push(("correlation", format!("{}{id}", names::CORRELATION), query));
+        lists.push(("correlation", format!("{}{id}", names::CORRELATION)));
     }
     for tag in tags.iter().take(NEIGHBOUR_TAGS_MAX) {
-        let query = ScanQuery {
-            tags: vec![tag.clone()],
-            ..one_event.clone()
-        };
-        lists.push(("tag", format!("{}{tag}", names::TAG), query));
+        lists.push(("tag", format!("{}{tag}", names::TAG)));
     }
-    lists
+
+    let with_scan = |(kind, name): (&'static str, String)| {
+        let query = within(&name, one_event.clone());
+        (kind, name, query)
+    };
+    lists.into_iter().map(with_scan).collect()
+}
+
+/// Restricts a scan to a stream or an index.
+fn within(name: &str, mut query: ScanQuery) -> ScanQuery {
+    if let Some(category) = name.strip_prefix(names::CATEGORY) {
+        query.categories.push(category.to_owned());
+    } else if let Some(event_type) = name.strip_prefix(names::EVENT_TYPE) {
+        query.types.push(event_type.to_owned());
+    } else if let Some(id) = name.strip_prefix(names::CORRELATION) {
+        query.correlations.push(id.to_owned());
+    } else if let Some(tag) = name.strip_prefix(names::TAG) {
+        query.tags.push(tag.to_owned());
+    } else {
+        query.streams.push(name.to_owned());
+    }
+    query
 }
 
 /// Returns a table of the previous and the next event in the event's stream and in each of its indexes.
@@ -380,6 +380,15 @@ mod tests {
             assert_eq!(query.fields, [Field::Position, Field::Type], "{name}");
             assert_eq!(query.limit, Some(1), "{name}");
         }
+    }
+
+    #[test]
+    fn the_neighbours_of_an_entry_are_those_in_its_index() {
+        let entry = event("$ce-order", LINK, "0@order-1");
+        let lists = lists(&entry, CategoryRule::default(), None, &[]);
+        let (_, _, query) = &lists[0];
+        assert_eq!(query.categories, ["order"]);
+        assert!(query.streams.is_empty());
     }
 
     #[test]
