@@ -510,15 +510,20 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
         | Column::Tags => {}
     }
     let mut out = rocksdb::Options::default();
-    if column == Column::Records {
-        // Whenever a snapshot is released, RocksDB rewrites each file of the last level that it has only
-        // moved there, without pacing. That is the whole log, so it is postponed forever. The Rust
-        // binding has no setter for this option.
-        out = out
-            .get_options_from_string(format!("{REWRITE_DELAY_OPTION}={}", u32::MAX))
-            .expect("RocksDB has this option");
-    }
     out.set_block_based_table_factory(&blocks);
+    if column == Column::Records {
+        // The Rust binding has no setters for these options.
+        //
+        // Whenever a snapshot is released, RocksDB rewrites each file of the last level that it has only
+        // moved there, without pacing. That is the whole log, so it is postponed forever.
+        let no_rewrites = format!("{REWRITE_DELAY_OPTION}={}", u32::MAX);
+        // An iterator also seeks in files that start after its key. Unless the index has the first key of each
+        // block, every page would read the first block of those files, which can be an event of 16 MiB.
+        let first_keys = "block_based_table_factory={index_type=kBinarySearchWithFirstKey}";
+        out = out
+            .get_options_from_string(format!("{no_rewrites};{first_keys}"))
+            .expect("RocksDB has these options");
+    }
     out.set_write_buffer_size(MEMTABLE_BYTES_NEVER);
     out.set_max_write_buffer_number(4);
     // The same on every level: files of records never overlap, and a file that

@@ -93,14 +93,16 @@ impl Table {
     pub(crate) fn data_blocks(&self) -> io::Result<Vec<DataBlock>> {
         const SINGLE: [u8; 4] = [0, 0, 0, 0];
         const PARTITIONED: [u8; 4] = [2, 0, 0, 0];
+        const WITH_FIRST_KEYS: [u8; 4] = [3, 0, 0, 0];
         let index = self.meta_block("rocksdb.index")?;
-        let listed = self.read_index(index.ok_or_else(|| invalid("it has no index"))?)?;
+        let index = index.ok_or_else(|| invalid("it has no index"))?;
         match self.property("rocksdb.block.based.table.index.type") {
-            Some(kind) if kind == SINGLE => Ok(listed),
+            Some(kind) if kind == SINGLE => self.read_index(index, false),
+            Some(kind) if kind == WITH_FIRST_KEYS => self.read_index(index, true),
             Some(kind) if kind == PARTITIONED => {
                 let mut blocks = Vec::new();
-                for partition in listed {
-                    blocks.extend(self.read_index(partition.handle)?);
+                for partition in self.read_index(index, false)? {
+                    blocks.extend(self.read_index(partition.handle, false)?);
                 }
                 Ok(blocks)
             }
@@ -155,13 +157,14 @@ impl Table {
         Ok(found)
     }
 
-    fn read_index(&self, handle: BlockHandle) -> io::Result<Vec<DataBlock>> {
+    fn read_index(&self, handle: BlockHandle, has_first_keys: bool) -> io::Result<Vec<DataBlock>> {
         if self.number("rocksdb.index.value.is.delta.encoded")? != Some(1) {
             return Err(invalid("the encoding of its index is unknown"));
         }
         let has_user_keys = self.number("rocksdb.index.key.is.user.key")? == Some(1);
         let mut blocks = Vec::new();
-        self.read(handle)?.visit_index(|mut separator, handle| {
+        let index = self.read(handle)?;
+        index.visit_index(has_first_keys, |mut separator, handle| {
             if !has_user_keys {
                 (separator, _) = split_internal_key(separator)?;
             }

@@ -110,8 +110,10 @@ impl Block {
     }
 
     /// As [`Block::visit`], for an index block. Its entries do not store the length of their values.
+    /// With `has_first_keys`, each handle is followed by the first key of its block, which is skipped.
     pub(super) fn visit_index(
         &self,
+        has_first_keys: bool,
         mut visit: impl FnMut(&[u8], BlockHandle) -> io::Result<()>,
     ) -> io::Result<()> {
         let mut rest = self.0.as_slice();
@@ -126,6 +128,10 @@ impl Block {
             } else {
                 handle.take_next(&mut rest)?
             };
+            if has_first_keys {
+                let key_bytes = take_varint(&mut rest)?;
+                take(&mut rest, key_bytes)?;
+            }
             visit(&key, handle)?;
         }
         Ok(())
