@@ -360,6 +360,7 @@ fn a_projection_keeps_its_latest_scripts_and_those_in_use() {
 #[test]
 fn a_deleted_projection_leaves_only_outlines_and_results_after_the_grace_period() {
     let mut leader = Leader::new();
+    leader.append("order-1", "{}"); // The log's clock starts with the first event of an application.
     leader.create_projection();
     leader.append("$projections-p-result", "{}");
 
