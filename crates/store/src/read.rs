@@ -459,8 +459,8 @@ impl State {
         let mut entries = self.entries(list, from, to, direction, reach)?;
         let mut page: Page<(u64, Record)> = Page::new(limit, from.abs_diff(to).saturating_add(1));
         let mut batch_start = 0;
-        let mut numbers = Vec::new();
-        let mut positions = Vec::new();
+        let mut numbers = Vec::with_capacity(LOOKED_UP_MIN);
+        let mut positions = Vec::with_capacity(LOOKED_UP_MIN);
         while !page.is_full() {
             let latest = page.items[batch_start..].iter().map(|(_, record)| record);
             let count = page.next_batch(latest);
