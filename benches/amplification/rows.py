@@ -263,8 +263,12 @@ COLUMNS = "options({columns: {n: 'bigint', s: 'text'}});"
 
 
 def largest_script(number=0):
-    """A script of nearly 1 MiB, which also fits into a form. It has to be compiled, unlike a comment."""
-    return f"const table = {numbers(MIB - 4_096)}; {SCRIPT} // {number}"
+    """A script of nearly 1 MiB, which also fits into a form. It has to be compiled, unlike a comment.
+
+    A list of that size would need about all of the 500 ms that a script may take to compile, so most of it is a string.
+    """
+    list_bytes = MIB // 4
+    return f"const table = [{numbers(list_bytes)}, {text(MIB - 4_096 - list_bytes)}]; {SCRIPT} // {number}"
 
 
 def copied_states(name, category):
