@@ -96,11 +96,17 @@ impl<T> Page<T> {
         }
     }
 
-    /// Returns true if this record still fits, and counts it. The first one always fits.
+    /// Returns true if a record of this size still fits. The first one always fits.
+    #[inline]
+    fn fits(&self, bytes: usize) -> bool {
+        self.items.is_empty() || (self.left.records > 0 && bytes <= self.left.bytes)
+    }
+
+    /// Returns true if this record still fits, and counts it.
     #[inline]
     pub(crate) fn takes(&mut self, record: &Record) -> bool {
         let bytes = record.encoded().len();
-        if !self.items.is_empty() && (self.left.records == 0 || bytes > self.left.bytes) {
+        if !self.fits(bytes) {
             return false;
         }
         if self.items.is_empty() {
@@ -269,6 +275,10 @@ impl State {
                 return Ok(Some(result));
             }
             bytes_left = bytes_left.saturating_sub(record.encoded().len());
+            // Moving the iterator loads the next record, which can have 16 MiB.
+            if bytes_left == 0 {
+                break;
+            }
             records.next();
             at = at.next();
         }
@@ -289,15 +299,19 @@ impl State {
         records.seek_to_last();
         let mut at = from;
         loop {
-            if records.value().is_none() {
-                records.status().map_err(reading)?;
+            let value = records.value();
+            match value {
+                // It is neither verified nor copied.
+                Some(value) if !page.fits(value.len()) => return Ok(()),
+                Some(_) => {}
+                None => records.status().map_err(reading)?,
             }
-            let record = record_at(at, records.value())?;
-            if !page.takes(&record) {
-                return Ok(());
-            }
+            let record = record_at(at, value)?;
+            let is_taken = page.takes(&record);
+            assert!(is_taken, "a record has the size of its value");
             page.items.push(record);
-            if at == first {
+            // Moving the iterator loads the previous record, which can have 16 MiB.
+            if at == first || page.is_full() {
                 return Ok(());
             }
             records.prev();

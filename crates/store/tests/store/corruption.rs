@@ -143,6 +143,9 @@ fn a_page_does_not_read_far_beyond_its_bytes() {
     let positions: Vec<Position> = (1..=20).map(Position::new).collect();
     let records = store.records_at(&positions, limit);
     assert_eq!(records.expect("it ends before the damage").len(), 2);
+
+    let backward = store.read_all(Position::new(9), Direction::Backward, limit);
+    assert_eq!(backward.expect("it ends before the damage").len(), 2);
 }
 
 /// The key of the first chunk of the saved idempotency window.
