@@ -33,6 +33,9 @@ pub const EVENT_HEADER: [&str; 13] = [
     "link_created_by",
 ];
 
+/// The space that is reserved after a large field for the rest of its line.
+const LINE_REST_BYTES: usize = 4 * 1024;
+
 /// Appends one line. `None` is NULL.
 pub fn write_row<T: AsRef<str>>(out: &mut String, fields: impl IntoIterator<Item = Option<T>>) {
     for (index, field) in fields.into_iter().enumerate() {
@@ -47,6 +50,11 @@ pub fn write_row<T: AsRef<str>>(out: &mut String, fields: impl IntoIterator<Item
 }
 
 fn write_field(out: &mut String, text: &str) {
+    // If a large field filled the buffer exactly, the comma after it would double and copy the buffer.
+    if text.len() > LINE_REST_BYTES {
+        out.reserve(text.len() + LINE_REST_BYTES);
+    }
+
     // PostgreSQL reads a line with only `\.` as the end of the data.
     let is_special = text.is_empty() || text == r"\.";
     // A search for one character is many times faster than a search for any of several.
@@ -112,11 +120,17 @@ fn text_or_hex(bytes: &[u8]) -> (Option<Cow<'_, str>>, Option<Cow<'_, str>>) {
 /// Returns two lower-case digits for each byte. Formatting them would take seconds for the largest event.
 fn hexadecimal(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut digits = Vec::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        digits.push(DIGITS[usize::from(byte >> 4)]);
-        digits.push(DIGITS[usize::from(byte & 0xf)]);
-    }
+    // Unlike `push`, this checks no capacity for each digit.
+    let pairs: Vec<[u8; 2]> = bytes
+        .iter()
+        .map(|byte| {
+            [
+                DIGITS[usize::from(byte >> 4)],
+                DIGITS[usize::from(byte & 0xf)],
+            ]
+        })
+        .collect();
+    let digits = pairs.into_flattened();
     String::from_utf8(digits).expect("the digits are ASCII")
 }
 
@@ -158,6 +172,14 @@ mod tests {
             write_row(&mut text, [field]);
             assert_eq!(text, expected);
         }
+    }
+
+    #[test]
+    fn a_large_field_does_not_double_the_buffer() {
+        let large = "a".repeat(100_000);
+        let mut text = String::new();
+        write_row(&mut text, [Some(large.as_str()), None, Some("")]);
+        assert!(text.capacity() < 110_000, "{} bytes", text.capacity());
     }
 
     #[test]
