@@ -178,8 +178,15 @@ impl Scanner<'_, '_> {
     fn skip_string(&mut self) {
         debug_assert_eq!(self.peek(), b'"');
         self.at += 1;
-        while self.peek() != b'"' {
-            self.at += if self.peek() == b'\\' { 2 } else { 1 };
+        loop {
+            match self.peek() {
+                b'"' => break,
+                b'\\' => self.at += 2,
+                _ => {
+                    let rest = &self.json.as_bytes()[self.at..];
+                    self.at += memchr::memchr2(b'"', b'\\', rest).expect("a valid string ends");
+                }
+            }
         }
         self.at += 1;
     }

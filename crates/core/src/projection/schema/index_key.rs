@@ -66,7 +66,9 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: &Value, text_bytes_max: usize)
 pub(crate) fn put_text_start(out: &mut Vec<u8>, prefix: &str, text_bytes_max: usize) {
     out.push(TEXT);
     // UTF-8 has no byte above 0xF4, so the sums stay between the two terminators.
-    out.extend(prefix.bytes().take(text_bytes_max).map(|byte| byte + 1));
+    // A check for overflow would keep the loop from being vectorized.
+    let kept = &prefix.as_bytes()[..prefix.len().min(text_bytes_max)];
+    out.extend(kept.iter().map(|byte| byte.wrapping_add(1)));
 }
 
 /// Appends the key with these values.
