@@ -27,6 +27,10 @@ pub trait Sink {
     /// The approximate number of bytes that the sink needs for an event, in addition to its record.
     const OVERHEAD: usize = 0;
 
+    /// True if a range of the log ends with the record that exceeds its bytes, instead of before it. The
+    /// database has loaded that record to learn its size, and would load it again for the next range.
+    const TAKES_EXCESS: bool = false;
+
     /// Takes the next event.
     ///
     /// # Errors

@@ -310,6 +310,9 @@ impl<R> Matching<'_, R> {
 impl<R: Rows> Sink for Matching<'_, R> {
     type Error = Stop;
 
+    /// A step holds no records, only the fields of its rows.
+    const TAKES_EXCESS: bool = true;
+
     fn event(&mut self, event: &ResolvedEvent<&Record>) -> Result<(), Stop> {
         if self.progress.rows_left == 0 {
             return Err(Stop::Full);

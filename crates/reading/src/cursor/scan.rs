@@ -25,15 +25,26 @@ impl Cursor {
         let expected = limit.records.min(available);
         let store = page.store;
         let mut count = 0;
-        let stopped = store.scan_all(from, limit, |record| {
+
+        // For a sink that takes the excess, the bytes are counted here instead of in the store.
+        let mut bytes = 0;
+        let mut store_limit = limit;
+        if S::TAKES_EXCESS {
+            store_limit.bytes = usize::MAX;
+        }
+        let stopped = store.scan_all(from, store_limit, |record| {
             // A filter may select nothing, so its page grows on demand.
             if count == 0 && !self.is_selective() {
                 page.expect_like(record, expected);
             }
             count += 1;
+            if S::TAKES_EXCESS {
+                bytes += record.encoded().len();
+            }
+            let is_spent = S::TAKES_EXCESS && bytes >= limit.bytes;
             let entry = (record.position().get(), record);
             match self.take(page, std::iter::once(entry)) {
-                Ok(Taken::Whole) => ControlFlow::Continue(()),
+                Ok(Taken::Whole) if !is_spent => ControlFlow::Continue(()),
                 stop => ControlFlow::Break(stop),
             }
         });

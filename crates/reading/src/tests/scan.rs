@@ -560,3 +560,35 @@ fn an_incomplete_list_of_restricted_streams_is_reported() {
         store.flush().expect("flushed");
     }
 }
+
+#[test]
+fn a_step_over_the_log_ends_with_the_record_that_exceeds_its_bytes() {
+    struct Ignored;
+    impl Rows for Ignored {
+        fn push(&mut self, _: &Record) -> bool {
+            true
+        }
+    }
+
+    let (store, _directory) = scanned_store();
+    let range = whole_range(&store);
+    let plan = Plan::of_log(range);
+    let scan = Scan::new(
+        &store,
+        Conditions::default(),
+        range,
+        plan,
+        Direction::Forward,
+        100,
+    );
+    let mut scan = scan.expect("begun");
+
+    let first = store.record(Position::new(1)).expect("readable");
+    let step = PageLimit {
+        records: 100,
+        bytes: first.expect("it exists").encoded().len() + 1,
+    };
+    scan.read(&store, &ReadScope::ALL, step, &mut Ignored)
+        .expect("read");
+    assert_eq!(scan.examined(), 2);
+}
