@@ -5,9 +5,15 @@ import threading
 from collections import Counter
 from urllib.parse import quote
 
-from harness import QUICK, App, annals, check, main, parallel, pick
+from harness import HERE, QUICK, App, annals, check, main, parallel, pick
 
 MODELS = "live", "inline", "async"
+
+
+def start():
+    for entity in "invoice", "account":
+        annals("projection", "create", f"document-{entity}", "--file", HERE / f"{entity}.json")
+    return App()
 
 
 def issue(app, number, amount=34.12):
@@ -75,18 +81,18 @@ def conflicts(app):
     def race(day):
         number = f"INV/2022/01/{day:02}"
         tried = parallel(lambda pair: issue(pair[0], number, pair[1]), [(app, 1), (other, 2)])
-        winners = [(0, invoice) for invoice, done in tried if done.status == 201]
-        stored = annals("stream", "read", number) + annals("stream", "read", f"view-document-{number}")
-        return [pick(event, "revision", "data") for event in stored] == winners * 2
+        winners = [invoice for invoice, done in tried if done.status == 201]
+        stored = [event["data"] for event in annals("stream", "read", number)]
+        return stored == winners == [read(app, {"number": number}, "inline").body]
 
-    check("the loser of a conflict leaves neither event nor view", all(map(race, range(1, 21))))
+    check("the loser of a conflict changes neither stream nor document", all(map(race, range(1, 21))))
 
 
 def steps():
-    app = App()
+    app = start()
     invoices(app)
     crashes(app)
     conflicts(app)
 
 
-main(steps, App, "INV/", "account-")
+main(steps, start, "INV/", "account-")

@@ -305,25 +305,6 @@ async fn commands_continue_after_the_last_event_or_all_events_were_redacted() {
 }
 
 #[tokio::test]
-async fn a_view_that_an_erasure_has_redacted_is_computed_from_the_remaining_events() {
-    let (node, client) = start();
-    let store = Annals::new(client.clone());
-    let notes = Repository::<Notes, _>::new(store.clone()).inline("all", Notes::clone);
-    note(&notes, "first").await;
-    let secret = note(&notes, "secret").await;
-
-    // The only view that has the event precedes it in the log.
-    redact(&node, &[secret]).await;
-    eventually("the view is redacted", async || {
-        let end = store.end("view-all-notes-1").await.expect("read");
-        end.erased_through == Some(1)
-    })
-    .await;
-    let view: Option<Notes> = notes.view("all", "1").await.expect("read");
-    assert_eq!(view.expect("it is computed").0, ["first"]);
-}
-
-#[tokio::test]
 async fn a_snapshot_in_an_ordinary_stream_can_replace_a_redacted_one() {
     let (node, client) = start();
     let store = Kurrent::new(client.clone());

@@ -13,12 +13,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use crate::backoff::{Backoff, RETRY_TIMEOUT, with_retries};
-use crate::store::derived_metadata;
 use crate::stream_locks::StreamLocks;
 use crate::{
     Appended, BoxError, CodecError, Decider, Decoder, Envelope, Expected, Loaded, NewEvent, Part,
@@ -39,12 +36,9 @@ pub struct Repository<D: Decider, S> {
     store: S,
     decoder: Arc<Decoder<D::Event>>,
     snapshots: Option<SnapshotPolicy<D>>,
-    views: Vec<(&'static str, InlineView<D>)>,
     tags: fn(&D::Event) -> Vec<String>,
     locks: Arc<StreamLocks>,
 }
-
-type InlineView<D> = Arc<dyn Fn(&D) -> Result<NewEvent, CodecError> + Send + Sync>;
 
 #[derive(Clone)]
 struct SnapshotPolicy<D> {
@@ -105,7 +99,6 @@ impl<D: Decider, S: Store> Repository<D, S> {
             store,
             decoder,
             snapshots: None,
-            views: Vec::new(),
             tags: |_| Vec::new(),
             locks: Arc::default(),
         }
@@ -124,17 +117,6 @@ impl<D: Decider, S: Store> Repository<D, S> {
             encode: Loaded::to_snapshot,
             decode: Loaded::from_snapshot,
         });
-        self
-    }
-
-    /// Adds an inline view: a document of each entity, written in one append with its events. An entity gets
-    /// it with its next event. Every program that writes these entities must have the same views.
-    #[must_use]
-    pub fn inline<V: Serialize + 'static>(mut self, name: &'static str, view: fn(&D) -> V) -> Self {
-        self.views.push((
-            name,
-            Arc::new(move |state| NewEvent::json("es.View", &view(state))),
-        ));
         self
     }
 
@@ -225,7 +207,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
             if after_conflict {
                 revision = others.skip_erased(stream, revision).await?;
             }
-            let (_, parts) = others.prepare(
+            let (_, part) = others.prepare(
                 stream,
                 &loaded.state,
                 revision,
@@ -233,7 +215,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
                 Uuid::new_v4(),
                 envelope,
             )?;
-            Ok(parts)
+            Ok(vec![part])
         };
         self.execute_command(id, command, envelope, decide_other)
             .await
@@ -300,10 +282,10 @@ impl<D: Decider, S: Store> Repository<D, S> {
 
             // Append at the revision on which the decision was made. An error of the other entity
             // matters only now that this one has events.
-            let (state, entity_parts) =
+            let (state, part) =
                 self.prepare(&stream, &loaded.state, revision, &events, last_id, envelope)?;
             let mut parts = other?;
-            parts.extend(entity_parts);
+            parts.push(part);
             match with_retries(|| self.store.append(&parts)).await {
                 Ok(place) => {
                     self.save_if_due(&stream, loaded.replayed);
@@ -370,35 +352,6 @@ impl<D: Decider, S: Store> Repository<D, S> {
         Ok(events)
     }
 
-    /// Returns an [inline view](Repository::inline) of an entity, by reading one event. If that event
-    /// was erased, the view is computed from the entity, provided that this repository has the view.
-    ///
-    /// # Errors
-    /// [`Error::Store`], [`Error::Codec`].
-    pub async fn view<V: DeserializeOwned>(
-        &self,
-        name: &str,
-        id: &str,
-    ) -> Result<Option<V>, Error<D::Rejection>> {
-        let stream = view_stream(name, &D::stream(id));
-        let end = with_retries(|| self.store.end(&stream)).await?;
-        if end.erased_through.is_none() {
-            return Ok(end.last.map(|view| view.body()).transpose()?);
-        }
-
-        // An earlier document would be out of date.
-        let Some((_, view)) = self.views.iter().find(|(known, _)| *known == name) else {
-            return Ok(None);
-        };
-        let loaded = self.load(id).await?;
-        if loaded.revision.is_none() {
-            return Ok(None);
-        }
-        let document = view(&loaded.state)?;
-        let decoded = annals_json::from_slice(&document.data);
-        Ok(Some(decoded.map_err(CodecError::Encode)?))
-    }
-
     /// Returns the revision to expect in a stream that was read through `read`: its last revision if all
     /// later events were erased, and otherwise `read`.
     async fn skip_erased(
@@ -429,7 +382,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
         events: &[D::Event],
         last_id: Uuid,
         envelope: &Envelope,
-    ) -> Result<(D, Vec<Part>), CodecError> {
+    ) -> Result<(D, Part), CodecError> {
         let mut state = state.clone();
         let metadata = envelope.metadata_json();
         let mut encoded = Vec::with_capacity(events.len());
@@ -450,20 +403,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
             encoded.push(event);
         }
         encoded.last_mut().expect("there are events").id = last_id;
-
-        // The events follow the views, because an append returns the position of its last part.
-        let mut parts = Vec::with_capacity(self.views.len() + 1);
-        let first = revision.map_or(0, |last| last + 1);
-        let through = first + (encoded.len() as u64 - 1);
-        for (name, view) in &self.views {
-            let document = NewEvent {
-                metadata: derived_metadata(stream, through),
-                ..view(&state)?
-            };
-            parts.push(Part::replacing(view_stream(name, stream), document));
-        }
-        parts.push(Part::new(stream, Expected::at(revision), encoded));
-        Ok((state, parts))
+        Ok((state, Part::new(stream, Expected::at(revision), encoded)))
     }
 
     /// Returns the state of the latest snapshot, or the default, and the first page of events after
@@ -583,7 +523,6 @@ impl<D: Decider, S: Clone> Clone for Repository<D, S> {
             store: self.store.clone(),
             decoder: self.decoder.clone(),
             snapshots: self.snapshots.clone(),
-            views: self.views.clone(),
             tags: self.tags,
             locks: self.locks.clone(),
         }
@@ -607,9 +546,4 @@ fn place(event: &Recorded) -> Appended {
         revision: event.revision,
         position: event.position,
     }
-}
-
-/// Views have a category of their own: readers of the entity's category must not find them.
-fn view_stream(name: &str, stream: &str) -> String {
-    format!("view-{name}-{stream}")
 }

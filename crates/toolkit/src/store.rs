@@ -1,6 +1,5 @@
 //! The interface between the toolkit and an event store.
 
-use annals_system_streams::metadata_keys::DERIVED_FROM;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use uuid::Uuid;
@@ -60,12 +59,12 @@ pub trait Store: Clone + Send + Sync + 'static {
         name: &str,
         saved: SavedState,
     ) -> impl Future<Output = Result<(), StoreError>> + Send {
-        let metadata = derived_metadata(stream, saved.through);
+        let metadata = serde_json::json!({ "through": saved.through.to_string() });
         let event = NewEvent {
             id: Uuid::new_v4(),
             event_type: "es.Snapshot".to_owned(),
             data: saved.state,
-            metadata,
+            metadata: metadata.to_string().into(),
         };
         let mut part = Part::replacing(snapshot_stream(stream, name), event);
         async move {
@@ -256,13 +255,6 @@ impl SubscriptionItem {
             SubscriptionItem::Checkpoint(position) => *position,
         }
     }
-}
-
-/// Returns the metadata of a snapshot or an inline view that covers a stream through a revision. When
-/// one of those events is erased, Annals finds the copy by `$derivedFrom`.
-pub(crate) fn derived_metadata(stream: &str, through: u64) -> Bytes {
-    let metadata = serde_json::json!({ DERIVED_FROM: stream, "through": through.to_string() });
-    metadata.to_string().into()
 }
 
 /// Returns the last revision that a stored snapshot covers.

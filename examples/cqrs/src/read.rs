@@ -1,4 +1,5 @@
-//! One document for each entity, in three lifecycles. All three are folded by the same `evolve`.
+//! One document for each entity, in three lifecycles. The live and the asynchronous one are folded by
+//! `evolve`, and the inline one by a projection in the server.
 
 use std::marker::PhantomData;
 
@@ -11,35 +12,71 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::domain::{Invoice, Rejection};
+use crate::domain::{Account, Invoice, Rejection};
 
 /// An entity whose state is its document.
 pub(crate) trait Document:
     Decider<Rejection = Rejection> + Serialize + DeserializeOwned
 {
+    /// Returns the document for a state of the inline projection `document-<name>`, which has no nested values.
+    fn of_inline(state: &Value) -> Value;
 }
-impl<D: Decider<Rejection = Rejection> + Serialize + DeserializeOwned> Document for D {}
+
+/// See invoice.json.
+impl Document for Invoice {
+    fn of_inline(state: &Value) -> Value {
+        json!({
+            "number": state["number"],
+            "issuedTo": { "name": state["name"], "address": state["address"] },
+            "amount": state["amount"],
+        })
+    }
+}
+
+/// See account.json.
+impl Document for Account {
+    fn of_inline(state: &Value) -> Value {
+        let cents = |field: &str| state[field].as_i64().unwrap_or(0);
+        json!({ "balance": cents("deposited") - cents("withdrawn") })
+    }
+}
 
 #[derive(Clone)]
 pub(crate) struct Entities<D: Document> {
     pub(crate) repository: Repository<D, Annals>,
     pub(crate) projector: Projector,
+    store: Annals,
     database: Postgres,
 }
 
 impl<D: Document> Entities<D> {
     pub(crate) fn new(store: &Annals, database: &Postgres) -> Self {
         Entities {
-            repository: Repository::new(store.clone()).inline("document", D::clone),
+            repository: Repository::new(store.clone()),
             projector: Projector::spawn(
                 store.clone(),
                 database.clone(),
                 Documents::<D>(PhantomData),
             ),
+            store: store.clone(),
             database: database.clone(),
         }
+    }
+
+    /// Reads the state that the server has updated with the entity's last append.
+    async fn inline(&self, id: &str, Fresh(position): Fresh) -> Result<Option<Value>, Problem> {
+        let projections = self.store.client().linearizable().projections();
+        let name = format!("document-{}", D::NAME);
+        let position = position.unwrap_or_default().get();
+        let state = projections
+            .state_at(&name, &D::stream(id), position)
+            .await?;
+        if state.as_object().is_none_or(|fields| fields.is_empty()) {
+            return Ok(None);
+        }
+        Ok(Some(D::of_inline(&state)))
     }
 }
 
@@ -70,7 +107,7 @@ pub(crate) async fn one<D: Document>(
             let loaded = all.repository.load(&id).await?;
             (None, loaded.revision.map(|_| json!(loaded.state)))
         }
-        Lifecycle::Inline => (None, all.repository.view("document", &id).await?),
+        Lifecycle::Inline => (None, all.inline(&id, fresh).await?),
         Lifecycle::Async => {
             let as_of = fresh.wait(&all.projector).await?;
             let rows = all
@@ -89,7 +126,7 @@ pub(crate) async fn of_month(
     fresh: Fresh,
 ) -> Result<impl IntoResponse, Problem> {
     if question.model != Lifecycle::Async {
-        let why = "live and inline models know one entity at a time: ask with model=async";
+        let why = "these live and inline models know one entity at a time: ask with model=async";
         return Err(Problem(StatusCode::NOT_IMPLEMENTED, why.into()));
     }
     let as_of = fresh.wait(&all.projector).await?;

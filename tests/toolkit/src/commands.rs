@@ -56,9 +56,7 @@ pub(crate) async fn writers(url: &str) -> Outcome {
     let write = async |writer: u8| {
         let preference = if writer < 4 { "leader" } else { "follower" };
         let store = Annals::connect(&format!("{url}&nodePreference={preference}"))?;
-        let tallies = Repository::<Tally, _>::new(store)
-            .snapshots(30)
-            .inline("all", Tally::clone);
+        let tallies = Repository::<Tally, _>::new(store).snapshots(30);
         for number in 0..commands {
             while let Err(error) = tallies.execute("1", &(writer, number)).await {
                 let Error::Busy = error else {
@@ -94,12 +92,8 @@ pub(crate) async fn writers(url: &str) -> Outcome {
             .eq(0..8 * commands),
         "each saw all before it"
     );
-    for tally in [
-        tallies[0].load("1").await?.state,
-        tallies[0].view("all", "1").await?.ok_or("no view")?,
-    ] {
-        assert_eq!(Vec::from_iter(tally.0.into_values()), [commands; 8]);
-    }
+    let tally = tallies[0].load("1").await?.state;
+    assert_eq!(Vec::from_iter(tally.0.into_values()), [commands; 8]);
     println!(
         "        {} commands; {} times busy",
         history.len(),
@@ -108,10 +102,9 @@ pub(crate) async fn writers(url: &str) -> Outcome {
     Ok(())
 }
 
-/// Two programs send one command at the same time. Their events have the same id, and their views do not.
+/// Two programs send one command at the same time. Their events have the same id.
 pub(crate) async fn twins(store: &Annals) -> Outcome {
-    let [a, b] =
-        [(); 2].map(|()| Repository::<Tally, _>::new(store.clone()).inline("all", Tally::clone));
+    let [a, b] = [(); 2].map(|()| Repository::<Tally, _>::new(store.clone()));
     for number in 0..20 {
         let id = Uuid::new_v4();
         let command = (0, number);
@@ -124,12 +117,8 @@ pub(crate) async fn twins(store: &Annals) -> Outcome {
             (Some(number), second.position)
         );
     }
-    let views = store.read("view-all-tally-twins", 0, 100).await?;
-    assert_eq!(
-        Vec::from_iter(views.iter().map(|view| view.revision)),
-        [19],
-        "only the newest view is kept"
-    );
+    let events = store.read("tally-twins", 0, 100).await?;
+    assert_eq!(events.len(), 20, "each command has one event");
     Ok(())
 }
 

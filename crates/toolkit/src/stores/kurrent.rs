@@ -10,8 +10,8 @@ use crate::{
     Subscription, SubscriptionItem,
 };
 
-/// Any server of the KurrentDB protocol. Inline views need appends to several streams, which KurrentDB has
-/// since 26.1.
+/// Any server of the KurrentDB protocol. Appends to several streams, as in
+/// [`Repository::execute_both`](crate::Repository::execute_both), need KurrentDB 26.1.
 ///
 /// Keep `nodePreference` at `leader`: on a follower, a command may be rejected because of a stale
 /// state.

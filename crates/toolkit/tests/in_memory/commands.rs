@@ -8,9 +8,9 @@ use annals_es::{Envelope, Error, SavedState, StoreError};
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn the_loser_of_a_conflict_decides_again_and_leaves_no_view() -> Outcome {
+async fn the_loser_of_a_conflict_decides_again() -> Outcome {
     let store = yielding();
-    let [a, b] = [(); 2].map(|()| accounts(&store).inline("balance", |account| account.0));
+    let [a, b] = [(); 2].map(|()| accounts(&store));
     a.execute("1", &800).await?;
     let (first, second) = tokio::join!(biased; a.execute("1", &-500), b.execute("1", &-600));
     assert_eq!(first?.state, Account(300));
@@ -18,7 +18,7 @@ async fn the_loser_of_a_conflict_decides_again_and_leaves_no_view() -> Outcome {
         matches!(second, Err(Error::Rejected("overdrawn"))),
         "{second:?}"
     );
-    assert_eq!(b.view("balance", "1").await?, Some(300));
+    assert_eq!(b.load("1").await?.state, Account(300));
     let stale = a
         .execute_with(
             "1",
