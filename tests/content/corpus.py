@@ -18,7 +18,7 @@ NESTED_STRINGS = 320
 # The keys in the metadata of an event to which any part of Annals gives a meaning.
 METADATA_KEYS = """
     $c $causationId $causedBy $computedLink $contentOmitted $correctedGeneration $correctedPartition $correctedThrough
-    $correlationId $deadLetter $deleted $derivedFrom $o $origin $p $propertiesError $s $schema.format $schema.id
+    $correlationId $deadLetter $deleted $o $origin $p $propertiesError $s $schema.format $schema.id
     $schema.name $tags $through $throughInSource $v $via
 """.split()
 
@@ -168,7 +168,7 @@ def events(count=NESTED_STRINGS):
     # These have more than a megabyte, and every component reads every copy. A parser of the whole metadata meets
     # them under any key, so they go only under the keys that a background job or an import looks for.
     large = overflow(count)
-    corpus += in_events(large, ["$derivedFrom", "$propertiesError", "$correlationId", "$tags"])
+    corpus += in_events(large, ["$propertiesError", "$correlationId", "$tags"])
     name = "overflow under owner of stream metadata"
     corpus.append(Event(name, f"$${CONFIGURED}overflow", under("owner", large.text), type="$metadata"))
     # Whoever prints one event on each line has to rewrite JSON with a line break.

@@ -29,19 +29,21 @@ def test_a_scavenge(nodes, admin, writer, written):
 
 
 def test_the_erasure_of_an_older_stream(nodes, admin, writer, written):
-    # The job has to get past the corpus to find this copy.
-    writer.append([NewRecord("other-derived", "T", b'{"name":"Ada"}', b'{"$derivedFrom":"other-erased"}')])
-    erase(nodes, "stream", "erase", "other-erased")
+    # The job has to get past the corpus to find this snapshot. What an application claims makes no event a copy.
+    writer.append([NewRecord("$snapshot-other@other-erased", "Snapshot", b"{}", b'{"$through":0}')])
+    writer.append([NewRecord("other-booking", "T", b"{}", b'{"$derivedFrom":"other-erased"}')])
+    report = erase(nodes, "stream", "erase", "other-erased")
 
     assert admin.read("other-erased").events == (), "the stream was not erased"
-    assert admin.read("other-derived").events == (), "the derived event was not erased"
+    assert [copy["detail"] for copy in report["copies"] if copy["kind"] == "snapshots"] == ["1 event was redacted."]
+    assert len(admin.read("other-booking").events) == 1, "an event of the application was erased"
     # No event of the corpus is a copy, not even the one that has the stream's name within a string.
     assert_same_bytes(read_corpus(admin), written.events)
 
 
 def test_the_redaction_of_hostile_events(nodes, admin, written):
     before = {event.id for event in read_corpus(admin)}
-    redacted = written.named("as data", "overflow under $derivedFrom")
+    redacted = written.named("as data", "overflow under $correlationId")
     erase(nodes, "event", "redact", *(event.position for event in redacted), "--rebuild")
 
     remaining = before - {event.id for event in redacted}

@@ -813,7 +813,6 @@ fn documented_row(key: &ReservedKey) -> String {
         Value::Tags => "tags",
         Value::Revision => "revision",
         Value::Id => "id",
-        Value::Streams => "stream names",
         Value::Text => "string",
         Value::Number => "number",
         Value::Numbers => "numbers",

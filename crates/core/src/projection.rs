@@ -51,7 +51,7 @@ use bytes::{BufMut, BytesMut};
 pub(crate) use self::change::decide_change;
 pub use self::change::{Change, DELETED, Ending, UPDATED};
 pub use self::charge::Charge;
-pub use self::emitted::{cause_of, claimed_cause, emitted_id};
+pub use self::emitted::{RESULT_NUMBER, cause_of, claimed_cause, emitted_id, is_result_id};
 pub use self::failed::{FAILED_PARTITIONS_MAX, FailedPartition};
 pub use self::inline::Inline;
 pub use self::name::{

@@ -30,7 +30,7 @@ use uuid::Uuid;
 
 use self::findings::Findings;
 use self::scan::{Found, Scan, causes_of};
-use crate::derived::{self, Links, Relation};
+use crate::derived::{self, Links};
 use crate::journal::{self, COMMAND_TIMEOUT, Recorded};
 use crate::leader::work_of;
 use crate::{Erasures, scrub};
@@ -280,14 +280,11 @@ impl Job<'_> {
         })
     }
 
-    /// Redacts the copies that a scan has found, and notes the suspects for the report.
+    /// Redacts the copies that a scan has found.
     async fn handle_found(&mut self, found: Vec<Found>) -> Result<(), Failure> {
         let mut copies = Vec::new();
-        for Found { event, relation } in found {
-            match relation {
-                Relation::Copy(kind) => copies.push((event, kind)),
-                Relation::Suspect => self.findings.note_suspect(event.position),
-            }
+        for Found { event, kind } in found {
+            copies.push((event, kind));
         }
         for chunk in copies.chunks(EVENTS_MAX) {
             self.redact(chunk.to_vec()).await?;

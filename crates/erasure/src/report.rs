@@ -239,7 +239,6 @@ pub(crate) fn pending_rows(request: &Started, activity: &str) -> Vec<CopyStatus>
         CopyKind::ProjectionStates,
         CopyKind::ResultStreams,
         CopyKind::EmittedEvents,
-        CopyKind::DerivedEvents,
         CopyKind::ParkedEvents,
     ];
     let mut rows =

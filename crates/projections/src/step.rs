@@ -9,7 +9,8 @@
 
 use annals_core::limits::{MESSAGE_BYTES_MAX, STREAM_NAME_BYTES_MAX};
 use annals_core::projection::{
-    Generation, KeyChange, Partition, Projection, ResultEvent, Schema, Step, emitted_id,
+    Generation, KeyChange, Partition, Projection, RESULT_NUMBER, ResultEvent, Schema, Step,
+    emitted_id,
 };
 use annals_core::system_streams::metadata_keys::{
     COMMIT_POSITION, COMPUTED_LINK_MEMBER, PREPARE_POSITION, VERSION,
@@ -27,9 +28,6 @@ use crate::states::view_of;
 
 pub(crate) const RESULT: &str = "Result";
 pub(crate) const RESULT_REMOVED: &str = "ResultRemoved";
-
-/// The sequence number of a result among the events with the same cause. Emitted events have lower ones.
-const RESULT_NUMBER: u16 = u16::MAX;
 
 /// Returns a step that follows a generation's checkpoint and has no effects yet.
 pub(crate) fn empty(projection: &Projection, generation: &Generation) -> Step {

@@ -60,13 +60,9 @@ fn check_value(value: Value, stream: &StreamName, event: &Event) -> Result<(), I
         // The gate compares the revision in a snapshot with the length of its stream.
         Value::Revision => Ok(()),
         // Readers treat an invalid value as absent.
-        Value::Id
-        | Value::Streams
-        | Value::Text
-        | Value::Number
-        | Value::Numbers
-        | Value::Flag
-        | Value::Object => Ok(()),
+        Value::Id | Value::Text | Value::Number | Value::Numbers | Value::Flag | Value::Object => {
+            Ok(())
+        }
     }
 }
 

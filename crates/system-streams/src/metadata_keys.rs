@@ -24,8 +24,6 @@ pub const TAGS: &str = "$tags";
 pub const CORRELATION_ID: &str = "$correlationId";
 /// The event or command that caused the event.
 pub const CAUSATION_ID: &str = "$causationId";
-/// The streams of whose content the event holds a copy.
-pub const DERIVED_FROM: &str = "$derivedFrom";
 /// The last revision that a snapshot covers.
 pub const THROUGH: &str = "$through";
 /// The former `$through` of an imported snapshot that does not fit its stream.
@@ -102,8 +100,6 @@ pub enum Value {
     Revision,
     /// A non-empty string or a whole number.
     Id,
-    /// A stream name, or a list of them.
-    Streams,
     /// A string.
     Text,
     /// A whole number.
@@ -157,7 +153,6 @@ pub const TABLE: &[ReservedKey] = &[
     row(TAGS,                 Value::Tags,     Writer::Application, OnEmit::Dropped, OnImport::Kept,       IN_STUB),
     row(CORRELATION_ID,       Value::Id,       Writer::Application, OnEmit::Kept,    OnImport::Kept,       IN_STUB),
     row(CAUSATION_ID,         Value::Id,       Writer::Application, OnEmit::Kept,    OnImport::Kept,       ERASED),
-    row(DERIVED_FROM,         Value::Streams,  Writer::Application, OnEmit::Kept,    OnImport::Kept,       ERASED),
     row(THROUGH,              Value::Revision, Writer::Application, OnEmit::Dropped, OnImport::Translated, IN_STUB),
     row(THROUGH_IN_SOURCE,    Value::Number,   Writer::Annals,      OnEmit::Dropped, OnImport::Kept,       ERASED),
     row(CAUSED_BY,            Value::Id,       Writer::Annals,      OnEmit::Dropped, OnImport::Kept,       ERASED),

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::{CHANGES_ACCOUNTS, MARKER, Site, listed_backups, state, wait_for_erasure};
+use super::{CHANGES_ACCOUNTS, MARKER, Site, listed_backups, read, state, wait_for_erasure};
 use crate::support::signed_in::run_with_input;
 use crate::support::{Running, eventually};
 
@@ -82,11 +82,22 @@ fn a_retry_lists_a_later_backup_only_if_it_redacts_more() {
     assert_eq!(listed_backups(&retry(&site.node, &id, &[])), [old.as_str()]);
 
     // A copy that the first run did not find is in the next backup.
-    let cause = json!({ "$derivedFrom": "user-3" });
-    let copy = json!({ "type": "Copied", "data": { "email": MARKER }, "metadata": cause });
+    let script = "fromCategory('user').foreachStream().when({ \
+                  Registered(s, e) { emit('copies', 'Copied', e.body); } })";
+    let server = site.node.url();
+    let create = [
+        "projection",
+        "create",
+        "copier",
+        "--emit",
+        "--file",
+        "-",
+        "--server",
+        &server,
+    ];
+    run_with_input(&create, script).exits(0);
     site.register("user-3", MARKER);
-    let append = ["stream", "append", "copies", "--server", &site.node.url()];
-    run_with_input(&append, &copy.to_string()).exits(0);
+    eventually("the copy is emitted", || read(&site.node, "copies").pop());
     let hold = [
         "hold", "place", "case", "--stream", "copies", "--reason", "a case",
     ];

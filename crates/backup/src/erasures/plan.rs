@@ -5,7 +5,6 @@ use std::collections::HashMap;
 use annals_core::Position;
 use annals_core::erasure::has_server_state;
 use annals_core::projection::{Id, Projection, Registry};
-use annals_core::system_streams::metadata_keys::DERIVED_FROM;
 use annals_core::system_streams::{StreamKind, kind_of};
 use annals_store::{Author, Record};
 
@@ -190,7 +189,7 @@ impl Plan {
         tainted
     }
 
-    /// Rejects an unfinished erasure if the restored log has an event of it, and also an event that
+    /// Rejects an unfinished erasure if the restored log has an event of it, and a later event that
     /// may be a copy which its job has not found yet. `newest` is the backup that records it.
     async fn check_unfinished(
         &self,
@@ -204,7 +203,6 @@ impl Plan {
         }
 
         let mut first_erased = None;
-        let mut last_copy: Option<Record> = None;
         for manifest in lineage {
             for (index, file) in manifest.segments.iter().enumerate() {
                 if file.first > self.end {
@@ -215,17 +213,12 @@ impl Plan {
                     move |record: Record, _| (record.position().get() <= end).then_some(record);
                 for record in segment::pick_from(place, manifest, index, pick).await? {
                     let erasures = self.erasures_of(&record);
-                    if erasures.is_empty() && may_be_copy(&record) {
-                        last_copy = Some(record);
-                    } else if first_erased.is_none() {
-                        let unfinished = erasures.into_iter().find(is_unfinished);
-                        first_erased = unfinished.map(|index| (index, record.created()));
+                    if first_erased.is_none() {
+                        first_erased = erasures.iter().copied().find(is_unfinished);
                     }
-
-                    // Compare times, because a copy can precede its event within one append.
-                    if let Some((index, created)) = first_erased
-                        && let Some(copy) = &last_copy
-                        && copy.created() >= created
+                    if let Some(index) = first_erased
+                        && erasures.is_empty()
+                        && may_be_copy(&record)
                     {
                         return Err(Error::Erasures(format!(
                             "the job of erasure {} had not finished in backup {}, and the event at position {} may \
@@ -233,7 +226,7 @@ impl Plan {
                              If there is none, restore {1}, let the job finish there, and back that cluster up",
                             self.ledger.erasures[index].started.id,
                             newest.id,
-                            copy.position()
+                            record.position()
                         )));
                     }
                 }
@@ -275,17 +268,7 @@ fn may_be_copy(record: &Record) -> bool {
         kind_of(stream),
         Some(StreamKind::Group | StreamKind::Projection | StreamKind::Connector)
     );
-    record.marks().author == Author::Projection
-        || (is_of_consumer && !has_server_state(stream))
-        || may_declare_a_source(record.metadata_slice())
-}
-
-/// True if metadata in Protobuf or JSON may have the key [`DERIVED_FROM`], which JSON can spell with escapes.
-fn may_declare_a_source(metadata: &[u8]) -> bool {
-    let mut windows = metadata.windows(DERIVED_FROM.len());
-    let is_spelt_plainly = windows.any(|window| window == DERIVED_FROM.as_bytes());
-    let has_escape = metadata.contains(&b'\\');
-    is_spelt_plainly || (has_escape && annals_json::salvage_value(metadata, DERIVED_FROM).is_some())
+    record.marks().author == Author::Projection || (is_of_consumer && !has_server_state(stream))
 }
 
 /// True if two entries of a projection have the same generations with the same scripts.
@@ -361,16 +344,4 @@ async fn check_same_log(
         "backup {} is of another log than backup {}: their chain hashes differ at position {position}",
         newest.id, restored.id
     )))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_source_is_declared_however_its_key_is_escaped() {
-        assert!(may_declare_a_source(br#"{"$derivedFrom":"a"}"#));
-        assert!(may_declare_a_source(br#"{"\u0024derived\u0046rom":"a"}"#));
-        assert!(!may_declare_a_source(br#"{"by":"M\u00fcller"}"#));
-    }
 }

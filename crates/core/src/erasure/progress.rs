@@ -82,9 +82,6 @@ pub enum CopyKind {
     ResultStreams,
     /// Events that projections have emitted.
     EmittedEvents,
-    /// Events that applications have derived: views and process states of the toolkit, and events that
-    /// name an erased one as their cause.
-    DerivedEvents,
     /// Parked (dead-lettered) events of consumer groups, projections and connectors.
     ParkedEvents,
     /// The files of one node: its RocksDB files and its Raft log.
@@ -102,7 +99,6 @@ impl CopyKind {
             CopyKind::ProjectionStates => "projection-states",
             CopyKind::ResultStreams => "result-streams",
             CopyKind::EmittedEvents => "emitted-events",
-            CopyKind::DerivedEvents => "derived-events",
             CopyKind::ParkedEvents => "parked-events",
             CopyKind::NodeFiles => "node-files",
             CopyKind::Backup => "backup",

@@ -16,6 +16,9 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::Id;
 use crate::{EventId, Position};
 
+/// The number of a result among the events with the same cause. Emitted events have lower ones.
+pub const RESULT_NUMBER: u16 = u16::MAX;
+
 /// Returns the id of an emitted event: the same whenever the same cause is folded in the same
 /// epoch. `number` counts the events with one cause.
 pub fn emitted_id(projection: Id, epoch: u32, cause: Position, number: u16) -> EventId {
@@ -39,6 +42,11 @@ pub fn claimed_cause(id: EventId) -> Option<Position> {
         return None;
     }
     Some(Position::new(id.uuid().as_u64_pair().0 >> 16))
+}
+
+/// True if an id from [`emitted_id`] is that of a result.
+pub fn is_result_id(id: EventId) -> bool {
+    id.uuid().as_bytes()[11..13] == RESULT_NUMBER.to_be_bytes()
 }
 
 /// Returns the position of the cause if this projection has made the id in this epoch.

@@ -7,26 +7,24 @@ use annals_core::erasure::{CopyKind, CopyState, CopyStatus, RedactedEvent, Rejec
 use crate::derived;
 
 /// The kinds of copies that consist of events, apart from those that the request names.
-const DERIVED_KINDS: [CopyKind; 5] = [
+const DERIVED_KINDS: [CopyKind; 4] = [
     CopyKind::Snapshots,
     CopyKind::ResultStreams,
     CopyKind::EmittedEvents,
-    CopyKind::DerivedEvents,
     CopyKind::ParkedEvents,
 ];
 
 /// The maximum number of positions that one row lists.
 const LISTED_MAX: usize = 50;
 
-/// The maximum number of suspect events that a job remembers. Redacting the listed ones and retrying
-/// lists the next.
-const SUSPECTS_MAX: usize = 100_000;
+/// The maximum number of positions that a job remembers for one row.
+const REMEMBERED_MAX: usize = 100_000;
 
 /// Copies that cannot be redacted.
 struct Blocked {
     /// The first rejection, as a sentence.
     reason: String,
-    /// Their positions; at most [`SUSPECTS_MAX`].
+    /// Their positions; at most [`REMEMBERED_MAX`].
     positions: BTreeSet<u64>,
 }
 
@@ -40,8 +38,6 @@ pub(super) struct Findings {
     /// The highest position that was redacted.
     last_position: Option<u64>,
     blocked: BTreeMap<CopyKind, Blocked>,
-    /// The positions of application events that may repeat erased content.
-    suspects: BTreeSet<u64>,
     /// The rows about projections, by kind and name.
     projections: BTreeMap<(CopyKind, String), CopyStatus>,
     has_endless_chain: bool,
@@ -55,7 +51,6 @@ impl Findings {
             derived: BTreeMap::new(),
             last_position: None,
             blocked: BTreeMap::new(),
-            suspects: BTreeSet::new(),
             projections: BTreeMap::new(),
             has_endless_chain: false,
         }
@@ -97,7 +92,6 @@ impl Findings {
     /// Counts a redacted copy. The caller notes each one only once.
     pub(super) fn note_derived(&mut self, event: &RedactedEvent) {
         *self.derived.entry(derived::kind_of(event)).or_default() += 1;
-        self.suspects.remove(&event.position);
         self.last_position = self.last_position.max(Some(event.position));
     }
 
@@ -106,14 +100,8 @@ impl Findings {
             reason: rejection.to_string(),
             positions: BTreeSet::new(),
         });
-        if blocked.positions.len() < SUSPECTS_MAX {
+        if blocked.positions.len() < REMEMBERED_MAX {
             blocked.positions.insert(position);
-        }
-    }
-
-    pub(super) fn note_suspect(&mut self, position: u64) {
-        if self.suspects.len() < SUSPECTS_MAX {
-            self.suspects.insert(position);
         }
     }
 
@@ -207,14 +195,6 @@ impl Findings {
             detail += &format!(
                 " Not redacted: {}. {reason} Retry the erasure when that has changed.",
                 listed(positions)
-            );
-        }
-        if kind == CopyKind::DerivedEvents && !self.suspects.is_empty() {
-            state = CopyState::Manual;
-            detail += &format!(
-                " Applications or imports wrote events that may derive from an erased one: {}. Redact those that repeat \
-                 the content, or erase the stream of a process manager as a whole.",
-                listed(&self.suspects)
             );
         }
         CopyStatus::new(kind, "", state, detail)

@@ -7,12 +7,12 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 
 use annals_background::{Permit, StepSize};
-use annals_core::erasure::RedactedEvent;
+use annals_core::erasure::{CopyKind, RedactedEvent};
 use annals_core::{Position, StreamName};
 use annals_log::Failure;
 use annals_store::{PageLimit, Record, Store};
 
-use crate::derived::{self, Causes, Relation};
+use crate::derived::{self, Causes};
 
 /// The most that one step of a scan reads.
 const SCAN_STEP: StepSize = StepSize {
@@ -33,7 +33,7 @@ pub(super) struct Scan {
 /// An event that a scan has found.
 pub(super) struct Found {
     pub(super) event: RedactedEvent,
-    pub(super) relation: Relation,
+    pub(super) kind: CopyKind,
 }
 
 impl Scan {
@@ -66,13 +66,11 @@ impl Scan {
         self.through = record.position();
         self.causes.add_if_link(record);
 
-        let relation = self.causes.relation_of(record)?;
+        let kind = self.causes.kind_of_copy(record)?;
         let event = derived::describe(record);
-        if let Relation::Copy(_) = relation {
-            self.causes.add(&event, self.through, None);
-            self.followed.push(event.position);
-        }
-        Some(Found { event, relation })
+        self.causes.add(&event, self.through, None);
+        self.followed.push(event.position);
+        Some(Found { event, kind })
     }
 }
 
@@ -81,15 +79,14 @@ pub(super) fn causes_of(
     store: &Store,
     events: &[RedactedEvent],
 ) -> Result<(Causes, Vec<Position>), Failure> {
-    let (conventions, _) = store.conventions()?;
-    let mut causes = Causes::new(conventions);
+    let mut causes = Causes::default();
     let mut starts = Vec::with_capacity(events.len());
     let mut redacted_at: HashMap<&str, Option<Position>> = HashMap::new();
     for event in events {
         let stream = event.stream.as_str();
         let mut start = Position::new(event.position - 1);
 
-        // A view can precede the event in its write. Only the first event of a stream can move that
+        // A snapshot can precede the event in its write. Only the first event of a stream can move that
         // start, and finding it reads the whole write.
         if !redacted_at.contains_key(stream) {
             let head = store.head(&StreamName::new(stream)?)?;
