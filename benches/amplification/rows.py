@@ -352,7 +352,7 @@ DENIED = Scene(
         *(forbidden(Page(f"GET {path}")) for path in OPERATOR_PAGES),
         *(forbidden(form(action, fields)) for action, fields in OPERATOR_ACTIONS.items()),
         forbidden(Http("GET /api/erasures?limit=100")),
-        forbidden(Http("POST /api/erasures", padded({"reason": "r", "stream": "started-1"}))),
+        forbidden(Http("POST /api/erasures", padded({"reason": "r", "streams": ["started-1"]}))),
         forbidden(Http(f"GET /api/erasures/{{id={ABSENT_ID}}}")),
         forbidden(Http(f"POST /api/erasures/{{id={ABSENT_ID}}}/retry", padded({}))),
         forbidden(Http("GET /api/holds")),

@@ -206,14 +206,12 @@ fn of_erasures() -> Vec<(&'static str, Vec<u8>)> {
             subject,
             reason: "ticket 12".to_owned(),
             rebuild: true,
+            emitted: true,
         })
     };
     let changes = [
-        start(Subject::Events(positions.clone())),
-        start(Subject::Stream {
-            stream: name(),
-            tombstone: true,
-        }),
+        start(Subject::events(positions.clone())),
+        start(Subject::stream(name(), true)),
         erasure::Change::Redact {
             erasure: uuid(7),
             positions,

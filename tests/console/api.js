@@ -279,9 +279,13 @@ module.exports = (shop) => {
     for (const [target, options, status] of [
       ["/api/erasures", { json: { ...json, events: ["person-2@2"] } }, 409],
       ["/api/erasures", { json: { reason: "r", events: ["person-2@9"] } }, 404],
-      ["/api/erasures", { json: { reason: "r", stream: "person-2", dry_run: true } }, 400],
-      ["/api/erasures?dryRun=true", { json: { reason: "r", stream: "person-2" } }, 400],
-      ["/api/erasures", { json: { reason: "r", stream: "person-2" }, headers: { "content-type": "text/plain" } }, 415],
+      ["/api/erasures", { json: { reason: "r", streams: ["person-2"], dry_run: true } }, 400],
+      ["/api/erasures?dryRun=true", { json: { reason: "r", streams: ["person-2"] } }, 400],
+      [
+        "/api/erasures",
+        { json: { reason: "r", streams: ["person-2"] }, headers: { "content-type": "text/plain" } },
+        415,
+      ],
       [`/api/erasures/${randomUUID()}`, {}, 404],
       [`${path}/retry`, { json: {} }, 202],
     ])
@@ -301,7 +305,7 @@ module.exports = (shop) => {
 
     const limit = () => append("$$invoice-1", { type: "$metadata", data: { $maxCount: 1 } });
     const erase = (json) => call("/api/erasures", { json: { reason: "r", ...json } });
-    assert.deepEqual(rejection(await erase({ stream: "invoice-1" })), [409, "ANN-2016"]);
+    assert.deepEqual(rejection(await erase({ streams: ["invoice-1"] })), [409, "ANN-2016"]);
     assert.deepEqual(rejection(await limit()), [409, "ANN-2016"]);
     assert.equal((await call(path, { method: "DELETE" })).status, 200);
     assert.equal((await call(path)).status, 404);

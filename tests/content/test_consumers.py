@@ -20,7 +20,7 @@ COPYING = f"""
 options({{ onError: "skip", columns: {{ a: ["text", "/data/a"] }}, indexes: [["a"]] }});
 fromCategory("{corpus.CATEGORY}").foreachStream().when({{
   $any(state, event) {{
-    if (/^{{"[$](?!correlationId|causedBy|derivedFrom)/.test(event.metadataRaw)) return state;
+    if (/^{{"[$](?!correlationId|causedBy)/.test(event.metadataRaw)) return state;
     const metadata = event.metadata ?? {{}};
     emit("copy-1", "Copied", {{ of: event.eventId, data: event.data }}, metadata);
     linkTo("copy-links", event);

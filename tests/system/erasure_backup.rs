@@ -262,7 +262,7 @@ fn listed_backups(report: &Value) -> Vec<String> {
 fn a_restore_from_before_a_redaction_never_has_the_marker() {
     let site = Site::with_copies();
     let (old, _) = site.back_up(&[]);
-    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let id = site.erase(&["event", "redact", "user-1@0", "--emitted"]);
     let (new, _) = site.back_up(&[]);
 
     // The older backup has the marker in its records and in its states, and the newer one has none.
@@ -317,7 +317,7 @@ fn a_restore_from_before_a_redaction_never_has_the_marker() {
 fn a_chain_of_backups_applies_its_own_erasures_at_every_position() {
     let site = Site::with_copies();
     let (_, before) = site.back_up(&[]);
-    let id = site.erase(&["stream", "erase", "user-1"]);
+    let id = site.erase(&["stream", "erase", "user-1", "--emitted"]);
     let finished = read(&site.node, &format!("$erasure-{id}"))
         .pop()
         .expect("its progress");
@@ -336,8 +336,8 @@ fn a_chain_of_backups_applies_its_own_erasures_at_every_position() {
 
     let earlier = site.restore("earlier", &["--to-position", &before.to_string()]);
     assert_eq!(
-        earlier.report()["applied"]["erasures"][0]["deletedStream"],
-        "user-1"
+        earlier.report()["applied"]["erasures"][0]["deletedStreams"],
+        json!(["user-1"])
     );
     let node = earlier.start_without_marker();
     node.run(&["stream", "read", "user-1"]).exits(3);
@@ -345,10 +345,51 @@ fn a_chain_of_backups_applies_its_own_erasures_at_every_position() {
 }
 
 #[test]
+fn a_restore_erases_all_streams_of_an_erasure_and_keeps_the_emitted_events_that_it_kept() {
+    let site = Site::with_copies();
+    site.register("user-3", "cy@example.com");
+    site.register("user-4", "di@example.com");
+    eventually("all are emitted", || {
+        (read(&site.node, "mails").len() == 4).then_some(())
+    });
+    let (old, _) = site.back_up(&[]);
+    let id = site.erase(&["stream", "erase", "user-1", "user-3", "--event", "user-4@0"]);
+    let (kept, _) = site.back_up(&[]);
+    site.node
+        .run(&["erasure", "retry", &id, "--emitted", "--yes"])
+        .exits(0);
+    wait_for_erasure(&site.node, &id);
+    let (redacted, _) = site.back_up(&[]);
+
+    let flags = [
+        "--backup",
+        &old,
+        "--erasures-from",
+        &kept,
+        "--ignore-later-erasures",
+    ];
+    let restore = site.restore("kept", &flags);
+    let deleted = &restore.report()["applied"]["erasures"][0]["deletedStreams"];
+    assert_eq!(*deleted, json!(["user-1", "user-3"]));
+    let node = restore.start();
+    assert_eq!(wait_for_erasure(&node, &id)["emitted"], false);
+    assert!(read(&node, "user-4").is_empty());
+    assert_eq!(read(&node, "mails").len(), 4);
+
+    let restore = site.restore(
+        "redacted",
+        &["--backup", &old, "--erasures-from", &redacted],
+    );
+    let node = restore.start_without_marker();
+    assert_eq!(wait_for_erasure(&node, &id)["emitted"], true);
+    assert_eq!(read(&node, "mails").len(), 1);
+}
+
+#[test]
 fn an_unfinished_job_in_the_newer_backup_is_rejected_if_copies_may_remain() {
     let site = Site::with_copies();
     let (old, _) = site.back_up(&[]);
-    let id = site.erase(&["stream", "erase", "user-1"]);
+    let id = site.erase(&["stream", "erase", "user-1", "--emitted"]);
     site.back_up(&["--incremental"]);
 
     // A restore to the request, which the link in `$erasures` ends, has the job at its start.
@@ -666,7 +707,7 @@ fn an_event_that_was_emitted_for_a_link_is_redacted() {
         mails.out.contains(MARKER).then_some(())
     });
 
-    site.erase(&["stream", "erase", "user-1"]);
+    site.erase(&["stream", "erase", "user-1", "--emitted"]);
     let log = site.node.run(&["all", "read", "-o", "json"]).exits(0);
     assert!(!log.out.contains(MARKER), "{log:?}");
 }

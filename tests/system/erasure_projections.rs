@@ -5,7 +5,7 @@ mod outputs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use annals_client::erasures::{CopyStatus, Report, Request, State, Subject};
+use annals_client::erasures::{CopyStatus, Report, Request, Retry, State, Subject};
 use annals_client::{Client, Expected, Lifetime, NewEvent, Projections};
 use serde_json::{Value, json};
 
@@ -155,9 +155,11 @@ impl Fixture {
         read.exits(0).out.contains(SECRET)
     }
 
+    /// Erases events with those that were emitted for them, and waits for the job.
     async fn erase(&self, subject: Subject, rebuild: bool) -> Report {
         let mut request = Request::new(subject, "a test");
         request.rebuild = rebuild;
+        request.emitted = true;
         let started = self.admin.erasures().start(&request).await;
         self.finished(started.expect("started")).await
     }
@@ -167,7 +169,11 @@ impl Fixture {
     }
 
     async fn retry(&self, report: &Report, rebuild: bool) -> Report {
-        let retried = self.admin.erasures().retry(report.id, rebuild).await;
+        let retry = Retry {
+            rebuild,
+            ..Retry::default()
+        };
+        let retried = self.admin.erasures().retry(report.id, retry).await;
         self.finished(retried.expect("retried")).await
     }
 

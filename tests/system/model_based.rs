@@ -243,6 +243,7 @@ mod regressions {
                 stream: CART,
                 back: 1,
                 rebuild: false,
+                emitted: false,
             },
             ExportImport,
             Retry { back: 0 },
@@ -303,6 +304,7 @@ mod regressions {
             stream: CART,
             back,
             rebuild,
+            emitted: true,
         };
         operations.extend([
             FOUR_EVENTS,
@@ -338,6 +340,7 @@ mod regressions {
                 stream: CART,
                 back: 0,
                 rebuild: false,
+                emitted: false,
             },
             Snapshot {
                 stream: CART,
@@ -357,6 +360,7 @@ mod regressions {
             stream: CART,
             tombstone: false,
             rebuild: false,
+            emitted: false,
         };
         assert_agrees(&[
             FOUR_EVENTS,
@@ -379,6 +383,7 @@ mod regressions {
             stream: CART,
             tombstone: false,
             rebuild: false,
+            emitted: false,
         };
         assert_agrees(&[
             CreateProjection(Projection::Carts),

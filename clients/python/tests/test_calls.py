@@ -194,7 +194,7 @@ def test_the_asynchronous_client_has_all_operations(annals_server: TemporaryServ
             await annals.execute_by_query(decider, 3)
             assert await annals.load_by_query(decider, decider.query(0)) == Account(3)
             assert (await annals.load(account, name)).state == Account(3)
-            erasure = await annals.erase_stream(f"{name}-1", reason="test")
+            erasure = await annals.erase(f"{name}-1", reason="test")
             assert (await annals.erasure(erasure.id)).position == erasure.position
 
     asyncio.run(use_each())

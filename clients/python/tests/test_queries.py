@@ -99,7 +99,7 @@ def test_a_stream_that_has_lost_events_takes_new_commands_but_no_duplicates(
         case "redaction":
             redact(annals_server, name, 0)
         case "erasure":
-            annals.erase_stream(name, reason="test")
+            annals.erase(name, reason="test")
         case "truncation":
             annals.official.set_stream_metadata(name, metadata={"$tb": 1})
         case "max count":

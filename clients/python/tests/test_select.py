@@ -93,8 +93,8 @@ def test_a_stopped_projection_is_read_only_on_request(annals: Annals, name: str)
 def test_states_that_lack_events_are_read_only_on_request(annals: Annals, name: str) -> None:
     append_states(annals, name)
     erasure_id = uuid4()
-    erasure = annals.erase_stream(f"{name}-bob", reason="test", erasure_id=erasure_id)
-    assert annals.erase_stream(f"{name}-bob", reason="test", erasure_id=erasure_id).position == erasure.position
+    erasure = annals.erase(f"{name}-bob", reason="test", erasure_id=erasure_id)
+    assert annals.erase(f"{name}-bob", reason="test", erasure_id=erasure_id).position == erasure.position
     assert "events" in [copy.kind for copy in annals.erasure(erasure_id).cluster_copies]
 
     annals.official.create_projection(name=name, query=SCRIPT % name)

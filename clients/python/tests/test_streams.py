@@ -117,7 +117,7 @@ def test_a_history_with_missing_events_is_used_only_on_request(
         case "deletion":
             annals.official.delete_stream(stream, current_version=StreamState.ANY)
         case "erasure":
-            annals.erase_stream(stream, reason="test")
+            annals.erase(stream, reason="test")
         case "gap":
             redact(annals_server, stream, 1)
         case "last event":

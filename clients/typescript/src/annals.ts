@@ -110,9 +110,9 @@ export class Annals {
     return count;
   }
 
-  /** Deletes a stream, and starts to remove every copy of its events. This needs an administrator, and is permanent. */
-  erase(stream: string, options: EraseOptions): Promise<Erasure> {
-    return erase(this.#connection, stream, options);
+  /** Deletes streams, and starts to remove the copies of their events. It needs an administrator, and is permanent. */
+  erase(streams: string | readonly string[], options: EraseOptions): Promise<Erasure> {
+    return erase(this.#connection, typeof streams === "string" ? [streams] : [...streams], options);
   }
 
   /** Returns the current report of an erasure. */

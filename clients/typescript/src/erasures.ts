@@ -6,16 +6,20 @@ import type { Connection } from "./connection.js";
 import { type Erasure as WireErasure, ErasureCopy_State, Erasures } from "./generated/annals/v1/erasure_pb.js";
 import { uuidOf } from "./ids.js";
 
-/** The details of a request to erase a stream. */
+/** The details of a request to erase streams and events. */
 export interface EraseOptions {
   /** For example, the number of a ticket. It is kept permanently, so it must not contain personal data. */
   reason: string;
   /** An idempotency key. A request with an id that was used before has no further effect. */
   id?: string | undefined;
-  /** Closes the stream permanently. */
+  /** Closes the streams permanently. */
   tombstone?: boolean | undefined;
   /** Rebuilds the projections whose states cannot be corrected one partition at a time. */
   rebuild?: boolean | undefined;
+  /** Also redacts the events that projections have emitted for the erased ones. Otherwise the report lists them. */
+  emitted?: boolean | undefined;
+  /** The positions of single events in other streams, which are erased too. */
+  positions?: readonly bigint[] | undefined;
 }
 
 /** The report of an erasure. It does not cover connectors, which `annals erasure status` adds. */
@@ -30,10 +34,11 @@ export interface Erasure {
   copies: { kind: string; name: string; state: "done" | "pending" | "manual"; detail: string }[];
 }
 
-/** Deletes a stream, and starts the job that removes every copy of its events. */
-export async function erase(connection: Connection, stream: string, options: EraseOptions): Promise<Erasure> {
-  const { id = randomUUID(), reason, tombstone, rebuild } = options;
-  const request = { id: uuidOf(id), stream, reason, tombstone, rebuild };
+/** Deletes streams, and starts the job that removes the copies of their events. */
+export async function erase(connection: Connection, streams: string[], options: EraseOptions): Promise<Erasure> {
+  const { id = randomUUID(), reason, tombstone, rebuild, emitted, positions = [] } = options;
+  const events = positions.map((position) => ({ position }));
+  const request = { id: uuidOf(id), streams, events, reason, tombstone, rebuild, emitted };
   return fromWire(await connection.unary("write", Erasures.method.start, request));
 }
 

@@ -142,7 +142,7 @@ enum Command {
     Scavenge(scavenge::Arguments),
     /// List, retry and cancel suspended erasures, scavenges, projections and groups.
     Work(work::Arguments),
-    /// Follow the removal of erased events from every copy.
+    /// Follow the removal of the copies of erased events.
     Erasure(erasure::Arguments),
     /// Manage legal holds, which preserve events against retention and erasure.
     Hold(hold::Arguments),

@@ -153,6 +153,6 @@ pub struct AppliedErasure {
     pub id: Uuid,
     /// The number of events that the restore has redacted for it, including derived copies.
     pub events: u64,
-    /// The stream that the restore has deleted for it.
-    pub deleted_stream: Option<String>,
+    /// The streams that the restore has deleted for it.
+    pub deleted_streams: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! Erasure of events from every copy, and legal holds. Annals only, and for administrators only.
+//! Erasure of events and of their copies, and legal holds. Annals only, and for administrators only.
 //!
 //! An erasure removes its events from all reads at once. A job then follows their content into the
 //! derived copies, and the [`Report`] lists each copy as done, pending or manual.
@@ -37,7 +37,7 @@ use uuid::Uuid;
 
 pub use self::holds::{Hold, Holds, Scope};
 pub use self::report::{CONNECTOR_KIND, CopyStatus, ErasedEvent, Page, Preview, Report, State};
-pub use self::request::{EventReference, InvalidEventReference, Request, Subject};
+pub use self::request::{EventReference, InvalidEventReference, Request, Retry, Subject};
 use crate::client::Deadline;
 use crate::{Client, Error, Halt, connectors};
 
@@ -55,7 +55,7 @@ pub struct Erasures {
 }
 
 impl Client {
-    /// Erasure of events from every copy. Annals only.
+    /// Erasure of events and of their copies. Annals only.
     pub fn erasures(&self) -> Erasures {
         Erasures {
             client: self.linearizable(),
@@ -64,7 +64,8 @@ impl Client {
 }
 
 impl Erasures {
-    /// Reports what [`Erasures::start`] would do, and changes nothing.
+    /// Reports what [`Erasures::start`] would do, and changes nothing. The server searches for copies for up to
+    /// 10 seconds.
     ///
     /// # Errors
     /// The error that [`Erasures::start`] would return.
@@ -77,11 +78,12 @@ impl Erasures {
             .await?;
 
         // A preview lists only the first events of a long stream.
-        let connectors = if preview.event_count > preview.events.len() as u64 {
-            connectors::erasure::preview_stream(&self.client, &message.stream).await
-        } else {
-            connectors::erasure::preview(&self.client, &preview.events).await
-        };
+        let mut unlisted: &[String] = &[];
+        if preview.event_count > preview.events.len() as u64 {
+            unlisted = &message.streams;
+        }
+        let connectors =
+            connectors::erasure::preview(&self.client, &preview.events, unlisted).await;
         Ok(Preview::new(preview, connectors))
     }
 
@@ -141,15 +143,15 @@ impl Erasures {
         })
     }
 
-    /// Runs the job of an erasure again, for example after a hold was lifted. `rebuild` is as in
-    /// [`Request::rebuild`].
+    /// Runs the job of an erasure again, for example after a hold was lifted.
     ///
     /// # Errors
     /// As [`Erasures::status`].
-    pub async fn retry(&self, id: Uuid, rebuild: bool) -> Result<Report, Error> {
+    pub async fn retry(&self, id: Uuid, retry: Retry) -> Result<Report, Error> {
         let message = v1::RetryErasureRequest {
             id: id.to_string(),
-            rebuild,
+            rebuild: retry.rebuild,
+            emitted: retry.emitted,
         };
         let request = || self.client.request(message.clone(), Deadline::Long);
         let erasure = self

@@ -2,7 +2,7 @@
 //!
 //! To *redact* an event is to replace it with its stub, as a scavenge does. An *erasure* is one request
 //! of an administrator: it redacts the events that were named, and a job then follows their content
-//! into every derived copy (the crate `annals-erasure`).
+//! into the copies that Annals has made (the crate `annals-erasure`).
 //!
 //! # Invariants
 //! - A redaction is an event: [`Redacted`] in `$redactions`. The store makes the stubs when it adds that
@@ -24,7 +24,7 @@ use annals_system_streams::names;
 use uuid::Uuid;
 
 pub(crate) use self::change::decide_change;
-pub use self::change::{Change, Request, Started, Subject};
+pub use self::change::{Change, ErasedStream, Request, Started, Subject};
 pub use self::hold::{HOLDS_MAX, Hold, Holds, InvalidHold, Scope};
 pub use self::progress::{CopyKind, CopyState, CopyStatus, Progress};
 pub(crate) use self::protection::enforce;

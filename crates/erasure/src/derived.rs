@@ -17,6 +17,15 @@ use serde::Deserialize;
 /// The ends of the names of the system streams that hold dead letters.
 const DEAD_LETTER_SUFFIXES: [&str; 2] = ["-parked", "-failed"];
 
+/// What an erasure does with an event that was derived from an erased one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// It is a copy of this kind, and must be redacted.
+    Redact(CopyKind),
+    /// A projection has emitted it. It belongs to the application, and is only listed.
+    Keep,
+}
+
 /// The metadata of a consumer group's dead letter for a link.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -38,7 +47,7 @@ struct ErasedInStream {
 /// The links to erased events. A link has no content and is not redacted, but whoever resolves it receives
 /// the content under the link's position and stream.
 #[derive(Debug, Default)]
-pub(crate) struct Links {
+struct Links {
     positions: HashSet<u64>,
     /// The position of the first such link in each stream that has one.
     first_in_stream: HashMap<String, Position>,
@@ -52,25 +61,58 @@ impl Links {
     }
 }
 
+/// What one scan passes on to the next.
+#[derive(Debug, Default)]
+pub(crate) struct Carried {
+    /// The links to erased events. A projection may resolve one until it is fenced.
+    links: Links,
+    /// The positions of the emitted events that are kept, and of all that projections have written for those.
+    kept: HashSet<u64>,
+}
+
 /// The erased events whose derived events are sought.
 #[derive(Debug, Default)]
 pub(crate) struct Causes {
     positions: HashSet<u64>,
     streams: HashMap<String, ErasedInStream>,
-    /// The links to these events, and to those of earlier scans.
-    pub(crate) links: Links,
+    /// What this scan and the earlier ones have found.
+    pub(crate) carried: Carried,
 }
 
 impl Causes {
+    /// Decides on the next record of the log. A record that must be redacted becomes a cause. `redacts_emitted` is
+    /// true if the request allows redacting emitted events.
+    pub(crate) fn examine(&mut self, record: &Record, redacts_emitted: bool) -> Option<Verdict> {
+        self.add_if_link(record);
+        let position = record.position();
+        let kind = self.kind_of_copy(record);
+        if let Some(kind) = kind
+            && (redacts_emitted || kind != CopyKind::EmittedEvents)
+        {
+            self.add(&describe(record), position, None);
+            return Some(Verdict::Redact(kind));
+        }
+
+        // Nothing that follows from a kept event is redacted, but the emitted events among it are listed too.
+        let kept = &mut self.carried.kept;
+        let follows_kept = cause_of(record).is_some_and(|cause| kept.contains(&cause));
+        if (kind.is_none() && !follows_kept) || self.positions.contains(&position.get()) {
+            return None;
+        }
+        kept.insert(position.get());
+        is_emitted(&describe(record)).then_some(Verdict::Keep)
+    }
+
     /// Notes a record if it is a link to one of these events.
-    pub(crate) fn add_if_link(&mut self, record: &Record) {
+    fn add_if_link(&mut self, record: &Record) {
         let is_link = record.event_type_slice() == EventType::LINK.as_bytes();
         if !is_link || !self.is_erased(record.data_slice()) {
             return;
         }
         let position = record.position();
-        self.links.positions.insert(position.get());
+        self.carried.links.positions.insert(position.get());
         let first = self
+            .carried
             .links
             .first_in_stream
             .entry(record.stream().to_owned())
@@ -104,14 +146,14 @@ impl Causes {
     }
 
     /// Returns the kind of a record or stub that Annals has derived from these events.
-    pub(crate) fn kind_of_copy(&self, record: &Record) -> Option<CopyKind> {
+    fn kind_of_copy(&self, record: &Record) -> Option<CopyKind> {
         if record.stream_slice().starts_with(b"$")
             && let Some(kind) = self.copy_in_system_stream(record)
         {
             return Some(kind);
         }
         let cause = cause_of(record)?;
-        if !self.positions.contains(&cause) && !self.links.positions.contains(&cause) {
+        if !self.positions.contains(&cause) && !self.carried.links.positions.contains(&cause) {
             return None;
         }
         Some(kind_of(&describe(record)))
@@ -121,8 +163,8 @@ impl Causes {
         // A snapshot is a copy even as a stub, whose file may not be rewritten yet.
         if let Some(covered) = record.stream_name().snapshot_of() {
             let covered = covered.as_str();
-            let may_include =
-                self.may_include(covered, record) || self.links.may_be_resolved_in(covered, record);
+            let may_include = self.may_include(covered, record)
+                || self.carried.links.may_be_resolved_in(covered, record);
             let is_copy = may_include && record.revision() != Revision::TOMBSTONE;
             return is_copy.then_some(CopyKind::Snapshots);
         }

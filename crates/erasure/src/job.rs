@@ -6,21 +6,21 @@
 //! 1. has the projections correct their states, after which no runner writes anything further that it
 //!    derived from the batch;
 //! 2. scans the log for the events that were derived from the batch, and redacts them, which adds them
-//!    to the queue.
+//!    to the queue. Emitted events are only listed, unless the request allows redacting them.
 //!
 //! When the queue is empty, it requests a scrub. Every step can be repeated, so after a failure or a
 //! change of leader the job simply starts again at the head of its queue.
 
 mod findings;
-mod scan;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_background::{Kind, Task};
 use annals_core::erasure::{
-    self, Change, CopyKind, CopyState, CopyStatus, EVENTS_MAX, Progress, RedactedEvent,
+    self, Change, CopyKind, CopyState, CopyStatus, EVENTS_MAX, ErasedStream, Progress,
+    RedactedEvent,
 };
 use annals_core::{Position, Revision, StreamName};
 use annals_log::{Author, Component, Failure, blocking};
@@ -29,10 +29,10 @@ use annals_store::{Direction, Store};
 use uuid::Uuid;
 
 use self::findings::Findings;
-use self::scan::{Found, Scan, causes_of};
-use crate::derived::{self, Links};
+pub(crate) use self::findings::listed;
 use crate::journal::{self, COMMAND_TIMEOUT, Recorded};
 use crate::leader::work_of;
+use crate::search::{Purpose, Search, describe_at};
 use crate::{Erasures, scrub};
 
 const AUTHOR: Author<'static> = Author::Component(Component::Erasure);
@@ -63,15 +63,17 @@ pub(crate) async fn run(erasures: &Arc<Erasures>, id: Uuid) -> Result<(), Failur
         erasures,
         task: Task::new(erasures.log.background(), Kind::Scavenge, ""),
         findings: Findings::new(&recorded.request),
+        search: Search::new(erasures, Purpose::Job, recorded.progress.emitted),
         recorded,
         recorded_at: started,
         redacted: HashSet::new(),
-        scanned_through: HashMap::new(),
-        links: Links::default(),
     };
     job.load_earlier_redactions().await?;
     job.record("starting").await?;
-    job.redact_stream().await?;
+    let streams = job.recorded.request.streams.clone();
+    for (index, stream) in streams.iter().enumerate() {
+        job.redact_stream(index, stream).await?;
+    }
     job.follow_queue().await?;
     job.finish().await?;
     tracing::info!(
@@ -90,10 +92,7 @@ struct Job<'a> {
     findings: Findings,
     /// The positions of the derived events that this erasure has redacted.
     redacted: HashSet<u64>,
-    /// For derived events: the position up to which a scan has already looked for their own effects.
-    scanned_through: HashMap<u64, Position>,
-    /// The links that earlier scans have found. A projection may resolve one until it is fenced.
-    links: Links,
+    search: Search,
 }
 
 impl Job<'_> {
@@ -140,16 +139,13 @@ impl Job<'_> {
         }
     }
 
-    /// Redacts the events of the stream that the request names, in the order of their revisions.
-    async fn redact_stream(&mut self) -> Result<(), Failure> {
-        let request = &self.recorded.request;
-        let (Some(name), Some(last)) = (&request.stream, request.last_revision) else {
-            return Ok(());
-        };
-        let stream = StreamName::new(name.as_str())?;
+    /// Redacts the events of a stream in the order of their revisions. `index` is its place in the request.
+    async fn redact_stream(&mut self, index: usize, erased: &ErasedStream) -> Result<(), Failure> {
+        let stream = StreamName::new(erased.name.as_str())?;
+        let last = erased.last_revision;
 
-        while self.findings.next_revision() <= last {
-            let from = self.findings.next_revision();
+        while self.findings.next_revision(index) <= last {
+            let from = self.findings.next_revision(index);
             let until = (from + EVENTS_MAX as u64).min(last + 1);
             let permit = self.task.admit().await;
             let stream = stream.clone();
@@ -167,11 +163,13 @@ impl Job<'_> {
             self.redact(events.collect()).await?;
 
             // A hold that was placed after the request covers the rest of the stream too.
-            if self.findings.next_revision() < until {
+            if self.findings.next_revision(index) < until {
                 return Ok(());
             }
-            self.record_if_due(|| format!("redacted {until} of {} events", last + 1))
-                .await?;
+            self.record_if_due(|| {
+                format!("redacted {until} of the {} events of a stream", last + 1)
+            })
+            .await?;
         }
         Ok(())
     }
@@ -193,8 +191,8 @@ impl Job<'_> {
             batch.dedup();
 
             let stale_results = self.correct_projections(&batch).await?;
-            batch.extend(stale_results);
-            self.scan_for_copies(batch).await?;
+            self.search.start(batch, stale_results).await?;
+            self.redact_copies().await?;
         }
         self.findings.note_endless_chain();
         Ok(())
@@ -234,74 +232,21 @@ impl Job<'_> {
         Ok(stale)
     }
 
-    /// Scans the log for the events that were derived from these, and redacts them.
-    async fn scan_for_copies(&mut self, events: Vec<RedactedEvent>) -> Result<(), Failure> {
-        let end = self.erasures.log.store().tail();
-        let mut scan = self.start_scan(events, end).await?;
-
-        while scan.through < end {
-            let permit = self.task.admit().await;
-            let step = move |store: &Store| {
-                let found = scan.next_page(store, permit)?;
-                Ok((scan, found))
-            };
-            let found;
-            (scan, found) = self.read(step).await?;
-
-            self.handle_found(found).await?;
-            let through = scan.through;
+    /// Redacts the copies that the current scan finds, and notes the events that stay for the report.
+    async fn redact_copies(&mut self) -> Result<(), Failure> {
+        while let Some(page) = self.search.next_page().await? {
+            for event in &page.kept {
+                self.findings.note_kept(event.position);
+            }
+            for chunk in page.copies.chunks(EVENTS_MAX) {
+                self.redact(chunk.to_vec()).await?;
+            }
+            let through = page.through;
+            let end = page.end;
             self.record_if_due(|| format!("searched the log up to position {through} of {end}"))
                 .await?;
         }
-
-        self.finish_scan(scan);
         Ok(())
-    }
-
-    /// Prepares a scan that starts at the earliest position that was not yet searched for one of these events.
-    async fn start_scan(
-        &mut self,
-        events: Vec<RedactedEvent>,
-        end: Position,
-    ) -> Result<Scan, Failure> {
-        let followed: Vec<u64> = events.iter().map(|event| event.position).collect();
-        let (mut causes, write_starts) = self.read(move |store| causes_of(store, &events)).await?;
-        causes.links = std::mem::take(&mut self.links);
-
-        let mut through = end;
-        for (position, before_write) in followed.iter().zip(write_starts) {
-            let searched = self.scanned_through.get(position).copied();
-            through = through.min(searched.unwrap_or(before_write));
-        }
-        Ok(Scan {
-            causes,
-            followed,
-            through,
-        })
-    }
-
-    /// Redacts the copies that a scan has found.
-    async fn handle_found(&mut self, found: Vec<Found>) -> Result<(), Failure> {
-        let mut copies = Vec::new();
-        for Found { event, kind } in found {
-            copies.push((event, kind));
-        }
-        for chunk in copies.chunks(EVENTS_MAX) {
-            self.redact(chunk.to_vec()).await?;
-        }
-        Ok(())
-    }
-
-    /// Keeps what later scans need from one that has reached its end.
-    fn finish_scan(&mut self, scan: Scan) {
-        self.links = scan.causes.links;
-
-        // The derived events return through the queue. Their next scan need not repeat this range.
-        for position in scan.followed {
-            if self.redacted.contains(&position) {
-                self.scanned_through.insert(position, scan.through);
-            }
-        }
     }
 
     /// Redacts up to [`EVENTS_MAX`] events. Those that a hold or a rule protects are noted for the report.
@@ -415,7 +360,8 @@ impl Job<'_> {
     }
 }
 
-/// True if the row is about content that the cluster still has, and that new backups therefore include.
+/// True if the row is about content that the cluster still has, and that new backups therefore include. Emitted
+/// events do not count, because they may be meant to stay. Redacting them later moves `clean_after`.
 fn reaches_later_backups(copy: &CopyStatus) -> bool {
     let is_content = matches!(
         copy.kind,
@@ -425,19 +371,4 @@ fn reaches_later_backups(copy: &CopyStatus) -> bool {
             | CopyKind::ResultStreams
     );
     is_content && copy.state == CopyState::Manual
-}
-
-/// Describes the events at existing positions, each with its kind if a projection wrote it.
-fn describe_at(
-    store: &Store,
-    positions: &[Position],
-) -> Result<Vec<(RedactedEvent, CopyKind)>, Failure> {
-    let mut events = Vec::with_capacity(positions.len());
-    for &position in positions {
-        let record = store.stored_record(position)?.ok_or(Failure::NotReady)?;
-        let event = derived::describe(&record);
-        let kind = derived::kind_of(&event);
-        events.push((event, kind));
-    }
-    Ok(events)
 }

@@ -52,6 +52,7 @@ pub(crate) fn erasure(store: &Store, id: Uuid) -> Result<Option<Recorded>, Failu
         Some(latest) if revision > Revision::FIRST => parse(&latest)?,
         Some(_) | None => Progress {
             rebuild: request.rebuild,
+            emitted: request.emitted,
             ..Progress::default()
         },
     };

@@ -1,11 +1,11 @@
-//! Erasure jobs: following redacted events into every copy, and reporting what is left.
+//! Erasure jobs: following redacted events into the copies that Annals has made, and reporting what is left.
 //!
 //! The rules are in [`annals_core::erasure`]. This crate has the work that continues after a request:
 //!
 //! | module | runs on | task |
 //! |---|---|---|
 //! | `leader`, `job` | the leader | redacts derived events, and has projections correct their states |
-//! | `derived` | the leader | recognizes the events that were derived from erased ones |
+//! | `search`, `derived` | the leader; for a preview, any node | finds the events that were derived from erased ones |
 //! | `scrub` | every node | removes the replaced bytes from the node's files, and reports that |
 //! | `resent` | every node | requests another scrub when a client sends erased content again |
 //! | `report`, `former_nodes`, `preview` | any node | answers what is left, and what an erasure would do |
@@ -27,6 +27,7 @@ mod report;
 mod resent;
 mod running_backups;
 mod scrub;
+mod search;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

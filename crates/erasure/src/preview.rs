@@ -1,29 +1,72 @@
 //! What an erasure would do, without doing it.
+//!
+//! A preview takes the steps of the job, with a list in memory in place of its queue. A caller waits for it, so it
+//! stops at its limits, and then has a pending row.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::time::{Duration, Instant};
 
 use annals_core::erasure::{
-    self, CopyState, CopyStatus, EVENTS_MAX, Progress, RedactedEvent, Rejection, Request, Subject,
+    self, CopyKind, CopyState, CopyStatus, EVENTS_MAX, Holds, Progress, RedactedEvent, Rejection,
+    Request, Subject,
 };
-use annals_core::{Position, Revision};
+use annals_core::projection::Registry;
+use annals_core::{Position, Revision, StreamName};
 use annals_log::{Failure, blocking, check_erasure_request};
 use annals_raft::Status;
 use annals_store::{Direction, Record, Store};
 
 use crate::former_nodes::Departures;
+use crate::job::listed;
+use crate::search::{Purpose, Search, describe_at};
 use crate::{Erasures, derived, report};
 
-/// The maximum number of a stream's events from which the affected projections are determined.
+/// The number of the events of streams whose copies a preview seeks.
 const EXAMINED_MAX: u64 = 10_000;
+
+/// The number of derived events after which a preview stops.
+const FOUND_MAX: usize = 100_000;
+
+/// The time after which a preview stops.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The number of rows that name a stream. The events of further streams share rows without a name.
+const NAMED_ROWS_MAX: usize = 1_000;
 
 /// The effects that an erasure would have now.
 #[derive(Clone, Debug)]
 pub struct Preview {
     /// The number of events that the request names.
     pub event_count: u64,
-    /// The first [`EVENTS_MAX`] of them, each with the correlation id that its stub would keep.
+    /// The first [`EVENTS_MAX`] of them, each with the correlation id that its stub would keep. The single events
+    /// come first, so all of those are included.
     pub events: Vec<(RedactedEvent, Option<String>)>,
-    /// The projections that may have read the events and the former nodes and backups that may contain them,
-    /// with the state in which the report would end.
+    /// The projections that may have read the events, the streams with derived events, and the former nodes and
+    /// backups that may contain them, with the state in which the report would end. A pending row means that the
+    /// search was not completed.
     pub copies: Vec<CopyStatus>,
+}
+
+/// What would become of a derived event.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Fate {
+    Redacted,
+    Kept,
+    /// A hold or a rule protects it.
+    Blocked,
+}
+
+/// What the search of a preview has found.
+#[derive(Default)]
+struct Forecast {
+    /// The positions of the events that the request names, and of those in `events`.
+    seen: HashSet<u64>,
+    /// The positions of the derived events, by their kind, fate and stream.
+    events: BTreeMap<(CopyKind, Fate, String), BTreeSet<u64>>,
+    /// The rows about projections, by kind and name.
+    projections: BTreeMap<(CopyKind, String), CopyStatus>,
+    /// The events that would be redacted, and whose own copies were not sought yet.
+    queue: Vec<RedactedEvent>,
 }
 
 impl Erasures {
@@ -33,24 +76,168 @@ impl Erasures {
     /// The failure with which the request would be rejected.
     pub async fn preview(&self, request: Request) -> Result<Preview, Failure> {
         let store = self.log.store().clone();
-        let rebuild = request.rebuild;
         let status = self.log.status();
-        let (mut preview, examined) = blocking(move || examine(&store, &status, &request)).await?;
-        let projections =
-            annals_projections::erasure::preview(&self.projections, &examined, rebuild).await?;
-        preview.copies.splice(..0, projections);
+        let checked = request.clone();
+        let (mut preview, examined) = blocking(move || examine(&store, &status, &checked)).await?;
+
+        let has_all_events = examined.len() as u64 == preview.event_count;
+        let mut forecast = Forecast {
+            seen: examined.iter().map(|event| event.position).collect(),
+            queue: examined,
+            ..Forecast::default()
+        };
+        let has_ended = self.follow(&request, &mut forecast).await?;
+
+        let mut copies = forecast.into_rows();
+        if !has_all_events || !has_ended {
+            let detail = "This preview is incomplete, because its search has reached a limit. The erasure searches \
+                          the whole log, and may find further copies.";
+            copies.insert(
+                0,
+                CopyStatus::new(CopyKind::Events, "", CopyState::Pending, detail),
+            );
+        }
+        preview.copies.splice(..0, copies);
         Ok(preview)
+    }
+
+    /// Seeks the copies of the queued events, as the job does. Returns false if it has stopped at a limit.
+    async fn follow(&self, request: &Request, forecast: &mut Forecast) -> Result<bool, Failure> {
+        let deadline = Instant::now() + SEARCH_TIME_MAX;
+        let store = self.log.store().clone();
+        let holds = blocking(move || store.holds()).await?;
+        let registry = self.log.store().projections();
+        let mut search = Search::new(self, Purpose::Preview, request.emitted);
+
+        while !forecast.queue.is_empty() {
+            if Instant::now() >= deadline {
+                return Ok(false);
+            }
+            let mut batch = std::mem::take(&mut forecast.queue);
+            batch.sort_by_key(|event| event.position);
+
+            // Find the states that would be corrected, and their stale results.
+            let expected = annals_projections::erasure::preview(
+                &self.projections,
+                &batch,
+                request.rebuild,
+                deadline,
+            );
+            let expected = expected.await?;
+            forecast.add_projections(expected.copies);
+            let mut positions = expected.redact;
+            positions.truncate(FOUND_MAX);
+            let store = self.log.store().clone();
+            let stale = blocking(move || describe_at(&store, &positions)).await?;
+            let stale_results = stale.iter().map(|(event, _)| event.clone()).collect();
+            forecast.add_copies(stale, &holds, &registry)?;
+
+            // Scan the log for what was derived from both.
+            search.start(batch, stale_results).await?;
+            loop {
+                if forecast.seen.len() >= FOUND_MAX {
+                    return Ok(false);
+                }
+                let next_page = tokio::time::timeout_at(deadline.into(), search.next_page());
+                let Ok(page) = next_page.await else {
+                    return Ok(false);
+                };
+                let Some(page) = page? else {
+                    break;
+                };
+                forecast.add_copies(page.copies, &holds, &registry)?;
+                for event in &page.kept {
+                    forecast.add(event, CopyKind::EmittedEvents, Fate::Kept);
+                }
+            }
+        }
+        Ok(true)
     }
 }
 
-/// Returns a preview without its projections, and the events from which to determine those.
+impl Forecast {
+    /// Adds rows about projections. Only a row that is done is replaced by a later one.
+    fn add_projections(&mut self, rows: Vec<CopyStatus>) {
+        for row in rows {
+            let key = (row.kind, row.name.clone());
+            let earlier = self.projections.get(&key);
+            if earlier.is_none_or(|earlier| earlier.state == CopyState::Done) {
+                self.projections.insert(key, row);
+            }
+        }
+    }
+
+    /// Adds events that the job would try to redact, and queues those that nothing protects.
+    fn add_copies(
+        &mut self,
+        copies: Vec<(RedactedEvent, CopyKind)>,
+        holds: &Holds,
+        registry: &Registry,
+    ) -> Result<(), Failure> {
+        for (event, kind) in copies {
+            let position = Position::new(event.position);
+            let stream = StreamName::new(event.stream.as_str())?;
+            let revision = Revision::saturating(event.revision);
+            if erasure::obstacle(position, &stream, revision, holds, registry).is_some() {
+                self.add(&event, kind, Fate::Blocked);
+            } else if self.add(&event, kind, Fate::Redacted) {
+                self.queue.push(event);
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a derived event. Returns false if it was seen before.
+    fn add(&mut self, event: &RedactedEvent, kind: CopyKind, fate: Fate) -> bool {
+        if !self.seen.insert(event.position) {
+            return false;
+        }
+        let mut key = (kind, fate, event.stream.clone());
+        if self.events.len() >= NAMED_ROWS_MAX && !self.events.contains_key(&key) {
+            key.2.clear();
+        }
+        self.events.entry(key).or_default().insert(event.position);
+        true
+    }
+
+    fn into_rows(self) -> Vec<CopyStatus> {
+        let mut rows: Vec<CopyStatus> = self.projections.into_values().collect();
+        for ((kind, fate, stream), positions) in self.events {
+            let (state, outcome) = match fate {
+                Fate::Redacted => (CopyState::Done, "will be redacted"),
+                Fate::Kept => (
+                    CopyState::Manual,
+                    "will be kept, unless you add `--emitted`",
+                ),
+                Fate::Blocked => (
+                    CopyState::Manual,
+                    "will be kept because of a legal hold or a rule",
+                ),
+            };
+            let count = match positions.len() {
+                1 => "1 event".to_owned(),
+                count => format!("{count} events"),
+            };
+            let place = if stream.is_empty() {
+                "further streams"
+            } else {
+                "this stream"
+            };
+            let detail = format!("{count} of {place} {outcome}: {}.", listed(&positions));
+            rows.push(CopyStatus::new(kind, stream, state, detail));
+        }
+        rows
+    }
+}
+
+/// Returns a preview without the rows that need a search, and the events for which to search. Blocking.
 fn examine(
     store: &Store,
     status: &Status,
     request: &Request,
 ) -> Result<(Preview, Vec<RedactedEvent>), Failure> {
     check_erasure_request(store, request)?;
-    let (event_count, positions) = positions_of(store, &request.subject)?;
+    let (mut event_count, positions) = positions_of(store, &request.subject)?;
 
     let holds = store.holds()?;
     let projections = store.projections();
@@ -66,6 +253,9 @@ fn examine(
         if let Some(rejection) = obstacle {
             return Err(rejection.into());
         }
+        if !request.subject.streams.contains(&stream) {
+            event_count += 1;
+        }
 
         let event = derived::describe(&record);
         if events.len() < EVENTS_MAX {
@@ -75,7 +265,11 @@ fn examine(
     }
 
     // Only the disks and backups that an operator would have to delete are affected.
-    let first_erased = examined.first().map_or(0, |event| event.position);
+    let first_erased = examined
+        .iter()
+        .map(|event| event.position)
+        .min()
+        .unwrap_or(0);
     let departures = Departures::read(store, status)?;
     let not_started = Progress::default();
     let backups = report::backup_rows(store, &departures, request.id, first_erased, &not_started)?;
@@ -91,24 +285,29 @@ fn examine(
     Ok((preview, examined))
 }
 
-/// Returns the number of events that a subject has, and the ascending positions of the first ones.
+/// Returns the number of events in the streams of a subject, and distinct positions: those of its single events,
+/// and those of the first events of each stream.
 fn positions_of(store: &Store, subject: &Subject) -> Result<(u64, Vec<Position>), Failure> {
-    match subject {
-        Subject::Events(positions) => {
-            let mut positions = positions.clone();
-            positions.sort_unstable();
-            positions.dedup();
-            Ok((positions.len() as u64, positions))
+    let mut positions = subject.events.clone();
+    positions.sort_unstable();
+
+    let mut count = 0;
+    for (index, stream) in subject.streams.iter().enumerate() {
+        if subject.streams[..index].contains(stream) {
+            continue;
         }
-        Subject::Stream { stream, .. } => {
-            let length = Revision::after(store.head(stream)?.last).get();
-            if length == 0 {
-                let stream = stream.to_string();
-                return Err(Rejection::NoStream { stream }.into());
-            }
-            let revisions = 0..length.min(EXAMINED_MAX);
-            let positions = store.stream_positions(stream, revisions, Direction::Forward)?;
-            Ok((length, positions))
+        let length = Revision::after(store.head(stream)?.last).get();
+        if length == 0 {
+            let stream = stream.to_string();
+            return Err(Rejection::NoStream { stream }.into());
         }
+        // One event of each stream is needed to find a hold on it.
+        let wanted = EXAMINED_MAX.saturating_sub(count).clamp(1, length);
+        positions.extend(store.stream_positions(stream, 0..wanted, Direction::Forward)?);
+        count += length;
     }
+
+    let mut seen = HashSet::new();
+    positions.retain(|position| seen.insert(position.get()));
+    Ok((count, positions))
 }

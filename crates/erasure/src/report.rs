@@ -42,6 +42,8 @@ pub struct Report {
     pub position: Position,
     /// True if the request or a retry allows rebuilding projections.
     pub rebuild: bool,
+    /// True if the request or a retry allows redacting emitted events.
+    pub emitted: bool,
     /// The state of each copy, except for the targets of connectors.
     pub copies: Vec<CopyStatus>,
     /// False while the job may still redact further events.
@@ -129,11 +131,13 @@ impl Erasures {
         caller: &Caller,
         id: Uuid,
         rebuild: bool,
+        emitted: bool,
     ) -> Result<Position, Failure> {
         let store = self.log.store().clone();
         let recorded = blocking(move || existing(&store, id)).await?;
         let progress = Progress {
             rebuild: rebuild || recorded.progress.rebuild,
+            emitted: emitted || recorded.progress.emitted,
             clean_after: recorded.progress.clean_after,
             originally_requested: recorded.progress.originally_requested,
             ..Progress::default()
@@ -220,6 +224,7 @@ fn report_of(
     };
     Ok(Report {
         rebuild: progress.rebuild,
+        emitted: progress.emitted,
         is_job_finished: progress.is_finished,
         request: recorded.request,
         requested_by: recorded.requested_by,
@@ -245,7 +250,7 @@ pub(crate) fn pending_rows(request: &Started, activity: &str) -> Vec<CopyStatus>
         Vec::from(kinds.map(|kind| CopyStatus::new(kind, "", CopyState::Pending, &detail)));
 
     // The request itself redacts the events that it names one by one.
-    if request.stream.is_none() {
+    if request.streams.is_empty() {
         rows[0] = CopyStatus::new(CopyKind::Events, "", CopyState::Done, "They were redacted.");
     }
     rows
@@ -359,11 +364,12 @@ fn name_of(backup: &Completed) -> String {
 
 /// Returns the position of the earliest event that a request names.
 fn first_erased(store: &Store, request: &Started) -> Result<u64, Failure> {
-    let Some(stream) = &request.stream else {
-        return Ok(request.positions.first().copied().unwrap_or_default());
-    };
-    let first = store.position_at(&StreamName::new(stream.as_str())?, Revision::FIRST)?;
-    Ok(first.unwrap_or_default().get())
+    let mut firsts = Vec::from_iter(request.positions.first().copied());
+    for stream in &request.streams {
+        let first = store.position_at(&StreamName::new(stream.name.as_str())?, Revision::FIRST)?;
+        firsts.push(first.unwrap_or_default().get());
+    }
+    Ok(firsts.into_iter().min().unwrap_or_default())
 }
 
 /// True unless the backup certainly has neither an erased event nor a state that was folded from one.

@@ -56,9 +56,6 @@ use crate::handle::Projections;
 /// How long to wait for a command to be committed.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a preview searches the log for links. The erasure itself searches all of it.
-const PREVIEW_SEARCH_MAX: Duration = Duration::from_secs(2);
-
 /// The result of [`erase`].
 #[derive(Debug, Default)]
 pub struct Erased {
@@ -71,10 +68,10 @@ pub struct Erased {
     pub redact: Vec<Position>,
 }
 
-/// Returns the entries with which [`erase`] is expected to end for these events. It changes nothing.
+/// Returns the result that [`erase`] is expected to have for these events. It changes nothing.
 ///
-/// An entry is pending if the search for links to the events took too long to be completed. Results are not
-/// searched, so the entries for those that will remain are missing.
+/// An entry is pending if the search for links or for results was not completed by the deadline. The results
+/// may include a latest one that a rebuild would confirm, and that would therefore stay.
 ///
 /// # Errors
 /// The store cannot be read.
@@ -82,29 +79,31 @@ pub async fn preview(
     projections: &Projections,
     events: &[RedactedEvent],
     rebuild: bool,
-) -> Result<Vec<CopyStatus>, Failure> {
+    deadline: Instant,
+) -> Result<Erased, Failure> {
     let store = projections.log.store();
     let mut histories = Histories::load(store).await?;
-    let mut deadline = None;
-    let mut copies = Vec::new();
+    let mut expected = Erased::default();
     while let Some(batch) = histories.next_batch(store).await? {
-        // All batches share the time for the search.
-        let until = *deadline.get_or_insert_with(|| Instant::now() + PREVIEW_SEARCH_MAX);
-        let inputs = Inputs::for_preview(projections, events, &batch, until).await?;
-        copies.extend(preview_batch(projections, &batch, inputs, rebuild).await?);
+        let inputs = Inputs::for_preview(projections, events, &batch, deadline).await?;
+        let part = preview_batch(projections, &batch, inputs, rebuild, deadline).await?;
+        expected.copies.extend(part.copies);
+        expected.redact.extend(part.redact);
     }
-    Ok(copies)
+    Ok(expected)
 }
 
-/// Returns the expected entries for some projections.
+/// Returns the expected result for some projections.
 async fn preview_batch(
     projections: &Projections,
     histories: &[Arc<History>],
     inputs: Arc<Inputs>,
     rebuild: bool,
-) -> Result<Vec<CopyStatus>, Failure> {
+    deadline: Instant,
+) -> Result<Erased, Failure> {
     let store = projections.log.store();
     let mut copies = Vec::new();
+    let mut redact = Vec::new();
     for history in histories {
         let entry = store.projections().get(history.entry.id).cloned();
         let exposure = Exposure::of(history, &inputs, entry.clone(), store.tail()).await;
@@ -125,10 +124,59 @@ async fn preview_batch(
         if is_reported(history, entry.as_deref()) {
             copies.push(states_entry(name, state, detail));
         }
+
+        // Search for the results as if the states had just been corrected.
+        let clean_after = match &entry {
+            _ if state != CopyState::Done => None,
+            Some(entry) if exposure.states.is_empty() => Some(clean_since(store, history, entry)),
+            Some(_) | None => Some(store.tail()),
+        };
+        let search = stale::find(projections, history, &exposure, clean_after, rebuild);
+        match tokio::time::timeout_at(deadline.into(), search).await {
+            Ok(found) => {
+                let found = found?;
+                copies.extend(found.copies);
+                redact.extend(found.redact);
+            }
+            Err(_elapsed) => {
+                let detail =
+                    "the search for its results took too long; the erasure will complete it";
+                copies.push(CopyStatus::new(
+                    CopyKind::ResultStreams,
+                    name,
+                    CopyState::Pending,
+                    detail,
+                ));
+            }
+        }
         let remaining = outputs::remaining(projections, history, &exposure, &inputs, rebuild);
         copies.extend(remaining.await?);
     }
-    Ok(copies)
+    Ok(Erased { copies, redact })
+}
+
+/// Returns those of the events that no erasure has redacted.
+///
+/// # Errors
+/// The store cannot be read.
+pub async fn unredacted(
+    projections: &Projections,
+    events: Vec<RedactedEvent>,
+) -> Result<Vec<RedactedEvent>, Failure> {
+    let cache = projections.erasure_cache.clone();
+    with_store(projections, move |store| {
+        let mut remaining = Vec::new();
+        for event in events {
+            if cache
+                .redacted_at(store, Position::new(event.position))?
+                .is_none()
+            {
+                remaining.push(event);
+            }
+        }
+        Ok(remaining)
+    })
+    .await
 }
 
 /// Corrects the states of all projections that may have read these events, which must be redacted.
@@ -242,16 +290,9 @@ async fn correct(
 ) -> Result<Correction, Failure> {
     let store = projections.log.store();
     if exposure.states.is_empty() {
-        // The results up to a restore were written from the states that it has replaced.
-        let restored = fenced.live.recomputed_through.unwrap_or_default();
-        let is_known = history.entry.live.number == fenced.live.number;
         return Ok(Correction::Done {
             detail: UNAFFECTED.to_owned(),
-            clean_after: if is_known {
-                history.live_since.max(restored)
-            } else {
-                store.tail()
-            },
+            clean_after: clean_since(store, history, fenced),
         });
     }
 
@@ -276,6 +317,16 @@ async fn correct(
         Some(why) if rebuild => rebuild::replace(projections, fenced.id, exposure, &why).await,
         Some(why) => Ok(Correction::Manual(rebuild::instruction(fenced, &why))),
     }
+}
+
+/// Returns the position after which the outputs of a projection are clean, if its current states are unaffected.
+fn clean_since(store: &Store, history: &History, entry: &Projection) -> Position {
+    if history.entry.live.number != entry.live.number {
+        return store.tail();
+    }
+    // The results up to a restore were written from the states that it has replaced.
+    let restored = entry.live.recomputed_through.unwrap_or_default();
+    history.live_since.max(restored)
 }
 
 /// Returns the state and the detail with which [`correct`] is expected to end.

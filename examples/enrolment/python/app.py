@@ -24,4 +24,4 @@ def forget(annals: Annals, admin: Annals, student: str) -> Erasure:
 
     # The id depends only on the student, so a repeated request finds the same erasure.
     stream = f"student-{student}"
-    return admin.erase_stream(stream, reason="requested by the student", erasure_id=uuid5(NAMESPACE_URL, stream))
+    return admin.erase(stream, reason="requested by the student", erasure_id=uuid5(NAMESPACE_URL, stream))

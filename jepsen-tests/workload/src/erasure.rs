@@ -321,13 +321,13 @@ impl Eraser {
             reason: "fault suite".to_owned(),
             ..StartErasureRequest::default()
         };
+        // The erasure of a stream names one of its events too, which must not make the job skip the earlier ones.
+        request.events = vec![EventReference {
+            position: position - 1,
+            ..EventReference::default()
+        }];
         if erases_stream {
-            request.stream = stream;
-        } else {
-            request.events = vec![EventReference {
-                position: position - 1,
-                ..EventReference::default()
-            }];
+            request.streams = vec![stream];
         }
         let mut contents: Vec<String> = events.into_iter().map(|(_, content)| content).collect();
         contents.retain(|content| content.starts_with(ERASED_PREFIX));

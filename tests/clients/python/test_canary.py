@@ -694,7 +694,7 @@ def erasure_probes(scene: Scene) -> dict:
     probes |= calls("cli", ["erasure", "ls"], ["erasure", "status", scene.erasure], ["hold", "ls"])
     for stream in (scene.secret, scene.vault):
         probes |= calls("rpc", ["Erasures/Preview", {2: "r", 5: stream}])
-        probes |= calls("api", ["/api/erasures", {"reason": "r", "stream": stream, "dryRun": True}])
+        probes |= calls("api", ["/api/erasures", {"reason": "r", "streams": [stream], "dryRun": True}])
         probes |= calls("cli", ["stream", "erase", stream, "--reason", "r", "--dry-run"])
     return probes
 

@@ -22,7 +22,7 @@ pub(crate) const REASON: &str = "ticket 4711";
 /// The kind of the rows that stand for the files of one node.
 pub(crate) const NODE_FILES: &str = "node-files";
 
-/// Returns a request that redacts one event.
+/// Returns a request that redacts one event, and what was emitted for it.
 pub(crate) fn of_event(position: u64) -> StartErasureRequest {
     let event = EventReference {
         position,
@@ -32,16 +32,18 @@ pub(crate) fn of_event(position: u64) -> StartErasureRequest {
         id: Uuid::now_v7().to_string(),
         reason: REASON.to_owned(),
         events: vec![event],
+        emitted: true,
         ..StartErasureRequest::default()
     }
 }
 
-/// Returns a request that erases a stream.
+/// Returns a request that erases a stream, and what was emitted for it.
 pub(crate) fn of_stream(stream: &str) -> StartErasureRequest {
     StartErasureRequest {
         id: Uuid::now_v7().to_string(),
         reason: REASON.to_owned(),
-        stream: stream.to_owned(),
+        streams: vec![stream.to_owned()],
+        emitted: true,
         ..StartErasureRequest::default()
     }
 }
@@ -71,7 +73,7 @@ impl Erasures {
     pub(crate) async fn retry(&self, id: &str) -> Result<Erasure, Error> {
         let request = self.request(RetryErasureRequest {
             id: id.to_owned(),
-            rebuild: false,
+            ..RetryErasureRequest::default()
         });
         Ok(self.service().await?.retry(request).await?.into_inner())
     }

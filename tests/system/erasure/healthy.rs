@@ -165,7 +165,7 @@ async fn the_command_erases_a_stream_from_an_idle_cluster() {
     let leader = cluster.leader().await;
 
     // Neither a preview nor an account without permission changes anything.
-    let erase = ["stream", "erase", ADA, "--reason", REASON];
+    let erase = ["stream", "erase", ADA, "--reason", REASON, "--emitted"];
     let preview = cluster.command(leader, &[&erase[..], &["--dry-run"]].concat());
     let preview = preview.exits(0);
     assert!(!format!("{preview:?}").contains(&copies.marker));

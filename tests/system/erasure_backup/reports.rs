@@ -102,7 +102,7 @@ fn a_retry_lists_a_later_backup_only_if_it_redacts_more() {
         "hold", "place", "case", "--stream", "copies", "--reason", "a case",
     ];
     site.node.run(&hold).exits(0);
-    let held = site.erase(&["event", "redact", "user-3@0"]);
+    let held = site.erase(&["event", "redact", "user-3@0", "--emitted"]);
     let (with_copy, _) = site.back_up(&[]);
     site.node.run(&["hold", "lift", "case", "--yes"]).exits(0);
     assert_eq!(listed_backups(&retry(&site.node, &held, &[])), [with_copy]);

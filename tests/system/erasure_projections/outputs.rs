@@ -1,10 +1,10 @@
 //! An erasure redacts the results of the affected partitions only, and reports those that it keeps.
 
 use annals_client::NewEvent;
-use annals_client::erasures::{Report, State, Subject};
+use annals_client::erasures::{Report, Request, Retry, State, Subject};
 use serde_json::json;
 
-use super::{Fixture, SECRET, and, assert_state, by_stream, collecting, row, until};
+use super::{Fixture, SECRET, STATES, and, assert_state, by_stream, collecting, row, until};
 use crate::support::{Serve, address, free_ports, run};
 
 const RESULTS: &str = "result-streams";
@@ -171,4 +171,62 @@ async fn a_state_that_was_emitted_after_a_link_is_reported() {
     let report = cluster.redact(secret).await;
     assert_state(&report, "p", State::Done);
     manual(&report, "emitted-events", "p");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_preview_lists_what_the_job_redacts_and_emitted_events_stay_unless_requested() {
+    let cluster = Fixture::start(1);
+    let booking = and(&by_stream(), "emit('ledger-1', 'A', { v: 100 });");
+    let script = format!("options({{ $everyResult: true }}); {booking}.outputState()");
+    cluster.create("p", &script).await;
+    let ledger = collecting("fromCategory('ledger').foreachStream()");
+    cluster.create("ledger", &ledger).await;
+    let secret = cluster.fill(&["p"]).await;
+    let after_bookings = cluster.append("else", "x").await;
+    cluster.wait(&["ledger"], after_bookings).await;
+    let erasures = cluster.admin.erasures();
+
+    // Of the three results of the partition, the secret is in two. One booking was emitted for it.
+    let request = Request::new(Subject::positions([secret]), "a test");
+    let preview = erasures.preview(&request).await.expect("a preview");
+    let results = row(&preview.copies, RESULTS, "$projections-p-user-1-result").expect("a row");
+    assert!(results.detail.starts_with("2 events"), "{results:?}");
+    let kept = row(&preview.copies, "emitted-events", "ledger-1").expect("a row");
+    assert_eq!(kept.state, State::Manual);
+    let (_, position) = kept.detail.rsplit_once(": ").expect("a position");
+    assert!(row(&preview.copies, STATES, "ledger").is_none());
+
+    // With the flag, the preview follows the booking into the states of the ledger.
+    let with_emitted = Request {
+        emitted: true,
+        ..request.clone()
+    };
+    let further = erasures.preview(&with_emitted).await.expect("a preview");
+    let redacted = row(&further.copies, "emitted-events", "ledger-1").expect("a row");
+    assert_eq!(redacted.state, State::Done);
+    assert!(row(&further.copies, STATES, "ledger").is_some());
+
+    let started = erasures.start(&request).await.expect("started");
+    let report = cluster.finished(started).await;
+    let results = row(&report.copies, RESULTS, "").expect("a row");
+    assert_eq!(results.detail, "2 events were redacted.");
+    assert!(manual(&report, "emitted-events", "").contains(position));
+    assert_eq!(cluster.data("ledger-1").len(), 4);
+    assert_eq!(
+        cluster.seen("ledger", "ledger-1").await,
+        json!([100, 100, 100, 100])
+    );
+
+    let retry = Retry {
+        emitted: true,
+        ..Retry::default()
+    };
+    let retried = erasures.retry(report.id, retry).await.expect("retried");
+    let report = cluster.finished(retried).await;
+    let emitted = row(&report.copies, "emitted-events", "").expect("a row");
+    assert_eq!(emitted.state, State::Done);
+    assert_eq!(
+        cluster.seen("ledger", "ledger-1").await,
+        json!([100, 100, 100])
+    );
 }

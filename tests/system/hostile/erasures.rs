@@ -102,19 +102,26 @@ fn invalid_erasures(victim: &Victim) {
         });
     }
 
-    // Events together with the options of a stream, and streams that cannot be erased.
+    // Too many together, a tombstone without a stream, and a stream that cannot be erased beside a valid one.
     requests.push(StartErasureRequest {
-        stream: STREAM.to_owned(),
+        streams: vec![STREAM.to_owned(); 64],
         ..valid.clone()
     });
     requests.push(StartErasureRequest {
         tombstone: true,
         ..valid.clone()
     });
-    for stream in ["$all", "$ce-kept", "$$kept-1", "$settings", "\0", &long] {
+    for stream in [
+        "$all",
+        "$ce-kept",
+        "$$kept-1",
+        "$settings",
+        "absent-1",
+        "\0",
+        &long,
+    ] {
         requests.push(StartErasureRequest {
-            events: Vec::new(),
-            stream: stream.to_owned(),
+            streams: vec![STREAM.to_owned(), stream.to_owned()],
             ..valid.clone()
         });
     }
@@ -135,6 +142,7 @@ fn invalid_ids(victim: &Victim) {
         let retry = RetryErasureRequest {
             id: id.clone(),
             rebuild: true,
+            emitted: true,
         };
         let start = StartErasureRequest {
             id,
@@ -149,6 +157,7 @@ fn invalid_ids(victim: &Victim) {
     let unknown = RetryErasureRequest {
         id: valid.id,
         rebuild: true,
+        emitted: true,
     };
     call(victim, "Retry", &unknown).is(&[NOT_FOUND]);
     for (limit, before) in [(u32::MAX, None), (1, Some(0)), (1, Some(u64::MAX))] {

@@ -99,11 +99,13 @@ pub(crate) enum Operation {
         stream: Stream,
         back: u64,
         rebuild: bool,
+        emitted: bool,
     },
     EraseStream {
         stream: Stream,
         tombstone: bool,
         rebuild: bool,
+        emitted: bool,
     },
     /// Places a legal hold. A scope that ends with `-` is a prefix, and any other one is a stream.
     PlaceHold {
@@ -199,20 +201,28 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
         (cart(), 0..4_u64).prop_map(|(stream, back)| Operation::Snapshot { stream, back });
     let racing =
         (cart(), 1..4_u64).prop_map(|(stream, back)| Operation::RacingSnapshots { stream, back });
-    let redact = (any_stream(), 0..4_u64, any::<bool>()).prop_map(|(stream, back, rebuild)| {
-        Operation::Redact {
+    let redact = (any_stream(), 0..4_u64, any::<bool>(), any::<bool>()).prop_map(
+        |(stream, back, rebuild, emitted)| Operation::Redact {
             stream,
             back,
             rebuild,
-        }
-    });
-    let erase = (any_stream(), proptest::bool::weighted(0.2), any::<bool>()).prop_map(
-        |(stream, tombstone, rebuild)| Operation::EraseStream {
-            stream,
-            tombstone,
-            rebuild,
+            emitted,
         },
     );
+    let erase = (
+        any_stream(),
+        proptest::bool::weighted(0.2),
+        any::<bool>(),
+        any::<bool>(),
+    )
+        .prop_map(
+            |(stream, tombstone, rebuild, emitted)| Operation::EraseStream {
+                stream,
+                tombstone,
+                rebuild,
+                emitted,
+            },
+        );
     let scope = select(vec![CARTS[0], CARTS[1], "cart-", "list-", INVOICES]);
     let place_hold = (scope, any::<bool>())
         .prop_map(|(scope, immutable)| Operation::PlaceHold { scope, immutable });

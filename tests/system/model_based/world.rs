@@ -214,17 +214,19 @@ impl World {
                 stream,
                 back,
                 rebuild,
+                emitted,
             } => {
                 let revision = self.model.next_revision(stream).saturating_sub(back + 1);
-                self.erase(stream, Subject::Event { revision }, rebuild)
+                self.erase(stream, Subject::Event { revision }, rebuild, emitted)
                     .await?;
             }
             Operation::EraseStream {
                 stream,
                 tombstone,
                 rebuild,
+                emitted,
             } => {
-                self.erase(stream, Subject::Stream { tombstone }, rebuild)
+                self.erase(stream, Subject::Stream { tombstone }, rebuild, emitted)
                     .await?
             }
             Operation::PlaceHold { scope, immutable } => self.place_hold(scope, immutable).await?,

@@ -92,11 +92,24 @@ def append(
     return Appended(appended.position, revisions, appended.repeated)
 
 
-def erase_stream(
-    stream: str, *, reason: str, erasure_id: UUID | None, tombstone: bool, rebuild: bool
+def erase(
+    streams: Iterable[str],
+    *,
+    positions: Iterable[int],
+    reason: str,
+    erasure_id: UUID | None,
+    tombstone: bool,
+    rebuild: bool,
+    emitted: bool,
 ) -> Operation[erasures.Erasure]:
     request = erasure_pb2.StartErasureRequest(
-        id=str(erasure_id or uuid4()), stream=stream, reason=reason, tombstone=tombstone, rebuild=rebuild
+        id=str(erasure_id or uuid4()),
+        streams=streams,
+        events=[erasure_pb2.EventReference(position=position) for position in positions],
+        reason=reason,
+        tombstone=tombstone,
+        rebuild=rebuild,
+        emitted=emitted,
     )
     reply = yield from send(Call("/annals.v1.Erasures/Start", request, erasure_pb2.Erasure, is_write=True))
     return erasures.from_message(reply.messages[0])

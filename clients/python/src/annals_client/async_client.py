@@ -166,18 +166,27 @@ class AsyncAnnals:
             _select.count(projection, where=where, min_position=min_position, allow_incomplete=allow_incomplete)
         )
 
-    async def erase_stream(
+    async def erase(
         self,
-        stream: str,
-        *,
+        *streams: str,
         reason: str,
+        positions: Iterable[int] = (),
         erasure_id: UUID | None = None,
         tombstone: bool = False,
         rebuild: bool = False,
+        emitted: bool = False,
     ) -> Erasure:
-        """See `Annals.erase_stream`."""
+        """See `Annals.erase`."""
         return await self._run(
-            _log.erase_stream(stream, reason=reason, erasure_id=erasure_id, tombstone=tombstone, rebuild=rebuild)
+            _log.erase(
+                streams,
+                positions=positions,
+                reason=reason,
+                erasure_id=erasure_id,
+                tombstone=tombstone,
+                rebuild=rebuild,
+                emitted=emitted,
+            )
         )
 
     async def erasure(self, erasure_id: UUID) -> Erasure:

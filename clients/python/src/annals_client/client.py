@@ -204,23 +204,33 @@ class Annals:
             _select.count(projection, where=where, min_position=min_position, allow_incomplete=allow_incomplete)
         )
 
-    def erase_stream(
+    def erase(
         self,
-        stream: str,
-        *,
+        *streams: str,
         reason: str,
+        positions: Iterable[int] = (),
         erasure_id: UUID | None = None,
         tombstone: bool = False,
         rebuild: bool = False,
+        emitted: bool = False,
     ) -> Erasure:
-        """Deletes a stream, erases its events irreversibly, and starts the job that removes their copies.
+        """Deletes streams, irreversibly erases their events and those at `positions`, and starts to remove copies.
 
         It needs an administrator. `reason` is kept permanently, so it must not contain personal data. A second
-        request with the same `erasure_id` has no further effect. `tombstone` closes the stream permanently, and
-        `rebuild` rebuilds the projections that cannot be corrected otherwise.
+        request with the same `erasure_id` has no further effect. `tombstone` closes the streams permanently, and
+        `rebuild` rebuilds the projections that cannot be corrected otherwise. The events that projections have
+        emitted for the erased ones are kept and reported, unless `emitted` is true.
         """
         return self._run(
-            _log.erase_stream(stream, reason=reason, erasure_id=erasure_id, tombstone=tombstone, rebuild=rebuild)
+            _log.erase(
+                streams,
+                positions=positions,
+                reason=reason,
+                erasure_id=erasure_id,
+                tombstone=tombstone,
+                rebuild=rebuild,
+                emitted=emitted,
+            )
         )
 
     def erasure(self, erasure_id: UUID) -> Erasure:

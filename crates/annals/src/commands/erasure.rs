@@ -9,7 +9,7 @@ pub(crate) mod start;
 
 use std::time::Duration;
 
-use annals_client::erasures::{Erasures, Report, State};
+use annals_client::erasures::{Erasures, Report, Retry, State};
 use clap_complete::engine::ArgValueCandidates;
 use uuid::Uuid;
 
@@ -57,7 +57,7 @@ Examples:
     /// Run the job of an erasure again.
     #[command(after_help = "\
 Use it after you have removed the cause of a manual copy, for example by lifting a legal hold
-or by enabling a projection. --rebuild requires confirmation.
+or by enabling a projection. --rebuild and --emitted require confirmation.
 
 Examples:
   annals erasure retry 0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10 --wait
@@ -70,6 +70,10 @@ Examples:
         /// loses the effect of every event that retention has removed.
         #[arg(long)]
         rebuild: bool,
+        /// Also redact the events that projections have emitted for the erased ones, and what follows
+        /// from those. Otherwise they are kept, and the report lists them.
+        #[arg(long)]
+        emitted: bool,
         #[command(flatten)]
         waiting: Waiting,
         #[command(flatten)]
@@ -106,6 +110,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Retry {
             id,
             rebuild,
+            emitted,
             waiting,
             consent,
         } => {
@@ -115,7 +120,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                             retention has removed";
                 consent.ask(what, "rebuild")?;
             }
-            let report = erasures.retry(id, rebuild).await?;
+            if emitted {
+                let what = "this permanently erases the events that projections have emitted for the erased ones";
+                consent.ask(what, "emitted")?;
+            }
+            let report = erasures.retry(id, Retry { rebuild, emitted }).await?;
             finish(&erasures, report, &waiting, format).await
         }
     }
@@ -208,7 +217,7 @@ async fn ls(erasures: &Erasures, limit: u32, format: Format) -> Result<(), Failu
                     report.state().to_string(),
                     Time::from(report.requested_at).to_string(),
                     report.requested_by.as_deref().unwrap_or("-").to_owned(),
-                    report::subject(report),
+                    report.subject(),
                     report.reason.clone(),
                 ]),
             }

@@ -11,7 +11,7 @@ pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
-    /// Permanently erase events from the log and from every derived copy.
+    /// Permanently erase events and the states that were computed from them.
     #[command(after_help = "\
 The events disappear from all reads immediately, and leave a gap in their streams. A job then
 removes their copies: see `annals erasure status`. If one event cannot be redacted, for example
@@ -34,7 +34,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let format = arguments.connection.format();
     match arguments.command {
         Command::Redact { events, options } => {
-            start::run(&client, Subject::Events(events), options, format).await
+            start::run(&client, Subject::events(events), options, format).await
         }
     }
 }

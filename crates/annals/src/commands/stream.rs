@@ -154,7 +154,7 @@ Examples:
         #[command(flatten)]
         consent: Consent,
     },
-    /// Delete a stream, and permanently erase its events from the log and from every derived copy.
+    /// Delete streams, and permanently erase their events and the states that were computed from them.
     Erase(EraseStream),
     /// Show or change the metadata of a stream.
     Meta {

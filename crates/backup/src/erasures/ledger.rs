@@ -46,6 +46,8 @@ pub(super) struct Erasure {
     pub(super) request_time: Timestamp,
     /// The author of the request, if it was authenticated.
     pub(super) requested_by: Option<String>,
+    /// True if the request or a retry has allowed redacting emitted events.
+    pub(super) emitted: bool,
     pub(super) redactions: Redactions,
     /// The position since which the job is finished; `None` while it is not.
     pub(super) finished_at: Option<u64>,
@@ -170,6 +172,7 @@ impl Ledger {
         self.indexes.insert(started.id, self.erasures.len());
         self.erasures.push(Erasure {
             redactions: self.early.remove(&started.id).unwrap_or_default(),
+            emitted: started.emitted,
             started,
             requested_at: position.get(),
             request_time: record.created(),
@@ -195,6 +198,7 @@ impl Ledger {
         if let Some(ticks) = progress.originally_requested {
             erasure.request_time = Timestamp::from_ticks(ticks);
         }
+        erasure.emitted |= progress.emitted;
         if progress.is_finished {
             erasure.finished_at.get_or_insert(record.position().get());
             erasure.clean_after = progress.clean_after;

@@ -109,12 +109,8 @@ impl Plan {
             if self.is_continuation && erasure.finished_at.is_some() {
                 continue;
             }
-            for stream in erasure
-                .redactions
-                .streams
-                .keys()
-                .chain(&erasure.started.stream)
-            {
+            let named = erasure.started.streams.iter().map(|stream| &stream.name);
+            for stream in erasure.redactions.streams.keys().chain(named) {
                 self.by_stream
                     .entry(stream.clone())
                     .or_default()
@@ -236,19 +232,20 @@ impl Plan {
     }
 }
 
-/// True if an erasure removes a record whether or not it lists it: the record is an event of the
+/// True if an erasure removes a record whether or not it lists it: the record is an event of an
 /// erased stream, or a snapshot that may have been computed from an erased event.
 fn implies(erasure: &Erasure, record: &Record) -> bool {
     let position = record.position().get();
-    let erased_stream = erasure.started.stream.as_deref();
+    let started = &erasure.started;
     let Some((_, covered)) = snapshot_parts(record.stream()) else {
-        return erased_stream == Some(record.stream())
-            && Some(record.revision().get()) <= erasure.started.last_revision;
+        let revision = record.revision().get();
+        return started.stream_with(record.stream(), revision).is_some();
     };
     let Some(through) = record.snapshot_through() else {
         return false;
     };
-    if erased_stream == Some(covered) && position < erasure.requested_at {
+    let is_of_erased_stream = started.streams.iter().any(|stream| stream.name == covered);
+    if is_of_erased_stream && position < erasure.requested_at {
         return true;
     }
     let redacted = erasure.redactions.streams.get(covered);

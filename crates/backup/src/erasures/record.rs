@@ -142,29 +142,29 @@ impl Recorder<'_> {
         let mut report = AppliedErasure {
             id,
             events: positions.len() as u64,
-            deleted_stream: None,
+            deleted_streams: Vec::new(),
         };
         let mut remaining = positions.to_vec();
 
         if erasure.requested_at <= end {
-            self.reopen(id)?;
+            self.reopen(id, erasure.emitted)?;
         } else {
             let subject = self.subject_of(erasure, positions)?;
-            match &subject {
-                Subject::Events(named) => remaining.retain(|position| !named.contains(position)),
-                Subject::Stream { stream, .. } => report.deleted_stream = Some(stream.to_string()),
-            }
+            remaining.retain(|position| !subject.events.contains(position));
+            report.deleted_streams = subject.streams.iter().map(ToString::to_string).collect();
             let request = Request {
                 id,
                 subject,
                 reason: erasure.started.reason.clone(),
                 rebuild: erasure.started.rebuild,
+                emitted: erasure.emitted,
             };
             self.change(Change::Start(request), erasure.requested_by.as_deref())?;
 
             // The repeated request has the time of the restore, but reports must show the original one.
             let progress = Progress {
                 rebuild: erasure.started.rebuild,
+                emitted: erasure.emitted,
                 originally_requested: Some(erasure.request_time.ticks()),
                 ..Progress::default()
             };
@@ -184,27 +184,31 @@ impl Recorder<'_> {
 
     /// Returns the part of an erasure's subject that the restored log has.
     fn subject_of(&self, erasure: &Erasure, positions: &[Position]) -> Result<Subject, Error> {
-        if let Some(name) = &erasure.started.stream {
-            let stream = StreamName::new(name.clone())
+        let mut streams = Vec::new();
+        for erased in &erasure.started.streams {
+            let stream = StreamName::new(erased.name.clone())
                 .map_err(|invalid| Error::Erasures(invalid.to_string()))?;
             let head = self.state.store().head(&stream).map_err(unreadable)?;
             if head.last.is_some() {
-                let tombstone = erasure.started.tombstone;
-                return Ok(Subject::Stream { stream, tombstone });
+                streams.push(stream);
             }
         }
 
-        let mut named = positions.to_vec();
-        named.retain(|position| erasure.started.positions.contains(&position.get()));
-        if named.is_empty() {
+        let mut events = positions.to_vec();
+        events.retain(|position| erasure.started.positions.contains(&position.get()));
+        if events.is_empty() && streams.is_empty() {
             // The log has only events that the job removed as well, such as earlier results.
-            named.extend(positions.iter().take(EVENTS_MAX));
+            events.extend(positions.iter().take(EVENTS_MAX));
         }
-        Ok(Subject::Events(named))
+        Ok(Subject {
+            tombstone: erasure.started.tombstone && !streams.is_empty(),
+            events,
+            streams,
+        })
     }
 
     /// Makes the job of an erasure in the restored log run again, if it has finished there.
-    fn reopen(&mut self, id: Uuid) -> Result<(), Error> {
+    fn reopen(&mut self, id: Uuid, emitted: bool) -> Result<(), Error> {
         let store = self.state.store();
         let stream = erasure::stream_of(id);
         let last = store.head(&stream).map_err(unreadable)?.last;
@@ -217,6 +221,7 @@ impl Recorder<'_> {
 
         let progress = Progress {
             rebuild: finished.rebuild,
+            emitted,
             originally_requested: finished.originally_requested,
             ..Progress::default()
         };

@@ -67,13 +67,15 @@ pub async fn copies(client: &Client, erasure: &v1::Erasure) -> Result<Vec<v1::Er
 }
 
 /// Returns a row for each connector that may have sent or received one of the events. Its state is the one that the
-/// report would end with.
+/// report would end with. `streams` have further events that are not known, so a connector may be listed that has
+/// none of those.
 ///
 /// # Errors
 /// As [`copies`].
 pub async fn preview(
     client: &Client,
     events: &[v1::ErasedEvent],
+    streams: &[String],
 ) -> Result<Vec<v1::ErasureCopy>, Error> {
     let mut redacted = Vec::with_capacity(events.len());
     for event in events {
@@ -90,21 +92,12 @@ pub async fn preview(
     let mut rows = Vec::new();
     for mut trace in client.connectors().traces().await? {
         trace.add(&redacted, u64::MAX);
-        rows.extend(trace.forecast());
-    }
-    Ok(rows)
-}
-
-/// Like [`preview`], for a stream whose events are not all known. It may list connectors that have none of them.
-///
-/// # Errors
-/// As [`copies`].
-pub async fn preview_stream(client: &Client, stream: &str) -> Result<Vec<v1::ErasureCopy>, Error> {
-    let mut rows = Vec::new();
-    for mut trace in client.connectors().traces().await? {
         for (system, last) in trace.history.systems.iter().zip(&mut trace.last_redactions) {
-            let mut selections = system.selections.iter();
-            if selections.any(|selection| selection.selects_stream(stream)) {
+            let is_selected = |stream: &String| {
+                let mut selections = system.selections.iter();
+                selections.any(|selection| selection.selects_stream(stream))
+            };
+            if streams.iter().any(is_selected) {
                 *last = Some(u64::MAX);
             }
         }

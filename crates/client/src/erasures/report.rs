@@ -28,7 +28,7 @@ pub struct CopyStatus {
     /// The kind of copy, such as `snapshots`, `node-files` or [`CONNECTOR_KIND`]. Later releases may add
     /// kinds.
     pub kind: String,
-    /// The projection, node, connector or backup. Empty if the row covers all copies of its kind.
+    /// The projection, node, connector or backup, or in a preview a stream. Empty if the row covers all copies of its kind.
     pub name: String,
     /// Whether the copy is gone.
     pub state: State,
@@ -51,10 +51,12 @@ pub struct Report {
     pub position: u64,
     /// True if projections may be rebuilt.
     pub rebuild: bool,
-    /// The positions of the events that the request names. Empty if it names a stream.
+    /// True if emitted events are redacted.
+    pub emitted: bool,
+    /// The positions of the single events that the request names.
     pub positions: Vec<u64>,
-    /// The stream that the request names.
-    pub stream: Option<String>,
+    /// The streams that the request names.
+    pub streams: Vec<String>,
     /// The rows of the node, followed by those of the connectors.
     pub copies: Vec<CopyStatus>,
     /// False while the job may still find further copies.
@@ -81,8 +83,9 @@ pub struct Preview {
     pub event_count: u64,
     /// The first 64 of them.
     pub events: Vec<ErasedEvent>,
-    /// The projections and connectors that may have read them. The state is the one that the report
-    /// would end with.
+    /// The projections and connectors that may have read them, and each stream with derived events that would be
+    /// redacted or kept. The state is the one that the report would end with. A pending row means that the search
+    /// was not completed.
     pub copies: Vec<CopyStatus>,
     /// The position that the preview reflects.
     pub as_of: u64,
@@ -138,7 +141,8 @@ impl Report {
             position: erasure.position,
             rebuild: erasure.rebuild,
             positions: erasure.positions,
-            stream: non_empty(erasure.stream),
+            streams: erasure.streams,
+            emitted: erasure.emitted,
             copies: rows(erasure.copies, connectors),
             job_finished: erasure.job_finished,
             as_of: erasure.as_of,
@@ -155,6 +159,22 @@ impl Report {
         } else {
             State::Done
         }
+    }
+
+    /// Describes what the request names, such as `stream customer-7` or `2 streams and position 4711`.
+    pub fn subject(&self) -> String {
+        let mut parts = Vec::new();
+        match &self.streams[..] {
+            [] => {}
+            [stream] => parts.push(format!("stream {stream}")),
+            streams => parts.push(format!("{} streams", streams.len())),
+        }
+        match &self.positions[..] {
+            [] => {}
+            [position] => parts.push(format!("position {position}")),
+            positions => parts.push(format!("{} events", positions.len())),
+        }
+        parts.join(" and ")
     }
 
     /// Returns the number of rows in a state.

@@ -19,20 +19,29 @@ pub struct Request {
     /// Rebuild the projections whose states cannot be corrected one partition at a time. A rebuild also
     /// loses the effect of every event that retention has removed.
     pub rebuild: bool,
+    /// Also redact the events that projections have emitted for the erased ones, and what follows from those.
+    /// Otherwise they are kept, and the report lists them.
+    pub emitted: bool,
 }
 
-/// The events that an erasure removes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Subject {
-    /// These events, at most 64.
-    Events(Vec<EventReference>),
-    /// All events that a stream has now. The stream is deleted.
-    Stream {
-        /// The name of the stream.
-        stream: String,
-        /// True to close the stream permanently, false for a soft delete.
-        tombstone: bool,
-    },
+/// The events that an erasure removes: 1 to 64 events and streams together.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Subject {
+    /// Single events.
+    pub events: Vec<EventReference>,
+    /// The names of streams. Each is deleted, and all events that it has now are erased.
+    pub streams: Vec<String>,
+    /// True to close the streams permanently, false for a soft delete.
+    pub tombstone: bool,
+}
+
+/// What a retry allows in addition to the request and to earlier retries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retry {
+    /// As [`Request::rebuild`].
+    pub rebuild: bool,
+    /// As [`Request::emitted`].
+    pub emitted: bool,
 }
 
 /// An event, which may be hidden or scavenged. Its string form is `4711` or `orders-1@3`.
@@ -55,48 +64,50 @@ pub enum EventReference {
 pub struct InvalidEventReference;
 
 impl Request {
-    /// Creates a request with a random id that allows no rebuild.
+    /// Creates a request with a random id that allows no rebuild, and keeps emitted events.
     pub fn new(subject: Subject, reason: impl Into<String>) -> Request {
         Request {
             id: Uuid::new_v4(),
             subject,
             reason: reason.into(),
             rebuild: false,
+            emitted: false,
         }
     }
 
     pub(super) fn to_message(&self) -> v1::StartErasureRequest {
-        let mut message = v1::StartErasureRequest {
+        let events = self.subject.events.iter().map(EventReference::to_message);
+        v1::StartErasureRequest {
             id: self.id.to_string(),
             reason: self.reason.clone(),
             rebuild: self.rebuild,
-            ..v1::StartErasureRequest::default()
-        };
-        match &self.subject {
-            Subject::Events(events) => {
-                message.events = events.iter().map(EventReference::to_message).collect();
-            }
-            Subject::Stream { stream, tombstone } => {
-                message.stream.clone_from(stream);
-                message.tombstone = *tombstone;
-            }
+            emitted: self.emitted,
+            events: events.collect(),
+            streams: self.subject.streams.clone(),
+            tombstone: self.subject.tombstone,
         }
-        message
     }
 }
 
 impl Subject {
+    /// Returns these events.
+    pub fn events(events: impl IntoIterator<Item = EventReference>) -> Subject {
+        Subject {
+            events: events.into_iter().collect(),
+            ..Subject::default()
+        }
+    }
+
     /// Returns the events at these positions.
     pub fn positions(positions: impl IntoIterator<Item = u64>) -> Subject {
-        let events = positions.into_iter().map(EventReference::Position);
-        Subject::Events(events.collect())
+        Subject::events(positions.into_iter().map(EventReference::Position))
     }
 
     /// Returns all events of a stream, which can be appended to again afterwards.
     pub fn stream(stream: impl Into<String>) -> Subject {
-        Subject::Stream {
-            stream: stream.into(),
-            tombstone: false,
+        Subject {
+            streams: vec![stream.into()],
+            ..Subject::default()
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Actions that erase events, and that place and lift legal holds.
 
-use annals_client::erasures::{EventReference, Hold, Preview, Request, Scope, Subject};
+use annals_client::erasures::{EventReference, Hold, Preview, Request, Retry, Scope, Subject};
 use maud::{Markup, html};
 use uuid::Uuid;
 
@@ -17,6 +17,9 @@ use crate::view::parts::{checkbox, param_field, select, table};
 const REBUILD_LABEL: &str = "Rebuild the projections whose states cannot be corrected otherwise";
 const REBUILD_WARNING: &str =
     "A projection that is rebuilt loses the effect of every event that retention has removed.";
+const EMITTED_LABEL: &str =
+    "Also redact the events that projections have emitted for the erased ones";
+const EMITTED_WARNING: &str = "The emitted events are erased permanently, even if they have no personal data, such as bookings.";
 const REASON_LABEL: &str = "Reason (kept permanently, so it must not contain personal data)";
 
 pub(super) async fn redact<'a>(context: &'a RequestContext, form: &mut ActionForm) -> Planned<'a> {
@@ -35,11 +38,12 @@ pub(super) async fn redact<'a>(context: &'a RequestContext, form: &mut ActionFor
     form.fields = html! {
         (param_field(context, REASON_LABEL, "reason"))
         (checkbox(context, REBUILD_LABEL, "rebuild"))
+        (checkbox(context, EMITTED_LABEL, "emitted"))
     };
     if !form.is_submitted {
         return Ok(None);
     }
-    plan_erasure(context, "Redact", text, Subject::Events(vec![event])).await
+    plan_erasure(context, "Redact", text, Subject::events([event])).await
 }
 
 pub(super) async fn erase<'a>(context: &'a RequestContext, form: &mut ActionForm) -> Planned<'a> {
@@ -50,13 +54,14 @@ pub(super) async fn erase<'a>(context: &'a RequestContext, form: &mut ActionForm
         (param_field(context, REASON_LABEL, "reason"))
         (checkbox(context, "Tombstone the stream, so that its name can never be used again", "tombstone"))
         (checkbox(context, REBUILD_LABEL, "rebuild"))
+        (checkbox(context, EMITTED_LABEL, "emitted"))
     };
     if !form.is_submitted {
         return Ok(None);
     }
-    let subject = Subject::Stream {
-        stream: stream.to_owned(),
+    let subject = Subject {
         tombstone: params.flag("tombstone"),
+        ..Subject::stream(stream)
     };
     plan_erasure(context, "Erase", stream, subject).await
 }
@@ -73,6 +78,7 @@ async fn plan_erasure<'a>(
         subject,
         reason: params.required("reason")?.to_owned(),
         rebuild: params.flag("rebuild"),
+        emitted: params.flag("emitted"),
     };
     let erasures = context.client.erasures();
     let preview = erasures.preview(&request).await?;
@@ -121,8 +127,8 @@ fn describe(request: &Request, preview: &Preview) -> Markup {
         p {
             "This permanently erases the data, metadata and author of "
             b { (counted(preview.event_count, "event")) } ". "
-            @if let Subject::Stream { tombstone, .. } = &request.subject {
-                @if *tombstone { "The stream name can never be used again." }
+            @if !request.subject.streams.is_empty() {
+                @if request.subject.tombstone { "The stream name can never be used again." }
                 @else { "The stream is deleted, and its name can be reused." }
             }
         }
@@ -132,12 +138,12 @@ fn describe(request: &Request, preview: &Preview) -> Markup {
         @if omitted > 0 { p.quiet { "And " (count(omitted)) " more." } }
         h3 { "Affected copies" }
         @if preview.copies.is_empty() {
-            p { "No projection, connector or recorded backup is affected." }
+            p { "No copy was found in the log, a projection, a connector or a recorded backup." }
         } @else {
             p { "Each copy is shown with the state that it would end in." }
             (copies(&preview.copies))
         }
-        p { "The erasure also redacts the snapshots, results and other events that were derived from these. A preview does not search for them." }
+        @if request.emitted { p.notice.warning { (EMITTED_WARNING) } }
         @if request.rebuild { p.notice.warning { (REBUILD_WARNING) } }
     }
 }
@@ -145,19 +151,30 @@ fn describe(request: &Request, preview: &Preview) -> Markup {
 pub(super) fn retry<'a>(context: &'a RequestContext, form: &mut ActionForm) -> Planned<'a> {
     let id = parse_id(context.params.required("id")?)?;
     form.set_page("Retry the erasure", format!("/erasures/{id}"));
-    form.fields = checkbox(context, REBUILD_LABEL, "rebuild");
+    form.fields = html! {
+        (checkbox(context, REBUILD_LABEL, "rebuild"))
+        (checkbox(context, EMITTED_LABEL, "emitted"))
+    };
     if !form.is_submitted {
         return Ok(None);
     }
 
     let rebuild = context.params.flag("rebuild");
+    let emitted = context.params.flag("emitted");
     let effect = html! {
         p { "The job searches again for copies of the erased events, and removes them." }
         @if rebuild { p.notice.warning { (REBUILD_WARNING) } }
+        @if emitted { p.notice.warning { (EMITTED_WARNING) } }
     };
-    let work = async move { context.client.erasures().retry(id, rebuild).await };
+    let work = async move {
+        context
+            .client
+            .erasures()
+            .retry(id, Retry { rebuild, emitted })
+            .await
+    };
     let mut plan = ActionPlan::new("Retry", &id.to_string(), effect, work);
-    plan.is_destructive = rebuild;
+    plan.is_destructive = rebuild || emitted;
     Ok(Some(plan))
 }
 

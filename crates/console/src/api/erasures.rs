@@ -1,6 +1,6 @@
 //! `/api/erasures` and `/api/holds`.
 
-use annals_client::erasures::{self, EventReference, Hold, Report, Request, Scope, Subject};
+use annals_client::erasures::{self, EventReference, Hold, Report, Request, Retry, Scope, Subject};
 use annals_client::{Client, Error, Kind, Place};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -21,7 +21,7 @@ const BODY_BYTES_MAX: usize = 64 * 1024;
 const LIMIT_DEFAULT: u32 = 20;
 const LIMIT_MAX: u32 = 100;
 
-/// The request for an erasure. It has either `events` or `stream`.
+/// The request for an erasure. It names 1 to 64 events and streams together.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename = "NewErasure", rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct ApiNewErasure {
@@ -29,16 +29,21 @@ pub(super) struct ApiNewErasure {
     id: Option<Uuid>,
     /// Why the events are erased; 1 to 512 bytes. It is kept permanently, so it must not contain personal data.
     reason: String,
-    /// Up to 64 events to redact.
-    events: Option<Vec<ApiEventReference>>,
-    /// A stream to delete, and whose events to redact.
-    stream: Option<String>,
-    /// With `stream`: close it permanently.
+    /// Single events to redact.
+    #[serde(default)]
+    events: Vec<ApiEventReference>,
+    /// Streams to delete, and whose events to redact.
+    #[serde(default)]
+    streams: Vec<String>,
+    /// With `streams`: close them permanently.
     #[serde(default)]
     tombstone: bool,
     /// Rebuild the projections whose states cannot be corrected otherwise. A rebuild also loses the effect of every event that retention has removed.
     #[serde(default)]
     rebuild: bool,
+    /// Also redact the events that projections have emitted for the erased ones. Otherwise they are kept, and the report lists them.
+    #[serde(default)]
+    emitted: bool,
     /// Return a preview, and change nothing.
     #[serde(default)]
     dry_run: bool,
@@ -59,6 +64,9 @@ pub(super) struct ApiRetry {
     /// As in the request for an erasure.
     #[serde(default)]
     rebuild: bool,
+    /// As in the request for an erasure.
+    #[serde(default)]
+    emitted: bool,
 }
 
 /// An erasure, with the state of every copy.
@@ -78,10 +86,12 @@ pub(super) struct ApiErasure<'a> {
     position: u64,
     /// True if projections may be rebuilt.
     rebuild: bool,
-    /// The positions of the events that the request names. Empty if it names a stream.
+    /// True if emitted events are redacted.
+    emitted: bool,
+    /// The positions of the single events that the request names.
     positions: &'a [u64],
-    /// The stream that the request names, or null.
-    stream: Option<&'a str>,
+    /// The streams that the request names.
+    streams: &'a [String],
     copies: Vec<ApiCopy<'a>>,
     /// The log position that the report reflects.
     as_of: u64,
@@ -93,7 +103,7 @@ pub(super) struct ApiErasure<'a> {
 struct ApiCopy<'a> {
     /// For example snapshots, projection-states, node-files, backup or connector. Later releases may add kinds.
     kind: &'a str,
-    /// The projection, node, backup or connector. Empty for all copies of the kind.
+    /// The projection, node, backup or connector, or in a preview a stream. Empty for all copies of the kind.
     name: &'a str,
     /// Done: the content is gone. Pending: it will be removed without further action. Manual: an operator has to remove it.
     #[schemars(extend("enum" = ["done", "pending", "manual"]))]
@@ -121,7 +131,7 @@ pub(super) struct ApiPreview<'a> {
     event_count: u64,
     /// The first 64 of them.
     events: Vec<ApiErasedEvent<'a>>,
-    /// The projections and connectors that may have read them, with the state that each would end in.
+    /// The projections and connectors that may have read them, and the streams with derived events, with the state that each would end in. A pending row means that the search was not completed.
     copies: Vec<ApiCopy<'a>>,
     /// The log position that the preview reflects.
     as_of: u64,
@@ -185,29 +195,26 @@ pub(super) struct ApiHoldChanged {
 
 impl ApiNewErasure {
     fn into_request(self) -> Result<Request> {
-        let subject = match (self.events, self.stream) {
-            (Some(_), None) if self.tombstone => {
-                return Err(HttpProblem::invalid("`tombstone` requires `stream`"));
-            }
-            (Some(events), None) => {
-                let events = events.into_iter().map(ApiEventReference::parse);
-                Subject::Events(events.collect::<Result<_>>()?)
-            }
-            (None, Some(stream)) => Subject::Stream {
-                stream,
-                tombstone: self.tombstone,
-            },
-            (Some(_), Some(_)) | (None, None) => {
-                return Err(HttpProblem::invalid(
-                    "the body must have either `events` or `stream`",
-                ));
-            }
+        if self.events.is_empty() && self.streams.is_empty() {
+            return Err(HttpProblem::invalid(
+                "the body must have `events` or `streams`",
+            ));
+        }
+        if self.tombstone && self.streams.is_empty() {
+            return Err(HttpProblem::invalid("`tombstone` requires `streams`"));
+        }
+        let events = self.events.into_iter().map(ApiEventReference::parse);
+        let subject = Subject {
+            events: events.collect::<Result<_>>()?,
+            streams: self.streams,
+            tombstone: self.tombstone,
         };
         Ok(Request {
             id: self.id.unwrap_or_else(Uuid::new_v4),
             subject,
             reason: self.reason,
             rebuild: self.rebuild,
+            emitted: self.emitted,
         })
     }
 }
@@ -234,7 +241,8 @@ impl<'a> ApiErasure<'a> {
             position: report.position,
             rebuild: report.rebuild,
             positions: &report.positions,
-            stream: report.stream.as_deref(),
+            streams: &report.streams,
+            emitted: report.emitted,
             copies: report.copies.iter().map(ApiCopy::of).collect(),
             as_of: report.as_of,
         }
@@ -350,7 +358,11 @@ pub(super) async fn retry(
     body: Body,
 ) -> Result<Response> {
     let body: ApiRetry = receive(console, client, headers, body).await?;
-    let report = client.erasures().retry(parse_id(id)?, body.rebuild).await?;
+    let retry = Retry {
+        rebuild: body.rebuild,
+        emitted: body.emitted,
+    };
+    let report = client.erasures().retry(parse_id(id)?, retry).await?;
     Ok(accepted(&report))
 }
 
@@ -464,7 +476,7 @@ mod tests {
         };
         assert_eq!(
             subject(r#"{"reason": "r", "events": [7, "order-1@3"]}"#),
-            Some(Subject::Events(vec![EventReference::Position(7), second]))
+            Some(Subject::events([EventReference::Position(7), second]))
         );
     }
 
@@ -476,7 +488,7 @@ mod tests {
             r#"{"reason": "r", "events": [7], "tombstone": true}"#,
             r#"{"reason": "r", "events": [0]}"#,
             // Ignoring this key would erase the stream.
-            r#"{"reason": "r", "stream": "order-1", "dry_run": true}"#,
+            r#"{"reason": "r", "streams": ["order-1"], "dry_run": true}"#,
         ] {
             assert_eq!(subject(json), None, "{json}");
         }

@@ -8,7 +8,7 @@ use maud::{Markup, html};
 use crate::api::erasures::parse_id;
 use crate::context::RequestContext;
 use crate::problem::Result;
-use crate::view::format::{NO_VALUE, clip, counted, time};
+use crate::view::format::{NO_VALUE, clip, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::parts::{empty, fact, paged, pager, table};
@@ -127,11 +127,7 @@ fn badge(state: State) -> Markup {
 }
 
 fn subject(report: &Report) -> Markup {
-    match (&report.stream, &report.positions[..]) {
-        (Some(stream), _) => html! { "stream " (clip(stream, 80)) },
-        (None, [position]) => html! { "position " (position) },
-        (None, positions) => html! { (counted(positions.len(), "event")) },
-    }
+    html! { (clip(&report.subject(), 120)) }
 }
 
 pub(super) async fn holds(context: &RequestContext) -> Result<WebPage> {

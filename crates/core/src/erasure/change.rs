@@ -44,20 +44,38 @@ pub struct Request {
     pub reason: String,
     /// True if projections may be rebuilt whose states cannot be corrected otherwise.
     pub rebuild: bool,
+    /// True to redact the events that projections have emitted for the erased ones. Otherwise they are listed.
+    pub emitted: bool,
 }
 
-/// The events that an erasure removes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Subject {
-    /// These events, at most [`EVENTS_MAX`]. The command redacts them.
-    Events(Vec<Position>),
-    /// All events that a stream has now. The command deletes the stream, and the job redacts them.
-    Stream {
-        /// An application's stream.
-        stream: StreamName,
-        /// True to close the stream permanently, false for a soft delete.
-        tombstone: bool,
-    },
+/// The events that an erasure removes. It names at most [`EVENTS_MAX`] events and streams together.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Subject {
+    /// Single events. The command redacts them.
+    pub events: Vec<Position>,
+    /// Streams of applications. The command deletes them, and the job redacts all events that they have now.
+    pub streams: Vec<StreamName>,
+    /// True to close the streams permanently, false for a soft delete.
+    pub tombstone: bool,
+}
+
+impl Subject {
+    /// Names single events.
+    pub fn events(events: Vec<Position>) -> Subject {
+        Subject {
+            events,
+            ..Subject::default()
+        }
+    }
+
+    /// Names one stream.
+    pub fn stream(stream: StreamName, tombstone: bool) -> Subject {
+        Subject {
+            events: Vec::new(),
+            streams: vec![stream],
+            tombstone,
+        }
+    }
 }
 
 /// The data of the first event of an erasure's stream. The author of that event made the request.
@@ -70,21 +88,37 @@ pub struct Started {
     pub reason: String,
     /// See [`Request::rebuild`].
     pub rebuild: bool,
-    /// The positions of the events that the request names, ascending. Empty if it names a stream.
+    /// See [`Request::emitted`].
+    pub emitted: bool,
+    /// The positions of the single events that the request names, ascending.
     pub positions: Vec<u64>,
-    /// The stream that the request names.
-    pub stream: Option<String>,
-    /// The last revision of that stream when it was erased. Later events are not erased.
-    pub last_revision: Option<u64>,
-    /// True if the request tombstones that stream.
+    /// The streams that the request names, each once.
+    pub streams: Vec<ErasedStream>,
+    /// True if the request tombstones those streams.
     pub tombstone: bool,
     /// The length of `$redactions` before the request. No earlier redaction belongs to this erasure.
     pub first_redaction: u64,
 }
 
+/// A stream that an erasure has deleted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ErasedStream {
+    /// The name of the stream.
+    pub name: String,
+    /// Its last revision when it was erased. Later events are not erased.
+    pub last_revision: u64,
+}
+
 impl Started {
     /// The type of the event.
     pub const TYPE: &str = "$erasureStarted";
+
+    /// Returns the index in [`Started::streams`] of the stream with which an event is erased.
+    pub fn stream_with(&self, stream: &str, revision: u64) -> Option<usize> {
+        let mut streams = self.streams.iter();
+        streams.position(|erased| erased.name == stream && revision <= erased.last_revision)
+    }
 }
 
 pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Decision, H::Error> {
@@ -137,34 +171,38 @@ fn start<H: Heads>(
         return Ok((first_id != request_id).then_some(Rejection::IdTaken { id }));
     }
 
+    let subject = &request.subject;
+    let positions = ascending(&subject.events);
     let redactions = heads.head(&super::redactions_stream())?;
     let mut started = Started {
         id: request.id,
         reason: request.reason.clone(),
         rebuild: request.rebuild,
-        positions: Vec::new(),
-        stream: None,
-        last_revision: None,
-        tombstone: false,
+        emitted: request.emitted,
+        positions: positions.iter().map(|position| position.get()).collect(),
+        streams: Vec::new(),
+        tombstone: subject.tombstone,
         first_redaction: Revision::after(redactions.last).get(),
     };
 
     // Remove the events from all reads of their streams at once.
-    let rejection = match &request.subject {
-        Subject::Events(positions) => {
-            let positions = ascending(positions);
-            started.positions = positions.iter().map(|position| position.get()).collect();
-            redact(heads, request.id, &positions, place)?
+    if !positions.is_empty()
+        && let Some(rejection) = redact(heads, request.id, &positions, place)?
+    {
+        return Ok(Some(rejection));
+    }
+    for (index, stream) in subject.streams.iter().enumerate() {
+        if subject.streams[..index].contains(stream) {
+            continue;
         }
-        Subject::Stream { stream, tombstone } => {
-            started.stream = Some(stream.to_string());
-            started.last_revision = heads.head(stream)?.last.map(Revision::get);
-            started.tombstone = *tombstone;
-            delete(heads, stream, *tombstone, place)?
+        let last = heads.head(stream)?.last;
+        if let Some(rejection) = delete(heads, stream, subject.tombstone, place)? {
+            return Ok(Some(rejection));
         }
-    };
-    if rejection.is_some() {
-        return Ok(rejection);
+        started.streams.push(ErasedStream {
+            name: stream.to_string(),
+            last_revision: last.expect("a stream without events is rejected").get(),
+        });
     }
 
     // Record the request, from which the job continues.
@@ -183,7 +221,7 @@ fn start<H: Heads>(
     Ok(None)
 }
 
-/// Deletes the stream of an erasure, unless it is deleted already.
+/// Deletes a stream of an erasure, unless it is deleted already.
 fn delete<H: Heads>(
     heads: &H,
     stream: &StreamName,
@@ -324,11 +362,10 @@ fn write<H: Heads>(
 }
 
 /// The second byte of an encoded command.
-const START_EVENTS: u8 = 1;
-const START_STREAM: u8 = 2;
-const REDACT: u8 = 3;
-const PLACE_HOLD: u8 = 4;
-const LIFT_HOLD: u8 = 5;
+const START: u8 = 1;
+const REDACT: u8 = 2;
+const PLACE_HOLD: u8 = 3;
+const LIFT_HOLD: u8 = 4;
 
 impl Request {
     /// Returns the id of the erasure's first event: a hash of the whole request.
@@ -341,28 +378,31 @@ impl Request {
     }
 
     fn put(&self, out: &mut BytesMut) {
-        match &self.subject {
-            Subject::Events(positions) => {
-                out.put_u8(START_EVENTS);
-                put_positions(out, positions);
-            }
-            Subject::Stream { stream, tombstone } => {
-                out.put_u8(START_STREAM);
-                put_bytes(out, stream.as_bytes());
-                out.put_u8(u8::from(*tombstone));
-            }
+        out.put_u8(START);
+        put_positions(out, &self.subject.events);
+        put_len(out, self.subject.streams.len());
+        for stream in &self.subject.streams {
+            put_bytes(out, stream.as_bytes());
         }
+        out.put_u8(u8::from(self.subject.tombstone));
         out.put_slice(self.id.as_bytes());
         put_bytes(out, self.reason.as_bytes());
         out.put_u8(u8::from(self.rebuild));
+        out.put_u8(u8::from(self.emitted));
     }
 
-    fn read(subject: Subject, input: &mut Input) -> Result<Request, DecodeError> {
+    fn read(input: &mut Input) -> Result<Request, DecodeError> {
+        let subject = Subject {
+            events: read_positions(input)?,
+            streams: read_streams(input)?,
+            tombstone: input.flag()?,
+        };
         Ok(Request {
             subject,
             id: input.uuid()?,
             reason: input.text()?.to_string(),
             rebuild: input.flag()?,
+            emitted: input.flag()?,
         })
     }
 }
@@ -402,17 +442,7 @@ impl Change {
 
     pub(crate) fn read(input: &mut Input) -> Result<Change, DecodeError> {
         Ok(match input.u8()? {
-            START_EVENTS => {
-                let subject = Subject::Events(read_positions(input)?);
-                Change::Start(Request::read(subject, input)?)
-            }
-            START_STREAM => {
-                let subject = Subject::Stream {
-                    stream: read_stream(input)?,
-                    tombstone: input.flag()?,
-                };
-                Change::Start(Request::read(subject, input)?)
-            }
+            START => Change::Start(Request::read(input)?),
             REDACT => Change::Redact {
                 erasure: input.uuid()?,
                 positions: read_positions(input)?,
@@ -441,6 +471,18 @@ fn read_positions(input: &mut Input) -> Result<Vec<Position>, DecodeError> {
         positions.push(Position::new(input.u64()?));
     }
     Ok(positions)
+}
+
+fn read_streams(input: &mut Input) -> Result<Vec<StreamName>, DecodeError> {
+    let count = input.count(4)?;
+    if count > EVENTS_MAX {
+        return Err(DecodeError::Invalid("too many streams in an erasure"));
+    }
+    let mut streams = Vec::with_capacity(count);
+    for _ in 0..count {
+        streams.push(read_stream(input)?);
+    }
+    Ok(streams)
 }
 
 fn read_hold(input: &mut Input) -> Result<Hold, DecodeError> {

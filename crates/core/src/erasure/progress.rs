@@ -11,6 +11,8 @@ pub struct Progress {
     pub is_finished: bool,
     /// True if projections may be rebuilt. A retry can allow what the request did not.
     pub rebuild: bool,
+    /// True if emitted events are redacted. A retry can allow that too.
+    pub emitted: bool,
     /// The copies that the job has examined so far.
     pub copies: Vec<CopyStatus>,
     /// The position of the request in `$scrubs` that covers everything the job has removed.

@@ -233,6 +233,7 @@ fn start(id: u128, subject: Subject) -> Change {
         subject,
         reason: "ticket 12".to_owned(),
         rebuild: false,
+        emitted: false,
     })
 }
 
@@ -241,12 +242,12 @@ fn positions(numbers: &[u64]) -> Vec<Position> {
 }
 
 fn erase_events(id: u128, numbers: &[u64]) -> Change {
-    start(id, Subject::Events(positions(numbers)))
+    start(id, Subject::events(positions(numbers)))
 }
 
 fn erase_stream(id: u128, stream: &str, tombstone: bool) -> Change {
     let stream = name(stream);
-    start(id, Subject::Stream { stream, tombstone })
+    start(id, Subject::stream(stream, tombstone))
 }
 
 fn redact_more(id: u128, numbers: &[u64]) -> Change {
@@ -438,13 +439,13 @@ fn erasing_a_stream_deletes_it_and_records_its_last_revision() {
         log.state("a-1"),
         State::SoftDeleted(Revision::saturating(1))
     );
-    assert_eq!(log.started(1).last_revision, Some(1));
+    assert_eq!(log.started(1).streams[0].last_revision, 1);
 
     // A deleted stream can be erased again, also after its tombstone.
     log.applies(erase_stream(2, "a-1", true));
     log.applies(erase_stream(3, "a-1", true));
     assert_eq!(log.state("a-1"), State::Tombstoned);
-    assert_eq!(log.started(3).last_revision, Some(1));
+    assert_eq!(log.started(3).streams[0].last_revision, 1);
 
     assert!(matches!(
         log.rejects(erase_stream(4, "b-1", false)),
@@ -454,6 +455,33 @@ fn erasing_a_stream_deletes_it_and_records_its_last_revision() {
         log.rejects(erase_stream(4, "$erasures", false)),
         Rejection::Protected { .. }
     ));
+}
+
+#[test]
+fn one_erasure_removes_all_its_streams_and_events_or_none() {
+    let mut log = Log::default();
+    log.append("a-1", "{}");
+    log.append("b-1", "{}");
+    let single = log.append("c-1", "{}");
+    let erase = |streams: &[&str]| {
+        let subject = Subject {
+            events: positions(&[single]),
+            streams: streams.iter().map(|stream| name(stream)).collect(),
+            tombstone: false,
+        };
+        start(1, subject)
+    };
+
+    let rejection = log.rejects(erase(&["a-1", "d-1"]));
+    assert!(matches!(rejection, Rejection::NoStream { .. }));
+    assert_eq!(log.state("a-1"), State::Live(Revision::FIRST));
+
+    log.applies(erase(&["a-1", "b-1", "a-1"]));
+    for stream in ["a-1", "b-1"] {
+        assert_eq!(log.state(stream), State::SoftDeleted(Revision::FIRST));
+    }
+    assert_eq!(log.started(1).streams.len(), 2);
+    assert_eq!(log.started(1).positions, [single]);
 }
 
 #[test]

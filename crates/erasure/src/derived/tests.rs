@@ -196,3 +196,37 @@ fn what_was_derived_from_a_link_to_an_erased_event_is_found() {
     let snapshot = Candidate::in_stream("$snapshot-roster@team-1").record();
     assert_eq!(causes.kind_of_copy(&snapshot), Some(CopyKind::Snapshots));
 }
+
+/// Returns the verdicts on a result of the erased event, a booking for it, the balance that results from the
+/// booking, and a statement that was emitted for the balance.
+fn verdicts_on_a_chain(redacts_emitted: bool) -> [Option<Verdict>; 4] {
+    let mut causes = causes();
+    let chain = [
+        ("profile-1", 20, 10, RESULT_NUMBER),
+        ("ledger-1", 21, 10, 0),
+        ("balance-1", 22, 21, RESULT_NUMBER),
+        ("statement-1", 23, 22, 0),
+    ];
+    chain.map(|(stream, position, cause, number)| {
+        let written = Candidate {
+            position,
+            id: emitted_id(Id::new(3), 1, Position::new(cause), number),
+            author: Author::Projection,
+            ..Candidate::in_stream(stream)
+        };
+        causes.examine(&written.record(), redacts_emitted)
+    })
+}
+
+#[test]
+fn emitted_events_and_their_effects_are_redacted_only_on_request() {
+    let result = Some(Verdict::Redact(CopyKind::ResultStreams));
+    let kept = Some(Verdict::Keep);
+    assert_eq!(verdicts_on_a_chain(false), [result, kept, None, kept]);
+
+    let emitted = Some(Verdict::Redact(CopyKind::EmittedEvents));
+    assert_eq!(
+        verdicts_on_a_chain(true),
+        [result, emitted, result, emitted]
+    );
+}

@@ -30,14 +30,17 @@ struct Blocked {
 
 pub(super) struct Findings {
     request: Started,
-    /// The number of events that the request names and that are redacted. Those of a stream are redacted
-    /// in the order of their revisions.
-    requested: u64,
+    /// For each stream of the request, the first revision that is not known to be redacted.
+    next_revisions: Vec<u64>,
+    /// The positions of the single events of the request, except those in its streams. The request has redacted them.
+    single_events: BTreeSet<u64>,
     /// The number of redacted copies of each kind.
     derived: BTreeMap<CopyKind, u64>,
     /// The highest position that was redacted.
     last_position: Option<u64>,
     blocked: BTreeMap<CopyKind, Blocked>,
+    /// The positions of the emitted events that stay; at most [`REMEMBERED_MAX`].
+    kept: BTreeSet<u64>,
     /// The rows about projections, by kind and name.
     projections: BTreeMap<(CopyKind, String), CopyStatus>,
     has_endless_chain: bool,
@@ -47,7 +50,9 @@ impl Findings {
     pub(super) fn new(request: &Started) -> Findings {
         Findings {
             request: request.clone(),
-            requested: 0,
+            next_revisions: vec![0; request.streams.len()],
+            single_events: BTreeSet::new(),
+            kept: BTreeSet::new(),
             derived: BTreeMap::new(),
             last_position: None,
             blocked: BTreeMap::new(),
@@ -58,17 +63,16 @@ impl Findings {
 
     /// True if the request names the event.
     pub(super) fn is_requested(&self, event: &RedactedEvent) -> bool {
-        match &self.request.stream {
-            Some(stream) => {
-                *stream == event.stream && Some(event.revision) <= self.request.last_revision
-            }
-            None => self.request.positions.contains(&event.position),
-        }
+        self.request.positions.contains(&event.position)
+            || self
+                .request
+                .stream_with(&event.stream, event.revision)
+                .is_some()
     }
 
-    /// The first revision of the request's stream that is not redacted.
-    pub(super) fn next_revision(&self) -> u64 {
-        self.requested
+    /// The first revision that is not redacted, in the stream at this index of the request.
+    pub(super) fn next_revision(&self, index: usize) -> u64 {
+        self.next_revisions[index]
     }
 
     pub(super) fn last_position(&self) -> Option<u64> {
@@ -77,15 +81,22 @@ impl Findings {
 
     /// The number of all redacted events.
     pub(super) fn total(&self) -> u64 {
-        self.requested + self.derived.values().sum::<u64>()
+        self.requested() + self.derived.values().sum::<u64>()
     }
 
     pub(super) fn note_requested(&mut self, event: &RedactedEvent) {
-        // Two leaders may have redacted the same events, so these are not simply counted.
-        self.requested = match self.request.stream {
-            Some(_) => self.requested.max(event.revision + 1),
-            None => self.request.positions.len() as u64,
-        };
+        match self.request.stream_with(&event.stream, event.revision) {
+            // Two leaders may have redacted the same events. And the request may name a late event of the stream
+            // singly, which says nothing about those before it.
+            Some(index) => {
+                if self.next_revisions[index] == event.revision {
+                    self.next_revisions[index] += 1;
+                }
+            }
+            None => {
+                self.single_events.insert(event.position);
+            }
+        }
         self.last_position = self.last_position.max(Some(event.position));
     }
 
@@ -102,6 +113,12 @@ impl Findings {
         });
         if blocked.positions.len() < REMEMBERED_MAX {
             blocked.positions.insert(position);
+        }
+    }
+
+    pub(super) fn note_kept(&mut self, position: u64) {
+        if self.kept.len() < REMEMBERED_MAX {
+            self.kept.insert(position);
         }
     }
 
@@ -124,7 +141,7 @@ impl Findings {
     /// because any later step may find further copies of each kind.
     pub(super) fn while_running(&self, activity: &str) -> Vec<CopyStatus> {
         let mut rows = crate::report::pending_rows(&self.request, activity);
-        if self.requested == self.requested_total() {
+        if self.requested() == self.requested_total() {
             rows[0] = self.requested_row();
         }
         rows
@@ -164,16 +181,23 @@ impl Findings {
         rows
     }
 
+    /// The number of events that the request names and that are redacted.
+    fn requested(&self) -> u64 {
+        self.single_events.len() as u64 + self.next_revisions.iter().sum::<u64>()
+    }
+
     fn requested_total(&self) -> u64 {
-        match self.request.last_revision {
-            Some(last) => last + 1,
-            None => self.request.positions.len() as u64,
-        }
+        let lengths = self
+            .request
+            .streams
+            .iter()
+            .map(|stream| stream.last_revision + 1);
+        self.single_events.len() as u64 + lengths.sum::<u64>()
     }
 
     fn requested_row(&self) -> CopyStatus {
         let total = self.requested_total();
-        if self.requested == total {
+        if self.requested() == total {
             return CopyStatus::new(CopyKind::Events, "", CopyState::Done, redacted(total));
         }
         let reason = match self.blocked.get(&CopyKind::Events) {
@@ -182,7 +206,7 @@ impl Findings {
         };
         let detail = format!(
             "Only {} of {total} events were redacted. {reason} Retry the erasure when that has changed.",
-            self.requested
+            self.requested()
         );
         CopyStatus::new(CopyKind::Events, "", CopyState::Manual, detail)
     }
@@ -190,6 +214,15 @@ impl Findings {
     fn derived_row(&self, kind: CopyKind) -> CopyStatus {
         let mut state = CopyState::Done;
         let mut detail = redacted(self.derived.get(&kind).copied().unwrap_or(0));
+        if kind == CopyKind::EmittedEvents && !self.kept.is_empty() {
+            state = CopyState::Manual;
+            detail = format!(
+                "Projections have emitted events for the erased ones. They were kept, with the states and results \
+                 that follow from them: {}. Redact those that repeat the content. To redact all of them, run \
+                 `annals erasure retry` with `--emitted`.",
+                listed(&self.kept)
+            );
+        }
         if let Some(Blocked { reason, positions }) = self.blocked.get(&kind) {
             state = CopyState::Manual;
             detail += &format!(
@@ -209,7 +242,8 @@ fn redacted(count: u64) -> String {
     }
 }
 
-fn listed(positions: &BTreeSet<u64>) -> String {
+/// Returns `position 7`, or the first of several positions.
+pub(crate) fn listed(positions: &BTreeSet<u64>) -> String {
     let first: Vec<String> = positions
         .iter()
         .take(LISTED_MAX)
@@ -224,4 +258,69 @@ fn listed(positions: &BTreeSet<u64>) -> String {
         text += &format!(" and at least {} more", positions.len() - LISTED_MAX);
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_core::erasure::ErasedStream;
+    use uuid::Uuid;
+
+    use super::*;
+
+    /// The request names the revisions 0 and 1 of `a-1` and `b-1`, and the events at the positions 2 and 9.
+    fn findings() -> Findings {
+        let stream = |name: &str| ErasedStream {
+            name: name.to_owned(),
+            last_revision: 1,
+        };
+        Findings::new(&Started {
+            id: Uuid::nil(),
+            reason: "ticket 1".to_owned(),
+            rebuild: false,
+            emitted: false,
+            positions: vec![2, 9],
+            streams: vec![stream("a-1"), stream("b-1")],
+            tombstone: false,
+            first_redaction: 0,
+        })
+    }
+
+    fn event(stream: &str, revision: u64, position: u64) -> RedactedEvent {
+        RedactedEvent {
+            stream: stream.to_owned(),
+            revision,
+            position,
+            id: Uuid::nil(),
+            event_type: "Noted".to_owned(),
+        }
+    }
+
+    #[test]
+    fn a_single_event_in_a_named_stream_neither_skips_earlier_ones_nor_counts_twice() {
+        let mut findings = findings();
+        findings.note_requested(&event("a-1", 1, 2));
+        findings.note_requested(&event("c-1", 0, 9));
+        assert_eq!(findings.next_revision(0), 0);
+
+        findings.note_requested(&event("a-1", 0, 1));
+        findings.note_requested(&event("a-1", 1, 2));
+        assert_eq!(findings.requested_row().state, CopyState::Manual);
+
+        findings.note_requested(&event("b-1", 0, 3));
+        findings.note_requested(&event("b-1", 1, 4));
+        assert_eq!(findings.requested_row().detail, "5 events were redacted.");
+    }
+
+    #[test]
+    fn a_kept_event_makes_only_the_row_of_emitted_events_manual() {
+        let mut findings = findings();
+        findings.note_kept(17);
+        let row = findings.derived_row(CopyKind::EmittedEvents);
+        assert_eq!(row.state, CopyState::Manual);
+        assert!(row.detail.contains("position 17"), "{row:?}");
+        assert_eq!(
+            findings.derived_row(CopyKind::ResultStreams).state,
+            CopyState::Done
+        );
+    }
 }

@@ -211,7 +211,7 @@ fn erasure_actions(change: &erasure::Change) -> Vec<Action> {
     match change {
         erasure::Change::Start(request) => {
             let mut actions = vec![Action::new("erasures:start", request.id.to_string())];
-            if let erasure::Subject::Stream { stream, .. } = &request.subject {
+            for stream in &request.subject.streams {
                 actions.push(Action::new("streams:erase", stream.as_str()));
             }
             actions

@@ -6,7 +6,7 @@
 //! audit trail, which shows what a leaked key was used for. The rule is in the gate because an
 //! administrator can also append to these streams directly, import them, or redact their events.
 
-use annals_core::erasure::{Change, EVENTS_MAX, Rejection, Subject};
+use annals_core::erasure::{Change, EVENTS_MAX, Rejection};
 use annals_core::system_streams::{self, StreamKind};
 use annals_core::{Command, Housekeeping, Position, Role, StreamName};
 
@@ -99,10 +99,12 @@ async fn check_erasure(
     wait: Wait<'_>,
 ) -> Result<(), Failure> {
     let positions = match change {
-        Change::Start(request) => match &request.subject {
-            Subject::Events(positions) => positions,
-            Subject::Stream { stream, .. } => return check_stream(log, caller, stream),
-        },
+        Change::Start(request) => {
+            for stream in &request.subject.streams {
+                check_stream(log, caller, stream)?;
+            }
+            &request.subject.events
+        }
         Change::Redact { positions, .. } => positions,
         // A hold removes nothing.
         Change::PlaceHold(_) | Change::LiftHold(_) => return Ok(()),

@@ -49,27 +49,37 @@ pub fn check_request(store: &Store, request: &Request) -> Result<(), Failure> {
         let why = format!("the reason must have 1 to {REASON_BYTES_MAX} bytes");
         return Err(Failure::invalid("reason", why));
     }
-    match &request.subject {
-        Subject::Stream { stream, .. } if stream.is_system() => Err(Failure::invalid(
-            "stream",
-            "a system stream cannot be erased as a whole; redact its events instead",
-        )),
-        Subject::Stream { .. } => Ok(()),
-        Subject::Events(positions) => {
-            check_count(positions)?;
-            for &at in positions {
-                let position = at.get();
-                let Some(record) = store.stored_record(at)? else {
-                    return Err(Rejection::NoEvent { position }.into());
-                };
-                if accounts::forbids_redaction(record.stream()) || is_in_use(store, &record)? {
-                    let why = Protection::InUse;
-                    return Err(Rejection::Protected { position, why }.into());
-                }
-            }
-            Ok(())
+    let Subject {
+        events,
+        streams,
+        tombstone,
+    } = &request.subject;
+    if !(1..=EVENTS_MAX).contains(&(events.len() + streams.len())) {
+        let why = format!("one request names 1 to {EVENTS_MAX} events and streams");
+        return Err(Failure::invalid("events", why));
+    }
+    if *tombstone && streams.is_empty() {
+        return Err(Failure::invalid(
+            "tombstone",
+            "only a stream can be tombstoned",
+        ));
+    }
+    if streams.iter().any(|stream| stream.is_system()) {
+        let why = "a system stream cannot be erased as a whole; redact its events instead";
+        return Err(Failure::invalid("streams", why));
+    }
+
+    for &at in events {
+        let position = at.get();
+        let Some(record) = store.stored_record(at)? else {
+            return Err(Rejection::NoEvent { position }.into());
+        };
+        if accounts::forbids_redaction(record.stream()) || is_in_use(store, &record)? {
+            let why = Protection::InUse;
+            return Err(Rejection::Protected { position, why }.into());
         }
     }
+    Ok(())
 }
 
 fn check_count(positions: &[Position]) -> Result<(), Failure> {

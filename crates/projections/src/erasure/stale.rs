@@ -8,7 +8,7 @@
 //! - The input has caused a result in a stream of its partition. A stub keeps the id that shows this.
 //!
 //! # Invariants
-//! The job destroys a stale result, and everything that was emitted for it. So a result that may belong to
+//! The job destroys a stale result, and the results that follow from it. So a result that may belong to
 //! another partition is never called stale. It is *uncertain*, and is reported instead.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +30,7 @@ use super::scan::{Scanner, Visitor};
 use super::{Erased, with_store};
 use crate::definition::Definition;
 use crate::emitted::result_writer;
+use crate::feed::NO_END;
 use crate::handle::Projections;
 use crate::results::result_of;
 use crate::step;
@@ -236,7 +237,9 @@ impl StaleSearch {
     }
 
     fn add(&mut self, store: &Store, result: &Record, verdict: Verdict) -> Result<(), Failure> {
-        if self.is_corrected && self.is_current(store, result)? {
+        // In a preview, nothing is redacted yet, so the stored state is not the clean one.
+        let has_clean_state = self.is_corrected && self.reach.redacted_at != NO_END;
+        if has_clean_state && self.is_current(store, result)? {
             return Ok(());
         }
         match verdict {

@@ -1,4 +1,4 @@
-//! `annals.v1.Erasures`: erasing events from every copy, and legal holds.
+//! `annals.v1.Erasures`: erasing events and their copies, and legal holds.
 //!
 //! Every call requires an administrator. Each read follows a read barrier, because a stale report could
 //! show a retried erasure as done, and a stale list could omit a hold.
@@ -22,7 +22,7 @@ use uuid::Uuid;
 use crate::consistency::reject_v1;
 use crate::context::Context;
 
-/// The maximum size of a request, in bytes: 64 references with the longest stream names, and a reason.
+/// The maximum size of a request, in bytes: 64 events or streams with the longest names, and a reason.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 /// The default and the maximum number of erasures in one reply.
@@ -90,32 +90,28 @@ impl Service {
         id: Uuid,
         request: v1::StartErasureRequest,
     ) -> Result<erasure::Request, Failure> {
-        let subject = match (request.events.len(), request.stream.is_empty()) {
-            (0, false) => Subject::Stream {
-                stream: StreamName::new(request.stream)?,
-                tombstone: request.tombstone,
-            },
-            (1..=EVENTS_MAX, true) if request.tombstone => {
-                return Err(Failure::invalid(
-                    "tombstone",
-                    "only a stream can be tombstoned",
-                ));
-            }
-            (1..=EVENTS_MAX, true) => {
-                let store = self.context.log.store().clone();
-                let references = request.events;
-                Subject::Events(blocking(move || positions_of(&store, references)).await?)
-            }
-            _ => {
-                let why = format!("a request names either a stream or 1 to {EVENTS_MAX} events");
-                return Err(Failure::invalid("events", why));
-            }
+        // The admission gate checks this too, but only after each reference was resolved.
+        if request.events.len() + request.streams.len() > EVENTS_MAX {
+            let why = format!("one request names 1 to {EVENTS_MAX} events and streams");
+            return Err(Failure::invalid("events", why));
+        }
+        let mut streams = Vec::with_capacity(request.streams.len());
+        for name in request.streams {
+            streams.push(StreamName::new(name)?);
+        }
+        let store = self.context.log.store().clone();
+        let references = request.events;
+        let subject = Subject {
+            events: blocking(move || positions_of(&store, references)).await?,
+            streams,
+            tombstone: request.tombstone,
         };
         Ok(erasure::Request {
             id,
             subject,
             reason: request.reason,
             rebuild: request.rebuild,
+            emitted: request.emitted,
         })
     }
 
@@ -223,7 +219,7 @@ impl Erasures for Service {
             let position = self
                 .context
                 .erasures
-                .retry(&caller, id, request.rebuild)
+                .retry(&caller, id, request.rebuild, request.emitted)
                 .await?;
             self.wait_for_own_write(position).await?;
             self.report(id).await.map_err(Failure::unfinished)
@@ -330,7 +326,12 @@ fn report_to_proto(report: Report, as_of: Position) -> v1::Erasure {
         position: report.position.get(),
         rebuild: report.rebuild,
         positions: request.positions,
-        stream: request.stream.unwrap_or_default(),
+        streams: request
+            .streams
+            .into_iter()
+            .map(|stream| stream.name)
+            .collect(),
+        emitted: report.emitted,
         copies: report.copies.into_iter().map(copy_to_proto).collect(),
         redactions_from: request.first_redaction,
         redactions_until: report.redactions_until,

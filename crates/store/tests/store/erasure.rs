@@ -43,6 +43,7 @@ fn start(id: u128, subject: Subject) -> Change {
         subject,
         reason: "ticket 12".to_owned(),
         rebuild: false,
+        emitted: false,
     })
 }
 
@@ -55,9 +56,11 @@ fn any_change() -> impl Strategy<Value = Change> {
         immutable,
     };
     prop_oneof![
-        6 => (1..40u128, positions()).prop_map(|(id, positions)| start(id, Subject::Events(positions))),
+        6 => (1..40u128, positions()).prop_map(|(id, positions)| start(id, Subject::events(positions))),
         1 => (1..40u128, any_stream(), any::<bool>())
-            .prop_map(|(id, stream, tombstone)| start(id, Subject::Stream { stream, tombstone })),
+            .prop_map(|(id, stream, tombstone)| start(id, Subject::stream(stream, tombstone))),
+        1 => (1..40u128, positions(), proptest::collection::vec(any_stream(), 1..3))
+            .prop_map(|(id, events, streams)| start(id, Subject { events, streams, tombstone: false })),
         4 => positions().prop_map(|positions| Change::Redact { erasure: Uuid::nil(), positions }),
         1 => (any_stream(), any::<bool>()).prop_map(hold).prop_map(Change::PlaceHold),
         1 => Just(Change::LiftHold("case".to_owned())),
@@ -95,7 +98,7 @@ fn first_entry() -> Batch {
         seed: Some(SaltSeed([7; 16])),
         ..authored(batch.proposals.remove(0).command)
     };
-    let erase = start(0, Subject::Events(vec![Position::new(3)]));
+    let erase = start(0, Subject::events(vec![Position::new(3)]));
     batch.proposals = vec![proposal(raise_to_newest()), append, proposal(erase.into())];
     batch.proposals.extend(create_accounts());
     batch

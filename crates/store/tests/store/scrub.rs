@@ -142,9 +142,10 @@ fn fill(history: &mut History, entries: usize) {
 fn redact(history: &mut History, positions: Vec<Position>) {
     let request = Request {
         id: Uuid::new_v4(),
-        subject: Subject::Events(positions),
+        subject: Subject::events(positions),
         reason: "a test".into(),
         rebuild: false,
+        emitted: false,
     };
     let outcome = history.apply(vec![erasure::Change::Start(request).into()]);
     let is_applied = matches!(outcome, Some(Outcome::Erasure(erasure::Answer::Applied(_))));

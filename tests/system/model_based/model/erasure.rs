@@ -12,6 +12,8 @@ use super::{DELETED, Model, Outcome, SNAPSHOT_PREFIX};
 pub(crate) struct Erasure {
     pub(crate) stream: &'static str,
     pub(crate) subject: Subject,
+    /// True if the events that were emitted for the named ones are redacted too.
+    pub(crate) emitted: bool,
 }
 
 /// The events of its stream that an erasure removes.
@@ -83,8 +85,8 @@ impl Model {
         (0..self.log.len()).filter(is_named).collect()
     }
 
-    /// Removes the named events, the snapshots that were saved after the first of them, and the events
-    /// that were emitted for them.
+    /// Removes the named events, the snapshots that were saved after the first of them, and on request
+    /// the events that were emitted for them.
     pub(crate) fn erase(&mut self, erasure: Erasure) -> Outcome {
         let stream = erasure.stream;
         let named = self.named_by(&erasure);
@@ -106,7 +108,8 @@ impl Model {
         let snapshots = format!("{SNAPSHOT_PREFIX}{stream}");
         for index in named[0]..self.log.len() {
             let event = &self.log[index];
-            let is_emitted = event.cause.is_some_and(|cause| named.contains(&cause));
+            let is_emitted =
+                erasure.emitted && event.cause.is_some_and(|cause| named.contains(&cause));
             let is_erased = named.contains(&index) || event.stream == snapshots || is_emitted;
             if is_erased && !self.is_held(&event.stream) {
                 self.log[index].is_reclaimed = true;

@@ -27,19 +27,21 @@ impl World {
         stream: &'static str,
         subject: Subject,
         rebuild: bool,
+        emitted: bool,
     ) -> Result<()> {
         let requested = match subject {
             Subject::Event { revision } => {
                 let stream = stream.to_owned();
-                erasures::Subject::Events(vec![EventReference::Revision { stream, revision }])
+                erasures::Subject::events([EventReference::Revision { stream, revision }])
             }
-            Subject::Stream { tombstone } => {
-                let stream = stream.to_owned();
-                erasures::Subject::Stream { stream, tombstone }
-            }
+            Subject::Stream { tombstone } => erasures::Subject {
+                tombstone,
+                ..erasures::Subject::stream(stream)
+            },
         };
         let request = Request {
             rebuild,
+            emitted,
             ..Request::new(requested, REASON)
         };
         let found = match self.node.admin.erasures().start(&request).await {
@@ -47,16 +49,32 @@ impl World {
             result => outcome(result)?,
         };
 
-        let erasure = Erasure { stream, subject };
+        let erasure = Erasure {
+            stream,
+            subject,
+            emitted,
+        };
         let named = self.model.named_by(&erasure);
         let id_at = |index: usize| self.model.log[index].draft.id;
-        let erased_ids: BTreeSet<u64> = named.into_iter().map(id_at).collect();
+        let erased_ids: BTreeSet<u64> = named.iter().copied().map(id_at).collect();
+        let keeps_emitted = !emitted
+            && self.model.log.iter().any(|event| {
+                !event.is_reclaimed && event.cause.is_some_and(|cause| named.contains(&cause))
+            });
         same_outcome(found, self.model.erase(erasure))?;
         if found == Outcome::Rejected {
             return Ok(());
         }
 
         let report = self.wait_for_erasure(request.id).await?;
+        let lists_emitted = report.copies.iter().any(|copy| {
+            copy.kind == "emitted-events" && copy.name.is_empty() && copy.state == State::Manual
+        });
+        ensure!(
+            lists_emitted || !keeps_emitted,
+            "the kept events are not listed: {report:#?}"
+        );
+
         self.run_projections().await?;
         let projections: Vec<Projection> = self.model.projections.keys().copied().collect();
         for projection in projections {

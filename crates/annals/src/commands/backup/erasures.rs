@@ -52,8 +52,8 @@ pub(crate) struct AppliedErasure {
     id: Uuid,
     /// Number of events that were redacted, including derived copies.
     events: u64,
-    /// The stream that was deleted; null if none was.
-    deleted_stream: Option<String>,
+    /// The streams that were deleted.
+    deleted_streams: Vec<String>,
 }
 
 impl ErasureFlags {
@@ -115,7 +115,7 @@ impl From<Applied> for AppliedErasures {
         let erasures = applied.erasures.into_iter().map(|erasure| AppliedErasure {
             id: erasure.id,
             events: erasure.events,
-            deleted_stream: erasure.deleted_stream,
+            deleted_streams: erasure.deleted_streams,
         });
         AppliedErasures {
             erasures: erasures.collect(),
@@ -138,7 +138,7 @@ pub(super) fn print(applied: &Applied, later: &LaterErasures) -> io::Result<()> 
             "erasure  {}: {} events redacted",
             erasure.id, erasure.events
         );
-        if let Some(stream) = &erasure.deleted_stream {
+        for stream in &erasure.deleted_streams {
             line.push_str(&format!(", stream {stream:?} deleted"));
         }
         output::line(&line)?;

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use annals_client::erasures::{CopyStatus, Preview, Report, Request, State, Subject};
+use annals_client::erasures::{CopyStatus, Preview, Report, Request, State};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -28,10 +28,12 @@ pub(crate) struct ErasureReport {
     position: u64,
     /// Whether projections may be rebuilt.
     rebuild: bool,
-    /// Positions of the events that the request names; empty if it names a stream.
+    /// Whether emitted events are redacted.
+    emitted: bool,
+    /// Positions of the single events that the request names.
     positions: Vec<u64>,
-    /// Stream that the request names; null if it names events.
-    stream: Option<String>,
+    /// Streams that the request names.
+    streams: Vec<String>,
     /// Copies in the cluster, in backups and in the targets of connectors.
     copies: Vec<ErasureCopy>,
     /// Position that the report reflects.
@@ -44,7 +46,7 @@ struct ErasureCopy {
     /// Kind of copy, such as snapshots, projection-states, node-files, backup or connector. Later
     /// releases may add kinds.
     kind: String,
-    /// Projection, node, backup or connector; empty for all copies of the kind.
+    /// Projection, node, backup or connector, or in a preview a stream; empty for all copies of the kind.
     name: String,
     /// Done: the content is gone. Pending: it will be removed without further action. Manual: an
     /// operator has to remove it.
@@ -62,7 +64,8 @@ pub(crate) struct ErasurePreview {
     event_count: u64,
     /// The first 64 of them.
     events: Vec<ErasedEvent>,
-    /// Projections and connectors that may have read them, with the state that each would end in.
+    /// Projections and connectors that may have read them, and streams with derived events, with the state
+    /// that each would end in. A pending row means that the search was not completed.
     copies: Vec<ErasureCopy>,
     /// Position that the preview reflects.
     as_of: u64,
@@ -97,7 +100,8 @@ impl ErasureReport {
             position: report.position,
             rebuild: report.rebuild,
             positions: report.positions.clone(),
-            stream: report.stream.clone(),
+            streams: report.streams.clone(),
+            emitted: report.emitted,
             copies: report.copies.iter().map(ErasureCopy::of).collect(),
             as_of: report.as_of,
         }
@@ -151,7 +155,7 @@ pub(super) fn print(report: &Report, format: Format) -> io::Result<()> {
     let requested_at = Time::from(report.requested_at);
     output::line(&format!("erasure    {}", report.id))?;
     output::styled("state      ", style, report.state().as_str(), "")?;
-    output::line(&format!("erases     {}", subject(report)))?;
+    output::line(&format!("erases     {}", report.subject()))?;
     output::line(&format!("requested  {requested_at}{author}"))?;
     output::line(&format!("reason     {}", report.reason))?;
     output::line("")?;
@@ -168,15 +172,16 @@ pub(super) fn print(report: &Report, format: Format) -> io::Result<()> {
 /// Returns the lines that describe a preview. They are not escaped yet.
 pub(super) fn describe_preview(request: &Request, preview: &Preview) -> Vec<String> {
     let count = events(preview.event_count);
-    let mut lines = vec![match &request.subject {
-        Subject::Events(_) => format!("Erases the data, metadata and author of {count}:"),
-        Subject::Stream { stream, tombstone } => {
-            let verb = if *tombstone { "Tombstones" } else { "Deletes" };
-            format!(
-                "{verb} the stream {stream}, and erases the data, metadata and author of {count}:"
-            )
-        }
-    }];
+    let verb = if request.subject.tombstone {
+        "Tombstones"
+    } else {
+        "Deletes"
+    };
+    let mut lines = Vec::new();
+    for stream in &request.subject.streams {
+        lines.push(format!("{verb} the stream {stream}."));
+    }
+    lines.push(format!("Erases the data, metadata and author of {count}:"));
 
     // Show the values that remain, so that the operator can notice personal data in them.
     for event in &preview.events {
@@ -199,7 +204,10 @@ pub(super) fn describe_preview(request: &Request, preview: &Preview) -> Vec<Stri
     );
 
     if preview.copies.is_empty() {
-        lines.push("No projection, connector or recorded backup is affected.".to_owned());
+        lines.push(
+            "No copy was found in the log, a projection, a connector or a recorded backup."
+                .to_owned(),
+        );
     } else {
         lines.push("Affected copies, with the state that each would end in:".to_owned());
     }
@@ -211,11 +219,6 @@ pub(super) fn describe_preview(request: &Request, preview: &Preview) -> Vec<Stri
             copy.detail
         ));
     }
-    lines.push(
-        "The erasure also redacts the snapshots, results and other events that were derived from these. A \
-         preview does not search for them."
-            .to_owned(),
-    );
     if request.rebuild {
         lines.push(
             "A projection that is rebuilt loses the effect of every event that retention has removed."
@@ -231,15 +234,6 @@ pub(super) fn label(copy: &CopyStatus) -> String {
         copy.kind.clone()
     } else {
         format!("{} {}", copy.kind, copy.name)
-    }
-}
-
-/// Describes what the request of an erasure names.
-pub(super) fn subject(report: &Report) -> String {
-    match (&report.stream, &report.positions[..]) {
-        (Some(stream), _) => format!("stream {stream}"),
-        (None, [position]) => format!("position {position}"),
-        (None, positions) => events(positions.len() as u64),
     }
 }
 

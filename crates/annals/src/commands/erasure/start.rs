@@ -1,6 +1,6 @@
 //! Starts an erasure, for `annals event redact` and `annals stream erase`.
 
-use annals_client::erasures::{Preview, Request, Subject};
+use annals_client::erasures::{EventReference, Preview, Request, Subject};
 use annals_client::{Client, Error};
 use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
@@ -25,11 +25,15 @@ pub(crate) struct Options {
     /// the effect of every event that retention has removed.
     #[arg(long)]
     rebuild: bool,
+    /// Also redact the events that projections have emitted for the erased ones, and what follows
+    /// from those. Otherwise they are kept, and the report lists them.
+    #[arg(long)]
+    emitted: bool,
     /// Id of the erasure, a UUID. Repeating the command with the same id has no further effect.
     /// Default: a random one.
     #[arg(long, value_name = "ID")]
     id: Option<String>,
-    /// Show what would be erased, and change nothing.
+    /// Show what would be erased and what would be kept, and change nothing.
     #[arg(long, conflicts_with = "wait")]
     dry_run: bool,
     #[command(flatten)]
@@ -41,18 +45,23 @@ pub(crate) struct Options {
 /// Flags of `annals stream erase`.
 #[derive(clap::Args)]
 #[command(after_help = "\
-Deletes the stream, and permanently removes the content of all its events, including hidden
-ones. A job then removes their copies: see `annals erasure status`. The name of the stream and
-its metadata remain.
+Deletes the streams, and permanently removes the content of all their events, including hidden
+ones. A job then removes their copies: see `annals erasure status`. The names of the streams and
+their metadata remain. One erasure names up to 64 streams and events. If one of them is rejected,
+nothing is erased.
 
 Examples:
   annals stream erase customer-7 --reason 'ticket 4711' --dry-run
+  annals stream erase customer-7 cart-7 --event order-1@3 --reason 'ticket 4711'
   annals stream erase customer-7 --reason 'ticket 4711' --tombstone --yes --wait")]
 pub(crate) struct EraseStream {
-    /// Name of the stream.
-    #[arg(add = ArgValueCompleter::new(complete::streams))]
-    stream: String,
-    /// Also close the stream permanently, so that it can never be appended to again.
+    /// Names of the streams.
+    #[arg(value_name = "STREAM", required = true, add = ArgValueCompleter::new(complete::streams))]
+    streams: Vec<String>,
+    /// Also redact this event of another stream, as a position or as STREAM@REVISION. Can be repeated.
+    #[arg(long = "event", value_name = "EVENT")]
+    events: Vec<EventReference>,
+    /// Also close the streams permanently, so that they can never be appended to again.
     #[arg(long)]
     tombstone: bool,
     #[command(flatten)]
@@ -73,8 +82,9 @@ pub(crate) async fn erase_stream(
     command: EraseStream,
     format: Format,
 ) -> Result<(), Failure> {
-    let subject = Subject::Stream {
-        stream: command.stream,
+    let subject = Subject {
+        events: command.events,
+        streams: command.streams,
         tombstone: command.tombstone,
     };
     run(client, subject, command.options, format).await
@@ -90,6 +100,7 @@ pub(crate) async fn run(
     let erasures = client.erasures();
     let mut request = Request::new(subject, options.reason);
     request.rebuild = options.rebuild;
+    request.emitted = options.emitted;
     if let Some(id) = &options.id {
         request.id = parse_id(id)?;
     }
@@ -126,10 +137,10 @@ fn confirm(request: &Request, preview: &Preview, consent: &Consent) -> Result<()
         eprintln!("{}", annals_client::printable::line(&line));
     }
     let events = report::events(preview.event_count);
-    let name = match (&request.subject, &preview.events[..]) {
-        (Subject::Stream { stream, .. }, _) => stream.clone(),
-        (Subject::Events(_), [only]) => format!("{}@{}", only.stream, only.revision),
-        (Subject::Events(_), _) => events.clone(),
+    let name = match (&request.subject.streams[..], &preview.events[..]) {
+        ([stream], _) if request.subject.events.is_empty() => stream.clone(),
+        ([], [only]) => format!("{}@{}", only.stream, only.revision),
+        _ => events.clone(),
     };
     consent.ask(&format!("this permanently erases {events}"), &name)
 }

@@ -22,7 +22,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         id: "startErasure",
         kind: EndpointKind::StartErasure,
         path: "erasures",
-        summary: "Permanently erases events or a stream, and starts the job that removes their copies. With dryRun, returns a preview instead.",
+        summary: "Permanently erases events and streams, and starts the job that removes their copies. With dryRun, returns a preview instead.",
         parameters: &[],
         response: SchemaGenerator::subschema_for::<ApiErasure>,
     },

@@ -149,7 +149,7 @@ fn every_node_indexes_by_the_conventions_after_scavenges_and_redactions() {
     let known_to_follower = leader.entries.len();
 
     let deletion = leader.soft_delete("account:ACC-1");
-    leader.apply(start(1, Subject::Events(vec![Position::new(redacted)])).into());
+    leader.apply(start(1, Subject::events(vec![Position::new(redacted)])).into());
     leader.scavenge();
     let is_stub = |position: u64| {
         let record = leader.store.record(Position::new(position));

@@ -101,7 +101,8 @@ final class App implements AutoCloseable {
         // The id depends only on the student, so a repeated request finds the same erasure.
         String stream = "student-" + student;
         UUID id = UUID.nameUUIDFromBytes(stream.getBytes(UTF_8));
-        admin.post("/api/erasures", Map.of("id", id, "stream", stream, "reason", "requested by the student"));
+        String[] streams = {stream};
+        admin.post("/api/erasures", Map.of("id", id, "streams", streams, "reason", "requested by the student"));
         return id;
     }
 
