@@ -19,6 +19,9 @@ pub struct Head {
     /// The position of the latest event in `$redactions` that names an event of this stream. Whatever
     /// was derived from the stream before that position may contain erased content.
     pub redacted_at: Option<Position>,
+    /// The number of events that the stream had when it was last erased as a whole. They count as erased
+    /// from the request on, although its job redacts them later. No rule reads this.
+    pub erased_before: u64,
 }
 
 /// The state of a stream as the rules see it (docs/reference/protocol.md#expected-state).

@@ -272,7 +272,11 @@ impl CatchUp {
                     "the local event at this position is different",
                 ));
             }
-            effects.reclaim(&record);
+            if stub.is_redacted() {
+                effects.redact_record(&record);
+            } else {
+                effects.reclaim(&record);
+            }
         }
         self.state.commit(effects.seal(), None)?;
         Ok(())

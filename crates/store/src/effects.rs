@@ -9,12 +9,12 @@
 //! node. So nothing here may depend on how events are grouped (except runs, see [`crate::runs`]) or
 //! on the order of a hash map.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use annals_core::access::policies;
 use annals_core::cluster_version::{self, ClusterVersion};
 use annals_core::conventions::CategoryRule;
-use annals_core::erasure::Redacted;
+use annals_core::erasure::{Redacted, Started};
 use annals_core::limits::STREAM_NAME_BYTES_MAX;
 use annals_core::projection::{self, IndexKeys, Registry};
 use annals_core::{
@@ -63,7 +63,7 @@ pub(crate) struct Effects<'s> {
     /// Stubs of events of earlier entries.
     stubs: Vec<Record>,
     /// The events that were redacted. Lookups find their whole records until the effects are committed.
-    redacted: Vec<Position>,
+    redacted: BTreeSet<Position>,
     lists: Lists,
     tags: AddedTags,
     views: ViewWrites<'s>,
@@ -129,7 +129,7 @@ impl<'s> Effects<'s> {
             record_bytes: 0,
             overflow: 0,
             stubs: Vec::new(),
-            redacted: Vec::new(),
+            redacted: BTreeSet::new(),
             lists: Lists::default(),
             tags: AddedTags::default(),
             views: ViewWrites::new(&state.database, reach),
@@ -288,11 +288,21 @@ impl<'s> Effects<'s> {
 
     /// Leaves only the stub of an event up to [`Effects::tail`].
     pub(crate) fn reclaim(&mut self, record: &Record) {
-        if record.is_reclaimed() {
-            return;
+        // A lookup may have missed a redaction in this entry, whose stub must keep its flag.
+        if !record.is_reclaimed() && !self.redacted.contains(&record.position()) {
+            self.put_stub(stub_of(record));
         }
-        let position = record.position();
-        let stub = stub_of(record);
+    }
+
+    /// Leaves only the redacted stub of an event up to [`Effects::tail`], even if it was scavenged.
+    pub(crate) fn redact_record(&mut self, record: &Record) {
+        if !record.is_redacted() && self.redacted.insert(record.position()) {
+            self.put_stub(record.to_redacted_stub());
+        }
+    }
+
+    fn put_stub(&mut self, stub: Record) {
+        let position = stub.position();
         self.batch.put_cf(
             self.columns.records,
             keys::number(position.get()),
@@ -445,7 +455,7 @@ impl<'s> Effects<'s> {
         Ok(())
     }
 
-    /// Updates the heads and registers that a metadata event, a snapshot, a redaction or a setting affects.
+    /// Updates the heads and registers that a metadata event, a snapshot, an erasure or a setting affects.
     fn apply_system_event(&mut self, record: &Record, stream: &StreamName) -> Result<(), Error> {
         if let Some(described) = stream.described() {
             self.touched(&described)?
@@ -461,6 +471,12 @@ impl<'s> Effects<'s> {
         }
         if let Some(redacted) = record.redaction() {
             self.redact(&redacted, record.position())?;
+        }
+        if let Some(started) = Started::from_event(stream, record.event_type(), record.data_slice())
+        {
+            for (erased, length) in started.stream_lengths() {
+                self.touched(&erased)?.head.erased_before = length;
+            }
         }
         if stream.as_str() == policies::STREAM && record.revision() != Revision::TOMBSTONE {
             self.totals.registers.policies = Some(record.position());
@@ -482,8 +498,7 @@ impl<'s> Effects<'s> {
             let stream =
                 StreamName::new(record.stream().to_owned()).expect("a copy of a valid name");
             self.touched(&stream)?.head.redact(record.revision(), at);
-            self.reclaim(&record);
-            self.redacted.push(record.position());
+            self.redact_record(&record);
         }
         self.totals.registers.last_redaction = Some(at);
         Ok(())

@@ -4,9 +4,10 @@
 //! ```text
 //! index   list u64 · entries u64
 //! stream  list u64 · last revision u64 (2^64 - 1: none) · flags u8
-//!         · $maxCount u64, $maxAge u64, $tb u64, furthest, redaction, $acl, each if its flag is set
+//!         · $maxCount u64, $maxAge u64, $tb u64, furthest, erasure, $acl, each if its flag is set
 //! furthest  revision of the snapshot u64 · its $through u64
-//! redaction position of the latest redaction in this stream u64
+//! erasure position of the latest redaction in this stream u64 (0: none)
+//!         · its events when it was last erased as a whole u64
 //! $acl    permissions that it has u8, one bit each · for each of them: names u16,
 //!         for each of those its length u16 and its bytes
 //! ```
@@ -44,7 +45,7 @@ const MAX_AGE: u8 = 8;
 const TRUNCATE_BEFORE: u8 = 16;
 const ACL: u8 = 32;
 const FURTHEST: u8 = 64;
-const REDACTED: u8 = 128;
+const ERASURE: u8 = 128;
 /// No revision is that high.
 const NO_REVISION: u64 = u64::MAX;
 
@@ -57,6 +58,7 @@ impl StreamHead {
             metadata,
             furthest,
             redacted_at,
+            erased_before,
         } = &self.head;
         let Metadata {
             present,
@@ -66,6 +68,7 @@ impl StreamHead {
             acl,
         } = metadata;
         let flag = |is: bool, flag: u8| if is { flag } else { 0 };
+        let has_erasure = redacted_at.is_some() || *erased_before > 0;
         out.clear();
         out.put_u64_le(self.list.get());
         out.put_u64_le(last.map_or(NO_REVISION, Revision::get));
@@ -77,7 +80,7 @@ impl StreamHead {
                 | flag(truncate_before.is_some(), TRUNCATE_BEFORE)
                 | flag(acl.is_some(), ACL)
                 | flag(furthest.is_some(), FURTHEST)
-                | flag(redacted_at.is_some(), REDACTED),
+                | flag(has_erasure, ERASURE),
         );
         for number in [
             *max_count,
@@ -93,8 +96,9 @@ impl StreamHead {
             out.put_u64_le(furthest.revision.get());
             out.put_u64_le(furthest.through.get());
         }
-        if let Some(position) = redacted_at {
-            out.put_u64_le(position.get());
+        if has_erasure {
+            out.put_u64_le(redacted_at.map_or(0, Position::get));
+            out.put_u64_le(*erased_before);
         }
         if let Some(acl) = acl {
             acl.put(out);
@@ -116,11 +120,12 @@ impl StreamHead {
             number => Some(revision(number)?),
         };
         let flags = bytes.get_u8();
-        let is_redacted = flags & REDACTED != 0;
+        let has_erasure = flags & ERASURE != 0;
         let has_furthest = flags & FURTHEST != 0;
         let metadata_numbers =
             (flags & (MAX_COUNT | MAX_AGE | TRUNCATE_BEFORE)).count_ones() as usize;
-        let numbers = metadata_numbers + 2 * usize::from(has_furthest) + usize::from(is_redacted);
+        let numbers =
+            metadata_numbers + 2 * usize::from(has_furthest) + 2 * usize::from(has_erasure);
         let has_acl = flags & ACL != 0;
         if bytes.len() < 8 * numbers || (!has_acl && bytes.len() > 8 * numbers) {
             return Err(Corruption::Length {
@@ -140,11 +145,16 @@ impl StreamHead {
         } else {
             None
         };
-        let redacted_at = if is_redacted {
-            Some(Position::new(bytes.get_u64_le()))
-        } else {
-            None
-        };
+        let mut redacted_at = None;
+        let mut erased_before = 0;
+        if has_erasure {
+            let position = Position::new(bytes.get_u64_le());
+            redacted_at = Some(position).filter(|position| *position > Position::START);
+            erased_before = bytes.get_u64_le();
+            if redacted_at.is_none() && erased_before == 0 {
+                return Err(Corruption::Invalid("its erasure is empty"));
+            }
+        }
         let acl = if has_acl {
             let acl = Acl::take(&mut bytes).filter(|_| bytes.is_empty());
             Some(Arc::new(
@@ -168,6 +178,7 @@ impl StreamHead {
                 metadata,
                 furthest,
                 redacted_at,
+                erased_before,
             },
         })
     }
@@ -287,7 +298,7 @@ mod tests {
             list: u64,
             last in proptest::option::of(0..=Revision::TOMBSTONE.get()),
             tombstoned: bool,
-            redacted_at: Option<u64>,
+            erasure in (proptest::option::of(1..=u64::MAX), 0..3_u64),
             present: bool,
             max_count: Option<u64>,
             max_age_seconds: Option<u64>,
@@ -306,8 +317,9 @@ mod tests {
                 truncate_before: truncate_before.and_then(Revision::new),
                 acl: acl.map(|json| Arc::new(Acl::parse(&json))),
             };
+            let (redacted_at, erased_before) = erasure;
             let redacted_at = redacted_at.map(Position::new);
-            let head = Head { last: last.and_then(Revision::new), tombstoned, metadata, furthest, redacted_at };
+            let head = Head { last: last.and_then(Revision::new), tombstoned, metadata, furthest, redacted_at, erased_before };
             let head = StreamHead { list: ListId::new(list), head };
             let mut bytes = Vec::new();
             head.encode(&mut bytes);

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!  0 version      u8     1
-//!  1 flags        u8     bits 0 and 1: content and properties, as in commands; 2 and 4: unused; others: [`Marks`]
+//!  1 flags        u8     bits 0 and 1: content and properties, as in commands; 2: redacted; 4: unused; others: [`Marks`]
 //!  2 header crc   u32    CRC32C over bytes 0..2 and 6..62 + stream
 //!  6 position     u64
 //! 14 revision     u64
@@ -37,7 +37,8 @@
 //!
 //! The stub of a projection's definition has its [`Outline`] in place of data.
 //!
-//! A stub is a function of the record, so that it is the same on every node.
+//! A stub is a function of the record, so that it is the same on every node. A redaction also sets its
+//! flag *redacted*, which tells an erased event from one that retention has removed.
 //!
 //! Versions 3 and 4 are a record and a stub that are followed by optional fields, such as the author
 //! (`record/fields`). The header's checksum covers them.
@@ -83,7 +84,8 @@ const THROUGH_LEN: usize = 8;
 
 /// The bits of the flags.
 const LABELS: u8 = 0b0000_0011;
-const UNUSED: u8 = 0b0001_0100;
+const REDACTED: u8 = 0b0000_0100;
+const UNUSED: u8 = 0b0001_0000;
 const CONTINUES: u8 = 0b0000_1000;
 const CLOCK_HELD: u8 = 0b0010_0000;
 const PROJECTED: u8 = 0b0100_0000;
@@ -330,7 +332,16 @@ impl Record {
         Record(out.freeze())
     }
 
-    /// Returns the stub that a scavenge or a redaction leaves of it.
+    /// Returns the stub that a redaction leaves of it, also if it is a stub already.
+    pub(crate) fn to_redacted_stub(&self) -> Record {
+        let mut out = BytesMut::from(&self.to_stub().0[..]);
+        out[1] |= REDACTED;
+        let crc = header_crc(&out);
+        out[CRC_AT..POSITION_AT].copy_from_slice(&crc.to_le_bytes());
+        Record(out.freeze())
+    }
+
+    /// Returns the stub that a scavenge leaves of it.
     #[must_use]
     pub fn to_stub(&self) -> Record {
         crate::effects::stub_of(self)
@@ -339,6 +350,11 @@ impl Record {
     /// True if this is the stub of an event that was reclaimed. Readers skip it.
     pub fn is_reclaimed(&self) -> bool {
         is_stub(&self.0)
+    }
+
+    /// True if this is the stub of an event that was redacted, before or after a scavenge.
+    pub fn is_redacted(&self) -> bool {
+        self.0[1] & REDACTED != 0
     }
 
     /// The name of the authenticated author ([`Origin::created_by`]). `None` if there was none, and
@@ -824,6 +840,9 @@ fn verify(bytes: &[u8]) -> Result<(), Corruption> {
     if is_stub(bytes) {
         return verify_index_fields(&fields_of(bytes)?);
     }
+    if bytes[1] & REDACTED != 0 {
+        return Err(Corruption::Invalid("it is redacted, but has its content"));
+    }
     let rest = &bytes[STREAM_AT + stream.len()..];
     let (event_type, rest) = rest.split_at(usize::from(u16_at(bytes, TYPE_LEN_AT)));
     let (metadata, rest) = rest.split_at(u32_at(bytes, METADATA_LEN_AT) as usize);
@@ -1066,6 +1085,19 @@ mod tests {
         damages(record.stub(Some("abc"), None).encoded());
         let metadata = placed("$$order-1", 3, b"{}".to_vec(), b"some data".to_vec());
         damages(self::record(&metadata).stub(None, None).encoded());
+    }
+
+    #[test]
+    fn a_redacted_stub_is_the_same_whether_or_not_a_scavenge_came_first() {
+        let record = record(&placed("order-1", 3, b"{}".to_vec(), b"some data".to_vec()));
+        let scavenged = record.to_stub();
+        let redacted = record.to_redacted_stub();
+        assert!(!record.is_redacted() && !scavenged.is_redacted());
+        assert!(redacted.is_redacted() && redacted.is_reclaimed());
+        assert_eq!(scavenged.to_redacted_stub(), redacted);
+        assert_eq!(redacted.to_stub(), redacted);
+        assert_eq!(Record::from_slice(redacted.encoded()), Ok(redacted.clone()));
+        damages(redacted.encoded());
     }
 
     #[test]

@@ -114,6 +114,26 @@ impl Started {
     /// The type of the event.
     pub const TYPE: &str = "$erasureStarted";
 
+    /// Parses an event if it is the start of an erasure.
+    pub fn from_event(stream: &StreamName, event_type: &str, data: &[u8]) -> Option<Started> {
+        if event_type != Self::TYPE {
+            return None;
+        }
+        let started: Started = annals_json::from_slice(data).ok()?;
+        if *stream != super::stream_of(started.id) {
+            return None;
+        }
+        Some(started)
+    }
+
+    /// Returns each stream that is erased as a whole, with the number of events that it had.
+    pub fn stream_lengths(&self) -> impl Iterator<Item = (StreamName, u64)> {
+        self.streams.iter().filter_map(|erased| {
+            let name = StreamName::new(erased.name.clone()).ok()?;
+            Some((name, erased.last_revision.saturating_add(1)))
+        })
+    }
+
     /// Returns the index in [`Started::streams`] of the stream with which an event is erased.
     pub fn stream_with(&self, stream: &str, revision: u64) -> Option<usize> {
         let mut streams = self.streams.iter();

@@ -304,7 +304,7 @@ impl Walk<'_> {
         Ok(record)
     }
 
-    /// Checks that the events which the redaction at a position names are stubs.
+    /// Checks that the events which the redaction at a position names are redacted stubs.
     fn redacted_events(&self, redacted: &Redacted, at: Position, problems: &mut Problems) {
         for event in &redacted.events {
             // An event that cannot be read was reported when the walk passed it.
@@ -312,12 +312,15 @@ impl Walk<'_> {
                 .database
                 .get(Column::Records, &keys::number(event.position));
             let Ok(Some(bytes)) = stored else { continue };
-            if Record::from_slice(&bytes).is_ok_and(|record| !record.is_reclaimed()) {
-                problems.add(format!(
-                    "the event at position {} has its content, though the event at {at} redacts it",
-                    event.position
-                ));
-            }
+            let defect = match Record::from_slice(&bytes) {
+                Ok(record) if !record.is_reclaimed() => "has its content",
+                Ok(record) if !record.is_redacted() => "is not marked as redacted",
+                Ok(_) | Err(_) => continue,
+            };
+            problems.add(format!(
+                "the event at position {} {defect}, though the event at {at} redacts it",
+                event.position
+            ));
         }
     }
 

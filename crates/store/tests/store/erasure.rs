@@ -150,6 +150,11 @@ fn assert_matches_model(store: &Store, reference: &Reference) {
             reference.reclaimed.contains(&at),
             "{at}"
         );
+        assert_eq!(
+            record.is_redacted(),
+            reference.redacted.contains(&at),
+            "{at}"
+        );
         if !record.is_reclaimed() {
             assert_eq!(&record.data(), placed.event.data(), "{at}");
         } else if !placed.stream.is_metastream() {
@@ -286,6 +291,8 @@ fn a_node_that_was_down_redacts_its_records_without_being_sent_stubs() {
 
     catch_up(&follower, &leader, &durable(&leader));
     assert_eq!(follower.record(redacted).expect("readable"), None);
+    let stub = follower.stored_record(redacted).expect("readable");
+    assert!(stub.expect("a stub").is_redacted());
     assert_eq!(follower.registers().last_redaction, Some(leader.tail()));
     assert_equal(&follower, &leader);
 }

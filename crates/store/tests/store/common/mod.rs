@@ -10,7 +10,7 @@ use std::sync::Arc;
 use annals_core::access::{ADMINS, account_stream};
 use annals_core::cluster_version::ClusterVersion;
 use annals_core::decide::{Heads, Placed, decide};
-use annals_core::erasure::Redacted;
+use annals_core::erasure::{Redacted, Started};
 use annals_core::import::NO_TIME;
 use annals_core::lease::Acquire;
 use annals_core::origin::{Origin, SaltSeed};
@@ -37,6 +37,8 @@ pub(crate) struct Reference {
     pub(crate) registers: Registers,
     /// Positions that are reclaimed. Their events are kept here: no answer may depend on them.
     pub(crate) reclaimed: BTreeSet<Position>,
+    /// Those of them that a redaction names.
+    pub(crate) redacted: BTreeSet<Position>,
     /// The tags under which the event at each position is indexed.
     tags: BTreeMap<Position, Vec<String>>,
     /// The bytes that the author, the salt and the tags add to the record at each position.
@@ -84,6 +86,13 @@ impl Heads for Reference {
                 && described == *stream
             {
                 head.set_metadata(metadata);
+            }
+            let event_type = placed.event.event_type().as_str();
+            let started = Started::from_event(&placed.stream, event_type, placed.event.data());
+            for (erased, length) in started.iter().flat_map(Started::stream_lengths) {
+                if erased == *stream {
+                    head.erased_before = length;
+                }
             }
             for event in redaction_in(placed).iter().flat_map(|found| &found.events) {
                 if event.stream == stream.as_str() {
@@ -213,8 +222,10 @@ impl Reference {
                 }
                 if let Some(redacted) = redaction_in(&placed) {
                     self.registers.last_redaction = Some(placed.position);
-                    let positions = redacted.events.iter().map(|event| event.position);
-                    self.reclaimed.extend(positions.map(Position::new));
+                    for event in &redacted.events {
+                        self.reclaimed.insert(Position::new(event.position));
+                        self.redacted.insert(Position::new(event.position));
+                    }
                 }
                 let own = own_times.next().unwrap_or(if is_held {
                     Timestamp::default()
