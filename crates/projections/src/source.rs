@@ -5,7 +5,8 @@
 //! only a coarse filter. Each event then has to pass three more:
 //! - the script's selection ([`annals_projector::selection`]);
 //! - the owner's permissions, and the limits that apply to every script ([`crate::disclosure`]);
-//! - the retention rules of its stream. An event that these hide is reported as *missing*.
+//! - the retention rules of its stream. An event that these hide is reported as *missing*,
+//!   unless it was erased.
 
 mod erasure;
 
@@ -24,7 +25,7 @@ use annals_projector::selection::Selection;
 use annals_reading::metadata::custom_metadata;
 use annals_reading::{
     Cursor, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, Sink, Start, Wakeup,
-    index_verdict, link_target, permits, shows, view,
+    index_verdict, is_erased, link_target, permits, shows, view,
 };
 use annals_store::{Author, IndexName, PageLimit, Record, Store, StreamView};
 
@@ -65,7 +66,8 @@ pub(crate) struct SourcePage {
     /// True if the end of the read was reached.
     pub(crate) at_end: bool,
     /// The first event for the script that was omitted: it is truncated, deleted, expired or scavenged, or it
-    /// is a link to such an event, or a link that may not be followed. It may be after `through`.
+    /// is a link to such an event, or a link that may not be followed. Erased events do not
+    /// count. It may be after `through`.
     pub(crate) first_missing: Option<Position>,
     /// The last event that was skipped, but that a later read might deliver: the target of a link can
     /// appear, and permissions and retention can change. It may be after `through`.
@@ -446,7 +448,7 @@ impl Collector<'_> {
     }
 
     /// Returns true for a link whose target no longer exists. Returns false if the target was written after
-    /// the link or never existed, or if the owner may not read it.
+    /// the link, never existed or was erased, or if the owner may not read it.
     fn has_lost_target(&self, resolved: &ResolvedEvent<&Record>) -> Result<bool, Failure> {
         let (None, Some(RecordedEvent::Written(link))) = (&resolved.event, &resolved.link) else {
             return Ok(false);
@@ -460,8 +462,10 @@ impl Collector<'_> {
         {
             return Ok(false);
         }
-        let target_position = self.store.position_at(&stream, revision)?;
-        Ok(target_position.is_some_and(|target| target < link.position()))
+        let Some(target) = self.store.stored_record_at(&stream, revision)? else {
+            return Ok(false);
+        };
+        Ok(target.position() < link.position() && !is_erased(self.store, &target)?)
     }
 
     /// Returns true if a record is still visible in its stream. Indexes also list truncated and expired
@@ -516,6 +520,9 @@ impl Sink for Collector<'_> {
         // A selected event is missing if retention hides it, or if its link may not be followed. The page
         // has already checked the retention of a link's target.
         let is_hidden = chosen.kind() == EventKind::Recorded && !self.is_visible(original)?;
+        if is_hidden && is_erased(self.store, original)? {
+            return Ok(());
+        }
         let is_withheld = match target {
             Some(target) => !may_follow(self.store, original, target)?,
             None => false,
@@ -532,8 +539,11 @@ impl Sink for Collector<'_> {
     }
 
     fn reclaimed(&mut self, stub: &Record) {
-        // If the permission cannot be read, an unnecessary warning is the safer choice.
-        if self.filter.would_select(stub) && self.is_in_scope(stub).unwrap_or(true) {
+        // If the store cannot be read, an unnecessary warning is the safer choice.
+        if self.filter.would_select(stub)
+            && !is_erased(self.store, stub).unwrap_or(false)
+            && self.is_in_scope(stub).unwrap_or(true)
+        {
             self.record_missing(stub.position());
         }
     }
@@ -655,6 +665,7 @@ impl SourceReader {
 
 #[cfg(test)]
 mod tests {
+    use annals_core::erasure::{Change, Request, Subject};
     use annals_core::{
         Append, Batch, Command, Content, EventId, Expected, Housekeeping, Properties, Proposal,
         Timestamp,
@@ -756,6 +767,104 @@ mod tests {
             .expect("read");
         assert!(page.at_end && page.events.is_empty());
         assert_eq!(page.first_missing, Some(Position::new(151)));
+    }
+
+    fn erase(store: &Store, subject: Subject) {
+        let request = Request {
+            id: Uuid::from_u128(store.tail().get().into()),
+            subject,
+            reason: "a test".to_owned(),
+            rebuild: false,
+            emitted: false,
+        };
+        apply(store, Change::Start(request).into());
+    }
+
+    fn redact(store: &Store, positions: &[u64]) {
+        let positions = positions.iter().copied().map(Position::new).collect();
+        erase(store, Subject::events(positions));
+    }
+
+    fn append(store: &Store, stream: &str, event_type: &'static str, data: &'static str) {
+        let id = Uuid::from_u128(u128::from(store.tail().get()) + 1);
+        let event = annals_core::Event::new(
+            EventId::new(id).expect("not nil"),
+            EventType::new(event_type).expect("a type"),
+            Content::Json,
+            Properties::Opaque,
+            Bytes::new(),
+            data.into(),
+        );
+        let stream = StreamName::new(stream.to_owned()).expect("a name");
+        let append = Append::single(stream, Expected::Any, vec![event]);
+        apply(store, Command::Append(append));
+    }
+
+    /// Returns the first missing event for a script that reads the category `a`, and for one that reads a stream.
+    fn first_missing(store: &Store, stream: &str) -> [Option<u64>; 2] {
+        let handled = Source {
+            event_types: vec!["T".to_owned()],
+            ..Source::default()
+        };
+        let by_category = Source {
+            categories: vec!["a".to_owned()],
+            ..handled.clone()
+        };
+        let by_name = Source {
+            streams: vec![stream.to_owned()],
+            ..handled
+        };
+        [by_category, by_name].map(|source| {
+            let filter =
+                SourceFilter::of(source, false, CategoryRule::DEFAULT).expect("a valid source");
+            let mut reader =
+                SourceReader::open(store, Arc::new(filter), Position::START).expect("opened");
+            let limit = PageLimit {
+                records: 20,
+                bytes: 1 << 20,
+            };
+            let page = reader
+                .read(store, Principal::open(), store.tail(), limit)
+                .expect("read");
+            assert!(page.at_end);
+            page.first_missing.map(Position::get)
+        })
+    }
+
+    #[test]
+    fn erased_events_are_not_missing_but_truncated_ones_are() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = Store::open(directory.path(), Options::default()).expect("a new store");
+        for _ in 0..3 {
+            append(&store, "a-1", "T", "{}");
+        }
+        append(&store, "links", EventType::LINK, "0@a-1");
+        append(&store, "links", EventType::LINK, "1@a-1");
+
+        redact(&store, &[1]);
+        assert_eq!(first_missing(&store, "a-1"), [None, None]);
+        assert_eq!(first_missing(&store, "links"), [None, None]);
+
+        append(&store, "$$a-1", EventType::METADATA, r#"{"$tb":2}"#);
+        assert_eq!(first_missing(&store, "a-1"), [Some(2), Some(2)]);
+        assert_eq!(first_missing(&store, "links"), [Some(2), Some(5)]);
+
+        // No job runs here, so the other events are deleted but not yet redacted.
+        let stream = StreamName::new("a-1").expect("a name");
+        let tombstone = false;
+        erase(&store, Subject::stream(stream, tombstone));
+        assert_eq!(first_missing(&store, "a-1"), [None, None]);
+        assert_eq!(first_missing(&store, "links"), [None, None]);
+    }
+
+    #[test]
+    fn a_scavenged_event_is_no_longer_missing_once_it_is_redacted() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = scavenged(directory.path(), &["T", "T"]);
+        redact(&store, &[1]);
+        assert_eq!(first_missing(&store, "a-1"), [Some(2), Some(2)]);
+        redact(&store, &[2]);
+        assert_eq!(first_missing(&store, "a-1"), [None, None]);
     }
 
     /// Whatever a reader examines can move a checkpoint, which the owner sees.

@@ -56,5 +56,5 @@ pub use scope::{
 };
 pub use source::{SelectedBy, Selection, Source, Start};
 pub use span::{Bound, Span};
-pub use view::{shows, view};
+pub use view::{is_erased, shows, view};
 pub use wakeup::Wakeup;

@@ -9,7 +9,7 @@ use annals_store::{Direction, IndexName, ListName, ListWatch, PageLimit, Record,
 
 use crate::Error;
 use crate::start::{before, number_from};
-use crate::view::view;
+use crate::view::{first_unerased, view};
 
 /// A list that is a part of a merged source.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub(crate) struct Stretch {
     /// True if no part has more.
     pub(crate) is_last: bool,
     /// In a read forwards, the position of the first event that is left out because its stream
-    /// hides it.
+    /// hides it. Erased events do not count.
     pub(crate) first_hidden: Option<Position>,
 }
 
@@ -99,15 +99,13 @@ impl Part {
                 let page =
                     store.read_stream(&view, Revision::saturating(first), direction, limit)?;
 
-                // A stream hides only its oldest events, so it is enough to look for the next one.
-                let next = Revision::saturating(next);
-                let is_next_shown = page
-                    .records
-                    .first()
-                    .is_some_and(|record| record.revision() == next);
+                // A stream hides only its oldest events: those before the page.
                 let mut first_hidden = None;
-                if direction == Direction::Forward && next <= last && !is_next_shown {
-                    first_hidden = store.position_at(name, next)?;
+                if direction == Direction::Forward {
+                    let shown = page.records.first().map(Record::revision);
+                    let shown = shown.map_or(last.get() + 1, Revision::get);
+                    let hidden = first_unerased(store, &view, next..shown)?;
+                    first_hidden = hidden.as_ref().map(Record::position);
                 }
                 Ok(Stretch {
                     records: page.records,

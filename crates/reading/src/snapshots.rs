@@ -10,7 +10,7 @@ use annals_core::{Position, Revision, State};
 use annals_store::{Record, Store, StreamView};
 
 use crate::Error;
-use crate::view::hides;
+use crate::view::{hides, is_scavenged};
 
 /// Snapshots that a search examines, at most.
 const EXAMINED_MAX: usize = 64;
@@ -121,8 +121,8 @@ fn usable(
 
     // Only a stream with metadata can have events that have expired or were scavenged.
     if stream.head.metadata.present {
-        let last_covered = store.record_at(&stream.stream, through)?;
-        if last_covered.is_none_or(|event| hides(stream, &event)) {
+        let last_covered = store.stored_record_at(&stream.stream, through)?;
+        if last_covered.is_none_or(|event| is_scavenged(&event) || hides(stream, &event)) {
             return Ok(None);
         }
     }

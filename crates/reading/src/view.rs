@@ -1,10 +1,15 @@
 //! Streams as readers see them. A metastream shows its latest event and ends with the stream that
 //! it describes. Snapshots show the furthest one, and end with the stream that they are of.
 
+use std::ops::Range;
+
 use annals_core::{Head, Position, Revision, State, StreamName, Timestamp};
 use annals_store::{Record, Store, StreamView};
 
 use crate::Error;
+
+/// The most redacted events that [`first_unerased`] passes.
+const REDACTED_MAX: usize = 1_000;
 
 /// Returns a stream as readers see it at this time.
 ///
@@ -120,4 +125,39 @@ pub(crate) fn hides(view: &StreamView, record: &Record) -> bool {
         || view
             .not_before
             .is_some_and(|oldest| record.created() < oldest)
+}
+
+/// True if an event was redacted, or if the erasure of its stream is about to redact it. Such an event is
+/// not missing: it is meant to be absent from every result. Blocking.
+///
+/// # Errors
+/// [`Error::Store`].
+pub fn is_erased(store: &Store, record: &Record) -> Result<bool, Error> {
+    if record.is_redacted() {
+        return Ok(true);
+    }
+    let head = store.head(&record.stream_name())?;
+    Ok(record.revision().get() < head.erased_before)
+}
+
+/// Returns the record or stub of the first event with one of these revisions that was not erased. After
+/// [`REDACTED_MAX`] events that were redacted one by one, it returns the next one in any case.
+pub(crate) fn first_unerased(
+    store: &Store,
+    view: &StreamView,
+    revisions: Range<u64>,
+) -> Result<Option<Record>, Error> {
+    let first = revisions.start.max(view.head.erased_before);
+    for (passed, revision) in (first..revisions.end).enumerate() {
+        let stored = store.stored_record_at(&view.stream, Revision::saturating(revision))?;
+        if passed == REDACTED_MAX || !stored.as_ref().is_some_and(Record::is_redacted) {
+            return Ok(stored);
+        }
+    }
+    Ok(None)
+}
+
+/// True if retention has scavenged an event. An erasure leaves a placeholder instead.
+pub(crate) fn is_scavenged(record: &Record) -> bool {
+    record.is_reclaimed() && !record.is_redacted()
 }

@@ -32,6 +32,9 @@ pub use retention::{Retention, is_permanent};
 /// The group of accounts that run connector workers.
 pub const CONNECTOR_WORKERS: &str = "$connectors";
 
+/// The type of the placeholder that a read of an application's stream returns for a redacted event.
+pub const ERASED_EVENT_TYPE: &str = "$erased";
+
 /// The prefix that turns the name of a stream into the name of its metadata stream.
 const METADATA: &str = "$$";
 

@@ -77,7 +77,7 @@ impl PartitionReader {
                 continue;
             }
             if record.is_reclaimed() {
-                if filter.would_select(&record) {
+                if filter.would_select(&record) && !annals_reading::is_erased(store, &record)? {
                     self.record_missing(record.position());
                 }
                 continue;
