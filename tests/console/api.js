@@ -272,7 +272,8 @@ module.exports = (shop) => {
       const started = await call("/api/erasures", { json, node });
       assert.deepEqual([started.status, started.headers.location, started.json.requestedBy], [202, path, "admin"]);
     }
-    assert.deepEqual(numbers(await call("/api/streams/person-2")), [0, 2]);
+    assert.deepEqual(numbers(await call("/api/streams/person-2")), [0, undefined, 2]);
+    assert.equal((await call("/api/streams/person-2")).json.events[1].type, "$erased");
     assert.equal((await call("/api/erasures")).json.erasures.filter(({ id }) => id === json.id).length, 1);
     await until("no copy is pending", async () => ["done", "manual"].includes((await call(path)).json.state));
 
@@ -290,7 +291,7 @@ module.exports = (shop) => {
       [`${path}/retry`, { json: {} }, 202],
     ])
       assert.equal((await call(target, options)).status, status, `${target} ${JSON.stringify(options)}`);
-    assert.deepEqual(numbers(await call("/api/streams/person-2")), [0, 2]);
+    assert.deepEqual(numbers(await call("/api/streams/person-2")), [0, undefined, 2]);
   });
 
   test("API: what a hold or an erasure forbids is a conflict, with its code", async () => {

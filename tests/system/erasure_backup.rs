@@ -299,7 +299,10 @@ fn a_restore_from_before_a_redaction_never_has_the_marker() {
     });
     assert_eq!(bob["email"], "bob@example.com");
     assert_eq!(state(&node, "orders", ""), Some(json!({ "n": 1 })));
-    assert_eq!(read(&node, "mails").len(), 1);
+    let mails = read(&node, "mails");
+    let whole = mails.iter().filter(|mail| mail["type"] != "$erased");
+    assert_eq!(whole.count(), 1);
+    assert_eq!(read(&node, "user-1")[0]["type"], "$erased");
     assert!(!serves_marker(&node));
 
     // A node that is added later gets the same log.
@@ -373,8 +376,13 @@ fn a_restore_erases_all_streams_of_an_erasure_and_keeps_the_emitted_events_that_
     assert_eq!(*deleted, json!(["user-1", "user-3"]));
     let node = restore.start();
     assert_eq!(wait_for_erasure(&node, &id)["emitted"], false);
-    assert!(read(&node, "user-4").is_empty());
-    assert_eq!(read(&node, "mails").len(), 4);
+    let [placeholder] = &read(&node, "user-4")[..] else {
+        panic!("the stream has one event");
+    };
+    assert_eq!(placeholder["type"], "$erased");
+    let mails = read(&node, "mails");
+    let intact = mails.iter().filter(|mail| mail["type"] != "$erased");
+    assert_eq!(intact.count(), 4);
 
     let restore = site.restore(
         "redacted",
@@ -382,7 +390,9 @@ fn a_restore_erases_all_streams_of_an_erasure_and_keeps_the_emitted_events_that_
     );
     let node = restore.start_without_marker();
     assert_eq!(wait_for_erasure(&node, &id)["emitted"], true);
-    assert_eq!(read(&node, "mails").len(), 1);
+    let mails = read(&node, "mails");
+    let placeholders = mails.iter().filter(|mail| mail["type"] == "$erased");
+    assert_eq!((mails.len(), placeholders.count()), (4, 3));
 }
 
 #[test]

@@ -26,10 +26,12 @@ fn run(node: &Running, command: &str) -> CommandOutput {
     node.run(&command.split(' ').collect::<Vec<_>>())
 }
 
+/// Returns the revisions of the events that are not placeholders.
 fn visible_revisions(node: &Running) -> Vec<Value> {
     let events = run(node, "stream read customer-7 -o json").exits(0).lines();
     events
         .iter()
+        .filter(|event| event["type"] != "$erased")
         .map(|event| event["revision"].clone())
         .collect()
 }

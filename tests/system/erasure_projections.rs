@@ -143,9 +143,11 @@ impl Fixture {
         info.expect("it exists").warning
     }
 
+    /// Returns the data of a stream's events, without the placeholders of erased ones.
     fn data(&self, stream: &str) -> Vec<Value> {
         let read = self.nodes.run(&["stream", "read", stream, "-o", "json"]);
-        let events = read.exits(0).lines();
+        let mut events = read.exits(0).lines();
+        events.retain(|event| event["type"] != "$erased");
         events.iter().map(|event| event["data"].clone()).collect()
     }
 

@@ -183,35 +183,31 @@ async fn a_load_ignores_the_snapshots_from_before_a_redaction() {
             ..query("order-1")
         };
         let reading = client.events().read(&load).await.expect("it exists");
-        assert_eq!(reading.caveats().first_missing, Some(positions[0]));
+        assert_eq!(reading.caveats().first_missing, None);
         let events = reading.collect().await.expect("read");
         let data: Vec<_> = events.iter().map(|event| event.data.clone()).collect();
-        assert_eq!(data, ["first", "third"]);
+        assert_eq!(data, ["first", "{}", "third"]);
     }
     let rejected = snapshots.save("order-1", 2, "secret").await;
     assert!(rejected.is_err(), "snapshots are paused");
 }
 
 #[tokio::test]
-async fn a_read_of_the_past_reports_a_redaction_only_if_it_lacks_the_event() {
+async fn a_read_of_the_past_has_a_placeholder_and_is_complete() {
     let (node, client) = start();
     let positions = append(&client, "order-1", &["first", "secret", "third"]).await;
     redact(&node, &positions[1..2]).await;
 
-    for (as_of, missing) in [(positions[0], None), (positions[2], Some(positions[1]))] {
-        let past = Query {
-            as_of: Some(Place::Position(as_of)),
-            ..query("order-1")
-        };
-        let caveats = client
-            .events()
-            .read(&past)
-            .await
-            .expect("it exists")
-            .caveats();
-        assert_eq!(caveats.first_missing, missing);
-        assert!(caveats.scavenged >= Some(positions[1]));
-    }
+    let past = Query {
+        as_of: Some(Place::Position(positions[1])),
+        ..query("order-1")
+    };
+    let reading = client.events().read(&past).await.expect("it exists");
+    assert_eq!(reading.caveats().first_missing, None);
+    assert!(reading.caveats().scavenged >= Some(positions[1]));
+    let events = reading.collect().await.expect("read");
+    let types: Vec<_> = events.iter().map(|event| &event.event_type[..]).collect();
+    assert_eq!(types, ["Noted", "$erased"]);
 }
 
 #[tokio::test]
@@ -240,12 +236,12 @@ async fn a_stalled_read_does_not_send_the_page_that_it_had_prepared() {
     let mut received = Vec::new();
     while let Some(item) = reading.next().await.expect("the read continues") {
         if let Item::Event(resolved) = item {
-            received.push(resolved.event.expect("an event").position);
+            let event = resolved.event.expect("an event");
+            assert_eq!(event.data == "{}", event.position == positions[REDACTED]);
+            received.push(event.position);
         }
     }
-    let mut expected = positions;
-    expected.remove(REDACTED);
-    assert_eq!(received, expected);
+    assert_eq!(received, positions);
     assert_eq!(reading.last_revision(), Some(99));
 }
 

@@ -82,8 +82,6 @@ def test_commands_succeed_while_a_redaction_blocks_snapshots(
 ) -> None:
     book_four(annals, name)
     redact(annals_server, f"account-{name}", 0)
-    with pytest.raises(IncompleteHistoryError):
-        annals.load(cached, name)
     with caplog.at_level("DEBUG", logger="annals_client"):
-        assert annals.execute(lenient, name, 5).state == Account(1115)
+        assert annals.execute(cached, name, 5).state == Account(1115)
     assert [record.levelname for record in caplog.records] == ["DEBUG"]

@@ -99,12 +99,36 @@ def test_an_entity_is_loaded_as_of_a_position_or_time(annals: Annals, name: str)
         annals.load(account, name, as_of=datetime(2026, 1, 31))
 
 
+@pytest.mark.parametrize(("revision", "balance"), [(0, 110), (1, 101), (2, 11), (None, 0)])
+def test_erased_events_are_skipped_and_are_not_missing(
+    annals: Annals, annals_server: TemporaryServer, name: str, revision: int | None, balance: int
+) -> None:
+    stream = f"account-{name}"
+    for amount in (1, 10, 100):
+        annals.execute(account, name, amount)
+    if revision is None:
+        annals.erase(stream, reason="test")
+    else:
+        redact(annals_server, stream, revision)
+        assert annals.official.get_stream(stream)[revision].type == "$erased"
+
+    done = annals.execute(account, name, 1000)
+    assert (done.state, done.revision) == (Account(balance + 1000), 3)
+    for decider in (account, replace(account, snapshots=Snapshots(Account, version=1))):
+        loaded = annals.load(decider, name)
+        assert (loaded.state, loaded.incomplete) == (done.state, False)
+
+    annals.official.set_stream_metadata(stream, metadata={"$tb": 4})
+    with pytest.raises(IncompleteHistoryError):
+        annals.load(account, name)
+
+
 @pytest.mark.parametrize(
     ("loss", "balance"),
-    [("truncation", 110), ("max count", 100), ("deletion", 0), ("erasure", 0), ("gap", 101), ("last event", 11)],
+    [("truncation", 110), ("max count", 100), ("deletion", 0)],
 )
 def test_a_history_with_missing_events_is_used_only_on_request(
-    annals: Annals, annals_server: TemporaryServer, name: str, loss: str, balance: int
+    annals: Annals, name: str, loss: str, balance: int
 ) -> None:
     stream = f"account-{name}"
     for amount in (1, 10, 100):
@@ -116,12 +140,6 @@ def test_a_history_with_missing_events_is_used_only_on_request(
             annals.official.set_stream_metadata(stream, metadata={"$maxCount": 1})
         case "deletion":
             annals.official.delete_stream(stream, current_version=StreamState.ANY)
-        case "erasure":
-            annals.erase(stream, reason="test")
-        case "gap":
-            redact(annals_server, stream, 1)
-        case "last event":
-            redact(annals_server, stream, 2)
 
     with pytest.raises(IncompleteHistoryError):
         annals.execute(account, name, 1000)

@@ -47,7 +47,7 @@ export interface Decider<State, Command, Event extends DomainEvent> extends Rule
   /** Returns the tags of a new event, so that queries can find it. */
   tags?(event: Event): readonly string[];
   /**
-   * What to do if events of the stream were truncated, deleted or erased, or have expired. The default is to throw
+   * What to do if events of the stream were truncated or deleted, or have expired. The default is to throw
    * {@link IncompleteHistoryError}. With "accept", the state is computed from the remaining events.
    */
   incompleteHistory?: "reject" | "accept";

@@ -54,7 +54,7 @@ export class ConditionFailedError extends AnnalsError {
 /** A command had too many concurrency conflicts, or waited too long for other commands. Retry it later. */
 export class BusyError extends AnnalsError {}
 
-/** A state would lack events that were truncated, deleted or erased, or that have expired. */
+/** A state would lack events that were truncated or deleted, or that have expired. */
 export class IncompleteHistoryError extends AnnalsError {
   constructor(subject: string) {
     super(

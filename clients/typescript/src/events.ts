@@ -30,6 +30,7 @@ export interface RecordedEvent {
   revision: bigint;
   /** Counts the events of the whole log from 1. */
   position: bigint;
+  /** In a read of a stream, a redacted event has the type `$erased` and the data `{}`. */
   type: string;
   created: Date;
   /** The parsed JSON, or the bytes if the event is not JSON or is nested more than 256 levels deep. */
@@ -69,9 +70,9 @@ export interface ReadOptions extends Freshness {
 export interface ReadSummary {
   /** The position of the log that the read reflects. Use it as `after` in a condition. */
   asOf: bigint;
-  /** Of a stream that exists, the revision that the next append must expect. That event may have been erased. */
+  /** Of a stream that exists, the revision that the next append must expect. */
   lastRevision: bigint | undefined;
-  /** True if events of the stream were removed from the range. The server does not report this for a query. */
+  /** True if retention or a deletion removed events of the stream from the range. Always false for a query. */
   incomplete: boolean;
 }
 
@@ -121,7 +122,7 @@ export async function fold<Result>(
   options: ReadOptions,
   start: () => Result,
   add: (result: Result, event: RecordedEvent) => void,
-): Promise<ReadSummary & { result: Result; hadRedaction: boolean }> {
+): Promise<ReadSummary & { result: Result }> {
   // To the server, an empty name means the whole log.
   if ("stream" in source && !source.stream) throw new TypeError("a stream name must not be empty");
 
@@ -152,7 +153,6 @@ export async function fold<Result>(
       asOf,
       lastRevision,
       incomplete: positionIn(headers(), "annals-incomplete") !== undefined,
-      hadRedaction: positionIn(headers(), "annals-redacted-at") !== undefined,
     };
   });
 }

@@ -21,9 +21,8 @@ export class Replay<State> {
   last: Place | undefined;
   /** The number of events that were applied, not counting those in a snapshot. */
   replayed = 0;
-  /** True if the state lacks an event before `last`. */
+  /** True if the state lacks an event that was not erased. */
   hasGaps = false;
-  isFromSnapshot = false;
   /** The last events of the latest commands that had an id, oldest first. */
   readonly commands = new Map<string, Place>();
 
@@ -31,8 +30,7 @@ export class Replay<State> {
 
   /** Records that an event was applied, and has resulted in `state`. */
   advance({ id, revision, position }: RecordedEvent, state: State): void {
-    const expected = this.last ? this.last.revision + 1n : 0n;
-    if (revision !== expected) this.hasGaps = true;
+    if (this.last && revision !== this.last.revision + 1n) this.hasGaps = true;
     this.state = state;
     this.last = { revision, position };
     this.replayed++;
@@ -62,7 +60,6 @@ export class Replay<State> {
     this.state = snapshots.parse(data.state);
     this.last = placeOf(metadata.$through, data.position);
     this.hasGaps = data.incomplete === true;
-    this.isFromSnapshot = true;
     for (const [id, { revision, position }] of data.commands) {
       this.commands.set(id, placeOf(revision, position));
     }

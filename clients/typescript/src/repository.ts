@@ -19,6 +19,9 @@ import { checkUnicode, derivedUuid, uuidOf } from "./ids.js";
 import { type Place, Replay } from "./replay.js";
 import { evolve } from "./rules.js";
 
+/** The type of the placeholder of a redacted event. It has no content, but its id and revision count. */
+const ERASED_TYPE = "$erased";
+
 /** The point in time and the freshness of a load. */
 export interface LoadOptions extends Freshness {
   /** Loads the state as it was at this point. */
@@ -202,7 +205,8 @@ export class Repository<State, Command, Event extends DomainEvent> {
         restore(replay, event, snapshots);
         reading.found = wantedId === undefined ? undefined : replay.commands.get(wantedId);
       } else {
-        replay.advance(event, evolve(this.decider, replay.state, this.#codec.decode(event)));
+        const isErased = event.type === ERASED_TYPE;
+        replay.advance(event, isErased ? replay.state : evolve(this.decider, replay.state, this.#codec.decode(event)));
         if (event.id === wantedId) reading.found = replay.last;
       }
     };
@@ -210,11 +214,10 @@ export class Repository<State, Command, Event extends DomainEvent> {
     const read = await fold(this.connection, source, options, start, add);
     const { replay, found } = read.result;
 
-    // The server's report is made before the first event is sent, so the revisions are checked too. A snapshot
-    // that is usable after a redaction was computed without the redacted event.
+    // The server reports what precedes the first event. The revisions reveal an event that was removed during the read.
     const lacksLastEvent = read.lastRevision !== replay.last?.revision;
-    const snapshotLacksEvent = replay.isFromSnapshot && read.hadRedaction;
-    const incomplete = read.incomplete || replay.hasGaps || lacksLastEvent || snapshotLacksEvent;
+    replay.hasGaps ||= read.incomplete || lacksLastEvent;
+    const incomplete = replay.hasGaps;
     if (incomplete && this.decider.incompleteHistory !== "accept") throw new IncompleteHistoryError(stream);
 
     const { state, replayed } = replay;

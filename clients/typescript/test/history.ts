@@ -104,9 +104,6 @@ const removals: [name: string, remove: (stream: string) => Promise<unknown>, bal
   ["truncated", (stream) => annals.official.setStreamMetadata(stream, { truncateBefore: 1 }), 6],
   ["truncated completely", (stream) => annals.official.setStreamMetadata(stream, { truncateBefore: 3 }), 0],
   ["deleted", (stream) => annals.official.deleteStream(stream), 0],
-  ["erased", (stream) => annals.erase(stream, { reason: "test" }), 0],
-  ["redacted in the middle", (stream) => redact(`${stream}@1`), 5],
-  ["redacted at the end", (stream) => redact(`${stream}@2`), 3],
 ];
 for (const [name, remove, balance] of removals) {
   test(`a stream that was ${name} is used only by a decider that accepts that`, async () => {
@@ -126,6 +123,30 @@ for (const [name, remove, balance] of removals) {
 
     // The snapshot that the tolerant decider may have saved must not hide the gap.
     await assert.rejects(cached.load(id), IncompleteHistoryError);
+  });
+}
+
+const erasures: typeof removals = [
+  ["erased", (stream) => annals.erase(stream, { reason: "test" }), 0],
+  ["redacted at the start", (stream) => redact(`${stream}@0`), 6],
+  ["redacted in the middle", (stream) => redact(`${stream}@1`), 5],
+  ["redacted at the end", (stream) => redact(`${stream}@2`), 3],
+];
+for (const [name, erase, balance] of erasures) {
+  test(`a stream that was ${name} is complete until it is truncated`, async () => {
+    const id = unique();
+    await accounts.execute(id, [1, 2, 4]);
+    await erase(accounts.stream(id));
+
+    const done = await accounts.execute(id, [8]);
+    assert.deepEqual([done.state, done.revision], [balance + 8, 3n]);
+    for (const repository of [accounts, cached]) {
+      const loaded = await repository.load(id);
+      assert.deepEqual([loaded.state, loaded.incomplete], [balance + 8, false]);
+    }
+
+    await annals.official.setStreamMetadata(accounts.stream(id), { truncateBefore: 4 });
+    await assert.rejects(accounts.load(id), IncompleteHistoryError);
   });
 }
 

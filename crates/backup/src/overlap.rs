@@ -203,11 +203,20 @@ impl OverlapCheck {
     }
 
     /// Returns the latest event of a stream in the target. `None` also after a tombstone, because the cluster
-    /// rejects whatever follows it.
+    /// rejects whatever follows it. Erased events do not count, because the source may lack them.
     async fn latest(&self, stream: &str) -> Result<Option<Recorded>, Error> {
-        let latest = self
+        let mut latest = self
             .read_backwards(stream, Some(1), ControlFlow::Break)
             .await?;
+        if latest.as_ref().is_some_and(Recorded::is_erased) {
+            let with_content = |stored: Recorded| {
+                if stored.is_erased() {
+                    return ControlFlow::Continue(());
+                }
+                ControlFlow::Break(stored)
+            };
+            latest = self.read_backwards(stream, None, with_content).await?;
+        }
         Ok(latest.filter(|latest| latest.revision != TOMBSTONE))
     }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_proto::event_store::client::streams::read_resp;
 use annals_proto::event_store::client::uuid::Value;
-use annals_system_streams::{metadata_keys, names};
+use annals_system_streams::{ERASED_EVENT_TYPE, metadata_keys, names};
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -152,6 +152,11 @@ impl Recorded {
     /// True if the data is labelled as JSON.
     pub fn is_json(&self) -> bool {
         self.content_type == JSON
+    }
+
+    /// True for the placeholder of a redacted event. It has no content, but its revision counts.
+    pub fn is_erased(&self) -> bool {
+        self.event_type == ERASED_EVENT_TYPE
     }
 
     /// True for the index entry that reports a deleted stream (docs/reference/protocol.md#deleted-streams).

@@ -245,7 +245,7 @@ pub struct Reading {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Caveats {
     /// The position of the stream's first event that is omitted because it has since been
-    /// truncated, deleted, expired, scavenged or redacted.
+    /// truncated, deleted, expired or scavenged.
     pub first_missing: Option<u64>,
     /// Scavenges or redactions may have removed events up to this position.
     pub scavenged: Option<u64>,
@@ -292,8 +292,8 @@ impl Reading {
         self.redacted_at
     }
 
-    /// Returns the last revision of the stream, which an append must expect. It is higher than that of
-    /// the last event if later ones were redacted. `None` until [`Reading::next`] has returned `None`.
+    /// Returns the last revision of the stream, which an append must expect. `None` until
+    /// [`Reading::next`] has returned `None`.
     pub fn last_revision(&self) -> Option<u64> {
         self.last_revision
     }

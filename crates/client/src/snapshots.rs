@@ -113,23 +113,28 @@ impl Loading {
         self.snapshot.as_ref().map(|snapshot| &snapshot.data)
     }
 
-    /// Returns the next event after the snapshot, or `None` at the end.
+    /// Returns the next event after the snapshot, or `None` at the end. Erased events are skipped.
     ///
     /// # Errors
     /// As [`Reading::next`].
     pub async fn next(&mut self) -> Result<Option<Recorded>, Error> {
-        let event = match self.first.take() {
-            Some(first) => Some(first),
-            None => self.read().await?,
-        };
-        if let Some(event) = &event {
+        loop {
+            let event = match self.first.take() {
+                Some(first) => Some(first),
+                None => self.read().await?,
+            };
+            let Some(event) = event else {
+                return Ok(None);
+            };
             self.events += 1;
             self.last = Some(event.revision);
+            if !event.is_erased() {
+                return Ok(Some(event));
+            }
         }
-        Ok(event)
     }
 
-    /// Returns the revision of the last event that [`Loading::next`] returned, if any.
+    /// Returns the revision of the last event that [`Loading::next`] returned or skipped, if any.
     pub fn last(&self) -> Option<u64> {
         self.last
     }

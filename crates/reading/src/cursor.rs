@@ -25,7 +25,7 @@ pub use self::backlog::Backlog;
 use self::matching::Matching;
 use self::union::Union;
 pub(crate) use self::union::{Slice, tag_positions};
-use crate::event::reported_deletion;
+use crate::event::{placeholder, reported_deletion};
 use crate::merged::{self, Part, Stretch};
 use crate::span::Bounds;
 use crate::start::number_from;
@@ -731,7 +731,10 @@ impl Cursor {
                 return Ok(Taken::Beyond);
             }
             page.count_entry();
-            if record.is_reclaimed() && !self.shows_stub(record) {
+            if record.is_redacted() && self.has_placeholders::<S>() {
+                page.event(&placeholder(record))?;
+                self.left -= 1;
+            } else if record.is_reclaimed() && !self.shows_stub(record) {
                 page.reclaimed(record);
             } else if self.show(page, number, record)? {
                 self.left -= 1;
@@ -747,6 +750,13 @@ impl Cursor {
             }
         }
         Ok(Taken::Whole)
+    }
+
+    /// True if redacted events are shown as placeholders. The readers of system streams, such as those of
+    /// snapshots and of parked events, would mistake one for an entry.
+    fn has_placeholders<S: Sink>(&self) -> bool {
+        S::TAKES_PLACEHOLDERS
+            && matches!(&self.list, List::Stream { name, .. } if !name.is_system())
     }
 
     /// True if the entry of a reclaimed event is still shown.

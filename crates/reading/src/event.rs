@@ -2,12 +2,15 @@
 
 use std::borrow::Borrow;
 
+use annals_core::decide::Placed;
 use annals_core::system_streams::metadata_keys::{DELETED, ORIGINAL_STREAM};
-use annals_core::system_streams::names;
-use annals_core::{EventId, EventType, Position, Revision, StreamName, Timestamp};
+use annals_core::system_streams::{ERASED_EVENT_TYPE, names};
+use annals_core::{
+    Content, Event, EventId, EventType, Position, Properties, Revision, StreamName, Timestamp,
+};
 use annals_store::Record;
 use annals_store::index::DELETIONS;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use serde_json::Value;
 use uuid::Uuid;
 
@@ -214,6 +217,26 @@ impl Entry {
     pub fn id(&self) -> EventId {
         EventId::new(entry_id(&self.index, self.number)).expect("custom ids are not nil")
     }
+}
+
+/// Returns the event that stands for a redacted one in its stream. It has the id, the place and the time
+/// of that event.
+pub(crate) fn placeholder(stub: &Record) -> Record {
+    let event = Event::new(
+        stub.id(),
+        EventType::new(ERASED_EVENT_TYPE).expect("our own types are valid"),
+        Content::Json,
+        Properties::Opaque,
+        Bytes::new(),
+        Bytes::from_static(WITHHELD),
+    );
+    let placed = Placed {
+        stream: stub.stream_name(),
+        revision: stub.revision(),
+        position: stub.position(),
+        event,
+    };
+    Record::encode(&placed, stub.created(), &mut BytesMut::new())
 }
 
 /// Returns the stream whose deletion the entry of an index reports. Such an entry outlives a

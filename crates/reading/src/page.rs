@@ -31,6 +31,10 @@ pub trait Sink {
     /// database has loaded that record to learn its size, and would load it again for the next range.
     const TAKES_EXCESS: bool = false;
 
+    /// True if a read of an application's stream gives it a placeholder for each redacted event, so that
+    /// the revisions have no holes. Clients need that to know the revision that an append must expect.
+    const TAKES_PLACEHOLDERS: bool = false;
+
     /// Takes the next event.
     ///
     /// # Errors
@@ -46,7 +50,7 @@ pub trait Sink {
     /// Records that a subscription has examined everything up to a position.
     fn checkpoint(&mut self, _at: Position) {}
 
-    /// Records that the cursor passes over the stub of an event that a scavenge has reclaimed.
+    /// Records that the cursor passes over the stub of an event that was scavenged or redacted.
     fn reclaimed(&mut self, _stub: &Record) {}
 
     /// True if the cursor may pass the stubs that follow the one at this position without reporting them.

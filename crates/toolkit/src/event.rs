@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::SystemTime;
 
+use annals_system_streams::ERASED_EVENT_TYPE;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -81,6 +82,11 @@ impl fmt::Display for Position {
 }
 
 impl Recorded {
+    /// True for the placeholder of an erased event. It has no content, but its revision counts.
+    pub fn is_erased(&self) -> bool {
+        self.event_type == ERASED_EVENT_TYPE
+    }
+
     /// Returns the part of the stream name after the first dash: `17` for `order-17`. Returns the
     /// whole name if it has no dash.
     ///

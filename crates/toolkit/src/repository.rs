@@ -172,7 +172,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
         command: &D::Command,
         envelope: &Envelope,
     ) -> Result<Done<D>, Error<D::Rejection>> {
-        self.execute_command(id, command, envelope, |_| async { Ok(Vec::new()) })
+        self.execute_command(id, command, envelope, || async { Ok(Vec::new()) })
             .await
     }
 
@@ -193,7 +193,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
         envelope: &Envelope,
     ) -> Result<Done<D>, Error<D::Rejection>> {
         let stream = &E::stream(other_id);
-        let decide_other = |after_conflict: bool| async move {
+        let decide_other = || async move {
             let loaded = others.load_stream(stream).await?;
             others.save_if_due(stream, loaded.replayed);
             let events = loaded
@@ -203,14 +203,10 @@ impl<D: Decider, S: Store> Repository<D, S> {
             if events.is_empty() {
                 return Ok(Vec::new());
             }
-            let mut revision = loaded.revision;
-            if after_conflict {
-                revision = others.skip_erased(stream, revision).await?;
-            }
             let (_, part) = others.prepare(
                 stream,
                 &loaded.state,
-                revision,
+                loaded.revision,
                 &events,
                 Uuid::new_v4(),
                 envelope,
@@ -223,13 +219,13 @@ impl<D: Decider, S: Store> Repository<D, S> {
 
     /// Executes a command. `decide_other` returns additional parts for the append. It runs before
     /// each read of this entity, so that if it has seen the effects of a duplicate of this command,
-    /// the read finds that duplicate. Its argument is true after a conflict.
+    /// the read finds that duplicate.
     async fn execute_command<F: Future<Output = Result<Vec<Part>, Error<D::Rejection>>>>(
         &self,
         id: &str,
         command: &D::Command,
         envelope: &Envelope,
-        decide_other: impl Fn(bool) -> F,
+        decide_other: impl Fn() -> F,
     ) -> Result<Done<D>, Error<D::Rejection>> {
         let stream = D::stream(id);
 
@@ -244,12 +240,10 @@ impl<D: Decider, S: Store> Repository<D, S> {
             .await
             .map_err(|_| Error::Busy)?;
 
-        let mut other = decide_other(false).await;
+        let mut other = decide_other().await;
         let (mut loaded, mut page) = self.first_page(&stream).await?;
         let mut backoff = Backoff::short();
         for attempt in 0.. {
-            let has_new_events = !page.is_empty();
-
             // Bring the state up to date. If it contains this command's last event, the command is
             // a duplicate. This check also follows the final conflict.
             if let Some(place) = self.replay(&stream, &mut loaded, page, last_id).await? {
@@ -274,16 +268,16 @@ impl<D: Decider, S: Store> Repository<D, S> {
                 });
             }
 
-            // The conflict may be due to erased events at the end of the stream, which no read returns.
-            let mut revision = loaded.revision;
-            if attempt > 0 && !has_new_events {
-                revision = self.skip_erased(&stream, revision).await?;
-            }
-
             // Append at the revision on which the decision was made. An error of the other entity
             // matters only now that this one has events.
-            let (state, part) =
-                self.prepare(&stream, &loaded.state, revision, &events, last_id, envelope)?;
+            let (state, part) = self.prepare(
+                &stream,
+                &loaded.state,
+                loaded.revision,
+                &events,
+                last_id,
+                envelope,
+            )?;
             let mut parts = other?;
             parts.push(part);
             match with_retries(|| self.store.append(&parts)).await {
@@ -296,7 +290,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
             }
 
             // Another writer appended first. Read its events, and try again.
-            other = decide_other(true).await;
+            other = decide_other().await;
             page = self.page_after(&stream, loaded.revision).await?;
         }
         Err(Error::Busy)
@@ -334,6 +328,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
     }
 
     /// Returns all events of an entity, oldest first: as the program sees them, and as they are stored.
+    /// Erased events are omitted.
     ///
     /// # Errors
     /// [`Error::Store`], [`Error::Codec`].
@@ -343,28 +338,15 @@ impl<D: Decider, S: Store> Repository<D, S> {
     ) -> Result<Vec<(D::Event, Recorded)>, Error<D::Rejection>> {
         let stream = D::stream(id);
         let mut events = Vec::new();
-        let keep = |event| {
-            events.push((self.decoder.decode(&event)?, event));
+        let keep = |event: Recorded| {
+            if !event.is_erased() {
+                events.push((self.decoder.decode(&event)?, event));
+            }
             Ok(ControlFlow::Continue(()))
         };
         let page = self.page_after(&stream, None).await?;
         self.visit(&stream, page, keep).await?;
         Ok(events)
-    }
-
-    /// Returns the revision to expect in a stream that was read through `read`: its last revision if all
-    /// later events were erased, and otherwise `read`.
-    async fn skip_erased(
-        &self,
-        stream: &str,
-        read: Option<u64>,
-    ) -> Result<Option<u64>, StoreError> {
-        let end = with_retries(|| self.store.end(stream)).await?;
-        let last_readable = end.last.map(|last| last.revision);
-        if last_readable > read {
-            return Ok(read);
-        }
-        Ok(end.erased_through.max(read))
     }
 
     async fn load_stream<R>(&self, stream: &str) -> Result<Loaded<D>, Error<R>> {
@@ -452,7 +434,9 @@ impl<D: Decider, S: Store> Repository<D, S> {
     }
 
     fn fold(&self, loaded: &mut Loaded<D>, event: &Recorded) -> Result<(), CodecError> {
-        loaded.state.evolve(&self.decoder.decode(event)?);
+        if !event.is_erased() {
+            loaded.state.evolve(&self.decoder.decode(event)?);
+        }
         loaded.advance(event.id, place(event));
         loaded.replayed += 1;
         Ok(())

@@ -16,6 +16,7 @@ pub trait Store: Clone + Send + Sync + 'static {
     fn append(&self, parts: &[Part]) -> impl Future<Output = Result<Appended, StoreError>> + Send;
 
     /// Returns the events of a stream from a revision on, inclusive: `max` of them, or all that there are.
+    /// They include the placeholders of erased events ([`Recorded::is_erased`]).
     fn read(
         &self,
         stream: &str,

@@ -9,6 +9,7 @@
 //!   after the erasure was reported done.
 //! - A linearizable read of a stream returns all content that was acknowledged before it started, unless
 //!   an erasure of that content had been requested.
+//! - A read of a stream has no holes in its revisions: a redacted event leaves a placeholder.
 //! - The final states of each node have all content that was not erased.
 //! - Every erasure is reported done, and the files of no node have erased content at the end.
 
@@ -86,6 +87,8 @@ pub struct Read {
     pub complete: Nanos,
     /// All content that occurs in the response.
     pub contents: BTreeSet<String>,
+    /// For a stream, the revisions in the response, in its order. Otherwise empty.
+    pub revisions: Vec<u64>,
 }
 
 /// The source of a read.
@@ -246,6 +249,14 @@ fn contents<'h>(records: &'h [Record], done: &HashMap<&str, Nanos>) -> Vec<(&'h 
 fn judge_read(read: &Read, contents: &[(&str, Content<'_>)], judgement: &mut Judgement) {
     let seconds = Duration::from_nanos(read.invoke).as_secs_f64();
     let place = format!("{:?} on node {} at {seconds:.3} s", read.source, read.node);
+    if !read.revisions.is_sorted_by(|one, next| one + 1 == *next) {
+        let violation = format!(
+            "P14: {place} has holes in the revisions {:?}",
+            read.revisions
+        );
+        judgement.violations.push(violation);
+    }
+
     let mut is_after_erasure = false;
     for (text, content) in contents {
         if !content.is_in(&read.source) {
@@ -309,6 +320,7 @@ mod tests {
             invoke,
             complete: invoke + 1,
             contents: contents.iter().map(|text| (*text).to_owned()).collect(),
+            revisions: Vec::new(),
         }
     }
 
@@ -336,6 +348,16 @@ mod tests {
         assert!(is_valid(linearizable(stream(), 25, BOTH)));
         assert!(!is_valid(linearizable(stream(), 35, BOTH)));
         assert!(is_valid(linearizable(stream(), 35, KEPT)));
+    }
+
+    #[test]
+    fn a_read_of_a_stream_has_no_holes() {
+        let with = |revisions| Read {
+            revisions,
+            ..linearizable(stream(), 35, KEPT)
+        };
+        assert!(is_valid(with(vec![0, 1, 2])));
+        assert!(!is_valid(with(vec![0, 2])));
     }
 
     #[test]

@@ -219,6 +219,7 @@ impl Caller {
             invoke,
             complete: self.recorder.now(),
             contents: response.contents,
+            revisions: response.revisions,
         }));
         Ok(())
     }

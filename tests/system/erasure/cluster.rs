@@ -160,7 +160,7 @@ impl Fixture {
     }
 
     /// Returns the visible events of a stream, which need not exist.
-    pub(crate) async fn read(&self, stream: &str) -> Vec<Recorded> {
+    pub(crate) async fn read_with_placeholders(&self, stream: &str) -> Vec<Recorded> {
         let client = self.admin().await.linearizable();
         let read = async {
             client
@@ -174,6 +174,13 @@ impl Fixture {
             Err(Error::StreamNotFound(_) | Error::StreamDeleted(_)) => Vec::new(),
             Err(error) => panic!("cannot read {stream}: {error}"),
         }
+    }
+
+    /// As [`Fixture::read_with_placeholders`], but only the events that have content.
+    pub(crate) async fn read(&self, stream: &str) -> Vec<Recorded> {
+        let mut events = self.read_with_placeholders(stream).await;
+        events.retain(|event| !event.is_erased());
+        events
     }
 
     /// Waits until the audit trail has an entry of the administrator for this action and object.

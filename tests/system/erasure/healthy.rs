@@ -118,6 +118,9 @@ async fn a_redaction_reaches_every_copy() {
     let events = cluster.read(ADA).await;
     let revisions: Vec<u64> = events.iter().map(|event| event.revision).collect();
     assert_eq!(revisions, [MARKED_REVISION - 1, MARKED_REVISION + 1]);
+    let placeholder = &cluster.read_with_placeholders(ADA).await[1];
+    assert_eq!(placeholder.id, copies.event.id);
+    assert_eq!(placeholder.data, "{}");
     let state = client.projections().state("customers", ADA).await;
     let expected = json!({ "email": null, "visits": 2 });
     assert_eq!(state.expect("a state"), expected);

@@ -63,6 +63,8 @@ pub(crate) struct Event {
     pub(crate) day: Option<usize>,
     /// True once a scavenge or an erasure has removed it.
     pub(crate) is_reclaimed: bool,
+    /// True once an erasure has removed it, even after a scavenge.
+    pub(crate) is_redacted: bool,
     /// For an emitted event: the index in the log of the event that caused it.
     pub(crate) cause: Option<usize>,
 }
@@ -245,6 +247,7 @@ impl Model {
             draft,
             day: None,
             is_reclaimed: false,
+            is_redacted: false,
             cause: None,
         });
     }
@@ -333,6 +336,7 @@ impl Model {
             draft,
             day: None,
             is_reclaimed: false,
+            is_redacted: false,
             cause: None,
         });
         Outcome::Accepted

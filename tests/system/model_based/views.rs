@@ -98,6 +98,20 @@ fn plain(event: &Event) -> Row {
     }
 }
 
+/// The row that stands for a redacted event in its stream.
+fn placeholder(event: &Event) -> Row {
+    let erased = Seen {
+        event_type: "$erased".to_owned(),
+        data: json!({}),
+        metadata: json!({}),
+        ..seen(event)
+    };
+    Row {
+        event: Some(erased),
+        link: None,
+    }
+}
+
 /// True if an index has an entry for an event.
 fn is_indexed(index: &str, event: &Event) -> bool {
     if let Some(category) = index.strip_prefix("$ce-") {
@@ -156,7 +170,10 @@ impl Model {
         if events.is_empty() || self.is_soft_deleted(stream) || has_ended {
             return Answer::NotFound;
         }
+        let has_placeholder =
+            |event: &Event| event.is_redacted && !stream.starts_with('$') && !self.is_hidden(event);
         let row = |event: &Event| match links {
+            Links::Resolved | Links::Plain if event.is_redacted => placeholder(event),
             Links::Resolved if event.draft.event_type == LINK => Row {
                 event: self.resolve(event).map(seen),
                 link: Some(seen(event)),
@@ -166,7 +183,7 @@ impl Model {
         Answer::Rows(
             events
                 .into_iter()
-                .filter(|event| self.is_visible(event))
+                .filter(|event| self.is_visible(event) || has_placeholder(event))
                 .map(row)
                 .collect(),
         )

@@ -44,6 +44,9 @@ S = TypeVar("S")
 C = TypeVar("C")
 E = TypeVar("E")
 
+# The type of the placeholder of a redacted event. It has no content, but its id and revision count.
+_ERASED_TYPE = "$erased"
+
 logger = logging.getLogger("annals_client")
 
 # With the backoff, a command that has this many conflicts takes about ten seconds.
@@ -256,13 +259,14 @@ def _load_entity(
         folded = Folded(decider.initial())
     else:
         events = events[1:]
-        # The server ignores snapshots from before a redaction, so this one was computed without the erased event.
-        folded.incomplete |= "annals-redacted-at" in reply.headers
 
-    # The header is sent before the events. Gaps also reveal an event that was removed during the read.
+    # The header reports what precedes the first event. Gaps reveal an event that was removed during the read.
     revision = _log.last_revision(reply)
-    first_revision = 0 if folded.last is None else folded.last.revision + 1
     end_revision = 0 if revision is None else revision + 1
+    if folded.last is not None:
+        first_revision = folded.last.revision + 1
+    else:
+        first_revision = events[0].stream_position if events else end_revision
     has_gaps = len(events) != end_revision - first_revision
     folded.incomplete |= history.first_missing is not None or has_gaps
     if folded.incomplete and not decider.allow_incomplete:
@@ -274,7 +278,8 @@ def _load_entity(
 
 def _fold(decider: Decider[S, C, E], folded: Folded[S], events: Sequence[RecordedEvent]) -> None:
     for event in events:
-        folded.state = _rules.evolve(decider, folded.state, decider.codec.decode(event))
+        if event.type != _ERASED_TYPE:
+            folded.state = _rules.evolve(decider, folded.state, decider.codec.decode(event))
         folded.last = Place(event.stream_position, event.commit_position)
         # Only event ids that are derived from a command id are version 5 UUIDs.
         if event.id.version == 5:
@@ -350,6 +355,6 @@ def _contended_items(decider_name: str, query: Query, records: Sequence[TaggedRe
 
 def _incomplete(stream: str) -> IncompleteHistoryError:
     return IncompleteHistoryError(
-        f"events of {stream} were truncated, deleted, erased or have expired; "
+        f"events of {stream} were truncated, deleted or have expired; "
         "if the rules are correct without them, set allow_incomplete=True in the decider"
     )

@@ -55,7 +55,7 @@ def history(reply: Reply[ReadResp]) -> History:
 
 
 def last_revision(reply: Reply[ReadResp]) -> int | None:
-    """Returns the last revision of the stream that was read, even if that event was erased."""
+    """Returns the last revision of the stream that was read."""
     if reply.messages and reply.messages[-1].HasField("last_stream_position"):
         return reply.messages[-1].last_stream_position
     return None

@@ -56,7 +56,7 @@ class Decider(Generic[S, C, E]):
     tags: Callable[[E], Iterable[str]] = _no_tags
     snapshots: Snapshots[S] | None = None
     allow_incomplete: bool = False
-    """Use the remaining events if some were truncated, deleted, erased or have expired, instead of failing."""
+    """Use the remaining events if some were truncated, deleted or have expired, instead of failing."""
 
     def __post_init__(self) -> None:
         if len(self.separator) != 1 or self.separator not in string.punctuation:

@@ -50,7 +50,7 @@ class BusyError(AnnalsError):
 
 
 class IncompleteHistoryError(AnnalsError):
-    """Events were truncated, deleted, erased or have expired, so a state would be computed without them."""
+    """Events were truncated, deleted or have expired, so a state would be computed without them."""
 
 
 class CodecError(AnnalsError):

@@ -83,10 +83,11 @@ class History:
     """The result of a read."""
 
     events: tuple[RecordedEvent, ...]
+    """In a read of a stream, a redacted event has the type `$erased` and the data `{}`."""
     as_of: int
     """The position of the log that the read reflects."""
     first_missing: int | None
-    """In a read of a stream, the position of the first event in the range that was truncated, deleted, erased or
+    """In a read of a stream, the position of the first event in the range that was truncated, deleted or
     has expired. The server does not report this for queries."""
 
 

@@ -684,7 +684,6 @@ async fn info(client: &Client, stream: &str, format: Format) -> Result<(), Failu
         output::line(&format!("last      revision {revision}"))?;
     }
     if let (Some(first), Some(last)) = (first, last) {
-        // The number of events is unknown, because a redaction leaves a gap in this range.
         output::line(&format!(
             "visible   revisions {} to {}",
             first.revision, last.revision

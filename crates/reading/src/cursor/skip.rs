@@ -37,7 +37,9 @@ impl Cursor {
             // The search for the events with several tags passes stubs without returning them.
             None => tally.entries == 0 && matches!(self.list, List::Matching(_)),
         };
-        if !is_sparse {
+        // The skip maps also contain the stubs of redacted events.
+        let may_pass_placeholder = self.has_placeholders::<S>() && self.redacted_at().is_some();
+        if !is_sparse || may_pass_placeholder {
             let doubled = self.short_range.map(|entries| entries * 2);
             self.short_range = doubled.filter(|entries| *entries <= SHORT_RANGE_MAX);
             return Ok(());

@@ -201,6 +201,10 @@ impl<P: Process, S: Store> Worker<P, S> {
             let notes =
                 with_retries(|| self.store.read(&stream, stored.revision + 1, PAGE)).await?;
             for note in &notes {
+                if note.is_erased() {
+                    stored.revision = note.revision;
+                    continue;
+                }
                 let AgendaEvent::Reached { position, .. } =
                     Decoder::new(Agenda::upcasts()).decode(note)?;
                 *stored = StoredProgress {

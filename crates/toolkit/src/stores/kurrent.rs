@@ -55,21 +55,28 @@ impl Kurrent {
     }
 
     async fn read_end(&self, stream: &str) -> Result<StreamEnd, client::Error> {
-        let mut reading = self
-            .start_read(stream, Cursor::End, Direction::Backwards, 1)
-            .await?;
         let mut end = StreamEnd::default();
-        while let Some(item) = reading.next().await? {
-            if let Item::Event(resolved) = item {
-                end.last = resolved.event.map(Recorded::from);
+        let mut from = Cursor::End;
+        let mut max = 1;
+        loop {
+            let reading = self.start_read(stream, from, Direction::Backwards, max);
+            let events = reading.await?.collect().await?;
+            let oldest = events.last().map(|event| event.revision);
+            for event in events {
+                if !event.is_erased() {
+                    end.last = Some(Recorded::from(event));
+                    return Ok(end);
+                }
+                end.erased_through.get_or_insert(event.revision);
             }
-        }
 
-        // Without a redaction, a missing last event is truncated or has expired.
-        if reading.redacted_at().is_some() && reading.last_revision() > end.revision() {
-            end.erased_through = reading.last_revision();
+            // All were placeholders, so continue before them.
+            let Some(before) = oldest.and_then(|oldest| oldest.checked_sub(1)) else {
+                return Ok(end);
+            };
+            from = Cursor::At(before);
+            max = (max * 2).min(1_000);
         }
-        Ok(end)
     }
 
     /// Returns the last revision of each part, and the position.

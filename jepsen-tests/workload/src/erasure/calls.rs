@@ -44,6 +44,8 @@ pub(super) struct Response {
     /// The position that it reflects, if it reports one.
     pub(super) as_of: Option<u64>,
     pub(super) contents: BTreeSet<String>,
+    /// For a stream, the revisions of its events and placeholders.
+    pub(super) revisions: Vec<u64>,
 }
 
 /// True unless the error is a response of the node.
@@ -166,15 +168,23 @@ async fn read_events(wire: Wire, target: Target, linearizable: bool) -> Result<R
     let as_of = calls::as_of(response.metadata());
 
     let mut contents = BTreeSet::new();
+    let mut revisions = Vec::new();
     let mut messages = response.into_inner();
     while let Some(message) = messages.message().await? {
         if let Some(Content::Event(read)) = message.content
             && let Some(event) = read.event
         {
             add_contents(&event.data, &mut contents);
+            if matches!(target, Target::Stream(_)) {
+                revisions.push(event.stream_revision);
+            }
         }
     }
-    Ok(Response { as_of, contents })
+    Ok(Response {
+        as_of,
+        contents,
+        revisions,
+    })
 }
 
 async fn read_states(wire: Wire, linearizable: bool) -> Result<Response> {
@@ -195,7 +205,12 @@ async fn read_states(wire: Wire, linearizable: bool) -> Result<Response> {
         after = page.next;
         if after.is_none() {
             let as_of = None;
-            return Ok(Response { as_of, contents });
+            let revisions = Vec::new();
+            return Ok(Response {
+                as_of,
+                contents,
+                revisions,
+            });
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Erasures and legal holds in the model.
 //!
-//! An erased event is a reclaimed event. What an erasure does to the states of projections is in
+//! An erased event is a reclaimed event with a placeholder. What an erasure does to the states of projections is in
 //! `world/erasure`, because the node's report decides between several correct results.
 
 use serde_json::Value;
@@ -112,7 +112,10 @@ impl Model {
                 erasure.emitted && event.cause.is_some_and(|cause| named.contains(&cause));
             let is_erased = named.contains(&index) || event.stream == snapshots || is_emitted;
             if is_erased && !self.is_held(&event.stream) {
-                self.log[index].is_reclaimed = true;
+                // A scavenged copy no longer names its cause, so the job does not find it.
+                let event = &mut self.log[index];
+                event.is_redacted |= named.contains(&index) || !event.is_reclaimed;
+                event.is_reclaimed = true;
             }
         }
         self.erasures.push(erasure);

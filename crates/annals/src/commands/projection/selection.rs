@@ -9,7 +9,9 @@ use annals_backup::history::{TOMBSTONE, TOMBSTONE_TYPE, conventions_in};
 use annals_backup::line;
 use annals_client::conventions::{CategoryRule, Conventions};
 use annals_client::system_streams::metadata_keys::ORIGINAL_STREAM;
-use annals_client::system_streams::{StreamKind, is_hidden_from_projections, kind_of, names};
+use annals_client::system_streams::{
+    ERASED_EVENT_TYPE, StreamKind, is_hidden_from_projections, kind_of, names,
+};
 use annals_client::{
     Client, Cursor, Direction, Error, Item, Place, Query, ReadOptions, Recorded, Resolved,
     Source as ReadSource,
@@ -209,7 +211,7 @@ fn indexed_stream(entry: &Recorded, target: &Recorded) -> String {
 /// Returns the event as the script receives it, or `None` if the script does not receive it.
 fn choose(source: &Source, conventions: &Conventions, event: Event) -> Option<Event> {
     let rule = conventions.category();
-    if is_hidden_from_projections(&event.stream) {
+    if is_hidden_from_projections(&event.stream) || event.r#type == ERASED_EVENT_TYPE {
         return None;
     }
     if source.handles_deletions

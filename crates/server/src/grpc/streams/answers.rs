@@ -184,6 +184,8 @@ impl Sink for Answers {
     /// Bytes of a response to an event besides its record: more than that is rare.
     const OVERHEAD: usize = 160;
 
+    const TAKES_PLACEHOLDERS: bool = true;
+
     fn event(&mut self, resolved: &ResolvedEvent<&Record>) -> Result<(), Failure> {
         let bytes = resolved.event.as_ref().map_or(0, RecordedEvent::bytes)
             + resolved.link.as_ref().map_or(0, RecordedEvent::bytes);

@@ -29,8 +29,8 @@ const SCAVENGED: &str = "annals-scavenged";
 /// was removed.
 pub(crate) const INCOMPLETE: &str = "annals-incomplete";
 
-/// In reads of a stream, the position of its latest redaction. The revisions of such a stream have gaps,
-/// and whatever was derived from it before that position may contain erased content.
+/// In reads of a stream, the position of its latest redaction. Whatever was derived from the stream
+/// before that position may contain erased content.
 const REDACTED_AT: &str = "annals-redacted-at";
 
 /// A bound of the read that is inside an append: the response has only a part of that append.

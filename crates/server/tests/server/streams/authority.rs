@@ -668,8 +668,12 @@ async fn event_ids_that_another_account_has_used_do_not_pass_for_a_retry() {
 }
 
 /// Lets `ann` use an id in `inbox-1` and has the event removed. Asserts that other data with that id is
-/// rejected, and whether the same event passes for a retry.
-async fn assert_retries_of_a_stub(remove: impl AsyncFnOnce(&User), is_same_accepted: bool) {
+/// rejected, and whether the same event passes for a retry. `left` is the data that a read returns for the stub.
+async fn assert_retries_of_a_stub(
+    remove: impl AsyncFnOnce(&User),
+    is_same_accepted: bool,
+    left: &str,
+) {
     let (node, admin, ann) = node_with_users().await;
     let first = json(r#"{"n":1}"#);
     let other_data = append_req::ProposedMessage {
@@ -701,7 +705,7 @@ async fn assert_retries_of_a_stub(remove: impl AsyncFnOnce(&User), is_same_accep
     let appended = ann.append("inbox-1", json(r#"{"n":3}"#)).await;
     appended.expect("appended");
     let stored = admin.read(forwards("inbox-1")).await.expect("read");
-    assert_eq!(stored, r#"{"n":3}"#);
+    assert_eq!(stored, format!(r#"{left}{{"n":3}}"#));
     node.stop.cancel();
 }
 
@@ -718,7 +722,7 @@ async fn only_the_same_event_passes_for_the_retry_of_a_scavenged_one() {
             .expect("a scavenge");
         admin.wait_for_scavenge().await;
     };
-    assert_retries_of_a_stub(scavenge, true).await;
+    assert_retries_of_a_stub(scavenge, true, "").await;
 }
 
 #[tokio::test]
@@ -741,7 +745,7 @@ async fn the_id_of_an_erased_event_does_not_pass_for_a_retry() {
             .await
             .expect("erased");
     };
-    assert_retries_of_a_stub(erase, false).await;
+    assert_retries_of_a_stub(erase, false, "{}").await;
 }
 
 #[tokio::test]

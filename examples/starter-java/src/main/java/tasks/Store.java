@@ -58,7 +58,10 @@ final class Store {
                 if (recorded.getRevision() != eventCount) {
                     throw new IllegalStateException(stream + " lacks events, so its state would be wrong");
                 }
-                task = task.evolve(decode(recorded));
+                // A redacted event has no content, but its revision counts.
+                if (!recorded.getEventType().equals("$erased")) {
+                    task = task.evolve(decode(recorded));
+                }
                 eventCount++;
             }
 

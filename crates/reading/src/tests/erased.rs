@@ -1,0 +1,135 @@
+//! Reads after an erasure: placeholders, and which events count as missing.
+
+use annals_core::erasure::{self, Change, Request};
+
+use super::*;
+
+/// A sink like that of a client.
+#[derive(Default)]
+struct ForClient(Vec<Record>);
+
+impl Sink for ForClient {
+    type Error = Error;
+
+    const TAKES_PLACEHOLDERS: bool = true;
+
+    fn event(&mut self, event: &ResolvedEvent<&Record>) -> Result<(), Error> {
+        if let Some(RecordedEvent::Written(record)) = &event.event {
+            self.0.push(Record::clone(record));
+        }
+        Ok(())
+    }
+
+    fn bytes(&self) -> usize {
+        self.0.len()
+    }
+}
+
+fn erase(store: &Store, subject: erasure::Subject) {
+    let request = Request {
+        id: Uuid::from_u128(store.tail().get().into()),
+        subject,
+        reason: "a test".to_owned(),
+        rebuild: false,
+        emitted: false,
+    };
+    next(store, Change::Start(request).into());
+}
+
+fn redact(store: &Store, positions: &[u64]) {
+    let positions = positions.iter().copied().map(Position::new).collect();
+    erase(store, erasure::Subject::events(positions));
+}
+
+fn counted(store: &Store, source: Source) -> Cursor {
+    Cursor::counted(store, source, Direction::Forward, u64::MAX).expect("begun")
+}
+
+/// Reads to the end as a client does, in small pages.
+fn records(mut cursor: Cursor, store: &Store) -> Vec<Record> {
+    let limit = PageLimit {
+        records: 10,
+        ..LIMIT
+    };
+    let mut records = Vec::new();
+    loop {
+        let mut page = Page::new(store, &OPTIONS, None, limit, ForClient::default());
+        let step = cursor.read(&mut page).expect("read");
+        records.extend(page.into_sink().0);
+        if step.at_end {
+            return records;
+        }
+    }
+}
+
+fn positions(cursor: Cursor, store: &Store) -> Vec<u64> {
+    let records = records(cursor, store);
+    records
+        .iter()
+        .map(|record| record.position().get())
+        .collect()
+}
+
+fn first_missing(store: &Store) -> Option<u64> {
+    let missing = counted(store, stream("a-1")).first_missing(store, &Span::default());
+    missing.expect("readable").map(Position::get)
+}
+
+#[test]
+fn only_a_client_that_reads_the_stream_gets_a_placeholder() {
+    let (store, _directory) = store_of(&[("a-1", "T", "secret"); 3]);
+    let original = store.record(Position::new(3)).expect("readable");
+    let original = original.expect("it exists");
+    redact(&store, &[1, 3]);
+
+    let read = records(counted(&store, stream("a-1")), &store);
+    let types: Vec<&str> = read.iter().map(Record::event_type).collect();
+    assert_eq!(types, ["$erased", "T", "$erased"]);
+    assert_eq!(read[2].id(), original.id());
+    assert_eq!(read[2].revision(), original.revision());
+    assert_eq!(read[2].data(), "{}");
+    let subscription = Cursor::subscription(&store, stream("a-1")).expect("begun");
+    assert_eq!(records(subscription, &store), read);
+
+    // Other sources omit the events, and so do other sinks.
+    for source in sources().into_iter().skip(1) {
+        assert_eq!(positions(counted(&store, source), &store), [2]);
+    }
+    assert_eq!(read_all(&mut counted(&store, stream("a-1")), &store), [2]);
+}
+
+#[test]
+fn a_system_stream_has_no_placeholders() {
+    let (store, _directory) = store(&["$mine", "$mine"]);
+    redact(&store, &[2]);
+    assert_eq!(positions(counted(&store, stream("$mine")), &store), [1]);
+}
+
+#[test]
+fn a_jump_over_scavenged_events_does_not_pass_a_placeholder() {
+    let (store, _directory) = store(&["a-1"; 100]);
+    write(&store, "$$a-1", "", r#"{"$tb":99}"#);
+    scavenge(&store);
+    write(&store, "$$a-1", "", "{}");
+    redact(&store, &[70]);
+    assert_eq!(positions(counted(&store, stream("a-1")), &store), [70, 100]);
+}
+
+#[test]
+fn only_retention_makes_an_event_missing() {
+    let (store, _directory) = store(&["a-1"; 4]);
+    redact(&store, &[1, 3]);
+    assert_eq!(first_missing(&store), None);
+    write(&store, "$$a-1", "", r#"{"$tb":2}"#);
+    assert_eq!(first_missing(&store), Some(2));
+
+    // The stream is deleted, and then written again.
+    let subject = erasure::Subject::stream(name("a-1"), false);
+    erase(&store, subject);
+    assert_eq!(first_missing(&store), None);
+    let recreated = store.tail().next().get();
+    write(&store, "a-1", "", "{}");
+    assert_eq!(first_missing(&store), None);
+    write(&store, "$$a-1", "", r#"{"$tb":5}"#);
+    assert_eq!(first_missing(&store), Some(recreated));
+}
