@@ -647,6 +647,16 @@ fn an_import_reports_redacted_events_and_holds_and_skips_their_records() {
         assert_eq!(read(&target, "user-1").len(), 2);
         assert!(read(&target, "$redactions").is_empty());
     }
+
+    // The export of a stream by its name has no holes, so its events keep their revisions.
+    let named = site.path("named.ndjson");
+    let export = ["export", "--stream", "user-1", "--to", &named];
+    site.node.run(&export).exits(0);
+    let target = Running::dev_without_accounts(CHANGES_ACCOUNTS, 1, &[]);
+    target.run(&["import", "--file", &named]).exits(0);
+    let events = read(&target, "user-1");
+    assert_eq!(events.len(), 3);
+    assert_eq!(events[1]["type"], "$erased");
 }
 
 #[test]

@@ -8,6 +8,7 @@
 //! - An erased event is always invalid if the target was restored without it, because it has no stub there.
 //! - An erased id in another stream is invalid too, because the stream may have been renamed. But ids are unique
 //!   only within a stream, so the user can allow it.
+//! - The placeholder of an erased event is sent, because it has no content.
 //! - The file of skipped events does not become another copy.
 //!
 //! An erasure that starts during the import cannot be foreseen. `later_erasures` checks for that afterwards.
@@ -21,6 +22,7 @@ use annals_backup::history::{self, ErasedEvents, IdsByStream};
 use annals_backup::import::Placing;
 use annals_backup::line::PortableEvent;
 use annals_client::Client;
+use annals_client::system_streams::ERASED_EVENT_TYPE;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -100,6 +102,11 @@ impl ErasedFilter {
                 .omitted_snapshots
                 .fetch_add(1, Ordering::Relaxed);
             return Verdict::Omit;
+        }
+
+        if event.event_type == ERASED_EVENT_TYPE && event.data == "{}" && event.metadata.is_empty()
+        {
+            return Verdict::Send;
         }
 
         let has_stub = contains(&self.erased.redacted, &event.stream, event.id);
