@@ -2,9 +2,9 @@
 //!
 //! The files are compressed, so `grep` finds nothing in them. The search decodes every file in a
 //! backup's folder, whether or not a manifest lists it: an interrupted or resumed backup leaves files
-//! that none does. It compares bytes, so it does not find the string in another encoding.
+//! that none does. [`Needle`] decides what counts as a match.
 
-use std::io::{self, Read};
+use annals_json::Needle;
 
 use crate::error::Error;
 use crate::manifest;
@@ -12,9 +12,6 @@ use crate::place::Place;
 
 /// The size of the largest file that is read into memory. No backup writes a larger one.
 const FILE_BYTES_MAX: u64 = 256 * 1024 * 1024;
-
-/// The number of decoded bytes that are searched at once.
-const BLOCK_BYTES: u64 = 1024 * 1024;
 
 /// The starts of the names of compressed files.
 const COMPRESSED: [&str; 2] = ["records-", "states-"];
@@ -49,7 +46,7 @@ pub struct Undecoded {
 pub async fn search(
     place: &Place,
     ids: Option<Vec<String>>,
-    text: &[u8],
+    text: &str,
 ) -> Result<Findings, Error> {
     if text.is_empty() {
         return Err(Error::Invalid("the string to search for is empty".into()));
@@ -59,6 +56,7 @@ pub async fn search(
         None => place.list().await?,
     };
 
+    let needle = Needle::new(text);
     let mut findings = Findings::default();
     for folder in folders {
         let files = place.files(&folder).await?;
@@ -72,7 +70,7 @@ pub async fn search(
         for file in files {
             let name = format!("{folder}/{file}");
             findings.files += 1;
-            match search_file(place, &name, &file, text).await? {
+            match search_file(place, &name, &file, &needle).await? {
                 Finding::Absent => {}
                 Finding::Present => findings.matches.push(place.name(&name)),
                 Finding::Undecoded(why) => findings.undecoded.push(Undecoded {
@@ -94,7 +92,12 @@ enum Finding {
 }
 
 /// Searches one file. `name` is its name in the location, and `file` that in its folder.
-async fn search_file(place: &Place, name: &str, file: &str, text: &[u8]) -> Result<Finding, Error> {
+async fn search_file(
+    place: &Place,
+    name: &str,
+    file: &str,
+    needle: &Needle,
+) -> Result<Finding, Error> {
     let is_compressed = is_compressed(file);
     if !is_compressed && !is_plain(file) {
         return Ok(Finding::Undecoded("it is not a file of a backup".into()));
@@ -110,12 +113,12 @@ async fn search_file(place: &Place, name: &str, file: &str, text: &[u8]) -> Resu
         ));
     };
 
-    let text = text.to_vec();
+    let needle = needle.clone();
     let searching = tokio::task::spawn_blocking(move || {
         if is_compressed {
-            contains(zstd::Decoder::new(&bytes[..])?, &text)
+            needle.is_in_reader(zstd::Decoder::new(&bytes[..])?)
         } else {
-            contains(&bytes[..], &text)
+            needle.is_in_reader(&bytes[..])
         }
     });
     Ok(match searching.await.map_err(|_| Error::Cancelled)? {
@@ -131,40 +134,4 @@ fn is_compressed(file: &str) -> bool {
 
 fn is_plain(file: &str) -> bool {
     [manifest::FILE, manifest::PROGRESS].contains(&file)
-}
-
-/// True if the input has a string that is not empty.
-fn contains(mut input: impl Read, text: &[u8]) -> io::Result<bool> {
-    let mut block = Vec::new();
-    while input.by_ref().take(BLOCK_BYTES).read_to_end(&mut block)? > 0 {
-        if block.windows(text.len()).any(|window| window == text) {
-            return Ok(true);
-        }
-        // Keep the end of the block, because the string may continue in the next one.
-        let searched = block.len().saturating_sub(text.len() - 1);
-        block.drain(..searched);
-    }
-    Ok(false)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_string_is_found_across_the_end_of_a_block() {
-        let block = usize::try_from(BLOCK_BYTES).expect("a small number");
-        for start in block - 7..=block {
-            let mut input = vec![b'x'; block + 10];
-            input[start..start + 6].copy_from_slice(b"marker");
-            assert!(
-                contains(&input[..], b"marker").expect("readable"),
-                "at {start}"
-            );
-            assert!(
-                !contains(&input[..], b"markers").expect("readable"),
-                "at {start}"
-            );
-        }
-    }
 }

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use annals_client::scan::{self, ScanQuery};
 use annals_client::{Client, Direction, Place};
+use annals_json::Needle;
 use bytes::Bytes;
 
 use crate::parameters::Parameters;
@@ -20,7 +21,7 @@ pub(crate) struct ScanSelection {
     /// The position to start at (inclusive).
     pub(crate) from: Option<u64>,
     /// A string that the data or the metadata must contain. The node cannot check this.
-    text: Option<String>,
+    text: Option<Needle>,
 }
 
 impl ScanSelection {
@@ -47,7 +48,7 @@ impl ScanSelection {
         Ok(ScanSelection {
             query,
             from: params.number("from")?,
-            text: params.get("text").map(str::to_owned),
+            text: params.get("text").map(Needle::new),
         })
     }
 

@@ -13,6 +13,7 @@ use annals_client::{
     Client, Direction, Error, EventQuery, Filter, Item, Place, Query, Recorded, Resolved,
     Subscription,
 };
+use annals_json::Needle;
 use bytes::Bytes;
 use tokio::sync::OnceCell;
 use tokio_util::task::AbortOnDropHandle;
@@ -56,7 +57,7 @@ pub(crate) struct EventSelection {
     /// A prefix that the stream name must have.
     pub(crate) prefix: String,
     /// A string that the data or the metadata must contain.
-    pub(crate) text: Option<String>,
+    pub(crate) text: Option<Needle>,
     /// Whether a read of the log includes system streams.
     pub(crate) system: bool,
 }
@@ -114,7 +115,7 @@ impl EventSelection {
             event_type: params.get("type").map(str::to_owned),
             category: params.get("category").map(str::to_owned),
             prefix: prefix.to_owned(),
-            text: params.get("text").map(str::to_owned),
+            text: params.get("text").map(Needle::new),
             system: params.flag("system") || prefix.starts_with('$'),
             ..EventSelection::default()
         }
@@ -389,9 +390,8 @@ pub(crate) fn is_tag_index(stream: &str) -> bool {
 }
 
 /// Returns true if the data or the metadata of an event contains a string.
-pub(crate) fn contains_text(event: &Recorded, text: &str) -> bool {
-    let contains = |content: &[u8]| String::from_utf8_lossy(content).contains(text);
-    contains(&event.data) || contains(&event.metadata)
+pub(crate) fn contains_text(event: &Recorded, text: &Needle) -> bool {
+    text.is_in(&event.data) || text.is_in(&event.metadata)
 }
 
 /// Collects the events of one read into a page, and decides where the next page starts.

@@ -11,6 +11,7 @@
 //! | a type of your own | [`from_slice`], [`from_str`], [`from_value`], [`field`], [`Guarded`] | [`DEPTH_MAX`] | the type's |
 //! | the whole document | [`tree`], [`object`] | [`DEPTH_MAX`] | at most [`VALUES_MAX`] values |
 //! | a call for each value | [`Parser`] | [`DEPTH_MAX`] | the visitor's |
+//! | whether any content has a string | [`Needle`] | any | one chunk |
 //!
 //! Invariants:
 //!
@@ -26,6 +27,7 @@
 
 mod guard;
 mod scan;
+mod search;
 mod tree;
 
 use serde::de::DeserializeOwned;
@@ -38,6 +40,7 @@ pub use crate::scan::{
     WrongShape, for_each_element, for_each_field, last_value, nesting_levels, salvage_each,
     salvage_value, without_unicode_escapes,
 };
+pub use crate::search::Needle;
 pub use crate::tree::{object, tree};
 
 /// The deepest nesting of arrays and objects that is decoded. It is the limit of `serde_json`.

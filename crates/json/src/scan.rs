@@ -83,7 +83,7 @@ pub fn without_unicode_escapes(json: &[u8]) -> Vec<u8> {
 }
 
 /// Removes `\uXXXX` from the start of a text, and returns its UTF-16 code unit.
-fn take_unicode_escape(text: &mut &[u8]) -> Option<u16> {
+pub(crate) fn take_unicode_escape(text: &mut &[u8]) -> Option<u16> {
     let (digits, rest) = text.strip_prefix(b"\\u")?.split_first_chunk::<4>()?;
     let mut unit = 0;
     for digit in digits {

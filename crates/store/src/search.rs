@@ -4,20 +4,16 @@
 //! divides its records at block boundaries, and an index key has each byte of a string plus 1.
 //!
 //! Each file is read on its own and without RocksDB. So the search also finds overwritten values, and
-//! files that the manifest no longer names. It does not find what an application has encoded, such as
-//! Base64 or escape sequences in JSON.
+//! files that the manifest no longer names. [`Needle`] decides what counts as a match.
 
 use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
 
-use memchr::memmem::Finder;
+use annals_json::Needle;
 
 use crate::keys::Column;
 use crate::table::Table;
-
-/// The bytes of a file that are searched at once.
-const CHUNK_BYTES: u64 = 1024 * 1024;
 
 /// The size of the blocks of a manifest. A record that does not fit is continued in the next block.
 const JOURNAL_BLOCK_BYTES: usize = 32 * 1024;
@@ -46,20 +42,17 @@ pub enum Encoding {
 /// A string to search for.
 #[derive(Clone, Debug)]
 pub struct Marker {
-    plain: Finder<'static>,
-    in_index_key: Finder<'static>,
+    needle: Needle,
 }
 
 impl Marker {
     /// Returns `None` if `text` is empty.
-    pub fn new(text: &[u8]) -> Option<Marker> {
+    pub fn new(text: &str) -> Option<Marker> {
         if text.is_empty() {
             return None;
         }
-        let in_index_key: Vec<u8> = text.iter().map(|byte| byte.wrapping_add(1)).collect();
         Some(Marker {
-            plain: Finder::new(text).into_owned(),
-            in_index_key: Finder::new(&in_index_key).into_owned(),
+            needle: Needle::new(text),
         })
     }
 
@@ -69,21 +62,31 @@ impl Marker {
     /// The file cannot be read or decoded, so it is unknown whether it contains the marker.
     pub fn is_in_file(&self, path: &Path, encoding: Encoding) -> io::Result<bool> {
         match encoding {
-            Encoding::Plain => is_in_bytes_of(path, std::slice::from_ref(&self.plain)),
+            Encoding::Plain => self.needle.is_in_reader(File::open(path)?),
             Encoding::Table => self.is_in_table(path),
             Encoding::Journal => {
                 let journal = fs::read(path)?;
                 Ok(self.is_in_stored(&journal) || self.is_in_stored(&join_records(&journal)))
             }
-            Encoding::InfoLog => {
-                let forms = [
-                    self.plain.clone(),
-                    hexadecimal(&self.plain),
-                    hexadecimal(&self.in_index_key),
-                ];
-                is_in_bytes_of(path, &forms)
+            Encoding::InfoLog => self.is_in_info_log(path),
+        }
+    }
+
+    fn is_in_info_log(&self, path: &Path) -> io::Result<bool> {
+        // The digits of a key start at an even or an odd offset.
+        for offset in [0, 1] {
+            let keys = || -> io::Result<FromHexadecimal<File>> {
+                let mut file = File::open(path)?;
+                file.seek(SeekFrom::Start(offset))?;
+                Ok(FromHexadecimal(file))
+            };
+            if self.needle.is_in_reader(keys()?)?
+                || self.needle.is_in_reader(FromIndexKey(keys()?))?
+            {
+                return Ok(true);
             }
         }
+        self.needle.is_in_reader(File::open(path)?)
     }
 
     fn is_in_table(&self, path: &Path) -> io::Result<bool> {
@@ -100,29 +103,47 @@ impl Marker {
 
     /// Values are searched for the form of index keys too, because a view repeats its own keys.
     fn is_in_stored(&self, bytes: &[u8]) -> bool {
-        self.plain.find(bytes).is_some() || self.in_index_key.find(bytes).is_some()
+        let mut restored = bytes.to_vec();
+        restore_index_key(&mut restored);
+        self.needle.is_in(bytes) || self.needle.is_in(&restored)
     }
 }
 
-fn hexadecimal(finder: &Finder<'_>) -> Finder<'static> {
-    let digits = finder.needle().iter().map(|byte| format!("{byte:02X}"));
-    Finder::new(&digits.collect::<String>()).into_owned()
+/// Turns the strings in an index key back into their own bytes.
+fn restore_index_key(bytes: &mut [u8]) {
+    for byte in bytes {
+        *byte = byte.wrapping_sub(1);
+    }
 }
 
-/// Returns true if the bytes of a file contain one of these strings.
-fn is_in_bytes_of(path: &Path, finders: &[Finder<'_>]) -> io::Result<bool> {
-    let longest = finders.iter().map(|finder| finder.needle().len()).max();
-    let overlap = longest.unwrap_or(0);
-    let file = File::open(path)?;
-    let mut window = Vec::new();
-    while (&file).take(CHUNK_BYTES).read_to_end(&mut window)? > 0 {
-        if finders.iter().any(|finder| finder.find(&window).is_some()) {
-            return Ok(true);
+/// Reads its input as if all of it were an index key.
+struct FromIndexKey<R>(R);
+
+impl<R: Read> Read for FromIndexKey<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = self.0.read(buffer)?;
+        restore_index_key(&mut buffer[..len]);
+        Ok(len)
+    }
+}
+
+/// Reads each pair of hexadecimal digits as one byte, and any other pair as a byte that no string has.
+struct FromHexadecimal<R>(R);
+
+impl<R: Read> Read for FromHexadecimal<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut digits = Vec::new();
+        let digits_max = 2 * buffer.len() as u64;
+        self.0.by_ref().take(digits_max).read_to_end(&mut digits)?;
+        let (pairs, _) = digits.as_chunks::<2>();
+        for (byte, pair) in buffer.iter_mut().zip(pairs) {
+            *byte = match pair.map(|digit| char::from(digit).to_digit(16)) {
+                [Some(high), Some(low)] => (high * 16 + low) as u8,
+                _ => u8::MAX,
+            };
         }
-        // A match may start in this chunk and end in the next.
-        window.drain(..window.len().saturating_sub(overlap));
+        Ok(pairs.len())
     }
-    Ok(false)
 }
 
 /// Returns the records of a manifest without the headers that divide them.
@@ -146,16 +167,22 @@ mod tests {
     fn is_found(content: &[u8], encoding: Encoding) -> bool {
         let file = tempfile::NamedTempFile::new().expect("a file");
         fs::write(file.path(), content).expect("written");
-        let marker = Marker::new(b"ada@example").expect("not empty");
+        let marker = Marker::new("ada@example").expect("not empty");
         marker.is_in_file(file.path(), encoding).expect("decoded")
     }
 
     #[test]
-    fn a_marker_is_found_across_two_chunks() {
-        let mut content = vec![0; CHUNK_BYTES as usize - 3];
-        assert!(!is_found(&content, Encoding::Plain));
-        content.extend(b"ada@example");
-        assert!(is_found(&content, Encoding::Plain));
+    fn a_marker_is_found_with_escapes_and_in_another_case() {
+        for encoding in [Encoding::Plain, Encoding::Journal, Encoding::InfoLog] {
+            assert!(is_found(br"Ada\u0040Example", encoding));
+            assert!(!is_found(br"Ada\u0041Example", encoding));
+        }
+    }
+
+    #[test]
+    fn a_marker_is_found_in_an_index_key_in_another_case() {
+        let key = b"ADA@Example".map(|byte| byte + 1);
+        assert!(is_found(&key, Encoding::Journal));
     }
 
     #[test]
@@ -175,5 +202,7 @@ mod tests {
         let line = b"will stop at '01626562416679626E716D6600' seq:7, type:1";
         assert!(!is_found(line, Encoding::Plain));
         assert!(is_found(line, Encoding::InfoLog));
+        assert!(is_found(&line[1..], Encoding::InfoLog));
+        assert!(is_found(b"'416461404578616D706C65'", Encoding::InfoLog));
     }
 }

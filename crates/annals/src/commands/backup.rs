@@ -93,7 +93,7 @@ Examples:
         /// Id of the backup. Default: the latest complete backup.
         #[arg(long, value_name = "ID")]
         backup: Option<String>,
-        /// List the files that contain this string. It is case-sensitive.
+        /// List the files that contain this string, in any case and also with JSON escapes.
         #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         search: Option<String>,
     },
@@ -637,7 +637,7 @@ async fn verify_backup(
     let mut search = None;
     if let Some(text) = text {
         let ids = backup.map(|_| verified.backups.clone());
-        let findings = annals_backup::search::search(place, ids, text.as_bytes()).await?;
+        let findings = annals_backup::search::search(place, ids, text).await?;
         search = Some(BackupSearch::from(findings));
     }
     let verdict = search.as_ref().map_or(Ok(()), BackupSearch::verdict);

@@ -58,18 +58,17 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "FILE|-")]
     dump: Option<PathBuf>,
 
-    /// List the files that contain this string. It is case-sensitive.
+    /// List the files that contain this string, in any case and also with JSON escapes.
     #[arg(long, value_name = "TEXT", value_parser = parse_marker)]
-    search: Option<Box<Marker>>,
+    search: Option<Marker>,
 
     /// Output format.
     #[arg(short, long, value_enum, default_value_t = Format::Table)]
     output: Format,
 }
 
-fn parse_marker(text: &str) -> Result<Box<Marker>, &'static str> {
-    let marker = Marker::new(text.as_bytes()).ok_or("it must not be empty")?;
-    Ok(Box::new(marker))
+fn parse_marker(text: &str) -> Result<Marker, &'static str> {
+    Marker::new(text).ok_or("it must not be empty")
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {

@@ -196,7 +196,7 @@ const TEXT_FILTERS: &[ApiParameter] = &[
     query(
         "text",
         Type::String,
-        "Return only events whose data or metadata contains this string.",
+        "Return only events whose data or metadata contains this string, in any case and also with JSON escapes.",
     ),
 ];
 const MIN_POSITION: &[ApiParameter] = &[

@@ -134,6 +134,13 @@ fn all_filters_must_match() {
 }
 
 #[test]
+fn text_is_found_with_escapes_and_in_another_case() {
+    let selection = selection(None, "text=m%C3%BCller");
+    assert!(selection.matches(&event("order-1", "Paid", r#""M\u00fcller""#)));
+    assert!(!selection.matches(&event("order-1", "Paid", r#""M\u00f6ller""#)));
+}
+
+#[test]
 fn only_an_index_entry_can_report_a_deletion() {
     let select = |stream: &str| {
         let link = Recorded {

@@ -49,7 +49,7 @@ fn scrub(server: &Server) {
 
 /// Returns the number of files in the log that contain the marker, and the number of all.
 fn count_files(data: &Path) -> (usize, usize) {
-    let marker = Marker::new(MARKER.as_bytes()).expect("not empty");
+    let marker = Marker::new(MARKER).expect("not empty");
     let mut matches = 0;
     let mut files = 0;
     for entry in fs::read_dir(data.join("log")).expect("a directory") {

@@ -55,7 +55,7 @@ fn file_name(path: &Path) -> &str {
 
 /// Returns the files that contain [`MARKER`].
 fn files_with_marker(data: &Path) -> Vec<PathBuf> {
-    let marker = Marker::new(MARKER.as_bytes()).expect("not empty");
+    let marker = Marker::new(MARKER).expect("not empty");
     let search = || -> io::Result<Vec<PathBuf>> {
         let mut found = Vec::new();
         for (path, encoding) in files(data) {
