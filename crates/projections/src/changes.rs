@@ -24,7 +24,7 @@ use crate::handle::Projections;
 use crate::owner::owner;
 use crate::permissions::ChangePermit;
 use crate::waiting::named;
-use crate::{emitted, failures, progress, step};
+use crate::{emitted, failures, holds, progress, step};
 
 /// Checks a script, and that its owner may read what it selects. Returns the definition for the log.
 /// An empty script passes, because KurrentDB accepts it: see [`fault_if_empty`].
@@ -440,6 +440,8 @@ pub async fn delete_emitted(
     if projection.is_running() {
         return Err(still_running());
     }
+    holds::check_deletion(projections.log.store(), &projection).await?;
+
     let mut next = Some(Revision::FIRST);
     while let Some(from) = next {
         let store = projections.log.store().clone();

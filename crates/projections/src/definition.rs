@@ -109,6 +109,14 @@ impl Definition {
         decode_filter(store, &self.source, Inline::is_definition(&self.query))
     }
 
+    /// Returns the engine's description of the script.
+    ///
+    /// # Errors
+    /// The definition is damaged.
+    pub(crate) fn decode_source(&self) -> Result<Source, Failure> {
+        decode_source(&self.source)
+    }
+
     /// Returns the same definition with what its script selects.
     pub(crate) fn with_source(self, source: &Source) -> Definition {
         Definition {
@@ -127,12 +135,14 @@ pub(crate) fn decode_filter(
     source: &str,
     is_inline: bool,
 ) -> Result<SourceFilter, Failure> {
+    SourceFilter::of(decode_source(source)?, is_inline, store.category_rule())
+}
+
+fn decode_source(source: &str) -> Result<Source, Failure> {
     let bytes = STANDARD
         .decode(source)
         .map_err(|error| Failure::broken("reading a definition", &error))?;
-    let source = Source::decode(&bytes[..])
-        .map_err(|error| Failure::broken("reading a definition", &error))?;
-    SourceFilter::of(source, is_inline, store.category_rule())
+    Source::decode(&bytes[..]).map_err(|error| Failure::broken("reading a definition", &error))
 }
 
 /// Checks that a new script's source is small enough to be kept for ever.

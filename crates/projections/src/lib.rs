@@ -29,6 +29,7 @@ mod feed;
 mod fixtures;
 mod folder;
 mod handle;
+pub mod holds;
 mod host;
 mod inline;
 mod lineage;

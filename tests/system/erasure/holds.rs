@@ -1,6 +1,6 @@
 //! Legal holds override retention, deletion and erasure until they are lifted.
 
-use annals_client::{Client, ErrorCode, Expected, Filter, NewEvent, Query};
+use annals_client::{Client, ErrorCode, Expected, Filter, Lifetime, NewEvent, Query};
 use annals_proto::annals::v1::ScavengeReply;
 use annals_proto::annals::v1::erasure_copy::State;
 use annals_proto::annals::v1::legal_hold::Scope;
@@ -207,4 +207,59 @@ async fn a_held_copy_is_reported_manual_and_a_retry_erases_it_once_the_hold_is_l
     let port = cluster.leader().await;
     cluster.kill_for_search(port);
     cluster.assert_files_clean(port, &marker);
+}
+
+/// The requests and the runner are in different crates, and only a node connects them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_immutable_hold_rejects_a_reset_or_faults_the_projection() {
+    let cluster = Fixture::start(1, &[]).await;
+    let client = cluster.admin().await;
+    let projections = client.projections();
+    let lifetime = Lifetime::Continuous {
+        name: "mailer".to_owned(),
+        emit: true,
+        track_emitted_streams: true,
+    };
+    let created = projections.create(&lifetime, MAILER).await;
+    created.expect("the projection is created");
+    let mut position = 0;
+    for stream in ["customer-bob", ADA] {
+        let changed = event("EmailChanged", &json!({ "email": "a@example.com" }));
+        position = append(&client, stream, changed).await;
+    }
+    let emitted = projections.wait(&["mailer"], position).await;
+    emitted.expect("the projection has emitted");
+    let erasures = Erasures(client.clone());
+    let placed = erasures.place_hold(HOLD, prefix("mail-a"), true).await;
+    placed.expect("the hold is placed");
+
+    // Neither request changes anything, not even the stream that is not held.
+    projections.disable("mailer").await.expect("disabled");
+    let message = assert_rejected(projections.reset("mailer").await, ErrorCode::LegalHold);
+    assert!(message.contains("mail-ada"), "{message}");
+    let deleted = projections.delete_with_emitted("mailer").await;
+    assert_rejected(deleted, ErrorCode::LegalHold);
+    assert_eq!(cluster.read("mail-bob").await.len(), 1);
+
+    // A hold that comes after the reset faults the projection.
+    erasures.lift_hold(HOLD).await.expect("the hold is lifted");
+    projections.reset("mailer").await.expect("reset");
+    let placed = erasures.place_hold(HOLD, prefix("mail-a"), true).await;
+    placed.expect("the hold is placed");
+    projections.enable("mailer").await.expect("enabled");
+    until("the projection is faulted", async || {
+        let info = projections.info("mailer").await?;
+        ensure!(info.is_faulted() && info.reason.contains(HOLD), "{info:?}");
+        Ok(())
+    })
+    .await;
+
+    // It continues once the hold is lifted, and has skipped nothing.
+    erasures.lift_hold(HOLD).await.expect("the hold is lifted");
+    projections.enable("mailer").await.expect("enabled");
+    let emitted = projections.wait(&["mailer"], position).await;
+    emitted.expect("the projection has emitted again");
+    let mails = cluster.read("mail-ada").await;
+    let revisions: Vec<u64> = mails.iter().map(|mail| mail.revision).collect();
+    assert_eq!(revisions, [1]);
 }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use annals_core::erasure::Rejection;
 use annals_core::projection::{
     Answer, Change, Checkpoint, Ending, Generation, Projection, Reason, Step,
 };
@@ -112,7 +113,9 @@ impl Proposer {
         let author = Author::Projection { owner: &owner };
         let response = match self.propose(author, Command::Project(Box::new(step))).await {
             Ok(outcome) => outcome.into_projection().map_err(Failure::from)?,
-            Err(failure) => return classify_rejection(failure).map(BatchOutcome::EventFailed),
+            Err(failure) => {
+                return classify_rejection(generation, failure).map(BatchOutcome::EventFailed);
+            }
         };
         let checkpoint = match response {
             Ok(Answer::Stepped(checkpoint)) => checkpoint,
@@ -263,8 +266,10 @@ fn has_only_moved(
 /// Returns the event failure for a step that the log rejected because of what it writes.
 ///
 /// # Errors
-/// Any other failure is an infrastructure error, after which the outcome of the step may be unknown.
-fn classify_rejection(failure: Failure) -> Result<EventFailure, Interruption> {
+/// A legal hold faults the generation, whatever its policy for failed events is: the step succeeds once the hold
+/// is lifted, so no event may be skipped. Any other failure is an infrastructure error, after which the outcome
+/// of the step may be unknown.
+fn classify_rejection(generation: u32, failure: Failure) -> Result<EventFailure, Interruption> {
     match failure {
         Failure::AccessDenied {
             operation, stream, ..
@@ -286,6 +291,10 @@ fn classify_rejection(failure: Failure) -> Result<EventFailure, Interruption> {
             Ok(EventFailure::new(FailureKind::Limit, reason))
         }
         Failure::Invalid { why, .. } => Ok(EventFailure::new(FailureKind::Input, why)),
+        Failure::Erasure(rejection) if matches!(*rejection, Rejection::Immutable { .. }) => {
+            let reason = format!("{rejection} Enable the projection after the hold is lifted.");
+            Err(Interruption::Fault { generation, reason })
+        }
         other => Err(Interruption::Infrastructure(other)),
     }
 }
@@ -343,7 +352,9 @@ mod tests {
                 who: None,
                 reason: None,
             };
-            classify_rejection(denied).expect("an event failure").kind
+            classify_rejection(1, denied)
+                .expect("an event failure")
+                .kind
         };
         let target = FailureKind::Target(Some("orders".to_owned()));
         assert_eq!(kind_when_denied(Permission::Read), FailureKind::Input);
@@ -352,8 +363,21 @@ mod tests {
     }
 
     #[test]
+    fn a_step_that_a_hold_rejects_faults_the_generation() {
+        let rejection = Rejection::Immutable {
+            hold: "audit-7".to_owned(),
+            stream: "ledger".to_owned(),
+        };
+        let classified = classify_rejection(2, rejection.into());
+        assert!(matches!(
+            classified,
+            Err(Interruption::Fault { generation: 2, reason }) if reason.contains("audit-7")
+        ));
+    }
+
+    #[test]
     fn an_unavailable_log_is_not_the_failure_of_an_event() {
-        let classified = classify_rejection(Failure::NotReady);
+        let classified = classify_rejection(1, Failure::NotReady);
         assert!(matches!(classified, Err(Interruption::Infrastructure(_))));
     }
 }

@@ -25,7 +25,7 @@ use annals_core::projection::{Change, Mode, Name};
 use annals_log::{Caller, Failure};
 use annals_projections::Definition;
 use annals_projections::permissions::{self, ChangeKind, NameUsage};
-use annals_projections::{changes, delegation};
+use annals_projections::{changes, delegation, holds};
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::projections::projections_server::{
     Projections, ProjectionsServer,
@@ -82,6 +82,7 @@ impl Service {
                 permissions::permit_change(&context.projections, &caller, operation, &target, kind)
                     .await?;
             let change = change(context, &caller, request.into_inner()).await?;
+            holds::check_change(&context.projections, &caller, &change, patience.outcome).await?;
             let name = change.name().map(Name::to_string).unwrap_or_default();
             if matches!(change, Change::Update { .. } | Change::Disable { .. }) {
                 changes::checkpoint(&context.projections, &name, patience).await?;
