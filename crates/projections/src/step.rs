@@ -12,6 +12,7 @@ use annals_core::projection::{
     Generation, KeyChange, Partition, Projection, RESULT_NUMBER, ResultEvent, Schema, Step,
     emitted_id,
 };
+use annals_core::system_streams::ERASED_EVENT_TYPE;
 use annals_core::system_streams::metadata_keys::{
     COMMIT_POSITION, COMPUTED_LINK_MEMBER, PREPARE_POSITION, VERSION,
 };
@@ -299,7 +300,11 @@ fn validated(id: EventId, emitted: Emitted) -> Result<(StreamName, Event), Event
         emitted.metadata,
         emitted.data,
     );
-    // The admission gate checks this too, but cannot determine which event of a batch is to blame.
+    // The admission gate checks both too, but cannot determine which event of a batch is to blame.
+    if event.event_type().as_str() == ERASED_EVENT_TYPE {
+        let reason = format!("it emits an event of the reserved type {ERASED_EVENT_TYPE}");
+        return Err(EventFailure::new(FailureKind::Input, reason));
+    }
     check_reserved_keys(&stream, &event).map_err(|problem| {
         let reason = format!("it emits an event with invalid metadata: {problem}");
         EventFailure::new(FailureKind::Input, reason)
@@ -525,6 +530,19 @@ mod tests {
 
     fn live() -> Generation {
         fixtures::projection().live
+    }
+
+    #[test]
+    fn a_placeholder_cannot_be_emitted() {
+        let emitted = |event_type: &str| Emitted {
+            stream: "a".to_owned(),
+            r#type: event_type.to_owned(),
+            is_json: true,
+            data: "{}".into(),
+            metadata: "{}".into(),
+        };
+        assert!(check_emitted(&emitted("erased")).is_ok());
+        assert!(check_emitted(&emitted(ERASED_EVENT_TYPE)).is_err());
     }
 
     #[test]

@@ -1,11 +1,13 @@
-//! Enforces the table of reserved metadata keys ([`annals_core::system_streams::metadata_keys`]).
+//! Enforces the table of reserved metadata keys ([`annals_core::system_streams::metadata_keys`]), and
+//! reserves the type of placeholders.
 
+use annals_core::system_streams::ERASED_EVENT_TYPE;
 use annals_core::{Command, Event, StreamName};
 use annals_store::check_reserved_keys;
 
 use crate::failure::Failure;
 
-/// Checks the metadata of the events that a caller or a script has supplied.
+/// Checks the types and the metadata of the events that a caller or a script has supplied.
 ///
 /// # Errors
 /// [`Failure::Invalid`].
@@ -33,8 +35,44 @@ pub(super) fn check(command: &Command) -> Result<(), Failure> {
 }
 
 fn check_event(number: usize, stream: &StreamName, event: &Event) -> Result<(), Failure> {
+    // Clients skip such an event as erased, while projections and SQL would count it.
+    if event.event_type().as_str() == ERASED_EVENT_TYPE {
+        let why = format!(
+            "event {number} of the append: the type {ERASED_EVENT_TYPE} is reserved for the placeholders of \
+             redacted events"
+        );
+        return Err(Failure::invalid("type", why));
+    }
     check_reserved_keys(stream, event).map_err(|problem| {
         let why = format!("event {number} of the append: {problem}");
         Failure::invalid("metadata", why)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_core::{Append, Content, EventId, EventType, Expected, Properties};
+    use uuid::Uuid;
+
+    use super::*;
+
+    fn append(event_type: &'static str) -> Command {
+        let event = Event::new(
+            EventId::new(Uuid::from_u128(1)).expect("not nil"),
+            EventType::new(event_type).expect("a type"),
+            Content::Json,
+            Properties::Opaque,
+            "".into(),
+            "{}".into(),
+        );
+        let stream = StreamName::new("account-1").expect("a name");
+        Command::Append(Append::single(stream, Expected::Any, vec![event]))
+    }
+
+    #[test]
+    fn a_placeholder_cannot_be_appended() {
+        assert!(check(&append("erased")).is_ok());
+        let forged = check(&append(ERASED_EVENT_TYPE));
+        assert!(matches!(forged, Err(Failure::Invalid { .. })));
+    }
 }
