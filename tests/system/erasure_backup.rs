@@ -657,6 +657,19 @@ fn an_import_reports_redacted_events_and_holds_and_skips_their_records() {
     let events = read(&target, "user-1");
     assert_eq!(events.len(), 3);
     assert_eq!(events[1]["type"], "$erased");
+
+    // The log of the target omits the placeholder. So an export by prefix has a hole, which an import rejects.
+    let by_prefix = site.path("prefix.ndjson");
+    let export = ["export", "--prefix", "user-", "--to", &by_prefix];
+    target.run(&export).exits(0);
+    let lines = fs::read_to_string(&by_prefix).expect("the export");
+    assert_eq!(lines.lines().count(), 2, "{lines}");
+    let third = Running::dev_without_accounts(CHANGES_ACCOUNTS, 1, &[]);
+    let rejected = third.run(&["import", "--file", &by_prefix]).exits(4);
+    assert!(
+        rejected.err.contains("missing revisions 1 to 1"),
+        "{rejected:#?}"
+    );
 }
 
 #[test]

@@ -78,6 +78,8 @@ pub struct Report {
     /// The number of links that now point to another event or to none, because the revisions of
     /// their target stream have changed.
     pub moved_links: u64,
+    /// The number of placeholders among the events. The log omits them, so verification does not read them back.
+    pub placeholders: u64,
     /// The time that it took, without the comparison.
     pub took: Duration,
     /// The hash over what was sent.
@@ -100,9 +102,9 @@ pub struct Found {
 impl Report {
     /// True if the cluster returns exactly what was sent, or if verification was skipped.
     pub fn is_equal(&self) -> bool {
-        self.found
-            .as_ref()
-            .is_none_or(|found| found.events == self.events && found.hash == self.sent)
+        self.found.as_ref().is_none_or(|found| {
+            found.events + self.placeholders == self.events && found.hash == self.sent
+        })
     }
 }
 
@@ -158,6 +160,8 @@ pub struct Import<'a> {
     /// revisions to all events before it.
     awaits_revisions: Option<Incoming>,
     unusable_snapshots: u64,
+    /// The number of acknowledged events that are placeholders.
+    placeholders: u64,
     invalid_tags: Option<InvalidTags>,
     /// The error that ended the source early, if one did.
     stopped: Option<Error>,
@@ -188,6 +192,7 @@ impl<'a> Import<'a> {
             links: Links::default(),
             awaits_revisions: None,
             unusable_snapshots: 0,
+            placeholders: 0,
             invalid_tags: None,
             stopped: None,
             sent: Rolling::new(false),
@@ -288,6 +293,7 @@ impl<'a> Import<'a> {
             repeated_some: self.repeated_some,
             position: self.position,
             moved_links: self.moved_links(),
+            placeholders: self.placeholders,
             took,
             sent: self.sent,
             found,
@@ -629,6 +635,7 @@ impl<'a> Import<'a> {
                 }
             }
             self.follow(event);
+            self.placeholders += u64::from(event.is_placeholder());
             self.sent.add(event, *revision);
             self.sent_with_times.add(event, *revision);
             place = *at;

@@ -4,6 +4,7 @@
 //! `type`. It ignores `createdBy`, because the author of an imported event is the importer.
 
 use annals_client::event_json::EventInput;
+use annals_core::system_streams::ERASED_EVENT_TYPE;
 use annals_core::{Timestamp, rfc3339};
 use bytes::Bytes;
 use uuid::Uuid;
@@ -38,6 +39,11 @@ pub struct PortableEvent {
 }
 
 impl PortableEvent {
+    /// True for the placeholder of a redacted event. An import stores it as a redacted stub.
+    pub fn is_placeholder(&self) -> bool {
+        self.event_type == ERASED_EVENT_TYPE && self.data == "{}" && self.metadata.is_empty()
+    }
+
     /// True if it permanently deletes its stream.
     pub fn is_tombstone(&self) -> bool {
         self.revision == Some(TOMBSTONE) && self.event_type == TOMBSTONE_TYPE
@@ -149,8 +155,11 @@ impl Rolling {
         }
     }
 
-    /// Adds an event, with its revision in the target.
+    /// Adds an event, with its revision in the target. Placeholders are omitted, as in a read of the log.
     pub fn add(&mut self, event: &PortableEvent, revision: u64) {
+        if event.is_placeholder() {
+            return;
+        }
         let mut digest = ring::digest::Context::new(&ring::digest::SHA256);
         digest.update(&self.state);
         for part in [

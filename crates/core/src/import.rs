@@ -24,6 +24,7 @@ use crate::event::{Content, Event, EventId, EventType, InvalidType, Properties};
 use crate::head::State;
 use crate::limits::EVENT_BYTES_MAX;
 use crate::outcome::{Appended, Outcome};
+use crate::system_streams::ERASED_EVENT_TYPE;
 use crate::{Expected, Position, Revision, StreamName, Timestamp, stream_name};
 
 /// The maximum number of events in one command. With the byte limit, it bounds the work of one
@@ -96,6 +97,12 @@ pub enum InvalidCandidate {
     /// It cannot have this type.
     #[error(transparent)]
     EventType(#[from] InvalidType),
+    /// It has the type of a placeholder, but is none. The store would discard its content.
+    #[error(
+        "the type $erased is reserved for placeholders, which have the data {{}} and no metadata, and are not in \
+         system streams"
+    )]
+    ReservedType,
     /// Its id is the nil UUID.
     #[error("an event id must not be the nil UUID")]
     NilId,
@@ -126,6 +133,11 @@ impl Candidate {
             return Err(InvalidCandidate::Virtual);
         }
         let event_type = EventType::new(event_type)?;
+        if event_type.as_str() == ERASED_EVENT_TYPE
+            && (stream.is_system() || data != "{}" || !metadata.is_empty())
+        {
+            return Err(InvalidCandidate::ReservedType);
+        }
         let id = EventId::new(id).ok_or(InvalidCandidate::NilId)?;
         let event = Event::new(id, event_type, content, Properties::Opaque, metadata, data);
         let bytes = event.protocol_size();

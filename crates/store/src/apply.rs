@@ -20,6 +20,7 @@ use annals_core::origin::Origin;
 use annals_core::projection::Registry;
 use annals_core::query::Indexes;
 use annals_core::scavenge::Facts;
+use annals_core::system_streams::ERASED_EVENT_TYPE;
 use annals_core::tag::{Tag, TagList};
 use annals_core::{
     Batch, Command, EventId, Head, Housekeeping, Outcome, Position, Registers, Revision,
@@ -284,8 +285,17 @@ impl Writer {
                 let record = Record::encode_with_fields(
                     &placed, created, marks, &origin, &tags, key, memory,
                 );
-                effects.fold_inline(&record)?;
-                effects.add(record, placed.stream)?;
+
+                // An imported placeholder stands for an event that its source has redacted.
+                let is_placeholder = author == Author::Import
+                    && record.event_type() == ERASED_EVENT_TYPE
+                    && record.revision() != Revision::TOMBSTONE;
+                if is_placeholder {
+                    effects.add(record.to_redacted_stub(), placed.stream)?;
+                } else {
+                    effects.fold_inline(&record)?;
+                    effects.add(record, placed.stream)?;
+                }
             }
             outcomes.push(decision.outcome);
         }

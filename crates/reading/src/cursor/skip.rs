@@ -37,7 +37,8 @@ impl Cursor {
             // The search for the events with several tags passes stubs without returning them.
             None => tally.entries == 0 && matches!(self.list, List::Matching(_)),
         };
-        // The skip maps also contain the stubs of redacted events.
+        // The skip maps also contain the stubs of redacted events. The head does not record imported placeholders,
+        // so a jump can pass those that directly follow scavenged events, unless one is the last event.
         let may_pass_placeholder = self.has_placeholders::<S>() && self.redacted_at().is_some();
         if !is_sparse || may_pass_placeholder {
             let doubled = self.short_range.map(|entries| entries * 2);

@@ -1,6 +1,7 @@
 //! Reads after an erasure: placeholders, and which events count as missing.
 
 use annals_core::erasure::{self, Change, Request};
+use annals_core::import::{Candidate, Import, Imported, InvalidCandidate};
 
 use super::*;
 
@@ -96,6 +97,46 @@ fn only_a_client_that_reads_the_stream_gets_a_placeholder() {
         assert_eq!(positions(counted(&store, source), &store), [2]);
     }
     assert_eq!(read_all(&mut counted(&store, stream("a-1")), &store), [2]);
+}
+
+fn candidate(id: u128, event_type: &'static str, data: &'static str) -> Candidate {
+    Candidate {
+        stream: "a-1".into(),
+        id: Uuid::from_u128(id),
+        event_type: event_type.into(),
+        content: Content::Json,
+        metadata: Bytes::new(),
+        data: data.into(),
+    }
+}
+
+#[test]
+fn an_imported_placeholder_is_a_redacted_event() {
+    let (store, _directory) = store(&["a-1"]);
+    let (stream_name, event) = candidate(77, "$erased", "{}").check().expect("valid");
+    let imported = Imported {
+        stream: stream_name,
+        revision: Revision::new(1),
+        created: Timestamp::from_ticks(1),
+        event,
+    };
+    let import = Import {
+        events: vec![imported],
+        keeps_times: false,
+    };
+    next(&store, Command::Import(import));
+
+    let read = records(counted(&store, stream("a-1")), &store);
+    assert_eq!(read.len(), 2);
+    assert_eq!(read[1].event_type(), "$erased");
+    assert_eq!(first_missing(&store), None);
+    for source in sources().into_iter().skip(1) {
+        assert!(!positions(counted(&store, source), &store).contains(&2));
+    }
+
+    // An event with content is rejected, so that the content is not lost silently.
+    let with_content = candidate(78, "$erased", "[1]").check();
+    assert_eq!(with_content.err(), Some(InvalidCandidate::ReservedType));
 }
 
 #[test]

@@ -22,7 +22,6 @@ use annals_backup::history::{self, ErasedEvents, IdsByStream};
 use annals_backup::import::Placing;
 use annals_backup::line::PortableEvent;
 use annals_client::Client;
-use annals_client::system_streams::ERASED_EVENT_TYPE;
 use serde_json::json;
 use uuid::Uuid;
 
@@ -104,8 +103,7 @@ impl ErasedFilter {
             return Verdict::Omit;
         }
 
-        if event.event_type == ERASED_EVENT_TYPE && event.data == "{}" && event.metadata.is_empty()
-        {
+        if event.is_placeholder() {
             return Verdict::Send;
         }
 

@@ -50,7 +50,7 @@ async fn positions_of(target: Client, ids: &HashSet<Uuid>, start: u64) -> Result
     let mut reader = Reader::new(target, everything, after);
     let mut positions = Vec::new();
     while let Some(event) = reader.next().await? {
-        if ids.contains(&event.id) && !event.is_erased() {
+        if ids.contains(&event.id) {
             positions.push(event.position);
         }
     }
