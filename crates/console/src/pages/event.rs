@@ -57,8 +57,8 @@ pub(super) async fn at_revision(
     revision: u64,
 ) -> Result<WebPage> {
     match selection::at_revision(&context.client, stream, revision).await? {
-        Some(event) => show(context, &event).await,
-        None => Err(HttpProblem::not_found(
+        Some(event) if !event.is_erased() => show(context, &event).await,
+        Some(_) | None => Err(HttpProblem::not_found(
             "the event does not exist, or has been removed",
         )),
     }

@@ -70,20 +70,29 @@ pub(crate) fn events(stream: Option<&str>, events: &[SelectedEvent]) -> Markup {
 
 pub(crate) fn event_row(revision: u64, selected: &SelectedEvent, show_stream: bool) -> Markup {
     let event = &selected.event;
+
+    // A placeholder has no page.
+    let link = |text: &str| {
+        if event.is_erased() {
+            html! { (text) }
+        } else {
+            links::event(event.position, text)
+        }
+    };
     let linker = selected
         .link
         .as_ref()
         .and_then(|link| link.created_by.as_ref());
     html! {
         tr {
-            td.number { (links::event(event.position, &count(revision))) }
+            td.number { (link(&count(revision))) }
             td.name {
-                b { (links::event(event.position, &event.event_type)) }
+                b { (link(&event.event_type)) }
                 @if let Some(linker) = linker { " " small { "linked by " (linker) } }
             }
             @if show_stream { td.name { (links::stream(&event.stream)) } }
             td { (time(event.created)) }
-            td.number { (links::position(event.position)) }
+            td.number { (link(&count(event.position))) }
             td.excerpt { (excerpt(&event.data, 160)) }
         }
     }
@@ -238,6 +247,16 @@ mod tests {
         assert_eq!(page_range("100", 120), 100..120);
         assert_eq!(page_range("18446744073709551615", 120), 120..120);
         assert_eq!(page_range("-1", 10), 0..10);
+    }
+
+    #[test]
+    fn a_placeholder_is_not_a_link() {
+        let row = |event_type: &str| {
+            let selected = SelectedEvent::new(1, event("order-1", event_type, "{}"));
+            event_row(1, &selected, false).0
+        };
+        assert!(row("Placed").contains("/events/"));
+        assert!(!row("$erased").contains("/events/"));
     }
 
     #[test]
