@@ -145,7 +145,7 @@ fn subscription_cursor(from: Cursor) -> Cursor {
 /// Warns that a result is missing removed events. `first` is the position of the first of them.
 fn warn_incomplete(first: u64) {
     eprintln!(
-        "warning: the history is incomplete: events were truncated, deleted, expired, scavenged or erased, the first at \
+        "warning: the history is incomplete: events were truncated, deleted, expired or scavenged, the first at \
          position {first}"
     );
 }

@@ -230,7 +230,7 @@ pub(crate) fn problem(problem: &HttpProblem) -> Markup {
 pub(crate) fn incomplete(first_missing: u64) -> Markup {
     html! {
         p.notice.warning {
-            "The history is incomplete: events were truncated, deleted, expired, scavenged or erased, "
+            "The history is incomplete: events were truncated, deleted, expired or scavenged, "
             "the first at position " (first_missing) "."
         }
     }

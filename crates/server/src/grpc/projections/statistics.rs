@@ -201,7 +201,7 @@ fn with_warnings(
     }
     if let Some(first) = projection.live.first_missing {
         warnings.push(format!(
-            "its states are incomplete: events of its source were truncated, deleted, expired, scavenged or erased \
+            "its states are incomplete: events of its source were truncated, deleted, expired or scavenged \
              before it folded them, or were rejected, the first at position {first}"
         ));
     }
