@@ -46,6 +46,13 @@ fn a_dry_run_shows_what_remains_and_changes_nothing() {
     let event = run(&node, "event redact customer-7@1 --reason r --dry-run").exits(0);
     assert!(event.out.contains("customer-7@1, type Noted"), "{event:?}");
 
+    // Only a stream that stays has placeholders.
+    let advice = "erase the whole stream";
+    assert!(event.out.contains(advice), "{event:?}");
+    let whole = "stream erase customer-7 --event customer-7@1 --reason r --dry-run";
+    let whole = run(&node, whole).exits(0);
+    assert!(!whole.out.contains(advice), "{whole:?}");
+
     let stream = run(
         &node,
         "stream erase customer-7 --reason r --dry-run --yes -o json",

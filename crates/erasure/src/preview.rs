@@ -43,7 +43,7 @@ pub struct Preview {
     pub events: Vec<(RedactedEvent, Option<String>)>,
     /// The projections that may have read the events, the streams with derived events, and the former nodes and
     /// backups that may contain them, with the state in which the report would end. A pending row means that the
-    /// search was not completed.
+    /// search was not completed. A stream that is redacted only in part has a row about its placeholders.
     pub copies: Vec<CopyStatus>,
 }
 
@@ -243,6 +243,7 @@ fn examine(
     let projections = store.projections();
     let mut examined = Vec::with_capacity(positions.len());
     let mut events = Vec::new();
+    let mut remaining_streams = BTreeSet::new();
     for position in positions {
         let record: Record = store.stored_record(position)?.ok_or(Rejection::NoEvent {
             position: position.get(),
@@ -255,6 +256,9 @@ fn examine(
         }
         if !request.subject.streams.contains(&stream) {
             event_count += 1;
+            if !stream.is_system() {
+                remaining_streams.insert(stream.to_string());
+            }
         }
 
         let event = derived::describe(&record);
@@ -276,6 +280,7 @@ fn examine(
     let mut copies = departures.rows(|_| false);
     copies.extend(backups);
     copies.retain(|row| row.state == CopyState::Manual);
+    copies.splice(..0, remaining_streams.into_iter().map(placeholder_row));
 
     let preview = Preview {
         event_count,
@@ -283,6 +288,14 @@ fn examine(
         copies,
     };
     Ok((preview, examined))
+}
+
+/// Returns the advice for an application's stream of which only single events are redacted.
+fn placeholder_row(stream: String) -> CopyStatus {
+    let detail = "The stream stays, with a placeholder of the type `$erased` for each redacted event. A framework that \
+                  rejects unknown types, such as Python's eventsourcing, can no longer load it. If you use one, erase \
+                  the whole stream instead.";
+    CopyStatus::new(CopyKind::Events, stream, CopyState::Done, detail)
 }
 
 /// Returns the number of events in the streams of a subject, and distinct positions: those of its single events,
