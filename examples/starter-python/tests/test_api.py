@@ -1,5 +1,7 @@
 """Tests of the whole application. They run against a temporary server, with the permissions in policies.json."""
 
+import os
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,11 +14,21 @@ POLICY = Path(__file__).parents[1] / "policies.json"
 
 
 @pytest.fixture
-def http(monkeypatch: pytest.MonkeyPatch) -> Iterator[TestClient]:
-    with TemporaryServer(policy=POLICY) as server:
-        monkeypatch.setenv("ANNALS_URL", server.url)
-        with TestClient(app) as client:
-            yield client
+def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[TemporaryServer]:
+    with TemporaryServer(policy=POLICY) as temporary:
+        monkeypatch.setenv("ANNALS_URL", temporary.url)
+        yield temporary
+
+
+@pytest.fixture
+def http(server: TemporaryServer) -> Iterator[TestClient]:
+    with TestClient(app) as client:
+        yield client
+
+
+def administer(server: TemporaryServer, command: str) -> None:
+    program = os.environ.get("ANNALS_BINARY", "annals")
+    subprocess.run([program, *command.split(), "--server", server.admin_url], check=True)
 
 
 def test_a_completed_task_is_not_open(http: TestClient) -> None:
@@ -33,3 +45,18 @@ def test_only_a_retry_can_add_a_task_again(http: TestClient) -> None:
     assert http.post("/tasks/1", json=body, headers=key).status_code == 204
     assert http.post("/tasks/1", json=body, headers=key).status_code == 204
     assert http.post("/tasks/1", json=body).status_code == 409
+
+
+def test_an_erased_task_stays_absent(server: TemporaryServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    with TestClient(app) as http:
+        http.post("/tasks/1", json={"title": "Call Ada"})
+        http.post("/tasks/2", json={"title": "Feed the cat"})
+        administer(server, "stream erase task-1 --reason test --yes --wait")
+        assert http.get("/tasks").json() == {"2": "Feed the cat"}
+        administer(server, "projection rebuild tasks")
+        assert http.get("/tasks").json() == {"2": "Feed the cat"}
+
+    # A later version of the application deploys a new projection.
+    monkeypatch.setattr("tasks.api.PROJECTION", "tasks-2")
+    with TestClient(app) as http:
+        assert http.get("/tasks").json() == {"2": "Feed the cat"}
