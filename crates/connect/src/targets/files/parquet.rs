@@ -11,7 +11,7 @@ use parquet::basic::Compression;
 use parquet::data_type::{BoolType, ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
 use parquet::errors::Result;
 use parquet::file::metadata::{KeyValue, ParquetMetaDataReader};
-use parquet::file::properties::WriterProperties;
+use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
 
@@ -34,10 +34,7 @@ type RowGroup<'a> = SerializedRowGroupWriter<'a, Vec<u8>>;
 pub(super) fn encode(rows: &[Outbound], settings: &FilesSettings) -> Result<Vec<u8>> {
     let schema = parse_message_type(&schema(settings))?;
     let last_position = rows.last().map(|last| last.event.position.to_string());
-    let properties = WriterProperties::builder()
-        .set_compression(Compression::ZSTD(Default::default()))
-        .set_key_value_metadata(Some(vec![KeyValue::new(LAST.to_owned(), last_position)]))
-        .build();
+    let properties = properties(last_position);
 
     let mut file = SerializedFileWriter::new(Vec::new(), schema.into(), properties.into())?;
     if !rows.is_empty() {
@@ -53,6 +50,18 @@ pub(super) fn encode(rows: &[Outbound], settings: &FilesSettings) -> Result<Vec<
         group.close()?;
     }
     file.into_inner()
+}
+
+/// Table formats copy the smallest and the largest value of each column into their manifests, which no erasure reaches.
+/// So only `position` and `created` have statistics.
+fn properties(last_position: Option<String>) -> WriterProperties {
+    WriterProperties::builder()
+        .set_compression(Compression::ZSTD(Default::default()))
+        .set_statistics_enabled(EnabledStatistics::None)
+        .set_column_statistics_enabled("position".into(), EnabledStatistics::Page)
+        .set_column_statistics_enabled("created".into(), EnabledStatistics::Page)
+        .set_key_value_metadata(Some(vec![KeyValue::new(LAST.to_owned(), last_position)]))
+        .build()
 }
 
 fn schema(settings: &FilesSettings) -> String {
@@ -190,4 +199,32 @@ fn created_micros(event: &Recorded) -> Option<i64> {
 
 fn string(text: String) -> ByteArray {
     ByteArray::from(text.into_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::definition::{ConnectorDefinition, ConnectorRoute, TargetSettings};
+    use crate::testing::{event, map};
+
+    #[test]
+    fn only_the_position_and_the_time_have_statistics() {
+        let toml = "name = 'test'\n[source]\nfrom = 'start'\n[target]\nkind = 'files'\npath = '/a'\nformat = 'parquet'";
+        let definition: ConnectorDefinition = toml.parse().expect("the definition is valid");
+        let ConnectorRoute::Sink(_, TargetSettings::Files(settings)) = &definition.route else {
+            panic!("the connector does not write files");
+        };
+        let outbound = map(&definition, event("order-1", "{}")).expect("it is selected");
+        let file = Bytes::from(encode(&[outbound], settings).expect("it is encoded"));
+
+        let footer = ParquetMetaDataReader::new()
+            .parse_and_finish(&file)
+            .expect("it has a footer");
+        let columns = footer.row_group(0).columns().iter();
+        let with_statistics: Vec<String> = columns
+            .filter(|column| column.statistics().is_some())
+            .map(|column| column.column_path().string())
+            .collect();
+        assert_eq!(with_statistics, ["position", "created"]);
+    }
 }
