@@ -158,6 +158,37 @@ def test_a_connector_that_never_had_the_event_is_done_and_files_are_manual():
     wait_for_row(erasure, later, "done", "has not handled")
 
 
+@pytest.mark.parametrize("kind", ["parquet", "ndjson"])
+def test_files_are_rewritten_although_the_worker_is_killed(kind):
+    lake = Sink(kind, "on_erase = 'rewrite'\ncolumns.email = { value = '.data.email', type = 'text' }")
+    marker, worker, directory = uuid.uuid4().hex, Worker(), lake.system.directory / lake.name
+    for n in range(2):
+        lake.last = load([{"stream": f"{lake.name}-ada", "data": {"n": n, "email": marker}}])
+        lake.found()
+    append(lake, 2, email="kept")
+    assert len(lake.found()) == 3
+
+    def rows():
+        return [str(columns) for columns in lake.system.select(lake.name, "columns(*)::varchar")]
+
+    # The rewrite starts with the latest file, so a damaged first one holds it halfway.
+    first = min(directory.glob("*/*"))
+    content = first.read_bytes()
+    first.write_bytes(content[:-1])
+    [*_, erasure] = annals("stream", "erase", f"{lake.name}-ada", "--reason", "test", "--yes")
+    wait_for_row(erasure["id"], lake, "pending", "is damaged")
+    worker.kill()
+    first.write_bytes(content)
+    first.with_name(f"{first.name}#1").write_bytes(content)
+    assert marker in rows()[0]
+
+    worker.start()
+    wait_for_row(erasure["id"], lake, "done", "on_erase has run")
+    assert [(marker in text, "kept" in text) for text in rows()] == [(False, False), (False, False), (False, True)]
+    files = list(directory.glob("*/*"))
+    assert len(files) == 3 and not any(marker.encode() in file.read_bytes() for file in files)
+
+
 def test_an_event_that_is_being_retried_is_never_sent_again():
     sink, marker, attempts = Sink("http", MESSAGE), uuid.uuid4().hex, []
 

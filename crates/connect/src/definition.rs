@@ -158,6 +158,9 @@ pub(crate) struct FilesSettings {
     pub(crate) cut_seconds: Option<u32>,
     #[serde(default)]
     pub(crate) columns: BTreeMap<String, FileColumn>,
+    /// True with `on_erase = "rewrite"`.
+    #[serde(skip)]
+    pub(crate) rewrites: bool,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -488,11 +491,11 @@ impl TargetSettings {
                 })
             }
             Some("files") => {
-                require(
-                    !table.contains_key("on_erase"),
-                    "files are never rewritten, so they have no `on_erase`",
-                )?;
-                TargetSettings::Files(section("target", table)?)
+                let rewrites = on_erase::take_rewrite(&mut table)?;
+                TargetSettings::Files(FilesSettings {
+                    rewrites,
+                    ..section("target", table)?
+                })
             }
             Some("http") => {
                 let shape = MessageShape::take_from(&mut table, "http", "key")?;

@@ -10,6 +10,7 @@ mod rabbitmq;
 use annals_client::connectors::ConnectorMark;
 use async_trait::async_trait;
 
+pub(crate) use self::files::FilesTarget;
 pub(crate) use self::http::{HttpFailure, HttpTarget};
 pub(crate) use self::postgres::JsonbFit;
 use crate::access::ConnectorAccess;
@@ -58,6 +59,11 @@ pub(crate) trait SinkTarget: Send + Sync {
 
     /// Returns the receiver if events are delivered one per request. `write` is then only used for replays.
     fn as_receiver(&self) -> Option<&HttpTarget<'_>> {
+        None
+    }
+
+    /// Returns the files if `on_erase` rewrites them. `write` is then not used for erasures.
+    fn as_files(&self) -> Option<&FilesTarget<'_>> {
         None
     }
 

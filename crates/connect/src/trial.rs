@@ -406,6 +406,9 @@ fn describe(target: &TargetSettings, outbound: &Outbound) -> Vec<String> {
             for (name, value) in files.columns.keys().zip(&outbound.columns) {
                 lines.push(format!("{name}: {value}"));
             }
+            if files.rewrites {
+                lines.push("on_erase: the file is rewritten without the row's content".to_owned());
+            }
         }
         TargetSettings::Http(..)
         | TargetSettings::Kafka(..)

@@ -54,6 +54,18 @@ pub(super) fn take_statement(
     }))
 }
 
+/// Removes `on_erase` from the `[target]` of files. Returns true if it was set.
+pub(super) fn take_rewrite(target: &mut toml::Table) -> Result<bool, InvalidConnector> {
+    let Some(value) = target.remove("on_erase") else {
+        return Ok(false);
+    };
+    require(
+        value.as_str() == Some("rewrite"),
+        r#"`on_erase` must be "rewrite""#,
+    )?;
+    Ok(true)
+}
+
 /// Parses `on_erase` of a message-based target. `key_name` is what that `kind` of target calls a message's key.
 pub(super) fn parse_message(
     value: toml::Value,
@@ -148,6 +160,7 @@ mod tests {
             (KAFKA, "key = '.data.id'\non_erase = { key = '.id' }"),
             (NATS, "on_erase = { subject = '\"erased\"' }"),
             (HTTP, "on_erase = 'message'"),
+            (FILES, "on_erase = 'rewrite'"),
         ] {
             assert_eq!(error(target, rest), None, "{rest}");
         }
@@ -187,7 +200,8 @@ mod tests {
             (NATS, "on_erase = { subject = '.data.to' }", "may read only"),
             (NATS, "on_erase = { key = '.id' }", "must be"),
             (HTTP, "on_erase = 'tombstone'", "only Kafka"),
-            (FILES, "on_erase = 'message'", "never rewritten"),
+            (FILES, "on_erase = 'message'", "must be \"rewrite\""),
+            (HTTP, "on_erase = 'rewrite'", "must be"),
         ] {
             let error = error(target, rest).unwrap_or_default();
             assert!(error.contains(expected), "{rest}: {error}");

@@ -86,7 +86,7 @@ impl TargetSettings {
 
     pub(crate) fn removal(&self) -> Removal {
         let has_on_erase = match self {
-            TargetSettings::Files(_) => return Removal::Unsupported,
+            TargetSettings::Files(files) => files.rewrites,
             TargetSettings::Postgres(postgres) => postgres.on_erase.is_some(),
             TargetSettings::Http(_, shape)
             | TargetSettings::Kafka(_, shape)

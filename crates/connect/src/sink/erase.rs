@@ -3,6 +3,8 @@
 //! This happens after the takeover and before any delivery. It uses the same fenced writes as a delivery, with the
 //! checkpoint that the target already has. Progress is stored afterwards, so a crash repeats `on_erase`.
 
+use std::collections::BTreeSet;
+
 use annals_client::connectors::{Redaction, Removal};
 
 use super::ConnectorSink;
@@ -11,6 +13,9 @@ use crate::fault::{ConnectorFault, Result};
 use crate::mapping::Outbound;
 use crate::state::Transition;
 use crate::targets::SinkTarget;
+
+/// Files are rewritten once for all redactions, or for each of this many events. That bounds the memory.
+const REWRITTEN_POSITIONS_MAX: usize = 1_000_000;
 
 impl ConnectorSink<'_> {
     /// Runs `on_erase` for all redactions that `redactions` starts after, unless it has run before.
@@ -26,6 +31,7 @@ impl ConnectorSink<'_> {
         }
 
         let mut next = system.erased_before;
+        let mut positions = BTreeSet::new();
         while next < redactions.checked {
             let mut page = progress.client.connectors().redactions_from(next).await?;
             page.retain(|redaction| redaction.record.revision < redactions.checked);
@@ -34,11 +40,31 @@ impl ConnectorSink<'_> {
                 return Err(ConnectorFault::Misconfigured(reason));
             }
 
-            for redaction in page {
-                let erasures = self.map_erasures(&redaction, redactions)?;
-                self.write_erasures(target, &erasures).await?;
-                next = redaction.record.revision + 1;
+            if let Some(files) = target.as_files() {
+                // A rewrite costs the same for one row as for many, so collect the positions first.
+                for redaction in page {
+                    let revision = redaction.record.revision;
+                    for event in &redaction.events {
+                        if system.may_have(event, revision) {
+                            positions.insert(event.position);
+                        }
+                    }
+                    next = revision + 1;
+                }
+                if next < redactions.checked && positions.len() < REWRITTEN_POSITIONS_MAX {
+                    continue;
+                }
+                let rewriting = files.rewrite(std::mem::take(&mut positions), progress);
+                let rewritten = progress.watchdog.watch(rewriting).await;
+                rewritten.map_err(|fault| fault.at_event("on_erase"))?;
                 progress.apply(Transition::ErasedBefore(next));
+            } else {
+                for redaction in page {
+                    let erasures = self.map_erasures(&redaction, redactions)?;
+                    self.write_erasures(target, &erasures).await?;
+                    next = redaction.record.revision + 1;
+                    progress.apply(Transition::ErasedBefore(next));
+                }
             }
             progress.store().await?;
         }

@@ -7,10 +7,16 @@
 //! report, so it can write at most the one file that its successor finds announced. Usually the successor's first
 //! file has the same name, and one of the two writes fails. If it has another name, because the definition has changed
 //! or the first event was scavenged, the successor first blocks the announced name with a file that has no rows.
+//!
+//! Only an erasure changes a file afterwards (`rewrite`).
 
 mod ndjson;
 mod parquet;
+mod rewrite;
+mod staging;
 
+use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use annals_client::connectors::{AnnouncedFile, ConnectorMark};
@@ -19,9 +25,10 @@ use bytes::Bytes;
 use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{Error, ListResult, ObjectStore, ObjectStoreExt as _, PutMode};
-use tokio::task::block_in_place;
+use object_store::{Error, ListResult, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode};
+use tokio::task::{block_in_place, spawn_blocking};
 
+use self::staging::StagedFile;
 use super::SinkTarget;
 use crate::access::ConnectorAccess;
 use crate::batch::BatchLimits;
@@ -43,11 +50,32 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 const DEFAULT_CUT_MIB: u8 = 32;
 const DEFAULT_CUT_SECONDS: u32 = 600;
 
-pub(super) struct FilesTarget<'a> {
+pub(crate) struct FilesTarget<'a> {
     settings: &'a FilesSettings,
     access: &'a ConnectorAccess,
     store: Box<dyn ObjectStore>,
     prefix: Path,
+}
+
+/// The claim of a worker on its connector.
+#[async_trait]
+pub(crate) trait Ownership: Sync {
+    /// Fails if another worker has claimed the connector.
+    async fn confirm(&self) -> Result<()>;
+
+    /// Reports that a long operation has made progress.
+    fn keep_alive(&self);
+}
+
+#[async_trait]
+impl Ownership for ConnectorProgress {
+    async fn confirm(&self) -> Result<()> {
+        self.confirm_ownership().await
+    }
+
+    fn keep_alive(&self) {
+        self.watchdog.restart();
+    }
 }
 
 /// How far a file reaches.
@@ -100,7 +128,7 @@ impl SinkTarget for FilesTarget<'_> {
             initial.connector, initial.cluster
         );
         if !self.create(OWNER, this_owner.clone().into()).await? {
-            let owner = self.get(&self.path(OWNER)?, OWNER_BYTES_MAX).await?;
+            let (_, owner) = self.get(&self.path(OWNER)?, OWNER_BYTES_MAX).await?;
             if owner != this_owner {
                 let owner = String::from_utf8_lossy(&owner);
                 return Err(ConnectorFault::Misconfigured(format!(
@@ -109,9 +137,10 @@ impl SinkTarget for FilesTarget<'_> {
             }
         }
 
-        // Settle the announced file before looking for the latest one. After a reset it must no longer appear.
+        // Settle the announced file before looking for the latest one. After a reset it must no longer appear. Nor may
+        // it appear after a rewrite, because it can have erased events.
         if let Some(announced) = self.announced(progress) {
-            if announced.generation != initial.generation {
+            if announced.generation != initial.generation || self.settings.rewrites {
                 self.block(&announced.name).await?;
             }
             if self.exists(&announced.name).await? {
@@ -168,7 +197,9 @@ impl SinkTarget for FilesTarget<'_> {
             progress.store().await?;
 
             // Whatever the result, the name is in use now, and no worker can write under it any more.
-            let is_written = self.create(&name, bytes.clone()).await?;
+            let is_written = self
+                .create_with_rows(&name, bytes.clone(), progress)
+                .await?;
             progress.apply(Transition::FileSettled);
             if is_written {
                 return Ok(());
@@ -180,6 +211,10 @@ impl SinkTarget for FilesTarget<'_> {
             }
             blocked_names += 1;
         }
+    }
+
+    fn as_files(&self) -> Option<&FilesTarget<'_>> {
+        Some(self)
     }
 
     fn batch_limits(&self) -> BatchLimits {
@@ -197,7 +232,7 @@ impl FilesTarget<'_> {
     /// Returns the last position in the latest file that has rows.
     async fn last_position(&self) -> Result<Option<u64>> {
         let mut days = self.list(&self.prefix).await?.common_prefixes;
-        days.retain(|day| day.filename().is_some_and(|name| name.starts_with("date=")));
+        days.retain(is_day);
         days.sort();
         while let Some(day) = days.pop() {
             let files = self
@@ -206,7 +241,9 @@ impl FilesTarget<'_> {
                 .objects
                 .into_iter()
                 .map(|object| object.location);
-            let mut files: Vec<_> = files.filter(is_data_file).collect();
+            let mut files: Vec<_> = files
+                .filter(|file| first_position(file).is_some())
+                .collect();
             files.sort();
             while let Some(latest) = files.pop() {
                 if let FileEnd::At(position) = self.end(&latest).await? {
@@ -219,7 +256,7 @@ impl FilesTarget<'_> {
 
     /// Reads a file to find its last position.
     async fn end(&self, file: &Path) -> Result<FileEnd> {
-        let bytes = self.get(file, FILE_BYTES_MAX).await?;
+        let (_, bytes) = self.get(file, FILE_BYTES_MAX).await?;
         let end = block_in_place(|| match format_of(file.as_ref()) {
             FileFormat::Ndjson => ndjson::end(&bytes),
             FileFormat::Parquet => parquet::end(bytes),
@@ -281,10 +318,14 @@ impl FilesTarget<'_> {
 
     /// Checks a path before each use, because a symbolic link in the target's directory could lead anywhere.
     fn check_access(&self, path: &Path) -> Result<()> {
-        if self.settings.bucket_and_prefix().is_some() {
+        if !self.is_directory() {
             return Ok(());
         }
-        self.access.check_target_path(format!("/{path}").as_ref())
+        self.access.check_target_path(&local_path(path))
+    }
+
+    fn is_directory(&self) -> bool {
+        self.settings.bucket_and_prefix().is_none()
     }
 
     async fn list(&self, path: &Path) -> Result<ListResult> {
@@ -295,7 +336,7 @@ impl FilesTarget<'_> {
             .map_err(fault)
     }
 
-    async fn get(&self, path: &Path, bytes_max: u64) -> Result<Bytes> {
+    async fn get(&self, path: &Path, bytes_max: u64) -> Result<(ObjectMeta, Bytes)> {
         self.check_access(path)?;
         let file = self.store.get(path).await.map_err(fault)?;
         if file.meta.size > bytes_max {
@@ -303,7 +344,31 @@ impl FilesTarget<'_> {
                 "{path} is too large to have been written by this connector"
             )));
         }
-        file.bytes().await.map_err(fault)
+        let meta = file.meta.clone();
+        Ok((meta, file.bytes().await.map_err(fault)?))
+    }
+
+    /// Like [`Self::create`], for a file with content. A worker that was replaced must not even leave that in a
+    /// temporary file.
+    async fn create_with_rows(
+        &self,
+        name: &str,
+        bytes: Bytes,
+        ownership: &dyn Ownership,
+    ) -> Result<bool> {
+        if !self.is_directory() {
+            return self.create(name, bytes).await;
+        }
+        let path = self.path(name)?;
+        let staged = self.stage(&path, ownership).await?;
+        on_disk(&path, move |_| staged.create(&bytes)).await
+    }
+
+    /// Returns a temporary file for a path in a directory. The order of the two steps is the fence: see `staging`.
+    async fn stage(&self, path: &Path, ownership: &dyn Ownership) -> Result<StagedFile> {
+        let staged = on_disk(path, StagedFile::new).await?;
+        ownership.confirm().await?;
+        Ok(staged)
     }
 
     /// Creates a file atomically. Returns false if the name is taken.
@@ -321,15 +386,37 @@ impl FilesTarget<'_> {
     }
 }
 
-/// True if a name has the form that [`FilesTarget::file_name`] produces.
-fn is_data_file(file: &Path) -> bool {
-    let parts = file.filename().and_then(|name| name.split_at_checked(20));
-    let Some((position, rest)) = parts else {
-        return false;
-    };
+/// Runs a blocking operation on a path in a directory.
+async fn on_disk<T: Send + 'static>(
+    path: &Path,
+    operation: impl FnOnce(&std::path::Path) -> io::Result<T> + Send + 'static,
+) -> Result<T> {
+    let local = local_path(path);
+    let result = spawn_blocking(move || operation(&local)).await;
+    result
+        .map_err(unreachable)?
+        .map_err(|error| ConnectorFault::Unreachable(format!("cannot write /{path}: {error}")))
+}
+
+fn local_path(path: &Path) -> PathBuf {
+    PathBuf::from(format!("/{path}"))
+}
+
+fn is_day(directory: &Path) -> bool {
+    directory
+        .filename()
+        .is_some_and(|name| name.starts_with("date="))
+}
+
+/// Returns the position in a name, if it has the form that [`FilesTarget::file_name`] produces.
+fn first_position(file: &Path) -> Option<u64> {
+    let (position, rest) = file.filename()?.split_at_checked(20)?;
     let extension =
         rest.trim_start_matches(|letter: char| letter == '-' || letter.is_ascii_digit());
-    position.parse::<u64>().is_ok() && [NDJSON, PARQUET].contains(&extension)
+    if ![NDJSON, PARQUET].contains(&extension) {
+        return None;
+    }
+    position.parse().ok()
 }
 
 fn format_of(name: &str) -> FileFormat {

@@ -1,17 +1,21 @@
 //! Newline-delimited JSON, compressed with zstd. A line is the JSON form of an event, followed by the columns of
 //! the definition. The last line has the last position.
 
+use std::collections::BTreeSet;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 
 use annals_client::event_json::EventJson;
 use serde_json::json;
 
 use super::FileEnd;
+use super::rewrite::{ErasedFile, KEPT_COLUMNS};
 use crate::definition::FilesSettings;
 use crate::mapping::Outbound;
 
 /// Only the stream and the revision precede the position, so it ends within this many bytes of a line.
 const POSITION_BYTES_MAX: u64 = 4096;
+/// Bounds the memory for a line that another program has written. It is far more than an event and its columns need.
+const LINE_BYTES_MAX: u64 = 256 << 20;
 
 pub(super) fn encode(events: &[Outbound], settings: &FilesSettings) -> io::Result<Vec<u8>> {
     let mut out = BufWriter::new(zstd::Encoder::new(Vec::new(), 0)?);
@@ -47,8 +51,71 @@ pub(super) fn end(file: &[u8]) -> Option<FileEnd> {
     if last.is_empty() && !file.is_empty() {
         return Some(FileEnd::Empty);
     }
-    let position = annals_json::salvage_value(&last, "position")?;
-    position.parse().ok().map(FileEnd::At)
+    position_of(&last).map(FileEnd::At)
+}
+
+/// Removes the content of the lines at some positions. `first` is the position in the file's name. Returns `None` if
+/// the file is not as [`encode`] writes it.
+pub(super) fn erase(file: &[u8], first: u64, erased: &BTreeSet<u64>) -> Option<ErasedFile> {
+    if file.is_empty() {
+        return None;
+    }
+    let mut lines = BufReader::new(zstd::Decoder::new(file).ok()?);
+    let mut out = zstd::Encoder::new(Vec::new(), 0).ok()?;
+    let mut line = Vec::new();
+    let mut previous: Option<u64> = None;
+    let mut is_changed = false;
+
+    while !lines.fill_buf().ok()?.is_empty() {
+        // Read a whole line. The positions must ascend from the one in the name.
+        line.clear();
+        lines
+            .by_ref()
+            .take(LINE_BYTES_MAX)
+            .read_until(b'\n', &mut line)
+            .ok()?;
+        let position = position_of(&line)?;
+        let is_in_order = previous.map_or(position == first, |previous| position > previous);
+        if !is_in_order || !line.ends_with(b"\n") {
+            return None;
+        }
+        previous = Some(position);
+
+        if erased.contains(&position) {
+            let blank = without_content(&line)?;
+            is_changed |= blank != line;
+            line = blank;
+        }
+        out.write_all(&line).ok()?;
+    }
+
+    if previous.is_none() {
+        Some(ErasedFile::Empty)
+    } else if is_changed {
+        out.finish().ok().map(ErasedFile::Changed)
+    } else {
+        Some(ErasedFile::Unchanged)
+    }
+}
+
+/// Returns a line in which all fields are null, except those that an erased row keeps.
+fn without_content(line: &[u8]) -> Option<Vec<u8>> {
+    let mut fields = Vec::new();
+    annals_json::for_each_field(line, |name, value| {
+        let value = if KEPT_COLUMNS.contains(&name) {
+            value
+        } else {
+            "null"
+        };
+        fields.push(format!("{}:{value}", json!(name)));
+    })
+    .ok()?;
+    Some(format!("{{{}}}\n", fields.join(",")).into_bytes())
+}
+
+fn position_of(line: &[u8]) -> Option<u64> {
+    let start = line.get(..POSITION_BYTES_MAX as usize).unwrap_or(line);
+    annals_json::salvage_value(start, "position")?.parse().ok()
 }
 
 #[cfg(test)]

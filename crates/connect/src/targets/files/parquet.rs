@@ -1,5 +1,6 @@
 //! Parquet, with one row group. The footer has the last position.
 
+use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
 
 use annals_client::Recorded;
@@ -7,15 +8,17 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use jaq_json::Val;
-use parquet::basic::Compression;
+use parquet::basic::{Compression, Type as PhysicalType};
 use parquet::data_type::{BoolType, ByteArray, ByteArrayType, DataType, DoubleType, Int64Type};
 use parquet::errors::Result;
-use parquet::file::metadata::{KeyValue, ParquetMetaDataReader};
+use parquet::file::metadata::{FileMetaData, KeyValue, ParquetMetaDataReader};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
+use parquet::file::reader::{FileReader as _, RowGroupReader, SerializedFileReader};
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
 
-use super::FileEnd;
+use super::rewrite::{ErasedFile, KEPT_COLUMNS};
+use super::{FILE_BYTES_MAX, FileEnd};
 use crate::definition::{ColumnType, FilesSettings};
 use crate::expression;
 use crate::mapping::{Outbound, json_data, json_metadata};
@@ -28,6 +31,8 @@ const COLUMNS: &str = "optional int64 position; optional binary stream (STRING);
     optional boolean json; optional binary data (STRING); optional binary data_base64 (STRING); \
     optional binary metadata (STRING); optional binary metadata_base64 (STRING); \
     optional binary column_errors (STRING);";
+/// Bounds the memory for a file that another program has written. The largest batch has fewer events.
+const ROWS_MAX: usize = 1 << 20;
 
 type RowGroup<'a> = SerializedRowGroupWriter<'a, Vec<u8>>;
 
@@ -164,12 +169,151 @@ pub(super) fn end(file: Bytes) -> Option<FileEnd> {
     if footer.file_metadata().num_rows() == 0 {
         return Some(FileEnd::Empty);
     }
+    last_position(footer.file_metadata()).map(FileEnd::At)
+}
+
+fn last_position(footer: &FileMetaData) -> Option<u64> {
     let last = footer
-        .file_metadata()
         .key_value_metadata()?
         .iter()
         .find(|pair| pair.key == LAST)?;
-    last.value.as_ref()?.parse().ok().map(FileEnd::At)
+    last.value.as_ref()?.parse().ok()
+}
+
+/// Removes the content of the rows at some positions. The file keeps its own columns, which may be those of an earlier
+/// definition. `first` is the position in its name. Returns `None` if it is not as [`encode`] writes it.
+pub(super) fn erase(file: Bytes, first: u64, erased: &BTreeSet<u64>) -> Option<ErasedFile> {
+    // Check the layout.
+    let reader = SerializedFileReader::new(file).ok()?;
+    let footer = reader.metadata().file_metadata();
+    if !has_own_layout(footer) {
+        return None;
+    }
+    if reader.num_row_groups() == 0 {
+        return Some(ErasedFile::Empty);
+    }
+    let source = reader.get_row_group(0).ok()?;
+    let rows = usize::try_from(source.metadata().num_rows()).ok()?;
+    let bytes = u64::try_from(source.metadata().total_byte_size()).ok()?;
+    if reader.num_row_groups() > 1 || rows > ROWS_MAX || bytes > FILE_BYTES_MAX {
+        return None;
+    }
+
+    // Find the rows. Their positions must ascend from the one in the name to the one in the footer.
+    let mut positions = Vec::with_capacity(rows);
+    for position in read_column::<Int64Type>(&*source, 0, rows)? {
+        positions.push(position?.cast_unsigned());
+    }
+    let last = last_position(footer)?;
+    if positions.first() != Some(&first)
+        || positions.last() != Some(&last)
+        || !positions.is_sorted()
+    {
+        return None;
+    }
+    let is_erased: Vec<bool> = positions
+        .iter()
+        .map(|position| erased.contains(position))
+        .collect();
+    if !is_erased.contains(&true) {
+        return Some(ErasedFile::Unchanged);
+    }
+
+    // Encode one column at a time again, so that no dictionary keeps an erased value.
+    let schema = footer.schema_descr();
+    let properties = properties(Some(last.to_string()));
+    let mut out =
+        SerializedFileWriter::new(Vec::new(), schema.root_schema_ptr(), properties.into()).ok()?;
+    let mut group = out.next_row_group().ok()?;
+    let mut is_changed = false;
+    for (index, column) in schema.columns().iter().enumerate() {
+        is_changed |= match column.physical_type() {
+            PhysicalType::BOOLEAN => {
+                copy_column::<BoolType>(&*source, &mut group, index, &is_erased)?
+            }
+            PhysicalType::INT64 => {
+                copy_column::<Int64Type>(&*source, &mut group, index, &is_erased)?
+            }
+            PhysicalType::DOUBLE => {
+                copy_column::<DoubleType>(&*source, &mut group, index, &is_erased)?
+            }
+            PhysicalType::BYTE_ARRAY => {
+                copy_column::<ByteArrayType>(&*source, &mut group, index, &is_erased)?
+            }
+            _ => return None,
+        };
+    }
+    group.close().ok()?;
+
+    if is_changed {
+        out.into_inner().ok().map(ErasedFile::Changed)
+    } else {
+        Some(ErasedFile::Unchanged)
+    }
+}
+
+/// True if a file comes from this library, starts with the columns that an erased row keeps, and has only flat,
+/// optional columns. The name of the library matters because other programs copy the keys of a footer.
+fn has_own_layout(footer: &FileMetaData) -> bool {
+    let columns = footer.schema_descr().columns();
+    let names = columns.iter().map(|column| column.name());
+    let is_flat = columns.iter().all(|column| {
+        column.path().parts().len() == 1
+            && column.max_def_level() == 1
+            && column.max_rep_level() == 0
+    });
+    let is_own_library = footer
+        .created_by()
+        .is_some_and(|library| library.starts_with("parquet-rs"));
+    is_own_library && is_flat && names.take(KEPT_COLUMNS.len()).eq(KEPT_COLUMNS)
+}
+
+/// Copies a column, with null in the erased rows unless they keep it. Returns true if that has removed a value.
+fn copy_column<T: DataType>(
+    source: &dyn RowGroupReader,
+    group: &mut RowGroup<'_>,
+    index: usize,
+    is_erased: &[bool],
+) -> Option<bool> {
+    let mut values = read_column::<T>(source, index, is_erased.len())?;
+    let mut is_changed = false;
+    if index >= KEPT_COLUMNS.len() {
+        for (value, is_erased) in values.iter_mut().zip(is_erased) {
+            if *is_erased {
+                is_changed |= value.take().is_some();
+            }
+        }
+    }
+    write_column::<T>(group, values.into_iter()).ok()?;
+    Some(is_changed)
+}
+
+/// Returns the value of each row in an optional column.
+fn read_column<T: DataType>(
+    source: &dyn RowGroupReader,
+    index: usize,
+    rows: usize,
+) -> Option<Vec<Option<T::T>>> {
+    let mut column = T::get_column_reader(source.get_column_reader(index).ok()?)?;
+    let mut levels: Vec<i16> = Vec::new();
+    let mut non_null: Vec<T::T> = Vec::new();
+    column
+        .read_records(rows, Some(&mut levels), None, &mut non_null)
+        .ok()?;
+    if levels.len() != rows {
+        return None;
+    }
+
+    let mut non_null = non_null.into_iter();
+    let mut values = Vec::with_capacity(rows);
+    for level in levels {
+        values.push(if level == 0 {
+            None
+        } else {
+            Some(non_null.next()?)
+        });
+    }
+    Some(values)
 }
 
 /// Writes the next column of the schema.
