@@ -32,6 +32,7 @@ mod index_end;
 mod merged;
 pub mod metadata;
 mod page;
+mod remaining;
 mod scan;
 mod scope;
 mod snapshots;
@@ -49,6 +50,7 @@ pub use error::Error;
 pub use event::{Entry, RecordedEvent, ResolvedEvent, WITHHELD, link_target};
 pub use index_end::{VisibleLen, visible_len};
 pub use page::{Page, ReadOptions, Sink, entry_at, tagged_at};
+pub use remaining::{Remaining, remaining};
 pub use scan::{Conditions, Plan, Rows, Scan, ScanRange};
 pub use scope::{
     ReadScope, index_verdict, indexing_verdict, is_projection_reader, may_read_projection,

@@ -75,6 +75,22 @@ impl Store {
         SkipMap::new(&state.database, &id).skip(from, direction)
     }
 
+    /// Returns how many of these revisions of a stream are not in its map. The stream must have them. Blocking.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn count_unskipped(
+        &self,
+        stream: &StreamName,
+        revisions: Range<u64>,
+    ) -> Result<u64, Error> {
+        let state = self.state();
+        let Some(head) = state.numbered(ListName::Stream(stream))? else {
+            return Ok(0);
+        };
+        SkipMap::new(&state.database, &MapId::List(head.list)).count_absent(revisions)
+    }
+
     /// Returns the position of the first entry of a list from `from` on, inclusive, that is not skipped.
     /// `None` if there is none. `from` must be the position of an event. The result may be above a tail that
     /// the caller has seen. Blocking.

@@ -38,8 +38,10 @@ fn erase(store: &Store, subject: erasure::Subject) {
 }
 
 fn redact(store: &Store, positions: &[u64]) {
-    let positions = positions.iter().copied().map(Position::new).collect();
-    erase(store, erasure::Subject::events(positions));
+    for chunk in positions.chunks(erasure::EVENTS_MAX) {
+        let positions = chunk.iter().copied().map(Position::new).collect();
+        erase(store, erasure::Subject::events(positions));
+    }
 }
 
 fn counted(store: &Store, source: Source) -> Cursor {
@@ -173,4 +175,28 @@ fn only_retention_makes_an_event_missing() {
     assert_eq!(first_missing(&store), None);
     write(&store, "$$a-1", "", r#"{"$tb":5}"#);
     assert_eq!(first_missing(&store), Some(recreated));
+}
+
+#[test]
+fn the_remaining_events_of_a_stream_exclude_the_redacted_ones() {
+    let (store, _directory) = store_of(&[("a-1", "T", "secret"); 200]);
+    let count_and_last = || {
+        let view = crate::view(&store, &name("a-1"), store.now()).expect("readable");
+        let remaining = crate::remaining(&store, &view).expect("readable");
+        remaining.map(|events| (events.count, events.last.position().get()))
+    };
+    assert_eq!(count_and_last(), Some((200, 200)));
+
+    redact(&store, &[200]);
+    assert_eq!(count_and_last(), Some((199, 199)));
+    redact(&store, &[1, 7]);
+    assert_eq!(count_and_last(), Some((197, 199)));
+
+    // This range includes a whole word of the skip map.
+    redact(&store, &Vec::from_iter(60..140));
+    assert_eq!(count_and_last(), Some((117, 199)));
+    redact(&store, &Vec::from_iter(140..200));
+    assert_eq!(count_and_last(), Some((57, 59)));
+    redact(&store, &Vec::from_iter((2..7).chain(8..60)));
+    assert_eq!(count_and_last(), None);
 }

@@ -123,6 +123,24 @@ impl<'d> SkipMap<'d> {
         Ok(at)
     }
 
+    /// Returns how many numbers of a range are not in the set. It takes a few lookups for each word that has one.
+    pub(crate) fn count_absent(&mut self, numbers: Range<u64>) -> Result<u64, Error> {
+        assert!(self.changed.is_empty(), "counting forgets the words");
+        let mut count = 0;
+        let mut at = self.skip(numbers.start, Direction::Forward)?;
+        while at < numbers.end {
+            // No higher level has this word, because `at` is not in the set.
+            let bit = at % WORD_BITS;
+            let length = (WORD_BITS - bit).min(numbers.end - at);
+            let absent = !self.word(0, at / WORD_BITS)? >> bit;
+            count += u64::from((absent << (WORD_BITS - length)).count_ones());
+
+            self.words.remove(&(0, at / WORD_BITS));
+            at = self.skip(at + length, Direction::Forward)?;
+        }
+        Ok(count)
+    }
+
     /// Adds a range of numbers. It is stored by [`SkipMap::put`].
     pub(crate) fn insert(&mut self, numbers: Range<u64>) -> Result<(), Error> {
         assert!(numbers.start > 0, "the first number is never skipped");

@@ -12,7 +12,7 @@ use annals_log::{Caller, Failure, PagePermit, blocking};
 use annals_proto::annals::v1::search_reply::Match;
 use annals_proto::annals::v1::{EventHeader, FindReply, FindRequest, SearchReply, SearchRequest};
 use annals_quota::{Key, Pool};
-use annals_reading::{ReadScope, view};
+use annals_reading::{ReadScope, remaining, view};
 use annals_store::{Direction, IndexName, PageLimit, Record, Store};
 use uuid::Uuid;
 
@@ -297,17 +297,9 @@ fn stream(store: &Store, scope: &ReadScope, name: &str) -> Result<Option<Match>,
         tombstoned: view.state == State::Tombstoned,
         ..Match::default()
     };
-    if let State::Live(last) = view.state
-        && last >= view.first_visible
-    {
-        let is_visible =
-            |record: &Record| !record.is_reclaimed() && Some(record.created()) >= view.not_before;
-        found.events = last.get() - view.first_visible.get() + 1;
-        found.last = store
-            .record_at(&stream, last)?
-            .filter(is_visible)
-            .as_ref()
-            .map(header);
+    if let Some(events) = remaining(store, &view)? {
+        found.events = events.count;
+        found.last = Some(header(&events.last));
     }
     Ok(Some(found))
 }
