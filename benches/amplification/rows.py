@@ -394,6 +394,7 @@ SMALL = Scene(
         flood(Page("GET /sign-in/{provider=missing}/callback?state=s&code=c"), caller=None, expect="404"),
         flood(Page("POST /sign-out", "padding=" + "x" * 16_000), caller=None),
         flood(Rpc("Cluster/ScavengeStatus")),
+        flood(Rpc("Events/CheckHeld", {"scan": {"streams": "team-1"}})),
         flood(Rpc("Events/GetConventions")),
         flood(Rpc("Keys/ListKeys", {"login": "attacker"})),
         flood(Rpc("Users/Details", {"options": {"login_name": "attacker"}}), shows="attacker"),

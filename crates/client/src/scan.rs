@@ -9,6 +9,8 @@
 //! - A resumed scan reads as of the same position, and continues after the last page that was returned.
 //! - Each requested column of a returned page has exactly one value for each row.
 
+mod held;
+
 use std::time::{Duration, UNIX_EPOCH};
 
 pub use annals_proto::annals::v1::ScanPage;
@@ -20,6 +22,7 @@ use bytes::Bytes;
 use tonic::{Code, Status, Streaming};
 use uuid::Uuid;
 
+pub use self::held::{Held, HeldRows};
 use crate::client::Deadline;
 use crate::event::{BINARY, JSON};
 use crate::{Client, Direction, Error, Place, Recorded};

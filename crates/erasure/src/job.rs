@@ -313,7 +313,8 @@ impl Job<'_> {
 
     /// Requests the scrub, and records the final state of each copy.
     async fn finish(&mut self) -> Result<(), Failure> {
-        let scrub = scrub::request(&self.erasures.log).await?;
+        let projections = self.findings.projection_names();
+        let scrub = scrub::request(&self.erasures.log, projections).await?;
         let copies = self.findings.at_end();
         let clean_after = if copies.iter().any(reaches_later_backups) {
             None

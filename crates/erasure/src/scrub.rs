@@ -7,7 +7,7 @@
 //! A node that is down sees the request when it returns. So does a node that joins later, or that is
 //! restored from a backup: it has no report under its own ids.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ use annals_core::former_nodes::NodeKey;
 use annals_core::{Expected, Position, Revision};
 use annals_log::{Author, Component, Failure, Log, blocking};
 use annals_raft::{Phase, Status};
+use annals_reading::Checked;
 use annals_store::{Resent, Store};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -32,11 +33,14 @@ pub(crate) const DONE: &str = "Its RocksDB files were rewritten, and its Raft lo
 
 const AUTHOR: Author<'static> = Author::Component(Component::Erasure);
 
+/// The most events of `$scrubs` that one call of [`check_held_states`] examines.
+const EVENTS_PER_CHECK: u64 = 256;
+
 /// The delay before a failed scrub or report is repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The data of a request that follows [`Resent`] content: the range of positions, both inclusive, in which
-/// that content was redacted. The data of a job's request is an empty object.
+/// that content was redacted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Redactions {
@@ -59,6 +63,13 @@ impl Redactions {
     fn contains(self, other: Redactions) -> bool {
         self.redacted_from <= other.redacted_from && other.redacted_through <= self.redacted_through
     }
+}
+
+/// The data of a job's request.
+#[derive(Debug, Serialize, Deserialize)]
+struct Corrected {
+    /// The projections that may have read an erased event. The job has finished with their states.
+    projections: BTreeSet<String>,
 }
 
 /// The data of a node's report.
@@ -211,14 +222,48 @@ pub(crate) async fn current(erasures: &Erasures) -> Result<Scrubs, Failure> {
 }
 
 /// Requests a scrub of everything that was replaced so far. Returns the position of the request.
-pub(crate) async fn request(log: &Log) -> Result<Position, Failure> {
-    append(log, REQUESTED, Bytes::from_static(b"{}")).await
+pub(crate) async fn request(log: &Log, projections: BTreeSet<String>) -> Result<Position, Failure> {
+    let data = serde_json::to_vec(&Corrected { projections }).expect("strings are always JSON");
+    append(log, REQUESTED, data.into()).await
 }
 
 /// Requests a scrub of content that was sent again. Returns the position of the request.
 pub(crate) async fn request_again(log: &Log, resent: Resent) -> Result<Position, Failure> {
     let data = serde_json::to_vec(&Redactions::of(resent)).expect("numbers are always JSON");
     append(log, REQUESTED, data.into()).await
+}
+
+/// Decides whether a job that ended after the position `checked` may have corrected the states of a projection.
+/// States are corrected after the redaction, so only the end of the job shows which reads are free of the content.
+/// Blocking.
+///
+/// # Errors
+/// The store cannot be read.
+pub fn check_held_states(
+    store: &Store,
+    projection: &str,
+    checked: Position,
+) -> Result<Checked, Failure> {
+    let tail = store.tail();
+    if checked >= tail {
+        return Ok(Checked::Fully(checked));
+    }
+    let stream = erasure::scrubs_stream();
+    let first = store.stream_len_at(&stream, checked)?;
+    for revision in first..store.stream_len_at(&stream, tail)? {
+        let Some(record) = store.record_at(&stream, Revision::saturating(revision))? else {
+            continue;
+        };
+        if let Ok(corrected) = annals_json::from_slice::<Corrected>(record.data_slice())
+            && corrected.projections.contains(projection)
+        {
+            return Ok(Checked::Erased);
+        }
+        if revision - first >= EVENTS_PER_CHECK {
+            return Ok(Checked::Partly(record.position()));
+        }
+    }
+    Ok(Checked::Fully(tail))
 }
 
 async fn append(log: &Log, event_type: &'static str, data: Bytes) -> Result<Position, Failure> {

@@ -11,6 +11,7 @@
 //! - A scan that starts at [`Scan::through`] of another returns exactly the other's remaining rows.
 
 mod conditions;
+mod held;
 mod plan;
 mod visibility;
 
@@ -21,6 +22,7 @@ use annals_core::conventions::CategoryRule;
 use annals_store::{Direction, PageLimit, Record, Store};
 
 pub use self::conditions::Conditions;
+pub use self::held::{Checked, HeldEvents};
 pub use self::plan::Plan;
 use self::visibility::{Shortcut, Visibility};
 use crate::{Backlog, Cursor, Error, Page, ReadOptions, ReadScope};

@@ -88,7 +88,7 @@ const OPERATORS: [&str; 47] = [
 ];
 
 /// Methods that others may call too.
-const OTHERS: [&str; 17] = [
+const OTHERS: [&str; 18] = [
     "annals.v1.Cluster/Status",
     "annals.v1.Cluster/ScavengeStatus",
     "annals.v1.Cluster/ListStreams",
@@ -104,6 +104,7 @@ const OTHERS: [&str; 17] = [
     "annals.v1.Events/Find",
     "annals.v1.Events/Search",
     "annals.v1.Events/Scan",
+    "annals.v1.Events/CheckHeld",
     "annals.v1.Events/GetConventions",
     "annals.v1.Events/Locate",
 ];

@@ -133,6 +133,14 @@ impl Findings {
         }
     }
 
+    /// Returns the names of the projections that may have read an erased event.
+    pub(super) fn projection_names(&self) -> BTreeSet<String> {
+        self.projections
+            .keys()
+            .map(|(_, name)| name.clone())
+            .collect()
+    }
+
     pub(super) fn note_endless_chain(&mut self) {
         self.has_endless_chain = true;
     }

@@ -200,3 +200,33 @@ fn the_remaining_events_of_a_stream_exclude_the_redacted_ones() {
     redact(&store, &Vec::from_iter((2..7).chain(8..60)));
     assert_eq!(count_and_last(), None);
 }
+
+#[test]
+fn held_rows_are_affected_only_by_later_redactions_of_events_that_match() {
+    use crate::{Checked, Conditions, HeldEvents};
+
+    let (store, _directory) = store(&["a-1", "a-1", "b-1", "a-1", "a-1"]);
+    redact(&store, &[1]);
+    let held = HeldEvents {
+        conditions: Conditions {
+            categories: ["a".to_owned()].into(),
+            created_by: ["ann".to_owned()].into(),
+            ..Conditions::default()
+        },
+        after: Position::START,
+        until: Position::new(4),
+        read_since: store.tail(),
+        account: None,
+    };
+    let check = || {
+        held.check(&store, &ReadScope::ALL, held.read_since)
+            .expect("readable")
+    };
+    assert_eq!(check(), Checked::Fully(store.tail()));
+
+    // One is in another category, and one is beyond the range.
+    redact(&store, &[3, 5]);
+    assert_eq!(check(), Checked::Fully(store.tail()));
+    redact(&store, &[4]);
+    assert_eq!(check(), Checked::Erased);
+}

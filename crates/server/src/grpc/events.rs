@@ -2,6 +2,7 @@
 //! query as a KurrentDB read, and is served in the same way. Searches, scans and conditional appends
 //! have their own modules.
 
+mod held;
 mod search;
 
 use std::sync::Arc;
@@ -15,9 +16,9 @@ use annals_log::{Caller, Failure, blocking};
 use annals_proto::annals::v1::events_server::{Events, EventsServer};
 use annals_proto::annals::v1::place::At;
 use annals_proto::annals::v1::{
-    self as pb, AppendReply, AppendRequest, EventsRequest, FindReply, FindRequest,
-    GetConventionsReply, GetConventionsRequest, LocateReply, LocateRequest, Place, ScanRequest,
-    SearchReply, SearchRequest, locate_reply,
+    self as pb, AppendReply, AppendRequest, CheckHeldReply, CheckHeldRequest, EventsRequest,
+    FindReply, FindRequest, GetConventionsReply, GetConventionsRequest, LocateReply, LocateRequest,
+    Place, ScanRequest, SearchReply, SearchRequest, locate_reply,
 };
 use annals_reading::{ReadOptions, ReadScope, Source, Start, VisibleLen, visible_len};
 use annals_store::{Author, Direction, IndexName, Located, Store};
@@ -71,6 +72,16 @@ impl Events for Service {
         request: Request<ScanRequest>,
     ) -> Result<Response<scan::Messages>, Status> {
         scan::answer(&self.context, request).await
+    }
+
+    async fn check_held(
+        &self,
+        request: Request<CheckHeldRequest>,
+    ) -> Result<Response<CheckHeldReply>, Status> {
+        let checked = held::check(&self.context, request).await;
+        let (stamp, reply) =
+            checked.map_err(|failure| consistency::reject_v1(&self.context, &failure))?;
+        Ok(stamp.answer(reply))
     }
 
     async fn append(

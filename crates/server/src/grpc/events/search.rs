@@ -69,7 +69,7 @@ impl Searcher {
     }
 
     /// Runs one step on a blocking thread, within the limit that `step` is given.
-    async fn run<T: Send + 'static>(
+    pub(super) async fn run<T: Send + 'static>(
         &mut self,
         step: impl FnOnce(&Store, &ReadScope, PageLimit) -> T + Send + 'static,
     ) -> T {

@@ -113,6 +113,11 @@ impl ScanQuery {
     }
 }
 
+/// Returns only the conditions of a request.
+pub(crate) fn parse_conditions(request: ScanRequest) -> Result<Conditions, Failure> {
+    Ok(ScanQuery::parse(request)?.conditions)
+}
+
 fn check_names(request: &ScanRequest) -> Result<(), Failure> {
     let tags = request.tags.len();
     if tags > TAGS_MAX {
