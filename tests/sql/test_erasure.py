@@ -1,6 +1,8 @@
 """Redacted events in tables, and in cursors that were open before the erasure."""
 
+import psycopg
 import pytest
+from support import Deployment
 
 
 def append(site, stream, count):
@@ -31,3 +33,59 @@ def test_every_table_omits_redacted_events(single, single_sql, pushdown):
             (f"SELECT events, last_revision FROM streams {where}", [(2, 2)]),
         ]:
             assert db.execute(statement).fetchall() == expected, statement
+
+
+def test_an_erasure_ends_only_the_cursors_that_may_hold_its_content(single, single_sql):
+    append(single, "person-1", 2)
+    append(single, "other-1", 2)
+    script = 'fromCategory("%s").foreachStream().when({ T: (_, event) => ({ name: event.body.name }) });'
+    for category in ["person", "other"]:
+        single.annals("projection", "create", category, "--file", "-", stdin=script % category)
+    affected = {
+        "sorted": "SELECT data FROM events WHERE category = 'person' ORDER BY data->>'name'",
+        "states": "SELECT state FROM person, (VALUES (1), (2)) v",
+        "past": "SELECT state FROM person AS OF annals_position() AS p, (VALUES (1), (2)) v",
+    }
+    unaffected = {
+        "other_events": "SELECT data FROM events WHERE category = 'other'",
+        "other_states": "SELECT state FROM other, (VALUES (1), (2)) v",
+        "no_content": "SELECT position FROM events WHERE category = 'person'",
+    }
+    with single_sql.connect() as db:
+        for name, query in (affected | unaffected).items():
+            db.execute(f"DECLARE {name} CURSOR WITH HOLD FOR {query}")
+            assert len(db.execute(f"FETCH 1 FROM {name}").fetchall()) == 1
+        redact(single, "person-1@1")
+        for name in affected:
+            with pytest.raises(psycopg.errors.SerializationFailure):
+                db.execute(f"FETCH 1 FROM {name}")
+        for name in unaffected:
+            assert len(db.execute(f"FETCH 1 FROM {name}").fetchall()) == 1, name
+        assert db.execute(affected["sorted"]).fetchall() == [({"name": "Ada"},)]
+
+
+@pytest.fixture
+def site():
+    """One node with accounts, in which no projection of another test can keep a report open."""
+    with Deployment(nodes=1, tls=True) as deployment:
+        yield deployment
+
+
+def test_a_cursor_reveals_no_erasure_in_a_stream_that_its_account_may_never_read(site):
+    login = {"user": "clerk", "password": "clerk-password"}
+    site.annals("user", "create", login["user"], "--password-stdin", stdin=login["password"])
+    only_admins = '{"$acl": {"$r": "$admins"}}'
+    site.annals("stream", "meta", "set", "case-secret", only_admins)
+    append(site, "case-secret", 1)
+    append(site, "case-open", 3)
+    with site.start_sql() as sql, sql.connect(**login) as db:
+        db.execute("DECLARE cases CURSOR WITH HOLD FOR SELECT data FROM events WHERE category = 'case'")
+        assert len(db.execute("FETCH 1 FROM cases").fetchall()) == 1
+        redact(site, "case-secret@0")
+        assert len(db.execute("FETCH 1 FROM cases").fetchall()) == 1
+
+        # The cursor has read this event while it was allowed to.
+        site.annals("stream", "meta", "set", "case-open", only_admins)
+        redact(site, "case-open@2")
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            db.execute("FETCH 1 FROM cases")

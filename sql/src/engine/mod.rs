@@ -42,7 +42,7 @@ pub(crate) use self::parse::parse_one;
 use self::plan::Program;
 use self::run::Mode;
 pub(crate) use self::settings::Settings;
-use self::tables::{Connections, Definition, Snapshot, Warnings};
+use self::tables::{Connections, Definition, ErasureWatch, Reads, Snapshot, Warnings};
 pub(crate) use self::types::Zone;
 pub(crate) use self::types::arrays::{sendable, write_text};
 use self::types::{Type, Value, cast};
@@ -173,6 +173,8 @@ struct Bound {
 /// The engine of one session.
 pub(crate) struct Engine {
     connections: Connections,
+    /// The connection for the checks of all statements. No scan can fill its window.
+    erasure_checks: Client,
     task: Arc<TaskContext>,
     threads: usize,
 }
@@ -191,6 +193,7 @@ impl Engine {
             .with_target_partitions(1)
             .with_sort_spill_reservation_bytes(limits.memory_bytes / 50);
         Ok(Engine {
+            erasure_checks: client.with_own_connection(),
             connections: Connections::new(client),
             task: Arc::new(
                 TaskContext::default()
@@ -343,6 +346,7 @@ impl Engine {
             None => 0,
         };
         let warnings = Arc::<Warnings>::default();
+        let reads = Arc::<Reads>::default();
         let context = Context {
             settings: settings.clone(),
             now: transaction.started,
@@ -354,6 +358,7 @@ impl Engine {
             position: latest,
             context,
             warnings: Arc::clone(&warnings),
+            reads: Arc::clone(&reads),
         };
         if bound.uses_log {
             if let Some((point, _)) = settings.as_of {
@@ -389,6 +394,7 @@ impl Engine {
         });
         Ok(Rows {
             columns: bound.columns,
+            erasures: ErasureWatch::new(self.erasure_checks.clone(), reads),
             batches,
             outcome: Outcome::Running(outcome),
             warnings,
@@ -496,6 +502,8 @@ async fn bind(
 /// `uuid`, `json` and `jsonb` are strings in their text format.
 pub(crate) struct Rows {
     pub(crate) columns: Vec<Column>,
+    /// It must be checked before rows are sent.
+    pub(crate) erasures: ErasureWatch,
     batches: mpsc::Receiver<RecordBatch>,
     outcome: Outcome,
     warnings: Arc<Warnings>,

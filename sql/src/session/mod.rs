@@ -54,6 +54,8 @@ struct Session {
     portals: HashMap<String, Portal>,
     /// The number of portals that were ever created.
     portals_created: u64,
+    /// The time at which the session began to handle the current message.
+    request_received: Instant,
 }
 
 /// Serves a client that has logged in.
@@ -83,6 +85,7 @@ async fn serve(mut socket: UnixStream, handoff: Handoff, control: Arc<Control>) 
         statements: HashMap::new(),
         portals: HashMap::new(),
         portals_created: 0,
+        request_received: Instant::now(),
     };
     if let Err(error) = session.run().await {
         session.output.fatal(&error);
@@ -154,6 +157,7 @@ impl Session {
     }
 
     async fn handle(&mut self, frame: &Frame) -> Result<(), Error> {
+        self.request_received = Instant::now();
         match frame.decode()? {
             Message::Query(text) => self.simple_query(&text).await,
             Message::Parse {
@@ -329,6 +333,7 @@ impl Session {
                     self.control.report(&Report::Idle);
                     is_reported_idle = true;
                 }
+                () = results::discard_erased(&mut self.portals) => {}
             }
         };
         self.control.forget_cancellation();

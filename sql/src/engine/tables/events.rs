@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use annals_client::scan::{Field, Revisions, ScanPage, ScanQuery, Values};
+use annals_client::scan::{Field, HeldRows, Revisions, ScanPage, ScanQuery, Values};
 use annals_client::{Direction as ReadDirection, Place};
 use arrow::array::ArrayRef;
 use futures::{StreamExt, stream};
@@ -38,6 +38,8 @@ const LISTED: [Field; 5] = [
     Field::Correlation,
     Field::CreatedBy,
 ];
+/// The fields that a redaction removes.
+const CONTENT: [Field; 3] = [Field::Data, Field::Metadata, Field::CreatedBy];
 /// The node's limit for the names of all lists.
 const NAMES_MAX: usize = 1000;
 /// The node's limit for tags.
@@ -301,6 +303,12 @@ impl EventScan {
 
         // The client resumes on another node if this one fails, and never ends a scan early.
         let scanning = snapshot.client().events().scan(&query).await?;
+        let has_content = query.fields.iter().any(|field| CONTENT.contains(field));
+        if has_content || !query.created_by.is_empty() {
+            let rows =
+                HeldRows::events(&query, scanning.after(), scanning.until(), snapshot.latest);
+            snapshot.reads.add(rows);
+        }
         let pages = stream::try_unfold((scanning, indexes), |(mut scanning, indexes)| async move {
             let Some(page) = scanning.next().await? else {
                 return Ok::<_, Error>(None);

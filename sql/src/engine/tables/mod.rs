@@ -4,6 +4,7 @@
 //! keeps the condition, and the scan gets no limit. It declares only orders that the node guarantees.
 
 mod events;
+mod held;
 mod predicate;
 mod snapshot;
 mod states;
@@ -17,6 +18,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 
 use self::events::EventScan;
+pub(crate) use self::held::{ErasureWatch, Reads};
 use self::predicate::Predicate;
 pub(crate) use self::snapshot::{Connections, Snapshot, Warnings, fetch_projections, fix_position};
 use self::states::StateScan;

@@ -6,7 +6,7 @@ use annals_client::scan::ScanQuery;
 use annals_client::{Client, Place};
 use parking_lot::Mutex;
 
-use super::{Definition, states};
+use super::{Definition, Reads, states};
 use crate::engine::error::{Result, Warning, code};
 use crate::engine::functions::Context;
 use crate::engine::settings::{Consistency, Settings};
@@ -81,6 +81,7 @@ pub(crate) struct Snapshot {
     pub(crate) position: u64,
     pub(crate) context: Context,
     pub(crate) warnings: Arc<Warnings>,
+    pub(crate) reads: Arc<Reads>,
 }
 
 impl Snapshot {

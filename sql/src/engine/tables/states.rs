@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use annals_client::scan::{HeldRows, ScanQuery};
 use annals_client::select::{self, ColumnType, Condition, Operator, Order, Selecting, StateQuery};
 use annals_client::{Kind as ErrorKind, Place};
 use futures::{StreamExt, stream};
@@ -201,6 +202,9 @@ impl StateScan {
         self.query.count_only = indexes.is_empty() && self.query.order.is_empty();
 
         let selecting = self.select(&snapshot).await?;
+        snapshot
+            .reads
+            .add(HeldRows::states(&self.table.name, snapshot.latest));
         self.warn(&snapshot, selecting.summary());
         let pages = stream::try_unfold(
             (self, selecting, indexes, 0),
@@ -312,7 +316,17 @@ impl StateScan {
         position: u64,
         indexes: Vec<usize>,
     ) -> Result<Pages> {
-        let projections = snapshot.connection.projections();
+        // Only the node knows which events the script reads.
+        for system in [false, true] {
+            let all = ScanQuery {
+                system,
+                ..ScanQuery::default()
+            };
+            snapshot
+                .reads
+                .add(HeldRows::events(&all, 0, position, snapshot.latest));
+        }
+        let projections = snapshot.client().projections();
         let replies = projections.query_columns(
             &self.table.name,
             self.partition.as_deref(),
