@@ -38,7 +38,7 @@ use uuid::Uuid;
 
 pub use self::preview::Preview;
 pub use self::report::{Report, ReportPage};
-pub use self::running_backups::BackupRead;
+pub use self::running_backups::{BackupRead, QueryRead};
 pub use self::scrub::check_held_states;
 
 /// The erasures of a cluster, as one node runs and reports them.

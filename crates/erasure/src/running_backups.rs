@@ -3,6 +3,8 @@
 //! A backup appears in `$backups` only when it is complete. One that read an event before its erasure
 //! would be missing from the report until then. So a node does not report its scrub while such a backup
 //! runs, and the erasure stays pending.
+//!
+//! It also waits for earlier projection queries, which may still send states that they folded from the content.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -61,6 +63,24 @@ impl Erasures {
     }
 }
 
+/// Registers a projection query until it is dropped.
+pub struct QueryRead(BackupRead);
+
+impl Erasures {
+    /// Registers a projection query. Call it before anything is read.
+    pub fn begin_query_read(self: &Arc<Self>) -> QueryRead {
+        QueryRead(self.begin_backup_read())
+    }
+}
+
+impl Drop for QueryRead {
+    fn drop(&mut self) {
+        // Unlike a backup, it has no report to wait for.
+        let BackupRead { erasures, number } = &self.0;
+        erasures.backup_reads.lock().reads.remove(number);
+    }
+}
+
 impl Drop for BackupRead {
     fn drop(&mut self) {
         let ended = (Instant::now(), self.erasures.log.store().tail());
@@ -112,7 +132,7 @@ pub(crate) async fn wait_for_earlier(
         }
         if !is_logged {
             is_logged = true;
-            tracing::info!("an erasure is waiting for a backup that started before it");
+            tracing::info!("an erasure is waiting for a backup or a query that started before it");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -97,6 +97,7 @@ pub(super) async fn query(
         }
         None => wanted.linearizable().reach(context).await?.as_of,
     };
+    let registered = context.erasures.begin_query_read();
     let query = LiveQuery::begin(
         &context.projections,
         &caller,
@@ -122,6 +123,8 @@ pub(super) async fn query(
             () = replies.closed() => return,
             () = context.stopping.cancelled() => Failure::ShuttingDown,
         };
+        // A stalled client must not keep an erasure pending.
+        drop(registered);
         let _ = replies.send(Err(reject_v1(&context, &failure))).await;
     });
     let mut response = Response::new(ReceiverStream::new(receiver));
