@@ -288,7 +288,7 @@ OPERATOR_RPCS = """
     Cluster/AddNode Cluster/Hash Cluster/Promote Cluster/RaiseClusterVersion Cluster/Remove Cluster/StartScavenge
     Cluster/StopScavenge Cluster/TransferLeader
     Erasures/Get Erasures/LiftHold Erasures/List Erasures/ListHolds Erasures/PlaceHold Erasures/Preview Erasures/Retry
-    Erasures/Start
+    Erasures/DescribeRedacted Erasures/Start
     Identities/ApplyProvider Identities/ChangeIdentity Identities/DeleteProvider Identities/ListProviders
     Keys/CreateKey Keys/CreateServiceAccount Keys/RevokeKey Keys/SetDelegates
     Logs/Level Logs/Lines

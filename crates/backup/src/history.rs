@@ -278,6 +278,8 @@ pub struct ErasedEvents {
     pub redacted: IdsByStream,
     /// The events that were erased in a cluster from which it was restored, and that the restore did not reach.
     pub unrestored: IdsByStream,
+    /// The ids of the derived copies that the restore did not reach. Their streams are not recorded.
+    pub unrestored_copies: HashSet<Uuid>,
 }
 
 /// Returns all erased events that a server knows of.
@@ -287,21 +289,31 @@ pub struct ErasedEvents {
 pub async fn erased_events(client: &Client) -> Result<ErasedEvents, Error> {
     let mut erased = ErasedEvents::default();
 
+    let mut copies = Vec::new();
     for_each_event(client, names::REDACTIONS, |recorded| {
         let Some(redaction) = redaction_in(recorded) else {
             return;
         };
-        for event in redaction.events {
+        for event in redaction.named {
             let ids = erased.redacted.entry(event.stream).or_default();
             ids.insert(event.id);
         }
+        copies.extend(redaction.copies.iter().map(|copy| copy.position));
     })
     .await?;
+    let erasures = client.erasures();
+    for copy in erasures.describe_redacted(&copies).await? {
+        let ids = erased.redacted.entry(copy.stream).or_default();
+        ids.insert(copy.id);
+    }
 
     for_each_event(client, names::UNRESTORED, |recorded| {
         let list = Unrestored::in_event(&recorded.stream, &recorded.event_type, &recorded.data);
         for event in list.into_iter().flat_map(|list| list.events) {
-            let ids = erased.unrestored.entry(event.stream).or_default();
+            let ids = match event.stream {
+                Some(stream) => erased.unrestored.entry(stream).or_default(),
+                None => &mut erased.unrestored_copies,
+            };
             ids.insert(event.id);
         }
     })
@@ -319,7 +331,8 @@ pub async fn ids_redacted_after(client: &Client, position: u64) -> Result<HashSe
         if recorded.position > position
             && let Some(redaction) = redaction_in(recorded)
         {
-            ids.extend(redaction.events.iter().map(|event| event.id));
+            ids.extend(redaction.named.iter().map(|event| event.id));
+            ids.extend(redaction.copies.iter().map(|copy| copy.id));
         }
     })
     .await?;

@@ -24,6 +24,7 @@
 //! - Only a copy that the server or a connector reports as done is [`State::Done`].
 
 mod holds;
+mod redacted;
 mod report;
 mod request;
 

@@ -9,6 +9,7 @@
 //!   event. So a node that catches up, and a restore, redact the same events without further help.
 //! - No decision depends on whether an event is a stub already. A node that catches up can have a stub
 //!   before it applies the command that made it.
+//! - A redaction has the stream and the type only of events that a request names.
 //! - A command redacts all its events or none.
 //! - No event that a [`Hold`] covers is redacted or reclaimed.
 //! - The events of `$redactions` and `$holds` are never reclaimed, so rules may read their data.
@@ -29,7 +30,7 @@ pub use self::hold::{HOLDS_MAX, Hold, Holds, InvalidHold, Scope};
 pub use self::progress::{CopyKind, CopyState, CopyStatus, Progress};
 pub(crate) use self::protection::enforce;
 pub use self::protection::{SNAPSHOT_PAUSE_SECONDS, has_server_state, obstacle, stale_snapshot};
-pub use self::redacted::{Redacted, RedactedEvent};
+pub use self::redacted::{Redacted, RedactedCopy, RedactedEvent};
 pub use self::rejection::{Answer, Protection, Rejection};
 use crate::StreamName;
 

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use annals_core::erasure::{self, Progress, RedactedEvent, Started};
+use annals_core::erasure::{self, Progress, Redacted, RedactedEvent, Started};
 use annals_core::{
     Append, Appended, Command, Content, Event, EventId, EventType, Expected, Position, Properties,
     Revision, StreamName, Timestamp,
@@ -16,6 +16,8 @@ use annals_reading::link_target;
 use annals_store::{Record, Store};
 use bytes::Bytes;
 use uuid::Uuid;
+
+use crate::derived;
 
 /// The longest time to wait for one command.
 pub(crate) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -101,11 +103,22 @@ pub(crate) fn redacted_events(
         if let Some(redacted) = record.as_ref().and_then(Record::redaction)
             && redacted.erasure == erasure
         {
-            events.extend(redacted.events);
+            events.extend(events_of(store, redacted)?);
         }
         next += 1;
     }
     Ok((events, next))
+}
+
+/// Returns all events of a redaction by ascending position. The names of its copies come from their stubs.
+pub(crate) fn events_of(store: &Store, redacted: Redacted) -> Result<Vec<RedactedEvent>, Failure> {
+    let mut events = redacted.named;
+    for copy in redacted.copies {
+        let stub = store.stored_record(Position::new(copy.position))?;
+        events.push(derived::describe(&stub.ok_or(Failure::NotReady)?));
+    }
+    events.sort_by_key(|event| event.position);
+    Ok(events)
 }
 
 /// Appends the progress of an erasure, unless its stream has changed since `after`. Returns the new

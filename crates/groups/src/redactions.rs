@@ -84,9 +84,7 @@ impl RedactionBatch {
             let revision = Revision::saturating(revision);
             let record = store.record_at(&stream, revision)?;
             if let Some(redacted) = record.as_ref().and_then(Record::redaction) {
-                for event in &redacted.events {
-                    positions.insert(Position::new(event.position));
-                }
+                positions.extend(redacted.positions());
             }
             through = RedactionMark {
                 revision: Some(revision),

@@ -492,8 +492,8 @@ impl<'s> Effects<'s> {
     /// This follows from the record and not from the command. So a catch-up or a restore redacts the
     /// events that it already has, without being told which stubs it lacks.
     fn redact(&mut self, redacted: &Redacted, at: Position) -> Result<(), Error> {
-        for event in &redacted.events {
-            let record = self.record(Position::new(event.position))?;
+        for position in redacted.positions() {
+            let record = self.record(position)?;
             // A copy of the name, because the head must not keep the redacted record in memory.
             let stream =
                 StreamName::new(record.stream().to_owned()).expect("a copy of a valid name");

@@ -37,7 +37,7 @@ pub(crate) const SHAPES: &[Shape] = &[
 const UNAUTHENTICATED: &str = "16";
 
 /// Methods that only an operator may call.
-const OPERATORS: [&str; 47] = [
+const OPERATORS: [&str; 48] = [
     "annals.v1.Cluster/AddNode",
     "annals.v1.Cluster/Promote",
     "annals.v1.Cluster/Remove",
@@ -61,6 +61,7 @@ const OPERATORS: [&str; 47] = [
     "annals.v1.Erasures/Get",
     "annals.v1.Erasures/List",
     "annals.v1.Erasures/Retry",
+    "annals.v1.Erasures/DescribeRedacted",
     "annals.v1.Erasures/PlaceHold",
     "annals.v1.Erasures/LiftHold",
     "annals.v1.Erasures/ListHolds",

@@ -64,8 +64,21 @@ pub(super) struct Erasure {
 pub(super) struct Redactions {
     /// For the position of each event, the position of its first redaction.
     pub(super) events: BTreeMap<u64, u64>,
-    /// The streams of these events.
+    /// The streams of these events. The records name no derived copy, so the plan adds those when it meets them.
     pub(super) streams: HashMap<String, StreamRedactions>,
+}
+
+impl Redactions {
+    /// Notes that the redaction at the position `at` lists a revision of a stream.
+    pub(super) fn add_to_stream(&mut self, stream: String, revision: u64, at: u64) {
+        let first = StreamRedactions {
+            first_revision: revision,
+            last_at: at,
+        };
+        let of_stream = self.streams.entry(stream).or_insert(first);
+        of_stream.first_revision = of_stream.first_revision.min(revision);
+        of_stream.last_at = of_stream.last_at.max(at);
+    }
 }
 
 /// The redactions of one erasure in one stream.
@@ -116,24 +129,28 @@ impl Ledger {
                 Some(index) => &mut self.erasures[*index].redactions,
                 None => self.early.entry(redacted.erasure).or_default(),
             };
-            for event in redacted.events {
+            for listed in redacted.positions() {
+                redactions
+                    .events
+                    .entry(listed.get())
+                    .or_insert(position.get());
+            }
+            for copy in redacted.copies {
+                if copy.position > restored_end {
+                    self.unrestored.insert(UnrestoredEvent {
+                        stream: None,
+                        id: copy.id,
+                    });
+                }
+            }
+            for event in redacted.named {
                 if event.position > restored_end {
                     self.unrestored.insert(UnrestoredEvent {
-                        stream: event.stream.clone(),
+                        stream: Some(event.stream.clone()),
                         id: event.id,
                     });
                 }
-                redactions
-                    .events
-                    .entry(event.position)
-                    .or_insert(position.get());
-                let first = StreamRedactions {
-                    first_revision: event.revision,
-                    last_at: position.get(),
-                };
-                let of_stream = redactions.streams.entry(event.stream).or_insert(first);
-                of_stream.first_revision = of_stream.first_revision.min(event.revision);
-                of_stream.last_at = position.get();
+                redactions.add_to_stream(event.stream, event.revision, position.get());
             }
         } else if let Some(listed) =
             Unrestored::in_event(record.stream(), record.event_type(), record.data_slice())

@@ -125,8 +125,30 @@ impl Plan {
         let erasures = self.erasures_of(record);
         for index in &erasures {
             self.erased[*index].push(record.position().get());
+            self.note_stream(*index, record);
         }
         !erasures.is_empty()
+    }
+
+    /// Notes the stream of a record that an erasure lists, so that the snapshots which follow it are found. For a
+    /// derived copy, only the record itself has that name.
+    fn note_stream(&mut self, index: usize, record: &Record) {
+        let erasure = &mut self.ledger.erasures[index];
+        if self.is_continuation && erasure.finished_at.is_some() {
+            return;
+        }
+        let redactions = &mut erasure.redactions;
+        let Some(&at) = redactions.events.get(&record.position().get()) else {
+            return;
+        };
+        redactions.add_to_stream(record.stream().to_owned(), record.revision().get(), at);
+        let concerned = self
+            .by_stream
+            .entry(record.stream().to_owned())
+            .or_default();
+        if !concerned.contains(&index) {
+            concerned.push(index);
+        }
     }
 
     /// Returns the indexes of the erasures that remove a record.

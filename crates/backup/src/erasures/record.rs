@@ -182,7 +182,8 @@ impl Recorder<'_> {
         Ok(())
     }
 
-    /// Returns the part of an erasure's subject that the restored log has.
+    /// Returns the part of an erasure's subject that the restored log has. It is empty if the log has only derived
+    /// copies, because the request would put their names into `$redactions`.
     fn subject_of(&self, erasure: &Erasure, positions: &[Position]) -> Result<Subject, Error> {
         let mut streams = Vec::new();
         for erased in &erasure.started.streams {
@@ -196,10 +197,6 @@ impl Recorder<'_> {
 
         let mut events = positions.to_vec();
         events.retain(|position| erasure.started.positions.contains(&position.get()));
-        if events.is_empty() && streams.is_empty() {
-            // The log has only events that the job removed as well, such as earlier results.
-            events.extend(positions.iter().take(EVENTS_MAX));
-        }
         Ok(Subject {
             tombstone: erasure.started.tombstone && !streams.is_empty(),
             events,

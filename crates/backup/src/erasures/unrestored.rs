@@ -18,7 +18,9 @@ pub(crate) struct Unrestored {
 /// An event that was erased in a cluster from which this one was restored.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct UnrestoredEvent {
-    pub(crate) stream: String,
+    /// `None` for a derived copy, whose stream may be named after erased content.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stream: Option<String>,
     pub(crate) id: Uuid,
 }
 

@@ -19,7 +19,7 @@ pub struct Redaction {
     pub record: Recorded,
     /// The erasure to which it belongs.
     pub erasure: Uuid,
-    /// The events that it has redacted.
+    /// The events that it has redacted, including derived copies, by ascending position.
     pub events: Vec<RedactedEvent>,
 }
 
@@ -43,6 +43,13 @@ pub struct RedactedEvent {
 struct RedactionData {
     erasure: Uuid,
     events: Vec<RedactedEvent>,
+    copies: Vec<RedactedCopy>,
+}
+
+/// A derived event. Only its stub has its stream and its type.
+#[derive(Deserialize)]
+struct RedactedCopy {
+    position: u64,
 }
 
 impl From<&Recorded> for RedactedEvent {
@@ -58,20 +65,6 @@ impl From<&Recorded> for RedactedEvent {
     }
 }
 
-impl TryFrom<Recorded> for Redaction {
-    type Error = Error;
-
-    fn try_from(record: Recorded) -> Result<Self, Error> {
-        let data: RedactionData = annals_json::from_slice(&record.data)
-            .map_err(|_| Error::Protocol("a redaction cannot be decoded"))?;
-        Ok(Redaction {
-            record,
-            erasure: data.erasure,
-            events: data.events,
-        })
-    }
-}
-
 impl Connectors {
     /// Returns the next page of redactions, from a revision on. It is empty if there are none.
     pub async fn redactions_from(&self, revision: u64) -> Result<Vec<Redaction>, Error> {
@@ -80,8 +73,30 @@ impl Connectors {
             limit: Some(PAGE_MAX),
             ..Query::default()
         };
-        let records = self.read_redactions(query).await?;
-        records.into_iter().map(Redaction::try_from).collect()
+        let mut page = Vec::new();
+        let mut positions = Vec::new();
+        for record in self.read_redactions(query).await? {
+            let data: RedactionData = annals_json::from_slice(&record.data)
+                .map_err(|_| Error::Protocol("a redaction cannot be decoded"))?;
+            positions.extend(data.copies.iter().map(|copy| copy.position));
+            page.push((record, data));
+        }
+
+        // Complete the copies from their stubs.
+        let erasures = self.client.erasures();
+        let mut copies = erasures.describe_redacted(&positions).await?.into_iter();
+        let mut redactions = Vec::with_capacity(page.len());
+        for (record, data) in page {
+            let mut events = data.events;
+            events.extend(copies.by_ref().take(data.copies.len()));
+            events.sort_by_key(|event| event.position);
+            redactions.push(Redaction {
+                record,
+                erasure: data.erasure,
+                events,
+            });
+        }
+        Ok(redactions)
     }
 
     /// Returns the latest event of [`REDACTIONS`], if there is one.

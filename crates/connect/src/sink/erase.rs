@@ -85,8 +85,9 @@ impl ConnectorSink<'_> {
             }
             let mapped = self.mapping.map_erasure(event, &redaction.record, mark);
             erasures.extend(mapped.map_err(|error| {
-                let origin = format!("{}@{}", event.revision, event.stream);
-                ConnectorFault::Misconfigured(format!("on_erase: {origin}: {error}"))
+                // The stream of a derived event may be named after the erased content.
+                let position = event.position;
+                ConnectorFault::Misconfigured(format!("on_erase: position {position}: {error}"))
             })?);
         }
         Ok(erasures)

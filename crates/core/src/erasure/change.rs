@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
-    Answer, EVENTS_MAX, HOLDS_MAX, Hold, Holds, Protection, Redacted, RedactedEvent, Rejection,
-    Scope, obstacle, to_json,
+    Answer, EVENTS_MAX, HOLDS_MAX, Hold, Holds, Protection, Redacted, RedactedCopy, RedactedEvent,
+    Rejection, Scope, obstacle, to_json,
 };
 use crate::command::{put_bytes, put_len, read_stream};
 use crate::decide::{Decision, Heads, Placing, own_event};
@@ -151,7 +151,13 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
                 let id = erasure.to_string();
                 return Ok(rejected(Rejection::NoErasure { id }));
             }
-            redact(heads, *erasure, &ascending(positions), &mut place)?
+            redact(
+                heads,
+                *erasure,
+                &ascending(positions),
+                Chosen::ByJob,
+                &mut place,
+            )?
         }
         Change::PlaceHold(hold) => place_hold(heads, hold, &mut place)?,
         Change::LiftHold(name) => lift_hold(heads, name, &mut place)?,
@@ -207,7 +213,7 @@ fn start<H: Heads>(
 
     // Remove the events from all reads of their streams at once.
     if !positions.is_empty()
-        && let Some(rejection) = redact(heads, request.id, &positions, place)?
+        && let Some(rejection) = redact(heads, request.id, &positions, Chosen::ByRequest, place)?
     {
         return Ok(Some(rejection));
     }
@@ -279,16 +285,29 @@ fn delete<H: Heads>(
     Ok(None)
 }
 
+/// The party that has chosen the events of a redaction.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Chosen {
+    ByRequest,
+    /// They are events of an erased stream, or derived copies.
+    ByJob,
+}
+
 /// Places the event that redacts these ascending positions.
 fn redact<H: Heads>(
     heads: &H,
     erasure: Uuid,
     positions: &[Position],
+    chosen: Chosen,
     place: &mut Placing<'_, H>,
 ) -> Result<Option<Rejection>, H::Error> {
     let holds = heads.holds()?;
     let projections = heads.projections();
-    let mut events = Vec::with_capacity(positions.len());
+    let mut redacted = Redacted {
+        erasure,
+        named: Vec::new(),
+        copies: Vec::new(),
+    };
     for &position in positions {
         if position == Position::START || position > heads.tail() {
             let position = position.get();
@@ -305,17 +324,28 @@ fn redact<H: Heads>(
         if rejection.is_some() {
             return Ok(rejection);
         }
+
+        // The record is permanent, so it must not repeat a name that a script has computed.
         let (id, event_type) = heads.id_and_type(position)?;
-        events.push(RedactedEvent {
-            stream: facts.stream.to_string(),
-            revision: facts.revision.get(),
-            position: position.get(),
-            id: id.uuid(),
-            event_type,
-        });
+        let is_named = chosen == Chosen::ByRequest
+            || facts.revision.get() < heads.head(&facts.stream)?.erased_before;
+        if is_named {
+            redacted.named.push(RedactedEvent {
+                stream: facts.stream.to_string(),
+                revision: facts.revision.get(),
+                position: position.get(),
+                id: id.uuid(),
+                event_type,
+            });
+        } else {
+            redacted.copies.push(RedactedCopy {
+                position: position.get(),
+                id: id.uuid(),
+            });
+        }
     }
 
-    let data = to_json(&Redacted { erasure, events });
+    let data = to_json(&redacted);
     let stream = super::redactions_stream();
     write(place, &stream, Redacted::TYPE, Content::Json, data)?;
     Ok(None)

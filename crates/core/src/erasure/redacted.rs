@@ -8,12 +8,27 @@ use crate::decide::own_id;
 use crate::{EventId, Position};
 
 /// The data of an event in `$redactions`. It repeats only what the stubs keep anyway.
+///
+/// It lists at most [`super::EVENTS_MAX`] events in all.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Redacted {
     /// The erasure to which the redaction belongs. Its stream has the author and the reason.
     pub erasure: Uuid,
-    /// The events, by ascending position; at most [`super::EVENTS_MAX`].
-    pub events: Vec<RedactedEvent>,
+    /// The events that a request names, singly or by their stream, by ascending position.
+    #[serde(rename = "events")]
+    pub named: Vec<RedactedEvent>,
+    /// The events that were derived from those, by ascending position.
+    pub copies: Vec<RedactedCopy>,
+}
+
+/// A derived event that was redacted. A script may have computed its stream and its type from the erased content,
+/// so only its stub has them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RedactedCopy {
+    /// Its position in the log.
+    pub position: u64,
+    /// Its id.
+    pub id: Uuid,
 }
 
 /// An event that was redacted.
@@ -53,11 +68,15 @@ impl Redacted {
         }
         let redacted: Redacted = annals_json::from_slice(data).ok()?;
         let earlier = 1..position.get();
-        let is_valid = redacted.events.len() <= super::EVENTS_MAX
-            && redacted
-                .events
-                .iter()
-                .all(|event| earlier.contains(&event.position));
+        let is_valid = redacted.positions().count() <= super::EVENTS_MAX
+            && redacted.positions().all(|at| earlier.contains(&at.get()));
         is_valid.then_some(redacted)
+    }
+
+    /// Returns the positions of all its events: the named ones, and then the copies.
+    pub fn positions(&self) -> impl Iterator<Item = Position> {
+        let named = self.named.iter().map(|event| event.position);
+        let copies = self.copies.iter().map(|copy| copy.position);
+        named.chain(copies).map(Position::new)
     }
 }

@@ -45,10 +45,16 @@ impl Log {
             if let Some((stream, metadata)) = placed.describes() {
                 self.heads.entry(stream).or_default().set_metadata(metadata);
             }
-            for event in redaction_in(&placed).iter().flat_map(|found| &found.events) {
-                let head = self.heads.entry(name(&event.stream)).or_default();
-                head.redact(Revision::saturating(event.revision), placed.position);
-                self.stubs.insert(event.position);
+            for position in redaction_in(&placed).iter().flat_map(Redacted::positions) {
+                let event = self.at(position).0.clone();
+                let head = self.heads.entry(event.stream).or_default();
+                head.redact(event.revision, placed.position);
+                self.stubs.insert(position.get());
+            }
+            let event_type = placed.event.event_type().as_str();
+            let started = Started::from_event(&placed.stream, event_type, placed.event.data());
+            for (erased, length) in started.iter().flat_map(Started::stream_lengths) {
+                self.heads.entry(erased).or_default().erased_before = length;
             }
             self.events.push((placed, self.now));
         }
@@ -322,7 +328,7 @@ fn a_redaction_names_each_event_once_and_has_no_content() {
 
     let redacted = redaction_in(&log.events[3].0).expect("a redaction");
     let named: Vec<_> = redacted
-        .events
+        .named
         .iter()
         .map(|event| (event.stream.as_str(), event.revision, event.position))
         .collect();
@@ -331,6 +337,25 @@ fn a_redaction_names_each_event_once_and_has_no_content() {
     for (placed, _) in &log.events[3..] {
         assert!(!String::from_utf8_lossy(placed.event.data()).contains("secret"));
     }
+}
+
+#[test]
+fn a_redaction_has_the_stream_and_type_only_of_events_that_the_request_names() {
+    let mut log = Log::default();
+    let named = log.append("a-1", "{}");
+    let result = log.append("total-ada@example.com", "{}");
+    log.applies(erase_stream(1, "a-1", false));
+    let later = log.append("a-1", "{}");
+    log.applies(redact_more(1, &[named, result, later]));
+
+    let (placed, _) = log.events.last().expect("a redaction");
+    let redacted = redaction_in(placed).expect("a redaction");
+    let streams = Vec::from_iter(redacted.named.iter().map(|event| event.stream.as_str()));
+    assert_eq!(streams, ["a-1"]);
+    let copies = Vec::from_iter(redacted.copies.iter().map(|copy| copy.position));
+    assert_eq!(copies, [result, later]);
+    assert!(!String::from_utf8_lossy(placed.event.data()).contains("ada@"));
+    assert!(log.stubs.contains(&result));
 }
 
 #[test]

@@ -43,8 +43,7 @@ impl LogCache {
             if let Some(record) = store.record_at(&stream, revision)?
                 && let Some(redacted) = record.redaction()
             {
-                for named in redacted.events {
-                    let position = Position::new(named.position);
+                for position in redacted.positions() {
                     known.events.entry(position).or_insert(record.position());
                 }
             }

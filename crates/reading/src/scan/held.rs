@@ -72,14 +72,14 @@ impl HeldEvents {
             let Some(redacted) = record.redaction() else {
                 continue;
             };
-            for event in &redacted.events {
-                if let Some(stub) = store.stored_record(Position::new(event.position))?
+            for position in redacted.positions() {
+                if let Some(stub) = store.stored_record(position)?
                     && self.may_include(store, scope, &conditions, &stub)?
                 {
                     return Ok(Checked::Erased);
                 }
             }
-            examined += redacted.events.len();
+            examined += redacted.positions().count();
             if examined >= EVENTS_PER_CHECK {
                 return Ok(Checked::Partly(record.position()));
             }

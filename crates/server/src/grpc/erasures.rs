@@ -1,7 +1,9 @@
 //! `annals.v1.Erasures`: erasing events and their copies, and legal holds.
 //!
-//! Every call requires an administrator. Each read follows a read barrier, because a stale report could
-//! show a retried erasure as done, and a stale list could omit a hold.
+//! Every call but `DescribeRedacted` requires an administrator. Each read follows a read barrier, because a stale
+//! report could show a retried erasure as done, and a stale list could omit a hold.
+
+mod redacted;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -225,6 +227,14 @@ impl Erasures for Service {
             self.report(id).await.map_err(Failure::unfinished)
         })
         .await
+    }
+
+    async fn describe_redacted(
+        &self,
+        request: Request<v1::DescribeRedactedRequest>,
+    ) -> Result<Response<v1::DescribeRedactedReply>, Status> {
+        self.respond(redacted::describe(&self.context, request, self.deadline()))
+            .await
     }
 
     async fn place_hold(

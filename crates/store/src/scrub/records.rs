@@ -83,7 +83,7 @@ impl RedactedRecords {
         for revision in self.unread.by_ref().take(REDACTIONS_AT_ONCE) {
             let record = state.record_at(&stream, Revision::saturating(revision))?;
             if let Some(redacted) = record.and_then(|record| record.redaction()) {
-                let positions = redacted.events.iter().map(|event| event.position);
+                let positions = redacted.positions().map(Position::get);
                 self.pending.extend(positions);
             }
         }

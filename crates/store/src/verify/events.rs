@@ -306,11 +306,11 @@ impl Walk<'_> {
 
     /// Checks that the events which the redaction at a position names are redacted stubs.
     fn redacted_events(&self, redacted: &Redacted, at: Position, problems: &mut Problems) {
-        for event in &redacted.events {
+        for position in redacted.positions() {
             // An event that cannot be read was reported when the walk passed it.
             let stored = self
                 .database
-                .get(Column::Records, &keys::number(event.position));
+                .get(Column::Records, &keys::number(position.get()));
             let Ok(Some(bytes)) = stored else { continue };
             let defect = match Record::from_slice(&bytes) {
                 Ok(record) if !record.is_reclaimed() => "has its content",
@@ -318,8 +318,7 @@ impl Walk<'_> {
                 Ok(_) | Err(_) => continue,
             };
             problems.add(format!(
-                "the event at position {} {defect}, though the event at {at} redacts it",
-                event.position
+                "the event at position {position} {defect}, though the event at {at} redacts it"
             ));
         }
     }

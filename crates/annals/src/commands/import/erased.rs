@@ -72,8 +72,9 @@ impl ErasedFilter {
             other => other?,
         };
         let by_stream = erased.redacted.values().chain(erased.unrestored.values());
+        let ids = by_stream.flatten().chain(&erased.unrestored_copies);
         Ok(ErasedFilter {
-            ids: Arc::new(by_stream.flatten().copied().collect()),
+            ids: Arc::new(ids.copied().collect()),
             erased: Arc::new(erased),
             placing,
             allows_erased_ids,
@@ -155,9 +156,11 @@ impl ErasedFilter {
         stub.to_string().into_bytes()
     }
 
-    /// True if this event was erased under this stream name.
+    /// True if this event was erased under this stream name, or under one that is not recorded.
     fn is_erased(&self, stream: &str, id: Uuid) -> bool {
-        contains(&self.erased.redacted, stream, id) || contains(&self.erased.unrestored, stream, id)
+        self.erased.unrestored_copies.contains(&id)
+            || contains(&self.erased.redacted, stream, id)
+            || contains(&self.erased.unrestored, stream, id)
     }
 
     /// Prints what the source had of the erased content.

@@ -94,9 +94,11 @@ impl Heads for Reference {
                     head.erased_before = length;
                 }
             }
-            for event in redaction_in(placed).iter().flat_map(|found| &found.events) {
-                if event.stream == stream.as_str() {
-                    head.redact(Revision::saturating(event.revision), placed.position);
+            for position in redaction_in(placed).iter().flat_map(Redacted::positions) {
+                let index = usize::try_from(position.get() - 1).expect("a small log");
+                let (event, _) = &self.events[index];
+                if event.stream == *stream {
+                    head.redact(event.revision, placed.position);
                 }
             }
         }
@@ -222,9 +224,9 @@ impl Reference {
                 }
                 if let Some(redacted) = redaction_in(&placed) {
                     self.registers.last_redaction = Some(placed.position);
-                    for event in &redacted.events {
-                        self.reclaimed.insert(Position::new(event.position));
-                        self.redacted.insert(Position::new(event.position));
+                    for position in redacted.positions() {
+                        self.reclaimed.insert(position);
+                        self.redacted.insert(position);
                     }
                 }
                 let own = own_times.next().unwrap_or(if is_held {
