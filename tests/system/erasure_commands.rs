@@ -57,7 +57,10 @@ fn a_dry_run_shows_what_remains_and_changes_nothing() {
         &node,
         "stream erase customer-7 --reason r --dry-run --yes -o json",
     );
-    assert_eq!(stream.exits(0).json()["eventCount"], 3);
+    let preview = stream.exits(0).json();
+    assert_eq!(preview["eventCount"], 3);
+    let name = json!({"kind": "stream-name", "value": "customer-7"});
+    assert_eq!(preview["kept"]["entries"][0], name);
     assert_eq!(visible_revisions(&node), [0, 1, 2]);
     assert!(erasures(&node).is_empty());
 }

@@ -32,6 +32,11 @@ export interface Erasure {
   jobFinished: boolean;
   /** The cluster removes a `pending` copy automatically. For a `manual` one, `detail` says what to do. */
   copies: { kind: string; name: string; state: "done" | "pending" | "manual"; detail: string }[];
+  /**
+   * The values that the erasure does not remove, such as stream names and tags. It is undefined while the job runs.
+   * If it is `truncated`, further values may be kept.
+   */
+  kept: { entries: { kind: string; value: string }[]; truncated: boolean } | undefined;
 }
 
 /** Deletes streams, and starts the job that removes the copies of their events. */
@@ -47,12 +52,13 @@ export async function erasure(connection: Connection, id: string): Promise<Erasu
   return fromWire(await connection.unary("read", Erasures.method.get, { id: uuidOf(id) }));
 }
 
-function fromWire({ id, position, jobFinished, copies }: WireErasure): Erasure {
+function fromWire({ id, position, jobFinished, copies, kept }: WireErasure): Erasure {
   return {
     id,
     position,
     jobFinished,
     copies: copies.map(({ kind, name, state, detail }) => ({ kind, name, state: stateOf(state), detail })),
+    kept: kept && { entries: kept.entries.map(({ kind, value }) => ({ kind, value })), truncated: kept.truncated },
   };
 }
 

@@ -24,6 +24,7 @@
 //! - Only a copy that the server or a connector reports as done is [`State::Done`].
 
 mod holds;
+mod kept;
 mod redacted;
 mod report;
 mod request;
@@ -37,6 +38,7 @@ use tonic::transport::Channel;
 use uuid::Uuid;
 
 pub use self::holds::{Hold, Holds, Scope};
+pub use self::kept::{Kept, KeptEntry};
 pub use self::report::{CONNECTOR_KIND, CopyStatus, ErasedEvent, Page, Preview, Report, State};
 pub use self::request::{EventReference, InvalidEventReference, Request, Retry, Subject};
 use crate::client::Deadline;

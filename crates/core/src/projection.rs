@@ -65,7 +65,7 @@ pub use self::registry::{
 pub use self::replay::RegistryReplay;
 pub use self::schema::{IndexKeys, KeyChange, Schema};
 pub(crate) use self::step::decide_step;
-pub use self::step::{OwnStream, ResultEvent, Step, View};
+pub use self::step::{NEW_PARTITION, OwnStream, ResultEvent, Step, View};
 
 use crate::share::Exhausted;
 use crate::wire::{DecodeError, Input};

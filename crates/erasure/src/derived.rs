@@ -9,6 +9,7 @@
 use std::collections::{HashMap, HashSet};
 
 use annals_core::erasure::{CopyKind, RedactedEvent};
+use annals_core::system_streams::metadata_keys::COMMIT_POSITION;
 use annals_core::{EventId, EventType, Position, Revision, projection, snapshot};
 use annals_reading::link_target;
 use annals_store::{Author, Record};
@@ -101,6 +102,24 @@ impl Causes {
         }
         kept.insert(position.get());
         is_emitted(&describe(record)).then_some(Verdict::Keep)
+    }
+
+    /// True if a record has a partition key that a script may have computed from one of these events.
+    pub(crate) fn has_derived_key(&self, record: &Record) -> bool {
+        if !announces_partition(record) {
+            return false;
+        }
+        let Some(cause) = annals_json::field::<u64>(record.metadata_slice(), COMMIT_POSITION)
+        else {
+            return false;
+        };
+        if !self.positions.contains(&cause) && !self.carried.links.positions.contains(&cause) {
+            return false;
+        }
+
+        // The name of a stream is reported as such.
+        let key = String::from_utf8_lossy(record.data_slice());
+        !self.streams.contains_key(&*key)
     }
 
     /// Notes a record if it is a link to one of these events.
@@ -209,6 +228,12 @@ fn cause_of(record: &Record) -> Option<u64> {
         Author::Projection => projection::claimed_cause(record.id()).map(Position::get),
         Author::Caller | Author::Import => None,
     }
+}
+
+/// True for the event with which a projection lists the key of a new partition.
+pub(crate) fn announces_partition(record: &Record) -> bool {
+    record.event_type_slice() == projection::NEW_PARTITION.as_bytes()
+        && record.stream().starts_with(projection::STREAMS)
 }
 
 /// Returns the row of the report that covers a derived event. It depends only on what a stub keeps, so a

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 use annals_background::{Kind, Task};
 use annals_core::erasure::{
     self, Change, CopyKind, CopyState, CopyStatus, EVENTS_MAX, ErasedStream, Progress,
-    RedactedEvent,
+    RedactedEvent, Rejection,
 };
 use annals_core::{Position, Revision, StreamName};
 use annals_log::{Author, Component, Failure, blocking};
@@ -31,6 +31,7 @@ use uuid::Uuid;
 use self::findings::Findings;
 pub(crate) use self::findings::listed;
 use crate::journal::{self, COMMAND_TIMEOUT, Recorded};
+use crate::kept::Staying;
 use crate::leader::work_of;
 use crate::search::{Purpose, Search, describe_at};
 use crate::{Erasures, scrub};
@@ -67,6 +68,7 @@ pub(crate) async fn run(erasures: &Arc<Erasures>, id: Uuid) -> Result<(), Failur
         recorded,
         recorded_at: started,
         redacted: HashSet::new(),
+        staying: Staying::default(),
     };
     job.load_earlier_redactions().await?;
     job.record("starting").await?;
@@ -92,6 +94,7 @@ struct Job<'a> {
     findings: Findings,
     /// The positions of the derived events that this erasure has redacted.
     redacted: HashSet<u64>,
+    staying: Staying,
     search: Search,
 }
 
@@ -219,6 +222,7 @@ impl Job<'_> {
             }
         };
         self.findings.note_projections(erased.copies);
+        self.staying.extend(erased.staying);
 
         let mut stale = Vec::new();
         for positions in erased.redact.chunks(EVENTS_MAX) {
@@ -237,7 +241,9 @@ impl Job<'_> {
         while let Some(page) = self.search.next_page().await? {
             for event in &page.kept {
                 self.findings.note_kept(event.position);
+                self.staying.add_stream_of(event);
             }
+            self.staying.extend(page.partition_keys);
             for chunk in page.copies.chunks(EVENTS_MAX) {
                 self.redact(chunk.to_vec()).await?;
             }
@@ -266,7 +272,10 @@ impl Job<'_> {
             let stream = StreamName::new(event.stream.as_str())?;
             let revision = Revision::saturating(event.revision);
             match erasure::obstacle(position, &stream, revision, &holds, &projections) {
-                Some(rejection) => self.findings.note_blocked(kind, event.position, &rejection),
+                Some(rejection) => {
+                    self.findings.note_blocked(kind, event.position, &rejection);
+                    self.staying.add_stream_of(&event);
+                }
                 None => allowed.push(event),
             }
         }
@@ -285,7 +294,8 @@ impl Job<'_> {
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         let log = &self.erasures.log;
         log.propose(AUTHOR, change.into(), Route::LeaderOnly, deadline)
-            .await?;
+            .await
+            .map_err(without_stream_name)?;
         for event in &allowed {
             self.note_redacted(event);
         }
@@ -324,6 +334,7 @@ impl Job<'_> {
         let progress = Progress {
             is_finished: true,
             copies,
+            staying: self.staying.positions(),
             clean_after,
             scrub: Some(scrub.get()),
             last_erased: self.findings.last_position(),
@@ -358,6 +369,16 @@ impl Job<'_> {
         self.recorded.progress = progress;
         self.recorded_at = Instant::now();
         Ok(())
+    }
+}
+
+/// Replaces a rejection that names a stream. The failures of a job are logged and recorded.
+fn without_stream_name(failure: Failure) -> Failure {
+    match failure {
+        Failure::Erasure(rejection) if matches!(*rejection, Rejection::Held { .. }) => {
+            Failure::NotReady
+        }
+        other => other,
     }
 }
 

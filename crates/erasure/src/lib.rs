@@ -8,19 +8,21 @@
 //! | `search`, `derived` | the leader; for a preview, any node | finds the events that were derived from erased ones |
 //! | `scrub` | every node | removes the replaced bytes from the node's files, and reports that |
 //! | `resent` | every node | requests another scrub when a client sends erased content again |
-//! | `report`, `former_nodes`, `preview` | any node | answers what is left, and what an erasure would do |
+//! | `report`, `kept`, `former_nodes`, `preview` | any node | answers what is left, and what an erasure would do |
 //!
 //! # Invariants
 //! - All progress is in the log (`journal`). A job can start again at any point, on any node.
 //! - A copy is reported as done only after the step that removes it was applied. Whatever cannot be
 //!   reached is pending or manual.
-//! - Nothing that this crate writes or logs contains the content of an event.
+//! - Nothing that this crate writes or logs contains the content of an event, or the name of a derived stream,
+//!   which a script may have computed from that content.
 #![forbid(unsafe_code)]
 
 mod derived;
 mod former_nodes;
 mod job;
 mod journal;
+mod kept;
 mod leader;
 mod preview;
 mod report;
@@ -36,6 +38,7 @@ use annals_log::{Failure, Log};
 use annals_projections::Projections;
 use uuid::Uuid;
 
+pub use self::kept::{Kept, KeptEntry, KeptKind};
 pub use self::preview::Preview;
 pub use self::report::{Report, ReportPage};
 pub use self::running_backups::{BackupRead, QueryRead};

@@ -18,6 +18,7 @@ use annals_store::{Direction, Record, Store};
 
 use crate::former_nodes::Departures;
 use crate::job::listed;
+use crate::kept::{Kept, Staying};
 use crate::search::{Purpose, Search, describe_at};
 use crate::{Erasures, derived, report};
 
@@ -45,6 +46,8 @@ pub struct Preview {
     /// backups that may contain them, with the state in which the report would end. A pending row means that the
     /// search was not completed. A stream that is redacted only in part has a row about its placeholders.
     pub copies: Vec<CopyStatus>,
+    /// What the erasure would keep.
+    pub kept: Kept,
 }
 
 /// What would become of a derived event.
@@ -67,6 +70,9 @@ struct Forecast {
     projections: BTreeMap<(CopyKind, String), CopyStatus>,
     /// The events that would be redacted, and whose own copies were not sought yet.
     queue: Vec<RedactedEvent>,
+    /// The positions of all events that would be redacted, starting with those that the request names.
+    redacted: Vec<u64>,
+    staying: Staying,
 }
 
 impl Erasures {
@@ -83,13 +89,20 @@ impl Erasures {
         let has_all_events = examined.len() as u64 == preview.event_count;
         let mut forecast = Forecast {
             seen: examined.iter().map(|event| event.position).collect(),
+            redacted: examined.iter().map(|event| event.position).collect(),
             queue: examined,
             ..Forecast::default()
         };
         let has_ended = self.follow(&request, &mut forecast).await?;
 
+        let redacted = std::mem::take(&mut forecast.redacted);
+        let staying = forecast.staying.positions();
+        preview.kept = self.expected_kept(redacted, staying).await?;
+
         let mut copies = forecast.into_rows();
+        preview.kept.is_truncated |= copies.iter().any(|row| row.state == CopyState::Pending);
         if !has_all_events || !has_ended {
+            preview.kept.is_truncated = true;
             let detail = "This preview is incomplete, because its search has reached a limit. The erasure searches \
                           the whole log, and may find further copies.";
             copies.insert(
@@ -125,6 +138,7 @@ impl Erasures {
             );
             let expected = expected.await?;
             forecast.add_projections(expected.copies);
+            forecast.staying.extend(expected.staying);
             let mut positions = expected.redact;
             positions.truncate(FOUND_MAX);
             let store = self.log.store().clone();
@@ -146,6 +160,7 @@ impl Erasures {
                     break;
                 };
                 forecast.add_copies(page.copies, &holds, &registry)?;
+                forecast.staying.extend(page.partition_keys);
                 for event in &page.kept {
                     forecast.add(event, CopyKind::EmittedEvents, Fate::Kept);
                 }
@@ -191,6 +206,10 @@ impl Forecast {
     fn add(&mut self, event: &RedactedEvent, kind: CopyKind, fate: Fate) -> bool {
         if !self.seen.insert(event.position) {
             return false;
+        }
+        match fate {
+            Fate::Redacted => self.redacted.push(event.position),
+            Fate::Kept | Fate::Blocked => self.staying.add_stream_of(event),
         }
         let mut key = (kind, fate, event.stream.clone());
         if self.events.len() >= NAMED_ROWS_MAX && !self.events.contains_key(&key) {
@@ -286,6 +305,7 @@ fn examine(
         event_count,
         events,
         copies,
+        kept: Kept::default(),
     };
     Ok((preview, examined))
 }

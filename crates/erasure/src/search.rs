@@ -51,6 +51,8 @@ pub(crate) struct Page {
     pub(crate) copies: Vec<(RedactedEvent, CopyKind)>,
     /// The emitted events that stay. Those that any erasure has redacted are left out.
     pub(crate) kept: Vec<RedactedEvent>,
+    /// The events that have a partition key from an erased event. They stay.
+    pub(crate) partition_keys: Vec<Position>,
     /// The last position that was examined.
     pub(crate) through: Position,
     /// The position at which the scan may end.
@@ -173,8 +175,12 @@ impl Scan {
         let after = self.through;
         let mut copies = Vec::new();
         let mut kept = Vec::new();
+        let mut partition_keys = Vec::new();
         let visit = |record: &Record| {
             self.through = record.position();
+            if self.causes.has_derived_key(record) {
+                partition_keys.push(record.position());
+            }
             match self.causes.examine(record, redacts_emitted) {
                 Some(Verdict::Redact(kind)) => {
                     self.derived.push(record.position().get());
@@ -190,6 +196,7 @@ impl Scan {
         Ok(Page {
             copies,
             kept,
+            partition_keys,
             through: self.through,
             end: self.end,
         })

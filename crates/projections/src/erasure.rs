@@ -66,6 +66,9 @@ pub struct Erased {
     pub copies: Vec<CopyStatus>,
     /// The results and dead letters of the affected partitions, ascending. The caller must redact them.
     pub redact: Vec<Position>,
+    /// One result from each stream whose results an entry reports as kept. Entries name no such stream, because
+    /// its name may have the content.
+    pub staying: Vec<Position>,
 }
 
 /// Returns the result that [`erase`] is expected to have for these events. It changes nothing.
@@ -89,6 +92,7 @@ pub async fn preview(
         let part = preview_batch(projections, &batch, inputs, rebuild, deadline).await?;
         expected.copies.extend(part.copies);
         expected.redact.extend(part.redact);
+        expected.staying.extend(part.staying);
     }
     Ok(expected)
 }
@@ -104,6 +108,7 @@ async fn preview_batch(
     let store = projections.log.store();
     let mut copies = Vec::new();
     let mut redact = Vec::new();
+    let mut staying = Vec::new();
     for history in histories {
         let entry = store.projections().get(history.entry.id).cloned();
         let exposure = Exposure::of(history, &inputs, entry.clone(), store.tail()).await;
@@ -137,6 +142,7 @@ async fn preview_batch(
                 let found = found?;
                 copies.extend(found.copies);
                 redact.extend(found.redact);
+                staying.extend(found.staying);
             }
             Err(_elapsed) => {
                 let detail =
@@ -152,7 +158,11 @@ async fn preview_batch(
         let remaining = outputs::remaining(projections, history, &exposure, &inputs, rebuild);
         copies.extend(remaining.await?);
     }
-    Ok(Erased { copies, redact })
+    Ok(Erased {
+        copies,
+        redact,
+        staying,
+    })
 }
 
 /// Returns those of the events that no erasure has redacted.
@@ -205,6 +215,7 @@ pub async fn erase(
         for part in try_join_all(each).await? {
             erased.copies.extend(part.copies);
             erased.redact.extend(part.redact);
+            erased.staying.extend(part.staying);
         }
     }
     erased.redact.sort_unstable();

@@ -1,10 +1,10 @@
 //! An erasure redacts the results of the affected partitions only, and reports those that it keeps.
 
 use annals_client::NewEvent;
-use annals_client::erasures::{Report, Request, Retry, State, Subject};
+use annals_client::erasures::{Kept, Report, Request, Retry, State, Subject};
 use serde_json::json;
 
-use super::{Fixture, SECRET, STATES, and, assert_state, by_stream, collecting, row, until};
+use super::{Fixture, SECRET, STATES, and, assert_state, by_stream, collecting, event, row, until};
 use crate::support::{Serve, address, free_ports, run};
 
 const RESULTS: &str = "result-streams";
@@ -21,6 +21,65 @@ fn manual<'r>(report: &'r Report, kind: &str, name: &str) -> &'r str {
     let found = row(&report.copies, kind, name).filter(|row| row.state == State::Manual);
     let found = found.unwrap_or_else(|| panic!("{kind} {name}: {:#?}", report.copies));
     &found.detail
+}
+
+/// Returns the values of one kind from a list that must be complete.
+#[track_caller]
+fn values<'k>(kept: &'k Kept, kind: &str) -> Vec<&'k str> {
+    assert!(!kept.truncated, "{kept:#?}");
+    let entries = kept.entries.iter().filter(|entry| entry.kind == kind);
+    entries.map(|entry| entry.value.as_str()).collect()
+}
+
+#[track_caller]
+fn kept_streams(report: &Report) -> Vec<&str> {
+    let kept = report.kept.as_ref().expect("the job has finished");
+    values(kept, "stream-name")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_tag_and_a_partition_key_are_named_in_the_report_and_in_no_record_of_the_erasure() {
+    let cluster = Fixture::start(1);
+    let script = collecting("fromCategory('user').partitionBy(e => e.data.v)");
+    let script = format!("{script}.outputState()");
+    cluster.create("p", &script).await;
+    let tag = "email:ada@home.example";
+    let mut tagged = event(SECRET);
+    tagged.metadata = json!({ "$tags": [tag] }).to_string().into();
+    let secret = cluster.append_event("user-1", tagged).await;
+    cluster.wait(&["p"], secret).await;
+
+    let mut request = Request::new(Subject::stream("user-1"), "a test");
+    request.rebuild = true;
+    let erasures = cluster.admin.erasures();
+    let preview = erasures.preview(&request).await.expect("a preview");
+    let started = erasures.start(&request).await.expect("started");
+    let report = cluster.finished(started).await;
+    assert_state(&report, "p", State::Done);
+
+    let results = format!("$projections-p-{SECRET}-result");
+    for kept in [&preview.kept, report.kept.as_ref().expect("a list")] {
+        assert_eq!(values(kept, "tag"), [tag]);
+        assert_eq!(values(kept, "partition-key"), [SECRET]);
+        assert_eq!(values(kept, "stream-name"), [results.as_str(), "user-1"]);
+    }
+    for stream in ["$redactions".to_owned(), format!("$erasure-{}", report.id)] {
+        let read = ["stream", "read", &stream, "-o", "json"];
+        let records = cluster.nodes.run_as_admin(&read).exits(0).out;
+        assert!(records.contains("user-1"), "{records}");
+        assert!(
+            !records.contains(SECRET) && !records.contains(tag),
+            "{records}"
+        );
+    }
+
+    // A connector worker still learns the stream of the redacted result.
+    let connectors = cluster.admin.connectors();
+    let redactions = connectors.redactions_from(0).await.expect("a page");
+    let mut events = redactions.iter().flat_map(|redaction| &redaction.events);
+    assert!(events.any(|event| event.stream == results));
+    let intact = cluster.append("else", "x").await;
+    assert!(erasures.describe_redacted(&[intact]).await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -40,9 +99,11 @@ async fn a_rebuild_keeps_the_results_of_other_partitions_and_their_effects() {
     // The results stay while the states have the content, and the report says so.
     let report = cluster.redact(secret).await;
     let detail = manual(&report, RESULTS, "p");
+    assert!(!detail.contains("total-"), "{detail}");
+    let streams = kept_streams(&report);
     assert!(
-        detail.contains("total-1") && !detail.contains("total-2"),
-        "{detail}"
+        streams.contains(&"total-1") && !streams.contains(&"total-2"),
+        "{streams:?}"
     );
     assert!(cluster.log_has_secret());
 
@@ -66,7 +127,8 @@ async fn results_whose_partition_is_unknown_are_kept_and_reported() {
 
     let report = cluster.erase(Subject::positions([secret]), true).await;
     assert_state(&report, "p", State::Done);
-    assert!(manual(&report, RESULTS, "p").contains("mixed"));
+    assert!(manual(&report, RESULTS, "p").contains("unknown whether"));
+    assert!(kept_streams(&report).contains(&"mixed"));
     let before_rebuild = &cluster.data("mixed")[..2];
     assert!(before_rebuild.contains(&json!({ "seen": ["other"] })));
 }
@@ -211,6 +273,7 @@ async fn the_preview_lists_what_the_job_redacts_and_emitted_events_stay_unless_r
     let results = row(&report.copies, RESULTS, "").expect("a row");
     assert_eq!(results.detail, "2 events were redacted.");
     assert!(manual(&report, "emitted-events", "").contains(position));
+    assert!(kept_streams(&report).contains(&"ledger-1"));
     assert_eq!(cluster.data("ledger-1").len(), 4);
     assert_eq!(
         cluster.seen("ledger", "ledger-1").await,

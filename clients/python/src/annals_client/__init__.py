@@ -8,7 +8,7 @@ from .async_client import AsyncAnnals
 from .client import Annals
 from .codec import Codec, Upcast
 from .deciders import Decider, Done, Loaded, QueryDecider, Snapshots
-from .erasures import Erasure, ErasureCopy
+from .erasures import Erasure, ErasureCopy, ErasureKept
 from .errors import (
     AnnalsError,
     BusyError,
@@ -36,6 +36,7 @@ __all__ = [
     "Done",
     "Erasure",
     "ErasureCopy",
+    "ErasureKept",
     "History",
     "IncompleteHistoryError",
     "Loaded",

@@ -26,6 +26,16 @@ class ErasureCopy:
 
 
 @dataclass(frozen=True)
+class ErasureKept:
+    """The values that an erasure does not remove, and that may be personal data."""
+
+    entries: tuple[tuple[str, str], ...]
+    """Pairs of a kind, such as "stream-name", "tag" or "stream-metadata", and a value."""
+    truncated: bool
+    """True if further values may be kept, or if a value is shortened."""
+
+
+@dataclass(frozen=True)
 class Erasure:
     """An erasure. Its events are already gone from all reads, and a job removes their copies."""
 
@@ -36,6 +46,8 @@ class Erasure:
     """The copies inside the cluster, and backups. Only `annals erasure status` also reports on connectors."""
     job_finished: bool
     """False while the job may still redact further events."""
+    kept: ErasureKept | None
+    """None while the job runs."""
 
 
 def from_message(message: erasure_pb2.Erasure) -> Erasure:
@@ -43,4 +55,7 @@ def from_message(message: erasure_pb2.Erasure) -> Erasure:
     copies = [
         ErasureCopy(copy.kind, copy.name, _STATES.get(copy.state, "manual"), copy.detail) for copy in message.copies
     ]
-    return Erasure(UUID(message.id), message.position, tuple(copies), message.job_finished)
+    kept = None
+    if message.HasField("kept"):
+        kept = ErasureKept(tuple((entry.kind, entry.value) for entry in message.kept.entries), message.kept.truncated)
+    return Erasure(UUID(message.id), message.position, tuple(copies), message.job_finished, kept)

@@ -4,6 +4,7 @@
 //! A command that reports on an erasure exits with code 0 only if every copy is done. The codes for
 //! pending and manual copies differ from that of a rejection, after which nothing was erased.
 
+mod kept;
 pub(crate) mod report;
 pub(crate) mod start;
 

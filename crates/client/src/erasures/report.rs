@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use annals_proto::annals::v1;
 use uuid::Uuid;
 
+use super::Kept;
 use crate::Error;
 
 /// The [`CopyStatus::kind`] of a connector's target.
@@ -57,6 +58,8 @@ pub struct Report {
     pub positions: Vec<u64>,
     /// The streams that the request names.
     pub streams: Vec<String>,
+    /// What the erasure keeps. `None` while the job runs, and in a [`Page`].
+    pub kept: Option<Kept>,
     /// The rows of the node, followed by those of the connectors.
     pub copies: Vec<CopyStatus>,
     /// False while the job may still find further copies.
@@ -87,6 +90,8 @@ pub struct Preview {
     /// redacted or kept. The state is the one that the report would end with. A pending row means that the search
     /// was not completed.
     pub copies: Vec<CopyStatus>,
+    /// What it would keep.
+    pub kept: Kept,
     /// The position that the preview reflects.
     pub as_of: u64,
 }
@@ -142,6 +147,7 @@ impl Report {
             rebuild: erasure.rebuild,
             positions: erasure.positions,
             streams: erasure.streams,
+            kept: erasure.kept.map(Kept::new),
             emitted: erasure.emitted,
             copies: rows(erasure.copies, connectors),
             job_finished: erasure.job_finished,
@@ -198,6 +204,7 @@ impl Preview {
             event_count: preview.event_count,
             events: events.collect(),
             copies: rows(preview.copies, connectors),
+            kept: Kept::new(preview.kept.unwrap_or_default()),
             as_of: preview.as_of,
         }
     }

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::plan::{ActionForm, ActionPlan, Planned};
 use crate::api::erasures::parse_id;
 use crate::context::RequestContext;
-use crate::pages::erasures::{copies, scope};
+use crate::pages::erasures::{copies, kept, scope};
 use crate::parameters::Parameters;
 use crate::problem::HttpProblem;
 use crate::view::format::{NO_VALUE, clip, count, counted};
@@ -132,10 +132,10 @@ fn describe(request: &Request, preview: &Preview) -> Markup {
                 @else { "The stream is deleted, and its name can be reused." }
             }
         }
-        h3 { "What remains" }
-        p { "The stub of each event keeps these values, and its id, time, size and checksum." }
-        (table("What remains", &columns, &rows))
+        (table("Erased events", &columns, &rows))
         @if omitted > 0 { p.quiet { "And " (count(omitted)) " more." } }
+        h3 { "What remains" }
+        (kept(&preview.kept))
         h3 { "Affected copies" }
         @if preview.copies.is_empty() {
             p { "No copy was found in the log, a projection, a connector or a recorded backup." }

@@ -1,5 +1,7 @@
 //! `/api/erasures` and `/api/holds`.
 
+mod kept;
+
 use annals_client::erasures::{self, EventReference, Hold, Report, Request, Retry, Scope, Subject};
 use annals_client::{Client, Error, Kind, Place};
 use axum::body::Body;
@@ -10,6 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use self::kept::ApiKept;
 use super::{json, json_headers, respond};
 use crate::context::Console;
 use crate::parameters::Parameters;
@@ -92,6 +95,8 @@ pub(super) struct ApiErasure<'a> {
     positions: &'a [u64],
     /// The streams that the request names.
     streams: &'a [String],
+    /// What the erasure keeps. Null while the job runs, and in a list.
+    kept: Option<ApiKept<'a>>,
     copies: Vec<ApiCopy<'a>>,
     /// The log position that the report reflects.
     as_of: u64,
@@ -133,6 +138,8 @@ pub(super) struct ApiPreview<'a> {
     events: Vec<ApiErasedEvent<'a>>,
     /// The projections and connectors that may have read them, and the streams with derived events, with the state that each would end in. A pending row means that the search was not completed.
     copies: Vec<ApiCopy<'a>>,
+    /// What it would keep.
+    kept: ApiKept<'a>,
     /// The log position that the preview reflects.
     as_of: u64,
 }
@@ -242,6 +249,7 @@ impl<'a> ApiErasure<'a> {
             rebuild: report.rebuild,
             positions: &report.positions,
             streams: &report.streams,
+            kept: report.kept.as_ref().map(ApiKept::of),
             emitted: report.emitted,
             copies: report.copies.iter().map(ApiCopy::of).collect(),
             as_of: report.as_of,
@@ -274,6 +282,7 @@ impl<'a> ApiPreview<'a> {
             event_count: preview.event_count,
             events: events.collect(),
             copies: preview.copies.iter().map(ApiCopy::of).collect(),
+            kept: ApiKept::of(&preview.kept),
             as_of: preview.as_of,
         }
     }

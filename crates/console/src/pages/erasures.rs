@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use annals_client::erasures::{CopyStatus, Hold, Report, Scope, State};
+use annals_client::erasures::{CopyStatus, Hold, Kept, Report, Scope, State};
 use maud::{Markup, html};
 
 use crate::api::erasures::parse_id;
@@ -19,6 +19,9 @@ const ERASURES_PER_PAGE: u32 = 20;
 
 /// The number of copies that one table shows. Those that need attention come first.
 const COPIES_MAX: usize = 200;
+
+/// The number of kept values of each kind that a table shows.
+const KEPT_MAX: usize = 50;
 
 /// The number of holds that the page of a stream names.
 const NAMED_HOLDS_MAX: usize = 5;
@@ -85,6 +88,10 @@ pub(super) async fn page(context: &RequestContext, id: &str) -> Result<WebPage> 
             }
             h2 { "Copies" }
             (copies(&report.copies))
+            @if let Some(values) = &report.kept {
+                h2 { "What remains" }
+                (kept(values))
+            }
         }
         p.quiet { "Not tracked: exports, copies of backups, and what applications have read." }
     };
@@ -113,6 +120,30 @@ pub(crate) fn copies(copies: &[CopyStatus]) -> Markup {
             p.notice.warning {
                 "Only " (COPIES_MAX) " of " (copies.len()) " copies are shown. The command line shows all."
             }
+        }
+    }
+}
+
+/// Returns a table of the values that an erasure keeps.
+pub(crate) fn kept(kept: &Kept) -> Markup {
+    let rows = html! {
+        @for (kind, values) in kept.by_kind() {
+            tr {
+                td { (clip(kind, 40)) }
+                td.prose {
+                    @for value in values.iter().take(KEPT_MAX) { div { (clip(value, 600)) } }
+                    @if values.len() > KEPT_MAX {
+                        div.quiet { "And " (values.len() - KEPT_MAX) " more, which the command line shows." }
+                    }
+                }
+            }
+        }
+    };
+    html! {
+        p { "These values are kept permanently, with the id, time, size and checksum of each event." }
+        (table("What remains", &["Kind", "Values"], &rows))
+        @if kept.truncated {
+            p.notice.warning { "This list is truncated: further values may be kept." }
         }
     }
 }

@@ -15,6 +15,10 @@ pub struct Progress {
     pub emitted: bool,
     /// The copies that the job has examined so far.
     pub copies: Vec<CopyStatus>,
+    /// The positions of derived events that stay, from which a report takes their names: one event for each stream,
+    /// and each event that names a partition. Set when the job has finished.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub staying: Vec<u64>,
     /// The position of the request in `$scrubs` that covers everything the job has removed.
     pub scrub: Option<u64>,
     /// A backup that started at this position or later has none of the content. `None` before the job has
@@ -33,6 +37,9 @@ impl Progress {
     /// The type of the event.
     pub const TYPE: &str = "$erasureProgress";
 
+    /// The maximum length of [`Progress::staying`]. A list of this length may be incomplete.
+    pub const STAYING_MAX: usize = 1_000;
+
     /// Returns the data of the event.
     pub fn to_json(&self) -> Bytes {
         super::to_json(self)
@@ -49,7 +56,8 @@ pub struct CopyStatus {
     pub name: String,
     /// Whether the copy is gone.
     pub state: CopyState,
-    /// What was done, what is awaited, or what an operator has to do. It never quotes content.
+    /// What was done, what is awaited, or what an operator has to do. It never quotes content, and the job
+    /// records no name of a derived stream in it.
     pub detail: String,
 }
 

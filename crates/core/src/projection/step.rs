@@ -20,8 +20,8 @@ use crate::head::State;
 use crate::wire::{DecodeError, Input};
 use crate::{Append, Expected, Outcome, Position, Properties, Revision, Role, StreamName, Target};
 
-/// The type of the events that name new partitions.
-const PARTITION: &str = "$partition";
+/// The type of the events that name new partitions. Their data is the key.
+pub const NEW_PARTITION: &str = "$partition";
 
 /// The flags of an encoded step.
 const COMPLETES_RESULTS: u8 = 1;
@@ -595,7 +595,7 @@ fn place<H: Heads>(
         let event = match entry {
             PlannedEvent::Given(event) => event.clone(),
             PlannedEvent::Partition(partition, metadata) => {
-                own(PARTITION, partition.as_bytes().clone(), metadata)
+                own(NEW_PARTITION, partition.as_bytes().clone(), metadata)
             }
             PlannedEvent::Link(metadata) => {
                 let (revision, linked): &(Revision, &StreamName) =

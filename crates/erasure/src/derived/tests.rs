@@ -230,3 +230,20 @@ fn emitted_events_and_their_effects_are_redacted_only_on_request() {
         [result, emitted, result, emitted]
     );
 }
+
+#[test]
+fn a_partition_key_is_derived_if_an_erased_event_has_created_the_partition() {
+    let is_derived = |key, cause: u64| {
+        let announcement = Candidate {
+            event_type: projection::NEW_PARTITION,
+            metadata: format!(r#"{{"{COMMIT_POSITION}":{cause}}}"#),
+            data: key,
+            author: Author::Projection,
+            ..Candidate::in_stream("$projections-p-partitions")
+        };
+        causes().has_derived_key(&announcement.record())
+    };
+    assert!(is_derived("ada@example.com", 10));
+    assert!(!is_derived("bob@example.com", 11));
+    assert!(!is_derived("user-a-1", 10));
+}

@@ -108,7 +108,7 @@ impl Findings {
 
     pub(super) fn note_blocked(&mut self, kind: CopyKind, position: u64, rejection: &Rejection) {
         let blocked = self.blocked.entry(kind).or_insert_with(|| Blocked {
-            reason: rejection.to_string(),
+            reason: reason_of(rejection),
             positions: BTreeSet::new(),
         });
         if blocked.positions.len() < REMEMBERED_MAX {
@@ -242,6 +242,14 @@ impl Findings {
     }
 }
 
+/// Returns the sentence for a rejection. It names no stream, because a script may have computed that name.
+fn reason_of(rejection: &Rejection) -> String {
+    if let Rejection::Held { hold, .. } = rejection {
+        return format!("A stream is under the legal hold '{hold}'.");
+    }
+    rejection.to_string()
+}
+
 fn redacted(count: u64) -> String {
     match count {
         0 => "None found.".to_owned(),
@@ -317,6 +325,19 @@ mod tests {
         findings.note_requested(&event("b-1", 0, 3));
         findings.note_requested(&event("b-1", 1, 4));
         assert_eq!(findings.requested_row().detail, "5 events were redacted.");
+    }
+
+    #[test]
+    fn the_row_of_a_held_copy_names_the_hold_but_not_the_stream() {
+        let held = Rejection::Held {
+            hold: "case-17".to_owned(),
+            stream: "total-ada@example.com".to_owned(),
+        };
+        let mut findings = findings();
+        findings.note_blocked(CopyKind::ResultStreams, 17, &held);
+        let detail = findings.derived_row(CopyKind::ResultStreams).detail;
+        assert!(detail.contains("case-17"), "{detail}");
+        assert!(!detail.contains("ada@"), "{detail}");
     }
 
     #[test]

@@ -59,6 +59,10 @@ enum Stop {
 
 impl From<Failure> for Stop {
     fn from(failure: Failure) -> Stop {
+        // The reason is recorded permanently, and the stream may be named after the erased content.
+        if matches!(failure, Failure::AccessDenied { .. }) {
+            return Stop::Impossible("its owner lacks a permission on a stream".to_owned());
+        }
         match owner::fault_reason(&failure) {
             Some(reason) => Stop::Impossible(reason),
             None => Stop::Infrastructure(failure),

@@ -14,7 +14,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use annals_core::erasure::{CopyKind, CopyState, CopyStatus};
+use annals_core::erasure::{CopyKind, CopyState, CopyStatus, Progress};
 use annals_core::projection::{Partition, Projection, STREAMS, cause_of};
 use annals_core::system_streams::metadata_keys::COMMIT_POSITION;
 use annals_core::{Position, StreamName};
@@ -34,9 +34,6 @@ use crate::feed::NO_END;
 use crate::handle::Projections;
 use crate::results::result_of;
 use crate::step;
-
-/// The maximum number of streams that an entry of the report names.
-const NAMED_STREAMS_MAX: usize = 10;
 
 /// Returns the outputs to redact, and an entry for the results that may have the content and remain.
 ///
@@ -93,9 +90,8 @@ struct Summary {
     count: u64,
     /// The first and the last position.
     range: Option<(Position, Position)>,
-    /// The first few streams.
-    streams: BTreeSet<String>,
-    has_more_streams: bool,
+    /// One result for each stream, for up to [`Progress::STAYING_MAX`] streams.
+    streams: BTreeMap<String, Position>,
 }
 
 impl Summary {
@@ -104,26 +100,18 @@ impl Summary {
         let (first, last) = self.range.unwrap_or((position, position));
         self.range = Some((first.min(position), last.max(position)));
         self.count += 1;
-        if self.streams.len() < NAMED_STREAMS_MAX {
-            self.streams.insert(result.stream().to_owned());
-        } else if !self.streams.contains(result.stream()) {
-            self.has_more_streams = true;
+        if self.streams.len() < Progress::STAYING_MAX {
+            self.streams.insert(result.stream().to_owned(), position);
         }
     }
 
-    /// Returns where the results are, or `None` if there are none.
+    /// Returns where the results are, or `None` if there are none. The string is recorded permanently, so it names
+    /// no stream.
     fn describe(&self) -> Option<String> {
         let (first, last) = self.range?;
-        let names: Vec<&str> = self.streams.iter().map(String::as_str).collect();
-        let more = if self.has_more_streams {
-            " and other streams"
-        } else {
-            ""
-        };
         Some(format!(
-            "{} at the positions {first} to {last}, in {}{more}",
-            self.count,
-            names.join(", ")
+            "{} at the positions {first} to {last}, in streams that the report lists as kept",
+            self.count
         ))
     }
 }
@@ -193,9 +181,12 @@ impl StaleSearch {
                 detail,
             ));
         }
+        let postponed = self.postponed.streams.into_values();
+        let uncertain = self.uncertain.streams.into_values();
         Erased {
             copies,
             redact: self.found,
+            staying: postponed.chain(uncertain).collect(),
         }
     }
 

@@ -12,7 +12,7 @@ use annals_core::erasure::{
     self, Answer, Change, CopyState, CopyStatus, EVENTS_MAX, Hold, Rejection, Scope, Subject,
 };
 use annals_core::{Outcome, Position, Revision, StreamName, UnexpectedOutcome};
-use annals_erasure::{Preview, Report};
+use annals_erasure::{Kept, Preview, Report};
 use annals_log::{Author, Caller, Component, Failure, blocking};
 use annals_proto::annals::v1;
 use annals_proto::annals::v1::erasures_server::{Erasures, ErasuresServer};
@@ -119,10 +119,12 @@ impl Service {
 
     async fn report(&self, id: Uuid) -> Result<v1::Erasure, Failure> {
         let as_of = self.context.log.store().tail();
-        Ok(report_to_proto(
-            self.context.erasures.report(id).await?,
-            as_of,
-        ))
+        let report = self.context.erasures.report(id).await?;
+        let kept = self.context.erasures.kept(&report).await?;
+        Ok(v1::Erasure {
+            kept: kept.map(kept_to_proto),
+            ..report_to_proto(report, as_of)
+        })
     }
 
     /// Converts the result of a handler into its response.
@@ -342,6 +344,7 @@ fn report_to_proto(report: Report, as_of: Position) -> v1::Erasure {
             .map(|stream| stream.name)
             .collect(),
         emitted: report.emitted,
+        kept: None,
         copies: report.copies.into_iter().map(copy_to_proto).collect(),
         redactions_from: request.first_redaction,
         redactions_until: report.redactions_until,
@@ -365,8 +368,23 @@ fn preview_to_proto(preview: Preview, as_of: Position) -> v1::ErasurePreview {
     v1::ErasurePreview {
         event_count: preview.event_count,
         events,
+        kept: Some(kept_to_proto(preview.kept)),
         copies: preview.copies.into_iter().map(copy_to_proto).collect(),
         as_of: as_of.get(),
+    }
+}
+
+fn kept_to_proto(kept: Kept) -> v1::ErasureKept {
+    let mut entries = Vec::with_capacity(kept.entries.len());
+    for entry in kept.entries {
+        entries.push(v1::erasure_kept::Entry {
+            kind: entry.kind.as_str().to_owned(),
+            value: entry.value,
+        });
+    }
+    v1::ErasureKept {
+        entries,
+        truncated: kept.is_truncated,
     }
 }
 

@@ -67,6 +67,7 @@ mod tests {
             rebuild: false,
             positions: vec![1],
             streams: Vec::new(),
+            kept: None,
             emitted: false,
             copies: Vec::new(),
             job_finished,

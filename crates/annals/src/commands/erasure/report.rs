@@ -6,6 +6,7 @@ use annals_client::erasures::{CopyStatus, Preview, Report, Request, State};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::kept::{self, ErasureKept};
 use crate::colour;
 use crate::output::{self, Format, Time};
 
@@ -34,6 +35,8 @@ pub(crate) struct ErasureReport {
     positions: Vec<u64>,
     /// Streams that the request names.
     streams: Vec<String>,
+    /// What the erasure keeps; null while the job runs, and in a list.
+    kept: Option<ErasureKept>,
     /// Copies in the cluster, in backups and in the targets of connectors.
     copies: Vec<ErasureCopy>,
     /// Position that the report reflects.
@@ -67,6 +70,8 @@ pub(crate) struct ErasurePreview {
     /// Projections and connectors that may have read them, and streams with derived events, with the state
     /// that each would end in. A pending row means that the search was not completed.
     copies: Vec<ErasureCopy>,
+    /// What it would keep.
+    kept: ErasureKept,
     /// Position that the preview reflects.
     as_of: u64,
 }
@@ -101,6 +106,7 @@ impl ErasureReport {
             rebuild: report.rebuild,
             positions: report.positions.clone(),
             streams: report.streams.clone(),
+            kept: report.kept.as_ref().map(ErasureKept::of),
             emitted: report.emitted,
             copies: report.copies.iter().map(ErasureCopy::of).collect(),
             as_of: report.as_of,
@@ -133,6 +139,7 @@ impl ErasurePreview {
             event_count: preview.event_count,
             events: events.collect(),
             copies: preview.copies.iter().map(ErasureCopy::of).collect(),
+            kept: ErasureKept::of(&preview.kept),
             as_of: preview.as_of,
         }
     }
@@ -166,6 +173,9 @@ pub(super) fn print(report: &Report, format: Format) -> io::Result<()> {
     });
     output::table(&["STATE", "COPY", "DETAIL"], rows.collect())?;
     output::line("")?;
+    for line in report.kept.iter().flat_map(kept::describe) {
+        output::line(&line)?;
+    }
     output::line("Not tracked: exports, copies of backups, and what applications have read.")
 }
 
@@ -183,7 +193,6 @@ pub(super) fn describe_preview(request: &Request, preview: &Preview) -> Vec<Stri
     }
     lines.push(format!("Erases the data, metadata and author of {count}:"));
 
-    // Show the values that remain, so that the operator can notice personal data in them.
     for event in &preview.events {
         let mut line = format!(
             "  position {}: {}@{}, type {}, id {}",
@@ -198,10 +207,7 @@ pub(super) fn describe_preview(request: &Request, preview: &Preview) -> Vec<Stri
     if preview.event_count > shown {
         lines.push(format!("  and {} more", preview.event_count - shown));
     }
-    lines.push(
-        "These values remain in the stubs, with the time, size and checksum of each event."
-            .to_owned(),
-    );
+    lines.extend(kept::describe(&preview.kept));
 
     if preview.copies.is_empty() {
         lines.push(
