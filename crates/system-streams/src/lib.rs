@@ -21,6 +21,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod connectors;
 pub mod conventions;
 pub mod group_streams;
 pub mod metadata_keys;

@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::SystemTime;
 
-use serde::{Deserialize, Serialize};
+use annals_system_streams::connectors::ParkedRecordMetadata;
+use serde::Deserialize;
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::{ConnectorEntry, Connectors, ignoring, invalid, parked};
+use super::{ConnectorEntry, Connectors, ParkedEvents, SingleReplay, ignoring, invalid, parked};
 use crate::scan::{Field, ScanQuery};
 use crate::{Direction, Error, Expected, Item, Kind, Place, Query, Recorded};
 
@@ -19,17 +20,6 @@ use crate::{Direction, Error, Expected, Item, Kind, Place, Query, Recorded};
 const SINGLE_REPLAYS_MAX: usize = 100;
 const SKIPPED_MAX: usize = 100;
 const REMOVED_MAX: usize = 10_000;
-
-/// The records that are in a connector's stream of parked events.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ParkedEvents {
-    /// The revisions from the oldest record to the latest.
-    pub revisions: Range<u64>,
-    /// The revisions in that range whose events were skipped or replayed individually.
-    pub removed: BTreeSet<u64>,
-    /// The other revisions in that range that have no record, because it was redacted.
-    pub redacted: BTreeSet<u64>,
-}
 
 /// The record of a parked event.
 #[derive(Clone, Debug)]
@@ -50,17 +40,7 @@ pub struct ParkedRecord {
 
 impl From<&Recorded> for ParkedRecord {
     fn from(record: &Recorded) -> Self {
-        /// An append to several streams stores numbers as doubles. Positions and versions are below 2^53.
-        #[derive(Default, Deserialize)]
-        #[serde(default)]
-        struct RecordMetadata {
-            origin: String,
-            reason: String,
-            position: Option<f64>,
-            generation: f64,
-        }
-
-        let metadata: RecordMetadata =
+        let metadata: ParkedRecordMetadata =
             annals_json::from_slice(&record.metadata).unwrap_or_default();
         ParkedRecord {
             revision: record.revision,
@@ -73,62 +53,10 @@ impl From<&Recorded> for ParkedRecord {
     }
 }
 
-/// The request to send one parked event again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SingleReplay {
-    /// The version of the connector with which it was requested.
-    pub version: u64,
-    /// The revision of the event's record.
-    pub revision: u64,
-}
-
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct ParkedMetadata {
     removed: BTreeSet<u64>,
-}
-
-impl ParkedEvents {
-    /// Returns the number of parked events.
-    pub fn count(&self) -> u64 {
-        self.count_before(u64::MAX)
-    }
-
-    /// Returns the number of parked events whose records are before a revision.
-    pub fn count_before(&self, revision: u64) -> u64 {
-        let records = revision
-            .min(self.revisions.end)
-            .saturating_sub(self.revisions.start);
-        let gaps = self.removed.range(..revision).count() + self.redacted.range(..revision).count();
-        records.saturating_sub(gaps as u64)
-    }
-
-    /// True if no event is parked.
-    pub fn is_empty(&self) -> bool {
-        self.count() == 0
-    }
-
-    /// True if the event of this record is still parked.
-    pub fn contains(&self, revision: u64) -> bool {
-        self.revisions.contains(&revision)
-            && !self.removed.contains(&revision)
-            && !self.redacted.contains(&revision)
-    }
-
-    /// Returns what is left without the records before a revision, and without a single one.
-    fn without(&self, before: u64, single: Option<u64>) -> Self {
-        let mut start = before.clamp(self.revisions.start, self.revisions.end);
-        let mut removed = self.removed.clone();
-        removed.extend(single.filter(|revision| self.contains(*revision)));
-        while removed.contains(&start) || self.redacted.contains(&start) {
-            start += 1;
-        }
-        ParkedEvents {
-            revisions: start..self.revisions.end,
-            removed: removed.split_off(&start),
-            redacted: self.redacted.range(start..).copied().collect(),
-        }
-    }
 }
 
 impl Connectors {
@@ -430,50 +358,6 @@ fn add_skipped(skipped: &mut BTreeSet<u64>, position: u64, done: u64) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn records_can_be_removed_in_any_order() {
-        let all = ParkedEvents {
-            revisions: 3..7,
-            ..ParkedEvents::default()
-        };
-        let holes = all
-            .without(0, Some(4))
-            .without(0, Some(6))
-            .without(0, Some(99));
-        assert_eq!((holes.count(), holes.count_before(5)), (2, 1));
-        assert!(holes.contains(5) && !holes.contains(4));
-        assert_eq!(
-            holes.without(0, Some(3)),
-            ParkedEvents {
-                revisions: 5..7,
-                removed: [6].into(),
-                redacted: BTreeSet::new()
-            }
-        );
-        assert_eq!(
-            holes.without(6, None),
-            ParkedEvents {
-                revisions: 7..7,
-                ..ParkedEvents::default()
-            }
-        );
-    }
-
-    #[test]
-    fn a_redacted_record_is_not_parked() {
-        let parked = ParkedEvents {
-            revisions: 3..7,
-            removed: [5].into(),
-            redacted: [4].into(),
-        };
-        assert_eq!(parked.count(), 2);
-        assert!(!parked.contains(4));
-
-        let left = parked.without(0, Some(3));
-        assert_eq!(left.revisions, 6..7);
-        assert_eq!(left.count(), 1);
-    }
 
     #[test]
     fn a_skipped_event_is_forgotten_only_after_the_connector_has_passed_it() {

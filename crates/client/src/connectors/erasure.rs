@@ -341,8 +341,30 @@ fn delay(report: &ConnectorReport) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::history::tests::{event, target};
+    use annals_system_streams::connectors::EventSelection;
+
     use super::*;
+
+    /// Returns a target of all streams that is first used after position 10 and two redactions.
+    fn target(name: &str, removal: Removal) -> ExternalSystem {
+        ExternalSystem {
+            name: name.to_owned(),
+            removal,
+            selections: vec![EventSelection::default()],
+            after: 10,
+            until: None,
+            first_redaction: 2,
+            erased_before: 2,
+        }
+    }
+
+    fn event(stream: &str, position: u64) -> RedactedEvent {
+        RedactedEvent {
+            stream: stream.to_owned(),
+            position,
+            ..RedactedEvent::default()
+        }
+    }
 
     /// Returns the trace of a sink with these targets, after redaction 5 has removed an event of `order-1`.
     fn traced(targets: &[ExternalSystem]) -> Trace {

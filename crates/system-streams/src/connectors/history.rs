@@ -8,11 +8,10 @@
 //! - The history may include events that a system never received. It never omits one.
 //! - Its size is bounded. Entries that do not fit are merged into broader ones.
 
-use annals_system_streams::{StreamKind, kind_of};
 use serde::{Deserialize, Serialize};
-use uuid::Version;
+use uuid::{Uuid, Version};
 
-use super::RedactedEvent;
+use crate::{StreamKind, kind_of};
 
 /// Every report repeats the history, so it is kept short.
 const SYSTEMS_MAX: usize = 8;
@@ -78,6 +77,19 @@ pub struct EventSelection {
     pub types: Vec<String>,
 }
 
+/// The parts of an event's stub that show whether a connector may have handled it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct EventStub<'a> {
+    /// The name of its stream.
+    pub stream: &'a str,
+    /// Its position in the log.
+    pub position: u64,
+    /// Its original id.
+    pub id: Uuid,
+    /// Its original type.
+    pub event_type: &'a str,
+}
+
 impl EventSelection {
     /// Returns a selection that includes every other one.
     fn everything() -> Self {
@@ -116,7 +128,7 @@ impl EventSelection {
 
 impl ExternalSystem {
     /// Returns a system that may have any event.
-    pub(super) fn unknown(name: &str, removal: Removal) -> Self {
+    pub fn unknown(name: &str, removal: Removal) -> Self {
         ExternalSystem {
             name: name.to_owned(),
             removal,
@@ -129,7 +141,8 @@ impl ExternalSystem {
     }
 
     /// True unless the system certainly never had an event. `redaction` is the revision of `$redactions` that lists it.
-    pub fn may_have(&self, event: &RedactedEvent, redaction: u64) -> bool {
+    pub fn may_have<'a>(&self, event: impl Into<EventStub<'a>>, redaction: u64) -> bool {
+        let event: EventStub<'a> = event.into();
         let is_in_range = event.position > self.after
             && self.until.is_none_or(|until| event.position <= until)
             && redaction >= self.first_redaction;
@@ -144,14 +157,14 @@ impl ExternalSystem {
             }
             // The record of a parked message is in a stream that no sink can select, so it is compared separately.
             let is_named =
-                |selection: &EventSelection| selection.stream.as_ref() == Some(&event.stream);
+                |selection: &EventSelection| selection.stream.as_deref() == Some(event.stream);
             if self.selections.iter().any(is_named) {
                 return true;
             }
         }
         self.selections
             .iter()
-            .any(|selection| selection.selects(&event.stream, &event.event_type))
+            .any(|selection| selection.selects(event.stream, event.event_type))
     }
 
     /// True if this entry is current, and needs no change to cover `other`.
@@ -224,13 +237,11 @@ impl ConnectorHistory {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
-    use uuid::Uuid;
-
+mod tests {
     use super::*;
 
     /// Returns a target of the category `order` that is first used after position 10 and two redactions.
-    pub(crate) fn target(name: &str, removal: Removal) -> ExternalSystem {
+    fn target(name: &str, removal: Removal) -> ExternalSystem {
         ExternalSystem {
             name: name.to_owned(),
             removal,
@@ -242,11 +253,11 @@ pub(super) mod tests {
         }
     }
 
-    pub(crate) fn event(stream: &str, position: u64) -> RedactedEvent {
-        RedactedEvent {
-            stream: stream.to_owned(),
+    fn event(stream: &str, position: u64) -> EventStub<'_> {
+        EventStub {
+            stream,
             position,
-            ..RedactedEvent::default()
+            ..EventStub::default()
         }
     }
 
@@ -264,12 +275,12 @@ pub(super) mod tests {
         history.record(target("b", Removal::OnErase), 20);
 
         let former = &history.systems[0];
-        assert!(former.may_have(&event("order-1", 11), 2));
-        assert!(former.may_have(&event("order-1", 20), 2));
-        assert!(!former.may_have(&event("order-1", 10), 2));
-        assert!(!former.may_have(&event("order-1", 21), 2));
-        assert!(!former.may_have(&event("order-1", 11), 1));
-        assert!(!former.may_have(&event("cart-1", 11), 2));
+        assert!(former.may_have(event("order-1", 11), 2));
+        assert!(former.may_have(event("order-1", 20), 2));
+        assert!(!former.may_have(event("order-1", 10), 2));
+        assert!(!former.may_have(event("order-1", 21), 2));
+        assert!(!former.may_have(event("order-1", 11), 1));
+        assert!(!former.may_have(event("cart-1", 11), 2));
     }
 
     #[test]
@@ -291,8 +302,8 @@ pub(super) mod tests {
         let current = history.current().expect("a system was recorded");
         assert_eq!(current.removal, Removal::OnErase);
         assert_eq!(current.erased_before, 2);
-        assert!(current.may_have(&event("order-1", 11), 2));
-        assert!(current.may_have(&event("cart-1", 99), 2));
+        assert!(current.may_have(event("order-1", 11), 2));
+        assert!(current.may_have(event("cart-1", 99), 2));
     }
 
     #[test]
@@ -308,10 +319,11 @@ pub(super) mod tests {
         }
         assert_eq!(history.systems.len(), SYSTEMS_MAX);
         for number in 0..20 {
-            let last_sent = event(&format!("n{number}-1"), 101 + number);
+            let stream = format!("n{number}-1");
+            let last_sent = event(&stream, 101 + number);
             let mut systems = history.systems.iter();
             assert!(
-                systems.any(|system| system.may_have(&last_sent, 2)),
+                systems.any(|system| system.may_have(last_sent, 2)),
                 "{number}"
             );
         }
@@ -320,11 +332,11 @@ pub(super) mod tests {
     #[test]
     fn a_source_has_written_only_events_with_derived_ids() {
         let source = target("a", Removal::AtSource);
-        let with_id = |id| RedactedEvent {
+        let with_id = |id| EventStub {
             id,
             ..event("order-1", 11)
         };
-        assert!(source.may_have(&with_id(Uuid::new_v5(&Uuid::NAMESPACE_URL, b"a")), 2));
-        assert!(!source.may_have(&with_id(Uuid::new_v4()), 2));
+        assert!(source.may_have(with_id(Uuid::new_v5(&Uuid::NAMESPACE_URL, b"a")), 2));
+        assert!(!source.may_have(with_id(Uuid::new_v4()), 2));
     }
 }
