@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import threading
 import time
@@ -31,20 +32,42 @@ def report(erasure):
     return json.loads(subprocess.run(command, capture_output=True, text=True).stdout)
 
 
-def row(erasure, connector):
-    rows = [copy for copy in report(erasure)["copies"] if copy["kind"] == "connector"]
-    return next((copy for copy in rows if copy["name"] == connector.name), None)
+def rows(document, connector):
+    """Returns the rows of a report or a preview about the systems of a connector, the latest system last."""
+    copies = [copy for copy in document["copies"] if copy["kind"] == "connector"]
+    return [copy for copy in copies if copy["name"].split("/")[0] == connector.name]
 
 
 def wait_for_row(erasure, connector, state, detail=""):
     def look():
-        found = row(erasure, connector)
-        return found["state"] == state and detail in found["detail"] and found or time.sleep(0.3)
+        found = rows(report(erasure), connector)
+        return any(row["state"] == state and detail in row["detail"] for row in found) or time.sleep(0.3)
 
     try:
-        return until(f"the connector is {state}: {detail}", look)
+        until(f"the connector is {state}: {detail}", look)
     finally:
-        print(row(erasure, connector))
+        print(rows(report(erasure), connector))
+
+
+def final_rows(erasure, connector):
+    """Returns the rows of a connector once the job has finished, which ends the row about parked events."""
+
+    def look():
+        found = report(erasure)
+        states = [copy["state"] for copy in found["copies"] if copy["kind"] == "parked-events"]
+        return "pending" not in states and found or time.sleep(0.3)
+
+    return rows(until("the job has finished", look), connector)
+
+
+def raw_report(erasure):
+    """Returns the encoded reply of `Erasures/Get`, as a client in any language receives it."""
+    credentials, host = re.search(r"//([^@]*)@([^,/?]*)", os.environ["ANNALS_URL"]).groups()
+    message = b"\x0a\x24" + erasure.encode()
+    command = ["curl", "-sSk", "--http2", "--noproxy", "*", "--user", credentials, "--data-binary", "@-"]
+    command += ["-H", "content-type: application/grpc", f"https://{host}/annals.v1.Erasures/Get"]
+    frame = len(message).to_bytes(5, "big") + message
+    return subprocess.run(command, input=frame, capture_output=True, check=True).stdout
 
 
 def copier(table=None, erases=True, connector=None):
@@ -87,7 +110,7 @@ def test_a_stream_is_erased_in_several_redactions_and_nothing_is_delivered_twice
     sink.verify()
 
 
-def test_the_report_is_pending_while_the_worker_is_down_paused_or_failing():
+def test_the_report_is_pending_without_a_worker_and_manual_while_the_connector_is_paused_or_misconfigured():
     sink, worker = copier(), Worker()
     position = append(sink, 0)
     assert numbers(sink) == [0]
@@ -96,12 +119,12 @@ def test_the_report_is_pending_while_the_worker_is_down_paused_or_failing():
     wait_for_row(erasure, sink, "pending", "no worker")
     sink("pause")
     worker.start()
-    wait_for_row(erasure, sink, "pending", "paused")
+    wait_for_row(erasure, sink, "manual", "paused")
     sql(f"alter table {sink.name} add unique (position)")
     sql(f"create table {sink.name}_uses as select position from {sink.name}")
     sql(f"alter table {sink.name}_uses add foreign key (position) references {sink.name} (position)")
     sink("resume")
-    wait_for_row(erasure, sink, "pending", "on_erase: SQLSTATE 23503")
+    wait_for_row(erasure, sink, "manual", "on_erase: SQLSTATE 23503")
     assert sql(f"select count(*) from {sink.name}") == ["1"]
     sql(f"drop table {sink.name}_uses")
     wait_for_row(erasure, sink, "done")
@@ -136,26 +159,30 @@ def test_a_former_target_and_a_deleted_connector_stay_manual():
         wait_for_row(redact(positions[1]), sink, "manual", "was deleted")
         # It cannot have sent an event that was appended long enough after its deletion.
         time.sleep(6)
-        assert row(redact(append(sink, 3)), sink) is None
+        assert final_rows(redact(append(sink, 3)), sink) == []
     finally:
         copier(connector=sink)
 
 
-def test_a_connector_that_never_had_the_event_is_done_and_files_are_manual():
+def test_a_connector_that_never_had_the_event_has_no_row_and_files_are_manual():
     lake = Sink("ndjson")
     other, _ = Sink("http"), Worker()
     position = append(lake, 0)
     assert len(lake.found()) == 1
     [preview] = annals("event", "redact", position, "--reason", "test", "--dry-run")
-    assert [copy["state"] for copy in preview["copies"] if copy["name"] in (lake.name, other.name)] == ["manual"]
+    assert [row["state"] for row in rows(preview, lake) + rows(preview, other)] == ["manual"]
     erasure = redact(position)
     wait_for_row(erasure, lake, "manual", f"{lake.system.directory}/{lake.name}")
-    wait_for_row(erasure, other, "done", "has not handled")
+    assert final_rows(erasure, other) == []
+
+    # The node supplies the row: its kind, its name, and the state MANUAL.
+    name = final_rows(erasure, lake)[0]["name"].encode()
+    assert b"\x0a\x09connector\x12" + bytes([len(name)]) + name + b"\x18\x03" in raw_report(erasure)
 
     # A new connector for the same streams cannot get the event any more.
     later = Connector().apply(f"categories = ['{lake.name}']\nfrom = 'start'", system("http").target("later"))
     later.wait(state="running")
-    wait_for_row(erasure, later, "done", "has not handled")
+    assert final_rows(erasure, later) == []
 
 
 @pytest.mark.parametrize("kind", ["parquet", "ndjson"])
@@ -176,7 +203,7 @@ def test_files_are_rewritten_although_the_worker_is_killed(kind):
     content = first.read_bytes()
     first.write_bytes(content[:-1])
     [*_, erasure] = annals("stream", "erase", f"{lake.name}-ada", "--reason", "test", "--yes")
-    wait_for_row(erasure["id"], lake, "pending", "is damaged")
+    wait_for_row(erasure["id"], lake, "manual", "is damaged")
     worker.kill()
     first.write_bytes(content)
     first.with_name(f"{first.name}#1").write_bytes(content)
@@ -222,7 +249,8 @@ def test_on_erase_waits_for_a_request_in_flight():
     assert arrived.wait(PATIENCE)
     erasure = redact(position)
     time.sleep(2)
-    assert sink.system.read(sink.name) == [] and row(erasure, sink)["state"] == "pending"
+    assert sink.system.read(sink.name) == []
+    assert [row["state"] for row in rows(report(erasure), sink)] == ["pending"]
     release.set()
     wait_for_row(erasure, sink, "done")
     event, message = sink.system.read(sink.name)
@@ -287,7 +315,7 @@ def test_an_event_from_a_webhook_is_manual():
     _, answer = post(worker, source.name, body, signed("github", "1", body, int(time.time())))
     source.wait(state="running")
     wait_for_row(redact(answer["position"]), source, "manual", "the sender")
-    wait_for_row(redact(append(source, 2)), source, "done")
+    assert final_rows(redact(append(source, 2)), source) == []
 
 
 def test_a_statement_is_checked_and_shown_before_it_is_stored():

@@ -207,4 +207,14 @@ async fn a_connector_that_is_deleted_during_an_import_may_have_sent_the_next_eve
         erased.out.contains("the CRM may have the events"),
         "{erased:?}"
     );
+
+    // A worker can write anything. That must neither fail the report nor close it.
+    let garbage = NewEvent::new(REPORT, true, "7");
+    let reported = client.append(&stream, Expected::Any, vec![garbage]).await;
+    reported.expect("the report is appended");
+    let erased = run(&node, "event redact customer-7@0 --reason r --yes --wait").exits(6);
+    assert!(
+        erased.out.contains("$connector-crm cannot be read"),
+        "{erased:?}"
+    );
 }

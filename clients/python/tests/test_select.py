@@ -95,7 +95,7 @@ def test_states_that_lack_events_are_read_only_on_request(annals: Annals, name: 
     erasure_id = uuid4()
     erasure = annals.erase(f"{name}-bob", reason="test", erasure_id=erasure_id)
     assert annals.erase(f"{name}-bob", reason="test", erasure_id=erasure_id).position == erasure.position
-    assert "events" in [copy.kind for copy in annals.erasure(erasure_id).cluster_copies]
+    assert "events" in [copy.kind for copy in annals.erasure(erasure_id).copies]
 
     annals.official.create_projection(name=name, query=SCRIPT % name)
     with pytest.raises(IncompleteHistoryError):

@@ -22,7 +22,7 @@ export interface EraseOptions {
   positions?: readonly bigint[] | undefined;
 }
 
-/** The report of an erasure. It does not cover connectors, which `annals erasure status` adds. */
+/** The report of an erasure. */
 export interface Erasure {
   /** A UUID, for {@link Annals.erasure} and `annals erasure status`. */
   id: string;

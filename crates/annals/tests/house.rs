@@ -97,9 +97,14 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             ]),
         ),
         (
+            "annals-connectors",
+            BTreeSet::from(["annals-core", "annals-log", "annals-raft", "annals-store"]),
+        ),
+        (
             "annals-erasure",
             BTreeSet::from([
                 "annals-background",
+                "annals-connectors",
                 "annals-core",
                 "annals-log",
                 "annals-projections",
@@ -113,6 +118,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             BTreeSet::from([
                 "annals-access",
                 "annals-background",
+                "annals-connectors",
                 "annals-core",
                 "annals-erasure",
                 "annals-groups",
@@ -536,7 +542,7 @@ fn the_log_and_its_topics_know_no_protocol() {
     const EXCEPTION: &str = "use annals_proto::ErrorCode;";
 
     let mut found = Vec::new();
-    for name in ["log", "access", "groups", "projections"] {
+    for name in ["log", "access", "connectors", "groups", "projections"] {
         let mut files = Vec::new();
         sources(&root().join("crates").join(name).join("src"), &mut files);
         assert!(!files.is_empty(), "the sources of {name} were found");
@@ -563,8 +569,9 @@ fn has_part(file: &Path, name: &str) -> bool {
 /// present from `Store::now`, and an age from `Store::age`.
 #[test]
 fn only_the_store_knows_the_present() {
-    const CRATES: [&str; 9] = [
+    const CRATES: [&str; 10] = [
         "access",
+        "connectors",
         "erasure",
         "groups",
         "log",

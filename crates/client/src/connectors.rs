@@ -1,7 +1,6 @@
 //! Operations on connectors. [`annals_system_streams::connectors`] describes their streams.
 
 mod dead_letters;
-pub mod erasure;
 mod redactions;
 
 use std::collections::BTreeMap;

@@ -19,9 +19,7 @@
 //! ```
 //!
 //! # Invariants
-//! - Connectors are clients of the cluster, so this module adds their rows to the node's report. If it
-//!   cannot read their state, a row says so.
-//! - Only a copy that the server or a connector reports as done is [`State::Done`].
+//! - Only a copy that the server reports as done is [`State::Done`].
 
 mod holds;
 mod kept;
@@ -33,23 +31,19 @@ use std::time::{Duration, Instant};
 
 use annals_proto::annals::v1;
 use annals_proto::annals::v1::erasures_client::ErasuresClient;
-use futures::{StreamExt as _, TryStreamExt as _};
 use tonic::transport::Channel;
 use uuid::Uuid;
 
 pub use self::holds::{Hold, Holds, Scope};
 pub use self::kept::{Kept, KeptEntry};
-pub use self::report::{CONNECTOR_KIND, CopyStatus, ErasedEvent, Page, Preview, Report, State};
+pub use self::report::{CopyStatus, ErasedEvent, Page, Preview, Report, State};
 pub use self::request::{EventReference, InvalidEventReference, Request, Retry, Subject};
 use crate::client::Deadline;
-use crate::{Client, Error, Halt, connectors};
+use crate::{Client, Error, Halt};
 
 /// The first and the longest interval between two requests of [`Erasures::wait`].
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
-
-/// The number of erasures of a list for which the connectors are read concurrently.
-const CONCURRENT_REPORTS_MAX: usize = 4;
 
 /// Operations on erasures. Any node serves them, and the reads are linearizable.
 #[derive(Clone)]
@@ -79,15 +73,7 @@ impl Erasures {
             .client
             .call(|channel| async move { service(channel).preview(request()).await })
             .await?;
-
-        // A preview lists only the first events of a long stream.
-        let mut unlisted: &[String] = &[];
-        if preview.event_count > preview.events.len() as u64 {
-            unlisted = &message.streams;
-        }
-        let connectors =
-            connectors::erasure::preview(&self.client, &preview.events, unlisted).await;
-        Ok(Preview::new(preview, connectors))
+        Ok(Preview::new(preview))
     }
 
     /// Removes the events from their streams, and starts the job that removes their copies.
@@ -104,7 +90,7 @@ impl Erasures {
             .client
             .call(|channel| async move { service(channel).start(request()).await })
             .await?;
-        self.report(erasure).await
+        Report::new(erasure)
     }
 
     /// Returns the current report of an erasure.
@@ -118,7 +104,7 @@ impl Erasures {
             .client
             .call(|channel| async move { service(channel).get(request()).await })
             .await?;
-        self.report(erasure).await
+        Report::new(erasure)
     }
 
     /// Returns up to `limit` erasures, the latest first. The server returns at most 100, and 20 if
@@ -134,13 +120,9 @@ impl Erasures {
             .call(|channel| async move { service(channel).list(request()).await })
             .await?;
 
-        let erasures = futures::stream::iter(reply.erasures)
-            .map(|erasure| self.report(erasure))
-            .buffered(CONCURRENT_REPORTS_MAX)
-            .try_collect()
-            .await?;
+        let reports = reply.erasures.into_iter().map(Report::new);
         Ok(Page {
-            erasures,
+            erasures: reports.collect::<Result<_, _>>()?,
             next: reply.next,
             as_of: reply.as_of,
         })
@@ -161,7 +143,7 @@ impl Erasures {
             .client
             .call(|channel| async move { service(channel).retry(request()).await })
             .await?;
-        self.report(erasure).await
+        Report::new(erasure)
     }
 
     /// Returns the reason why the job of an erasure does not run. Returns `None` also if that is unknown.
@@ -208,12 +190,6 @@ impl Erasures {
             tokio::time::sleep(interval.min(remaining)).await;
             interval = (interval * 2).min(POLL_INTERVAL_MAX);
         }
-    }
-
-    /// Completes a node's report with the rows of the connectors.
-    async fn report(&self, erasure: v1::Erasure) -> Result<Report, Error> {
-        let connectors = connectors::erasure::copies(&self.client, &erasure).await;
-        Report::new(erasure, connectors)
     }
 }
 

@@ -8,7 +8,7 @@
 //! | `search`, `derived` | the leader; for a preview, any node | finds the events that were derived from erased ones |
 //! | `scrub` | every node | removes the replaced bytes from the node's files, and reports that |
 //! | `resent` | every node | requests another scrub when a client sends erased content again |
-//! | `report`, `kept`, `former_nodes`, `preview` | any node | answers what is left, and what an erasure would do |
+//! | `report`, `kept`, `former_nodes`, `connectors`, `preview` | any node | answers what is left, and what an erasure would do |
 //!
 //! # Invariants
 //! - All progress is in the log (`journal`). A job can start again at any point, on any node.
@@ -18,6 +18,7 @@
 //!   which a script may have computed from that content.
 #![forbid(unsafe_code)]
 
+mod connectors;
 mod derived;
 mod former_nodes;
 mod job;

@@ -20,7 +20,7 @@ use crate::former_nodes::Departures;
 use crate::job::listed;
 use crate::kept::{Kept, Staying};
 use crate::search::{Purpose, Search, describe_at};
-use crate::{Erasures, derived, report};
+use crate::{Erasures, connectors, derived, report};
 
 /// The number of the events of streams whose copies a preview seeks.
 const EXAMINED_MAX: u64 = 10_000;
@@ -42,9 +42,10 @@ pub struct Preview {
     /// The first [`EVENTS_MAX`] of them, each with the correlation id that its stub would keep. The single events
     /// come first, so all of those are included.
     pub events: Vec<(RedactedEvent, Option<String>)>,
-    /// The projections that may have read the events, the streams with derived events, and the former nodes and
-    /// backups that may contain them, with the state in which the report would end. A pending row means that the
-    /// search was not completed. A stream that is redacted only in part has a row about its placeholders.
+    /// The projections that may have read the events, the streams with derived events, and the former nodes,
+    /// backups and external systems that may contain them, with the state in which the report would end. A pending
+    /// row means that the search was not completed. A stream that is redacted only in part has a row about its
+    /// placeholders.
     pub copies: Vec<CopyStatus>,
     /// What the erasure would keep.
     pub kept: Kept,
@@ -70,8 +71,8 @@ struct Forecast {
     projections: BTreeMap<(CopyKind, String), CopyStatus>,
     /// The events that would be redacted, and whose own copies were not sought yet.
     queue: Vec<RedactedEvent>,
-    /// The positions of all events that would be redacted, starting with those that the request names.
-    redacted: Vec<u64>,
+    /// All events that would be redacted, starting with those that the request names.
+    redacted: Vec<RedactedEvent>,
     staying: Staying,
 }
 
@@ -89,15 +90,26 @@ impl Erasures {
         let has_all_events = examined.len() as u64 == preview.event_count;
         let mut forecast = Forecast {
             seen: examined.iter().map(|event| event.position).collect(),
-            redacted: examined.iter().map(|event| event.position).collect(),
+            redacted: examined.clone(),
             queue: examined,
             ..Forecast::default()
         };
         let has_ended = self.follow(&request, &mut forecast).await?;
 
         let redacted = std::mem::take(&mut forecast.redacted);
+        let positions = redacted.iter().map(|event| event.position).collect();
         let staying = forecast.staying.positions();
-        preview.kept = self.expected_kept(redacted, staying).await?;
+        preview.kept = self.expected_kept(positions, staying).await?;
+
+        // Connectors may have sent the derived events too.
+        let mut unexamined: Vec<StreamName> = Vec::new();
+        if !has_all_events {
+            unexamined.clone_from(&request.subject.streams);
+        }
+        let store = self.log.store().clone();
+        let systems =
+            blocking(move || connectors::preview_rows(&store, &redacted, &unexamined)).await?;
+        preview.copies.extend(systems);
 
         let mut copies = forecast.into_rows();
         preview.kept.is_truncated |= copies.iter().any(|row| row.state == CopyState::Pending);
@@ -208,7 +220,7 @@ impl Forecast {
             return false;
         }
         match fate {
-            Fate::Redacted => self.redacted.push(event.position),
+            Fate::Redacted => self.redacted.push(event.clone()),
             Fate::Kept | Fate::Blocked => self.staying.add_stream_of(event),
         }
         let mut key = (kind, fate, event.stream.clone());

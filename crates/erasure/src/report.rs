@@ -1,7 +1,7 @@
 //! The report of an erasure, and the request to run its job again.
 //!
-//! The job records the rows about the log and the projections. The rows about nodes and backups are
-//! computed for each report, because both can change after the job has finished.
+//! The job records the rows about the log and the projections. The rows about nodes, backups and connectors
+//! are computed for each report, because they can change after the job has finished.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -21,6 +21,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::Erasures;
+use crate::connectors;
 use crate::former_nodes::Departures;
 use crate::journal::{self, Recorded};
 use crate::leader::work_of;
@@ -44,12 +45,12 @@ pub struct Report {
     pub rebuild: bool,
     /// True if the request or a retry allows redacting emitted events.
     pub emitted: bool,
-    /// The state of each copy, except for the targets of connectors.
+    /// The state of each copy.
     pub copies: Vec<CopyStatus>,
     /// False while the job may still redact further events.
     pub is_job_finished: bool,
     /// The revision of `$redactions` before which all redactions of this erasure are, so far.
-    pub redactions_until: u64,
+    pub(crate) redactions_until: u64,
 }
 
 /// A page of reports, the latest request first.
@@ -74,7 +75,9 @@ impl Erasures {
         blocking(move || {
             let recorded = existing(&store, id)?;
             let departures = Departures::read(&store, &status)?;
-            report_of(&store, recorded, &halts, &scrubs, &status, &departures)
+            let mut report = report_of(&store, recorded, &halts, &scrubs, &status, &departures)?;
+            connectors::add_rows(&store, std::slice::from_mut(&mut report))?;
+            Ok(report)
         })
         .await
     }
@@ -115,6 +118,7 @@ impl Erasures {
                     )?);
                 }
             }
+            connectors::add_rows(&store, &mut reports)?;
             let next = (revision > 0).then_some(revision);
             Ok(ReportPage { reports, next })
         })

@@ -17,7 +17,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::history::{ConnectorHistory, EventSelection, EventStub, ExternalSystem, Removal};
+pub use self::history::{
+    ConnectorHistory, EventSelection, EventStub, ExternalSystem, Removal, SYSTEMS_MAX,
+};
 pub use self::parked_events::{ParkedEvents, ParkedRecordMetadata, SingleReplay};
 use crate::names;
 
@@ -184,6 +186,11 @@ impl ConnectorState {
     pub fn name(self) -> String {
         format!("{self:?}").to_lowercase()
     }
+}
+
+/// True if the stream of reports for this name would be another connector's stream of parked events or offsets.
+pub fn has_reserved_suffix(name: &str) -> bool {
+    name.ends_with("-parked") || name.ends_with("-offsets")
 }
 
 /// Returns the stream with a connector's reports.

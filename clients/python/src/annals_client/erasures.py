@@ -42,8 +42,8 @@ class Erasure:
     id: UUID
     position: int
     """The position of the request in the log."""
-    cluster_copies: tuple[ErasureCopy, ...]
-    """The copies inside the cluster, and backups. Only `annals erasure status` also reports on connectors."""
+    copies: tuple[ErasureCopy, ...]
+    """The copies inside the cluster, in backups and in the external systems of connectors."""
     job_finished: bool
     """False while the job may still redact further events."""
     kept: ErasureKept | None

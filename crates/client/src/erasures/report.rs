@@ -9,9 +9,6 @@ use uuid::Uuid;
 use super::Kept;
 use crate::Error;
 
-/// The [`CopyStatus::kind`] of a connector's target.
-pub const CONNECTOR_KIND: &str = "connector";
-
 /// Whether a copy of the erased content is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
@@ -26,7 +23,7 @@ pub enum State {
 /// One row of a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyStatus {
-    /// The kind of copy, such as `snapshots`, `node-files` or [`CONNECTOR_KIND`]. Later releases may add
+    /// The kind of copy, such as `snapshots`, `node-files` or `connector`. Later releases may add
     /// kinds.
     pub kind: String,
     /// The projection, node, connector or backup, or in a preview a stream. Empty if the row covers all copies of its kind.
@@ -60,7 +57,7 @@ pub struct Report {
     pub streams: Vec<String>,
     /// What the erasure keeps. `None` while the job runs, and in a [`Page`].
     pub kept: Option<Kept>,
-    /// The rows of the node, followed by those of the connectors.
+    /// The state of each copy.
     pub copies: Vec<CopyStatus>,
     /// False while the job may still find further copies.
     pub job_finished: bool,
@@ -113,9 +110,6 @@ pub struct ErasedEvent {
     pub correlation_id: Option<String>,
 }
 
-/// The rows of the connectors, or the reason why they could not be read.
-type ConnectorCopies = Result<Vec<v1::ErasureCopy>, Error>;
-
 impl State {
     /// Returns `done`, `pending` or `manual`.
     pub fn as_str(self) -> &'static str {
@@ -134,7 +128,7 @@ impl fmt::Display for State {
 }
 
 impl Report {
-    pub(super) fn new(erasure: v1::Erasure, connectors: ConnectorCopies) -> Result<Report, Error> {
+    pub(super) fn new(erasure: v1::Erasure) -> Result<Report, Error> {
         let Ok(id) = erasure.id.parse() else {
             return Err(Error::Protocol("the id of an erasure is not a UUID"));
         };
@@ -149,7 +143,7 @@ impl Report {
             streams: erasure.streams,
             kept: erasure.kept.map(Kept::new),
             emitted: erasure.emitted,
-            copies: rows(erasure.copies, connectors),
+            copies: erasure.copies.into_iter().map(row).collect(),
             job_finished: erasure.job_finished,
             as_of: erasure.as_of,
         })
@@ -191,7 +185,7 @@ impl Report {
 }
 
 impl Preview {
-    pub(super) fn new(preview: v1::ErasurePreview, connectors: ConnectorCopies) -> Preview {
+    pub(super) fn new(preview: v1::ErasurePreview) -> Preview {
         let events = preview.events.into_iter().map(|event| ErasedEvent {
             position: event.position,
             stream: event.stream,
@@ -203,20 +197,11 @@ impl Preview {
         Preview {
             event_count: preview.event_count,
             events: events.collect(),
-            copies: rows(preview.copies, connectors),
+            copies: preview.copies.into_iter().map(row).collect(),
             kept: Kept::new(preview.kept.unwrap_or_default()),
             as_of: preview.as_of,
         }
     }
-}
-
-fn rows(node: Vec<v1::ErasureCopy>, connectors: ConnectorCopies) -> Vec<CopyStatus> {
-    let mut rows: Vec<CopyStatus> = node.into_iter().map(row).collect();
-    match connectors {
-        Ok(copies) => rows.extend(copies.into_iter().map(row)),
-        Err(error) => rows.push(unreadable_connectors(&error)),
-    }
-    rows
 }
 
 fn row(copy: v1::ErasureCopy) -> CopyStatus {
@@ -243,20 +228,6 @@ fn row(copy: v1::ErasureCopy) -> CopyStatus {
     }
 }
 
-fn unreadable_connectors(error: &Error) -> CopyStatus {
-    let state = if error.is_retryable() {
-        State::Pending
-    } else {
-        State::Manual
-    };
-    CopyStatus {
-        kind: CONNECTOR_KIND.to_owned(),
-        name: String::new(),
-        state,
-        detail: format!("the state of the connectors cannot be read: {error}"),
-    }
-}
-
 fn non_empty(text: String) -> Option<String> {
     if text.is_empty() { None } else { Some(text) }
 }
@@ -277,28 +248,27 @@ mod tests {
         states.iter().map(copy).collect()
     }
 
-    fn report(states: &[i32], connectors: ConnectorCopies) -> Report {
+    fn report(states: &[i32]) -> Report {
         let erasure = v1::Erasure {
             id: Uuid::new_v4().to_string(),
             copies: copies(states),
             job_finished: true,
             ..v1::Erasure::default()
         };
-        Report::new(erasure, connectors).expect("the id is a UUID")
+        Report::new(erasure).expect("the id is a UUID")
     }
 
     #[test]
     fn pending_outranks_manual_and_manual_outranks_done() {
-        let state = |node: &[i32], sinks: &[i32]| report(node, Ok(copies(sinks))).state();
-        assert_eq!(state(&[DONE, DONE], &[DONE]), State::Done);
-        assert_eq!(state(&[DONE, MANUAL], &[]), State::Manual);
-        assert_eq!(state(&[DONE], &[MANUAL]), State::Manual);
-        assert_eq!(state(&[MANUAL], &[PENDING]), State::Pending);
+        let state = |states: &[i32]| report(states).state();
+        assert_eq!(state(&[DONE, DONE]), State::Done);
+        assert_eq!(state(&[DONE, MANUAL]), State::Manual);
+        assert_eq!(state(&[MANUAL, PENDING]), State::Pending);
     }
 
     #[test]
     fn an_erasure_is_pending_until_its_job_has_finished() {
-        let mut report = report(&[DONE], Ok(Vec::new()));
+        let mut report = report(&[DONE]);
         report.job_finished = false;
         assert_eq!(report.state(), State::Pending);
     }
@@ -306,17 +276,7 @@ mod tests {
     #[test]
     fn an_unknown_state_is_not_done() {
         for unknown in [0, 4] {
-            assert_eq!(report(&[unknown], Ok(Vec::new())).state(), State::Manual);
+            assert_eq!(report(&[unknown]).state(), State::Manual);
         }
-    }
-
-    #[test]
-    fn connectors_that_cannot_be_read_get_a_row() {
-        let unavailable = report(&[DONE], Err(Error::NoNode("down".to_owned())));
-        assert_eq!(unavailable.copies[1].kind, CONNECTOR_KIND);
-        assert_eq!(unavailable.state(), State::Pending);
-
-        let undecodable = report(&[DONE], Err(Error::Protocol("not JSON")));
-        assert_eq!(undecodable.state(), State::Manual);
     }
 }

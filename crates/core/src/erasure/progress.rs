@@ -98,6 +98,8 @@ pub enum CopyKind {
     NodeFiles,
     /// A backup.
     Backup,
+    /// An external system that a connector has written to, or read from.
+    Connector,
 }
 
 impl CopyKind {
@@ -112,6 +114,7 @@ impl CopyKind {
             CopyKind::ParkedEvents => "parked-events",
             CopyKind::NodeFiles => "node-files",
             CopyKind::Backup => "backup",
+            CopyKind::Connector => "connector",
         }
     }
 }

@@ -346,8 +346,6 @@ fn report_to_proto(report: Report, as_of: Position) -> v1::Erasure {
         emitted: report.emitted,
         kept: None,
         copies: report.copies.into_iter().map(copy_to_proto).collect(),
-        redactions_from: request.first_redaction,
-        redactions_until: report.redactions_until,
         job_finished: report.is_job_finished,
         as_of: as_of.get(),
     }

@@ -13,8 +13,8 @@ use uuid::{Uuid, Version};
 
 use crate::{StreamKind, kind_of};
 
-/// Every report repeats the history, so it is kept short.
-const SYSTEMS_MAX: usize = 8;
+/// The maximum number of systems in a history. Every report repeats the history, so it is kept short.
+pub const SYSTEMS_MAX: usize = 8;
 const SELECTIONS_MAX: usize = 4;
 
 /// The history of one connector name.
