@@ -287,6 +287,7 @@ OPERATOR_RPCS = """
     Backup/Import Backup/Records Backup/Report
     Cluster/AddNode Cluster/Hash Cluster/Promote Cluster/RaiseClusterVersion Cluster/Remove Cluster/StartScavenge
     Cluster/StopScavenge Cluster/TransferLeader
+    Connectors/Change Connectors/DropParked Connectors/GetParked Connectors/List
     Erasures/Get Erasures/LiftHold Erasures/List Erasures/ListHolds Erasures/PlaceHold Erasures/Preview Erasures/Retry
     Erasures/DescribeRedacted Erasures/Start
     Identities/ApplyProvider Identities/ChangeIdentity Identities/DeleteProvider Identities/ListProviders

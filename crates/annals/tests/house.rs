@@ -98,7 +98,13 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
         ),
         (
             "annals-connectors",
-            BTreeSet::from(["annals-core", "annals-log", "annals-raft", "annals-store"]),
+            BTreeSet::from([
+                "annals-core",
+                "annals-log",
+                "annals-raft",
+                "annals-reading",
+                "annals-store",
+            ]),
         ),
         (
             "annals-erasure",

@@ -24,7 +24,6 @@ use crate::secret::{PublicUrl, ReceiverUrl, SecretPlace, SecretPlaces, secret_in
 use crate::signature::SignatureScheme;
 
 const DEFINITION_BYTES_MAX: usize = 32 * 1024;
-const NAME_BYTES_MAX: usize = 64;
 
 /// The validated definition of a connector. Parse it from TOML with [`str::parse`].
 pub struct ConnectorDefinition {
@@ -655,16 +654,8 @@ fn syntax_error(text: &str, error: &toml::de::Error) -> InvalidConnector {
 }
 
 fn check_name(name: &str) -> Result<(), InvalidConnector> {
-    let has_valid_length = (1..=NAME_BYTES_MAX).contains(&name.len());
-    let has_valid_characters = name
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    // With such a suffix, the stream of reports would have the name of another connector's stream.
-    let has_reserved_suffix = name.ends_with("-parked") || name.ends_with("-offsets");
-    require(
-        has_valid_length && has_valid_characters && !has_reserved_suffix,
-        "a name must have 1 to 64 letters, digits, - and _, and must not end in -parked or -offsets",
-    )
+    annals_client::system_streams::connectors::check_name(name)
+        .map_err(|rule| InvalidConnector(rule.to_owned()))
 }
 
 fn is_identifier(name: &str) -> bool {

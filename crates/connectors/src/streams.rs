@@ -17,7 +17,7 @@ const ONE_RECORD: PageLimit = PageLimit {
 };
 
 /// All connectors by name.
-pub(crate) type Entries = std::collections::BTreeMap<String, ConnectorEntry>;
+pub type Entries = std::collections::BTreeMap<String, ConnectorEntry>;
 
 /// Returns the stream with the definitions.
 pub(crate) fn definitions() -> StreamName {
@@ -27,6 +27,11 @@ pub(crate) fn definitions() -> StreamName {
 /// Converts milliseconds since 1970.
 pub(crate) fn timestamp_of(millis: u64) -> Timestamp {
     Timestamp::from_ticks(millis.saturating_mul(TICKS_PER_MILLISECOND))
+}
+
+/// Returns the real time in milliseconds since 1970, which is the unit of versions and reports.
+pub(crate) fn now_millis(store: &Store) -> u64 {
+    store.wall_time().ticks() / TICKS_PER_MILLISECOND
 }
 
 /// Passes the visible events of a stream to `visit`, and returns the value with which that stops.
@@ -73,9 +78,8 @@ pub(crate) fn parse<T: DeserializeOwned + Default>(latest: Option<&Record>) -> R
     };
     annals_json::from_slice(record.data_slice()).map_err(|error| {
         let stream = record.stream();
-        Failure::invalid(
-            "name",
-            format!("the last event of {stream} cannot be read: {error}"),
-        )
+        crate::invalid(format!(
+            "the last event of {stream} cannot be read: {error}"
+        ))
     })
 }

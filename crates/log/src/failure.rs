@@ -193,6 +193,8 @@ pub enum Failure {
     MaximumSubscribers(GroupName),
     /// A consumer is disconnected because its group was changed or deleted.
     GroupDropped(GroupName),
+    /// The connector does not exist.
+    ConnectorNotFound(String),
     /// The projection does not exist.
     ProjectionNotFound(String),
     /// The projection already exists.
@@ -346,6 +348,7 @@ impl Failure {
             | Failure::GroupExists(_)
             | Failure::MaximumSubscribers(_)
             | Failure::GroupDropped(_)
+            | Failure::ConnectorNotFound(_)
             | Failure::ProjectionNotFound(_)
             | Failure::ProjectionExists(_)
             | Failure::ProjectionRejected(_)
@@ -405,6 +408,7 @@ impl Failure {
             | Failure::ScavengeNotFound(_)
             | Failure::ErasureNotFound(_)
             | Failure::GroupNotFound(_)
+            | Failure::ConnectorNotFound(_)
             | Failure::ProjectionNotFound(_)
             | Failure::ProviderNotFound(_)
             | Failure::UserNotFound(_) => "not_found",
@@ -571,6 +575,7 @@ impl Failure {
                     name.group, name.source
                 )
             }
+            Failure::ConnectorNotFound(name) => format!("connector {name} not found"),
             Failure::ProjectionNotFound(name) => format!("Projection '{name}' not found"),
             Failure::ProjectionExists(name) => format!("Projection '{name}' already exists"),
             Failure::ProjectionRejected(why) | Failure::QuotaExceeded(why) => why.clone(),

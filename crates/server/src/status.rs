@@ -134,6 +134,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         | Failure::ScavengeNotFound(_)
         | Failure::ErasureNotFound(_)
         | Failure::GroupNotFound(_)
+        | Failure::ConnectorNotFound(_)
         | Failure::ProjectionNotFound(_) => ErrorCode::NotFound,
         // These have no error page. Their status code is enough for a program.
         Failure::Received { .. }

@@ -29,6 +29,7 @@ pub const DEFINITIONS: &str = names::CONNECTOR_DEFINITIONS;
 pub const PARKED_EVENT: &str = "ParkedEvent";
 /// The type of a report.
 pub const REPORT: &str = "$ConnectorReported";
+const NAME_BYTES_MAX: usize = 64;
 
 /// The desired state of a connector.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -185,6 +186,24 @@ impl ConnectorState {
     /// Returns the name in lower case, as in reports and metrics.
     pub fn name(self) -> String {
         format!("{self:?}").to_lowercase()
+    }
+}
+
+/// Checks the name of a connector.
+///
+/// # Errors
+/// The rule for names, as a message.
+pub fn check_name(name: &str) -> Result<(), &'static str> {
+    let has_valid_length = (1..=NAME_BYTES_MAX).contains(&name.len());
+    let has_valid_characters = name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    if has_valid_length && has_valid_characters && !has_reserved_suffix(name) {
+        Ok(())
+    } else {
+        Err(
+            "a name must have 1 to 64 letters, digits, - and _, and must not end in -parked or -offsets",
+        )
     }
 }
 

@@ -37,7 +37,7 @@ pub(crate) const SHAPES: &[Shape] = &[
 const UNAUTHENTICATED: &str = "16";
 
 /// Methods that only an operator may call.
-const OPERATORS: [&str; 48] = [
+const OPERATORS: [&str; 52] = [
     "annals.v1.Cluster/AddNode",
     "annals.v1.Cluster/Promote",
     "annals.v1.Cluster/Remove",
@@ -56,6 +56,10 @@ const OPERATORS: [&str; 48] = [
     "annals.v1.Backup/Records",
     "annals.v1.Backup/Report",
     "annals.v1.Backup/Import",
+    "annals.v1.Connectors/List",
+    "annals.v1.Connectors/Change",
+    "annals.v1.Connectors/GetParked",
+    "annals.v1.Connectors/DropParked",
     "annals.v1.Erasures/Preview",
     "annals.v1.Erasures/Start",
     "annals.v1.Erasures/Get",
@@ -508,11 +512,13 @@ fn operators_services_do_nothing_for_who_does_not_say_who_it_is() {
     // An unknown field of 3 MiB: the message can be decoded.
     let mut large = vec![0x7a, 0x80, 0x80, 0xc0, 0x01];
     large.resize(large.len() + (3 << 20), 0);
-    // The same with 48 KiB, for the service that accepts no larger messages.
+    // The same with 48 KiB, for the services that accept no larger messages.
     let mut medium = vec![0x7a, 0x80, 0x80, 0x03];
     medium.resize(medium.len() + (48 << 10), 0);
     for method in OPERATORS {
-        let padded = if method.starts_with("annals.v1.Erasures/") {
+        let padded = if method.starts_with("annals.v1.Erasures/")
+            || method.starts_with("annals.v1.Connectors/")
+        {
             &medium
         } else {
             &large

@@ -296,7 +296,7 @@ async fn connector_actions(store: &Store, append: &Append, index: u32) -> Vec<Ac
     blocking(compare).await.unwrap_or_default()
 }
 
-/// Compares two documents of `annals_client::connectors`. None if one of them cannot be parsed.
+/// Compares two documents with the definitions of connectors. None if one of them cannot be parsed.
 fn connector_changes(before: &[u8], after: &[u8]) -> Option<Vec<Action>> {
     let before = annals_json::object(before).ok()?;
     let after = annals_json::object(after).ok()?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod cluster;
+pub(crate) mod connectors;
 pub(crate) mod erasures;
 pub(crate) mod events;
 #[cfg(feature = "fuzzing")]

@@ -6,9 +6,9 @@ use axum::Router;
 use tonic::service::{Routes, RoutesBuilder};
 
 use super::{
-    backup, cluster, erasures, events, gossip, identities, keys, logs, maintenance, monitoring,
-    operations, permissions, persistent_subscriptions, projections, server_features, streams,
-    streams_v2, users,
+    backup, cluster, connectors, erasures, events, gossip, identities, keys, logs, maintenance,
+    monitoring, operations, permissions, persistent_subscriptions, projections, server_features,
+    streams, streams_v2, users,
 };
 use crate::context::Context;
 use crate::tls;
@@ -34,6 +34,7 @@ pub(crate) fn all(context: &Arc<Context>, streams: streams::Server) -> Router {
         .add_service(cluster::service(context.clone()))
         .add_service(events::service(context.clone(), appends))
         .add_service(permissions::service(context.clone()))
+        .add_service(connectors::service(context.clone()))
         .add_service(erasures::service(context.clone()))
         .add_service(logs::service(context.clone()))
         .add_service(backup::service(context.clone()))

@@ -115,6 +115,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         | Failure::GroupExists(_)
         | Failure::MaximumSubscribers(_)
         | Failure::GroupDropped(_)
+        | Failure::ConnectorNotFound(_)
         | Failure::ProjectionNotFound(_)
         | Failure::ProjectionExists(_)
         | Failure::ProjectionRejected(_)

@@ -770,6 +770,7 @@ fn every_kind() -> Vec<Failure> {
         Failure::GroupExists(group()),
         Failure::MaximumSubscribers(group()),
         Failure::GroupDropped(group()),
+        Failure::ConnectorNotFound(text()),
         Failure::ProjectionNotFound(text()),
         Failure::ProjectionExists(text()),
         Failure::ProjectionRejected(text()),

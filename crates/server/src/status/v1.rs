@@ -149,7 +149,9 @@ pub(super) fn status(failure: &Failure) -> Status {
             Code::Cancelled
         }
         // Clients identify these by their status code alone.
-        Failure::ProjectionNotFound(_) | Failure::ErasureNotFound(_) => Code::NotFound,
+        Failure::ConnectorNotFound(_)
+        | Failure::ProjectionNotFound(_)
+        | Failure::ErasureNotFound(_) => Code::NotFound,
         Failure::ProjectionExists(_) => Code::AlreadyExists,
         Failure::ProjectionRejected(_) | Failure::OrderNeedsIndex => Code::FailedPrecondition,
         Failure::QuotaExceeded(_) => Code::ResourceExhausted,

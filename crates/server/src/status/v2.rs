@@ -274,6 +274,7 @@ pub(super) fn status(failure: &Failure, recipient: Recipient) -> Status {
         | Failure::MaximumSubscribers(_)
         | Failure::GroupDropped(_)
         | Failure::ScanScavenged
+        | Failure::ConnectorNotFound(_)
         | Failure::ProjectionNotFound(_)
         | Failure::ProjectionExists(_)
         | Failure::ProjectionRejected(_)
