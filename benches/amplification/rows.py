@@ -289,7 +289,7 @@ OPERATOR_RPCS = """
     Cluster/StopScavenge Cluster/TransferLeader
     Connectors/Change Connectors/DropParked Connectors/GetParked Connectors/List
     Erasures/Get Erasures/LiftHold Erasures/List Erasures/ListHolds Erasures/PlaceHold Erasures/Preview Erasures/Retry
-    Erasures/DescribeRedacted Erasures/Start
+    Erasures/Confirm Erasures/DescribeRedacted Erasures/Start
     Identities/ApplyProvider Identities/ChangeIdentity Identities/DeleteProvider Identities/ListProviders
     Keys/CreateKey Keys/CreateServiceAccount Keys/RevokeKey Keys/SetDelegates
     Logs/Level Logs/Lines
@@ -356,6 +356,7 @@ DENIED = Scene(
         forbidden(Http("POST /api/erasures", padded({"reason": "r", "streams": ["started-1"]}))),
         forbidden(Http(f"GET /api/erasures/{{id={ABSENT_ID}}}")),
         forbidden(Http(f"POST /api/erasures/{{id={ABSENT_ID}}}/retry", padded({}))),
+        forbidden(Http(f"POST /api/erasures/{{id={ABSENT_ID}}}/confirm", padded({"rows": ["backup"], "reason": "r"}))),
         forbidden(Http("GET /api/holds")),
         forbidden(Http("GET /api/holds/{name=hold}")),
         forbidden(Http("PUT /api/holds/{name=hold}", padded({"reason": "r", "prefix": "s"}))),

@@ -288,6 +288,9 @@ module.exports = (shop) => {
         415,
       ],
       [`/api/erasures/${randomUUID()}`, {}, 404],
+      [`${path}/confirm`, { json: { rows: ["unknown"], reason: "r" } }, 404],
+      [`${path}/confirm`, { json: { rows: [], reason: "r" } }, 400],
+      [`${path}/confirm`, { json: { rows: ["events"], reason: "r" } }, 200],
       [`${path}/retry`, { json: {} }, 202],
     ])
       assert.equal((await call(target, options)).status, status, `${target} ${JSON.stringify(options)}`);

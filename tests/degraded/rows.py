@@ -86,6 +86,7 @@ CONCURRENT = [
         Row("stream erase {s}-erased --reason test --yes"),
         Row("erasure status {erasure}", codes=(0, 5)),  # 5: it is pending.
         Row("erasure ls"),
+        Row("erasure confirm {erasure} backup --reason test --yes"),
         Row("erasure retry {erasure} --yes", tuple(STATES)),  # The erasure may still run.
     ],
     [
@@ -175,7 +176,6 @@ CONCURRENT = [
         Row("scavenge status"),
         Row("scavenge stop", codes=NOT_FOUND),
         Row("backup create --to {dir}/backups --rate 0"),
-        Row("backup forget 00000000-0000-0000-0000-000000000001 --yes", codes=NOT_FOUND),
     ],
     [
         Row("cluster status", codes=UNHEALTHY),
@@ -196,7 +196,6 @@ LAST = [
     Row("cluster promote {spare}", (OVERLOAD, DOWN)),
     Row("cluster replace {spare} --with 127.0.0.1:1 --timeout 1s --yes", tuple(STATES)),  # No node is there.
     Row("cluster remove {spare} --yes"),
-    Row("cluster forget --all --yes"),
     Row("node drain --timeout 5s", (OVERLOAD, DOWN)),
     Row("node resume"),
     Row("cluster transfer-leader"),

@@ -27,8 +27,17 @@ const DESTROY: &[(&str, &[&str], &str)] = &[
         &["0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10", "--rebuild"],
         "--yes",
     ),
+    (
+        "erasure confirm",
+        &[
+            "0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10",
+            "backup",
+            "--reason",
+            "r",
+        ],
+        "--yes",
+    ),
     ("hold lift", &["case-17"], "--yes"),
-    ("backup forget", &["20260101T030000Z-full-a1b2c3"], "--yes"),
     ("psub delete", &["order-1", "mailer"], "--yes"),
     ("psub drop-parked", &["order-1", "mailer"], "--yes"),
     ("projection skip", &["totals"], "--yes"),
@@ -47,7 +56,6 @@ const DESTROY: &[(&str, &[&str], &str)] = &[
     ("policy clear", &[], "--yes"),
     ("cluster remove", &["2"], "--yes"),
     ("cluster replace", &["2", "--with", "127.0.0.1:1"], "--yes"),
-    ("cluster forget", &["2"], "--yes"),
     ("cluster scale", &["1"], "--yes"),
     // Needs a stopped node: tested separately below.
     ("node recover", &[], "--yes-lose-data"),

@@ -410,6 +410,11 @@ fn erasures(commands: &mut Commands, server: &str) {
         let id = report["id"].as_str().expect("an id");
         commands.at(server, "erasure status", &[id, "--wait"]);
         commands.at(server, "erasure retry", &[id, "--wait"]);
+        commands.at(
+            server,
+            "erasure confirm",
+            &[id, "backup", "--reason", "r", "--yes"],
+        );
     }
     commands.at(server, "erasure ls", &[]);
 }
@@ -630,9 +635,6 @@ fn moved(commands: &mut Commands, server: &str, directory: &Path) {
         "{listed:#?}"
     );
     commands.run("backup verify", &["--from", text(&place)]);
-    let complete = listed.iter().find(|line| line["state"] == "complete");
-    let id = complete.and_then(|line| line["backup"].as_str());
-    commands.at(server, "backup forget", &[id.expect("an id"), "--yes"]);
     let data = directory.join("restored");
     commands.run(
         "backup restore",
@@ -690,7 +692,6 @@ fn of_members(commands: &mut Commands, directory: &Path) {
             .map(|_| ())
     });
     commands.at(&server, "cluster remove", &["learner", "--yes"]);
-    commands.at(&server, "cluster forget", &["--all", "--yes"]);
     let mut lost = Node::serve(directory, "lost", &[]);
     commands.at(&server, "cluster add", &[&lost.address()]);
     lost.running.child.kill().expect("our child");

@@ -101,21 +101,32 @@ fn an_erasure_that_aborts_every_leader_is_suspended_and_can_be_retried() {
     let metrics = cluster.http(leader, "/metrics").expect("a response").body;
     assert!(metrics.contains("annals_work_suspended{kind=\"erasure\"} 1"));
 
-    // Neither a suspended nor a cancelled erasure is done.
+    // A suspended or cancelled erasure is manual, once the nodes have scrubbed their files.
     let status = format!("erasure status {ERASURE} -o json");
-    assert!(run_at(&admin, &status).exits(5).out.contains("suspended"));
+    let waited = run_at(&admin, &format!("{status} --wait")).exits(6);
+    assert!(waited.out.contains("suspended"), "{waited:?}");
+    assert!(waited.out.contains("annals work retry"), "{waited:?}");
     run_at(&admin, &format!("work cancel erasure {ERASURE}")).exits(0);
-    assert!(run_at(&admin, &status).exits(5).out.contains("cancelled"));
-    let waited = run_at(&admin, &format!("{status} --wait")).exits(5);
-    assert!(waited.err.contains("annals work retry"), "{waited:?}");
+    assert!(run_at(&admin, &status).exits(6).out.contains("cancelled"));
+    let rows = "events snapshots projection-states result-streams emitted-events parked-events";
+    run_at(
+        &admin,
+        &format!("erasure confirm {ERASURE} {rows} --reason r --yes"),
+    )
+    .exits(0);
+    run_at(&admin, &status).exits(0);
 
     fs::remove_file(&crashing).expect("removed");
     run_at(&operator, &format!("work retry erasure {ERASURE}")).exits(0);
     run_at(&admin, &format!("{status} --wait")).exits(0);
     assert!(run_at(&operator, "work ls -o json").exits(0).out.is_empty());
-    eventually("both actions are audited", || {
+    eventually("all actions are audited", || {
         let audit = run_at(&admin, "stream read $audit -o json").exits(0).out;
-        (audit.contains("work:cancel") && audit.contains("work:retry")).then_some(())
+        let actions = ["work:cancel", "erasures:confirm", "work:retry"];
+        actions
+            .iter()
+            .all(|action| audit.contains(*action))
+            .then_some(())
     });
     assert!(cluster.respawn_exited().is_empty());
 }

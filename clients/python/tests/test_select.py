@@ -96,6 +96,9 @@ def test_states_that_lack_events_are_read_only_on_request(annals: Annals, name: 
     erasure = annals.erase(f"{name}-bob", reason="test", erasure_id=erasure_id)
     assert annals.erase(f"{name}-bob", reason="test", erasure_id=erasure_id).position == erasure.position
     assert "events" in [copy.kind for copy in annals.erasure(erasure_id).copies]
+    confirmed = annals.confirm_erasure(erasure_id, "backup", reason="test")
+    assert confirmed.state == "done" or confirmed.completed_at is None
+    assert "events" in [copy.key for copy in confirmed.copies]
 
     annals.official.create_projection(name=name, query=SCRIPT % name)
     with pytest.raises(IncompleteHistoryError):

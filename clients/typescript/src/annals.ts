@@ -4,7 +4,7 @@ import { KurrentDBClient } from "@kurrent/kurrentdb-client";
 
 import { Connection } from "./connection.js";
 import type { Decider, DomainEvent, QueryDecider } from "./decider.js";
-import { type EraseOptions, type Erasure, erase, erasure } from "./erasures.js";
+import { type EraseOptions, type Erasure, confirm, erase, erasure } from "./erasures.js";
 import { append, fold } from "./events.js";
 import type { Appended, AppendOptions, NewEvent, Query, ReadOptions, ReadSummary, RecordedEvent } from "./events.js";
 import { type CountOptions, type Selected, type SelectOptions, ensureProjection, select } from "./projections.js";
@@ -118,5 +118,10 @@ export class Annals {
   /** Returns the current report of an erasure. */
   erasure(id: string): Promise<Erasure> {
     return erasure(this.#connection, id);
+  }
+
+  /** Closes manual rows of a report by their keys, all or none. The caller and the reason are kept permanently. */
+  confirmErasure(id: string, rows: readonly string[], options: { reason: string }): Promise<Erasure> {
+    return confirm(this.#connection, id, [...rows], options.reason);
   }
 }

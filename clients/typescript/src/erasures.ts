@@ -6,6 +6,8 @@ import type { Connection } from "./connection.js";
 import { type Erasure as WireErasure, ErasureCopy_State, Erasures } from "./generated/annals/v1/erasure_pb.js";
 import { uuidOf } from "./ids.js";
 
+const TICKS_PER_MS = 10_000n;
+
 /** The details of a request to erase streams and events. */
 export interface EraseOptions {
   /** For example, the number of a ticket. It is kept permanently, so it must not contain personal data. */
@@ -30,8 +32,15 @@ export interface Erasure {
   position: bigint;
   /** False while the job may still redact further events. */
   jobFinished: boolean;
-  /** The cluster removes a `pending` copy automatically. For a `manual` one, `detail` says what to do. */
-  copies: { kind: string; name: string; state: "done" | "pending" | "manual"; detail: string }[];
+  /** Pending while the job runs or any copy is pending, otherwise manual if any copy is, and otherwise done. */
+  state: "done" | "pending" | "manual";
+  /** When the cluster recorded that the report is done. Undefined in the other states. */
+  completedAt: Date | undefined;
+  /**
+   * The cluster removes a `pending` copy automatically. For a `manual` one, `detail` says what to do, and `key` names
+   * it for {@link Annals.confirmErasure}. If it is `shared`, that also closes it in the reports of other erasures.
+   */
+  copies: { kind: string; name: string; state: Erasure["state"]; detail: string; key: string; shared: boolean }[];
   /**
    * The values that the erasure does not remove, such as stream names and tags. It is undefined while the job runs.
    * If it is `truncated`, further values may be kept.
@@ -52,12 +61,22 @@ export async function erasure(connection: Connection, id: string): Promise<Erasu
   return fromWire(await connection.unary("read", Erasures.method.get, { id: uuidOf(id) }));
 }
 
-function fromWire({ id, position, jobFinished, copies, kept }: WireErasure): Erasure {
+/** Closes manual rows of a report, and returns the report. */
+export async function confirm(connection: Connection, id: string, rows: string[], reason: string): Promise<Erasure> {
+  return fromWire(await connection.unary("write", Erasures.method.confirm, { id: uuidOf(id), rows, reason }));
+}
+
+function fromWire({ id, position, jobFinished, state, completedAt, copies, kept }: WireErasure): Erasure {
   return {
     id,
     position,
     jobFinished,
-    copies: copies.map(({ kind, name, state, detail }) => ({ kind, name, state: stateOf(state), detail })),
+    state: stateOf(state),
+    completedAt: completedAt === 0n ? undefined : new Date(Number(completedAt / TICKS_PER_MS)),
+    copies: copies.map((copy) => {
+      const { kind, name, detail, key, shared } = copy;
+      return { kind, name, state: stateOf(copy.state), detail, key, shared };
+    }),
     kept: kept && { entries: kept.entries.map(({ kind, value }) => ({ kind, value })), truncated: kept.truncated },
   };
 }

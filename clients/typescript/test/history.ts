@@ -169,4 +169,8 @@ test("a repeated erasure request has no further effect, and its report can be re
 
   const report = await annals.erasure(first.id);
   assert.ok(report.copies.some((copy) => copy.kind === "events"));
+
+  const confirmed = await annals.confirmErasure(first.id, ["backup"], { reason: "test" });
+  assert.ok(confirmed.state === "done" || confirmed.completedAt === undefined);
+  assert.ok(confirmed.copies.some((copy) => copy.key === "events"));
 });

@@ -46,6 +46,8 @@ pub struct BackupOptions {
     pub bytes_per_second: u64,
     /// Back up what the node has applied, even if no quorum is available.
     pub as_applied: bool,
+    /// The time after its end within which the backup will be deleted, if that is known.
+    pub retention: Option<Duration>,
 }
 
 /// The progress of a backup.
@@ -131,7 +133,10 @@ pub async fn create(
     let states = writer.states;
     manifest.file_bytes += states.iter().map(|file| file.file_bytes).sum::<u64>();
     manifest.states = states;
-    manifest.ended = rfc3339::exact(now());
+    let ended = now();
+    manifest.ended = rfc3339::exact(ended);
+    let expires = options.retention.map(|retention| ended.plus(retention));
+    manifest.expires = expires.map(rfc3339::exact);
     place
         .put(
             &format!("{}/{}", manifest.id, manifest::FILE),
@@ -161,6 +166,7 @@ pub async fn report(client: &Client, place: &Place, manifest: &Manifest) -> Resu
         location: completed.location.unwrap_or_default(),
         started_at: completed.started_at,
         has_states: completed.has_states,
+        expires: completed.expires,
     };
     client.backups().report(report).await?;
     Ok(())
@@ -253,6 +259,7 @@ async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<M
         cluster: cluster.to_owned(),
         began: rfc3339::exact(began),
         ended: rfc3339::exact(began),
+        expires: None,
         after,
         after_hash: hash.clone(),
         through: after,
@@ -449,6 +456,7 @@ mod tests {
             resume: false,
             bytes_per_second: 0,
             as_applied: false,
+            retention: None,
         };
         let full = manifest();
         put(&full.id, full.encode().expect("JSON")).await;

@@ -340,7 +340,7 @@ pub async fn ids_redacted_after(client: &Client, position: u64) -> Result<HashSe
 }
 
 /// Calls `visit` for each event of a stream, which need not exist.
-pub(crate) async fn for_each_event(
+async fn for_each_event(
     client: &Client,
     stream: &str,
     mut visit: impl FnMut(&Recorded),

@@ -11,8 +11,7 @@
 //! a backup to its log: no event is missing, changed or reordered.
 //!
 //! Reading order: [`manifest`], [`segment`], [`place`]; then the operations [`create`], [`verify`]
-//! and [`restore`], which applies later [`erasures`]. [`forget`] and [`forget_nodes`] record that
-//! a copy outside the cluster was deleted.
+//! and [`restore`], which applies later [`erasures`].
 //! Export and import of single events are in [`history`], [`line`], [`admission`],
 //! [`gaps`], [`overlap`] and [`import`].
 #![forbid(unsafe_code)]
@@ -23,8 +22,6 @@ mod boundary;
 pub mod create;
 pub mod erasures;
 mod error;
-pub mod forget;
-pub mod forget_nodes;
 pub mod gaps;
 pub mod history;
 pub mod import;

@@ -58,6 +58,9 @@ pub struct Manifest {
     pub began: String,
     /// RFC 3339.
     pub ended: String,
+    /// The end of its declared retention, in RFC 3339. `None` if it has none, or is not complete.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires: Option<String>,
     /// It holds the events after this position ...
     pub after: u64,
     /// ... where the chain hash is this one ...
@@ -256,6 +259,7 @@ impl Manifest {
 
     /// Returns its report for `$backups`. `place` is its location.
     pub(crate) fn to_report(&self, place: &Place) -> Completed {
+        let expires = self.expires.as_deref().and_then(rfc3339::parse);
         Completed {
             kind: self.kind.as_str().to_owned(),
             backup: self.id.clone(),
@@ -267,6 +271,7 @@ impl Manifest {
             location: Some(place.location()),
             started_at: self.started_at,
             has_states: Some(!self.states.is_empty()),
+            expires: expires.map(Timestamp::ticks),
             inherited: None,
         }
     }
@@ -304,6 +309,7 @@ pub(crate) mod tests {
             cluster: "c".into(),
             began: "2024-02-29T12:34:56.0000000Z".into(),
             ended: "2024-02-29T12:34:57.0000000Z".into(),
+            expires: None,
             after: 0,
             after_hash: ChainHash::START.to_string(),
             through: 3,

@@ -141,7 +141,7 @@ impl Builder {
         match kind_of(record.stream()) {
             Some(StreamKind::Holds) => self.last_of.hold = position.get(),
             Some(StreamKind::Redactions | StreamKind::Erasure)
-                if record.stream() != names::SCRUBS =>
+                if ![names::SCRUBS, names::CONFIRMATIONS].contains(&record.stream()) =>
             {
                 self.last_of.erasure = position.get();
             }

@@ -113,7 +113,23 @@ impl Erasures {
     /// # Errors
     /// The cluster is unavailable.
     pub async fn list(&self, limit: u32, before: Option<u64>) -> Result<Page, Error> {
-        let message = v1::ListErasuresRequest { limit, before };
+        self.page(limit, before, false).await
+    }
+
+    /// As [`Erasures::list`], but returns only the erasures that are pending or manual.
+    ///
+    /// # Errors
+    /// The cluster is unavailable.
+    pub async fn list_open(&self, limit: u32, before: Option<u64>) -> Result<Page, Error> {
+        self.page(limit, before, true).await
+    }
+
+    async fn page(&self, limit: u32, before: Option<u64>, open: bool) -> Result<Page, Error> {
+        let message = v1::ListErasuresRequest {
+            limit,
+            before,
+            open,
+        };
         let request = || self.client.request(message, Deadline::Long);
         let reply = self
             .client
@@ -146,18 +162,44 @@ impl Erasures {
         Report::new(erasure)
     }
 
-    /// Returns the reason why the job of an erasure does not run. Returns `None` also if that is unknown.
+    /// Closes manual rows by their [keys](CopyStatus::key), all or none, and records the caller, the time and the
+    /// reason. The key `backup` selects all backups of the report, and `node-files` all single former nodes.
+    /// Repeating the call has no further effect. The reason is kept permanently.
+    ///
+    /// # Errors
+    /// [`crate::Kind::NotFound`] for an unknown erasure or row, [`crate::Kind::Conflict`] for a pending row, or
+    /// the cluster is unavailable.
+    pub async fn confirm(&self, id: Uuid, rows: &[String], reason: &str) -> Result<Report, Error> {
+        let message = v1::ConfirmErasureRequest {
+            id: id.to_string(),
+            rows: rows.to_vec(),
+            reason: reason.to_owned(),
+        };
+        let request = || self.client.request(message.clone(), Deadline::Long);
+        let erasure = self
+            .client
+            .call(|channel| async move { service(channel).confirm(request()).await })
+            .await?;
+        Report::new(erasure)
+    }
+
+    /// Returns the reason why the job of a pending erasure does not run, which is a node's option `pause_work`. A
+    /// job that is suspended or cancelled has manual rows instead. Returns `None` also if the reason is unknown.
     pub async fn halt_of(&self, report: &Report) -> Option<Halt> {
         if report.job_finished {
             return None;
         }
         let maintenance = self.client.maintenance();
         let name = report.id.to_string();
-        maintenance.halt_of("erasure", &name).await.ok()?
+        maintenance
+            .halt_of("erasure", &name)
+            .await
+            .ok()?
+            .filter(|halt| *halt == Halt::Paused)
     }
 
     /// Waits until no copy is pending, and returns the report. After `timeout`, or if the job
-    /// [is halted](Erasures::halt_of), it returns the latest report, so **check [`Report::state`]**.
+    /// [is paused](Erasures::halt_of), it returns the latest report, so **check [`Report::state`]**.
     /// `on_progress` receives each report that is still pending.
     ///
     /// # Errors

@@ -13,7 +13,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use annals_core::erasure::{CopyKind, CopyState, CopyStatus, RedactedEvent};
+use annals_core::erasure::{CopyKind, CopyScope, CopyState, CopyStatus, RedactedEvent};
 use annals_core::system_streams::connectors::{
     self, ConnectorEntry, ConnectorReport, ConnectorState, EventStub, ExternalSystem, Removal,
     SYSTEMS_MAX,
@@ -53,26 +53,14 @@ pub struct Trace<'a> {
     last_redactions: Vec<Option<u64>>,
 }
 
-/// The state of the erased events in one external system.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Row {
-    /// The row as a report shows it. Its name is `CONNECTOR/ID`, where `ID` is derived from the name of the system.
-    /// It is only `CONNECTOR` if the connector's report cannot be read, and empty if the definitions cannot.
-    pub copy: CopyStatus,
-    /// False if the connector was deleted, or uses another system now. True also if that is unknown.
-    pub is_in_use: bool,
-    /// The revision in `$redactions` of the last redaction that concerns the system. `u64::MAX` in a preview.
-    pub last_redaction: u64,
-}
-
 /// One external system of one connector.
 #[derive(Debug)]
 struct InventoryEntry {
-    /// The name of its row.
+    /// The name of its row: `CONNECTOR/ID`, where `ID` is derived from the name of the system. It is only `CONNECTOR`
+    /// if the connector's report cannot be read, and empty if the definitions cannot.
     name: String,
     /// `None` if a document cannot be read, so that any system may have any event.
     system: Option<ExternalSystem>,
-    is_in_use: bool,
     /// What happens to an event for which `on_erase` has not run.
     outlook: Outlook,
 }
@@ -141,7 +129,7 @@ impl Inventory {
 
     /// Returns the rows with which the report would end if these events were erased. `streams` have further events
     /// that are not known, so a system may be listed that has none of those.
-    pub fn preview(&self, events: &[RedactedEvent], streams: &[StreamName]) -> Vec<Row> {
+    pub fn preview(&self, events: &[RedactedEvent], streams: &[StreamName]) -> Vec<CopyStatus> {
         let mut trace = self.trace();
         trace.add(events, FUTURE_REDACTION);
         for (entry, last) in self.entries.iter().zip(&mut trace.last_redactions) {
@@ -187,7 +175,6 @@ impl Inventory {
             let digest = Uuid::new_v5(&Uuid::NAMESPACE_URL, system.name.as_bytes());
             self.entries.push(InventoryEntry {
                 name: format!("{name}/{:08x}", digest.as_fields().0),
-                is_in_use: entry.is_some() && is_current,
                 outlook: outlook(&system, is_current, entry, &report),
                 system: Some(system),
             });
@@ -202,7 +189,6 @@ impl Inventory {
         self.entries.push(InventoryEntry {
             name: name.to_owned(),
             system: None,
-            is_in_use: true,
             outlook: Outlook::Operator(detail),
         });
     }
@@ -220,23 +206,27 @@ impl Trace<'_> {
     }
 
     /// Returns a row for each system that may have had one of the events, in the order of the connectors' names.
-    pub fn rows(&self, is_job_finished: bool) -> Vec<Row> {
+    pub fn rows(&self, is_job_finished: bool) -> Vec<CopyStatus> {
         self.rows_with(|entry, last_redaction| entry.state(last_redaction, is_job_finished))
     }
 
     /// As [`Trace::rows`], with the state and the detail that `judge` returns for an entry and its last redaction.
-    fn rows_with(&self, judge: impl Fn(&InventoryEntry, u64) -> (CopyState, String)) -> Vec<Row> {
+    fn rows_with(
+        &self,
+        judge: impl Fn(&InventoryEntry, u64) -> (CopyState, String),
+    ) -> Vec<CopyStatus> {
         let mut rows = Vec::new();
         for (entry, last) in self.inventory.entries.iter().zip(&self.last_redactions) {
             let Some(last_redaction) = *last else {
                 continue;
             };
-            let (state, detail) = judge(entry, last_redaction);
-            rows.push(Row {
-                copy: CopyStatus::new(CopyKind::Connector, entry.name.as_str(), state, detail),
-                is_in_use: entry.is_in_use,
-                last_redaction,
-            });
+            let (state, mut detail) = judge(entry, last_redaction);
+            if state == CopyState::Manual {
+                detail += ". Confirm this row when it has none of the events that any erasure has named so far. \
+                           That closes it in all current reports.";
+            }
+            let row = CopyStatus::new(CopyKind::Connector, entry.name.as_str(), state, detail);
+            rows.push(row.scoped(CopyScope::Cleaned(entry.name.clone())));
         }
         rows
     }
@@ -439,14 +429,14 @@ mod tests {
     }
 
     /// Returns the rows after redaction 5 has removed the event at position 50.
-    fn rows(inventory: &Inventory, is_job_finished: bool) -> Vec<Row> {
+    fn rows(inventory: &Inventory, is_job_finished: bool) -> Vec<CopyStatus> {
         let mut trace = inventory.trace();
         trace.add(&[event(50)], 5);
         trace.rows(is_job_finished)
     }
 
-    fn states(rows: &[Row]) -> Vec<CopyState> {
-        rows.iter().map(|row| row.copy.state).collect()
+    fn states(rows: &[CopyStatus]) -> Vec<CopyState> {
+        rows.iter().map(|row| row.state).collect()
     }
 
     #[test]
@@ -464,7 +454,7 @@ mod tests {
         for removal in [Removal::Unconfigured, Removal::Unsupported] {
             let found = rows(&sink(&[target("the lake", removal)]), true);
             assert_eq!(states(&found), [CopyState::Manual]);
-            assert!(found[0].copy.detail.contains("the lake"), "{found:?}");
+            assert!(found[0].detail.contains("the lake"), "{found:?}");
         }
     }
 
@@ -475,23 +465,21 @@ mod tests {
         let after = rows(&sink(&[former, erased_before(6)]), true);
         assert_eq!(states(&after), [CopyState::Manual, CopyState::Done]);
         assert!(
-            after[0].copy.detail.contains("the old table may have"),
+            after[0].detail.contains("the old table may have"),
             "{after:?}"
         );
-        assert!(!after[0].is_in_use && after[1].is_in_use);
-        assert_eq!(after[0].copy.name, before[0].copy.name);
-        assert_ne!(after[0].copy.name, after[1].copy.name);
+        assert_eq!(after[0].name, before[0].name);
+        assert_ne!(after[0].name, after[1].name);
     }
 
     #[test]
-    fn each_row_has_the_last_redaction_that_concerns_its_system() {
+    fn a_system_waits_for_the_last_redaction_that_concerns_it() {
         let inventory = sink(&[target("the old table", Removal::OnErase), erased_before(6)]);
         let mut trace = inventory.trace();
         trace.add(&[event(50)], 5);
         trace.add(&[event(150)], 7);
         let found = trace.rows(true);
-        assert_eq!([found[0].last_redaction, found[1].last_redaction], [5, 7]);
-        assert_eq!(found[1].copy.state, CopyState::Pending);
+        assert_eq!(found[1].state, CopyState::Pending);
     }
 
     #[test]
@@ -499,7 +487,6 @@ mod tests {
         for (revision, expected) in [(5, CopyState::Manual), (6, CopyState::Done)] {
             let found = rows(&inventory(None, report(&[erased_before(revision)])), true);
             assert_eq!(states(&found), [expected]);
-            assert!(!found[0].is_in_use);
         }
     }
 
@@ -533,7 +520,7 @@ mod tests {
         forged.history.systems = vec![erased_before(6); SYSTEMS_MAX + 1];
         let found = rows(&inventory(None, forged), true);
         assert_eq!(states(&found), [CopyState::Manual]);
-        assert_eq!(found[0].copy.name, "orders");
+        assert_eq!(found[0].name, "orders");
     }
 
     #[test]

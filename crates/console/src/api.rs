@@ -141,6 +141,9 @@ pub(crate) async fn handle(
         ["erasures", id, "retry"] => {
             erasures::retry(console, &client, id, &request.headers, body).await
         }
+        ["erasures", id, "confirm"] => {
+            erasures::confirm(console, &client, id, &request.headers, body).await
+        }
         ["holds"] => erasures::list_holds(console, &client).await,
         ["holds", name] if method == Method::PUT => {
             erasures::place_hold(console, &client, name, &request.headers, body).await

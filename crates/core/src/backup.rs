@@ -1,4 +1,4 @@
-//! The events of `$backups`, which record complete backups and their deletion. No rule reads them.
+//! The events of `$backups`, which record complete backups. No rule reads them.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -32,6 +32,9 @@ pub struct Completed {
     /// True if it has states of projections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub has_states: Option<bool>,
+    /// The time at which its declared retention ends, in ticks. From then on it counts as deleted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expires: Option<u64>,
     /// Set if a restore has recorded it. It is then a backup of another cluster, and `started_at` is at most
     /// the restored position.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -53,16 +56,4 @@ pub struct Inherited {
 impl Completed {
     /// The type of the event.
     pub const TYPE: &str = "$backup-completed";
-}
-
-/// An administrator's statement that a backup no longer exists.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Deleted {
-    /// The id of the backup.
-    pub backup: String,
-}
-
-impl Deleted {
-    /// The type of the event.
-    pub const TYPE: &str = "$backup-deleted";
 }

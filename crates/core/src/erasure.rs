@@ -15,6 +15,7 @@
 //! - The events of `$redactions` and `$holds` are never reclaimed, so rules may read their data.
 
 mod change;
+mod confirmed;
 mod hold;
 mod progress;
 mod protection;
@@ -26,8 +27,9 @@ use uuid::Uuid;
 
 pub(crate) use self::change::decide_change;
 pub use self::change::{Change, ErasedStream, Request, Started, Subject};
+pub use self::confirmed::{Claim, Confirmed};
 pub use self::hold::{HOLDS_MAX, Hold, Holds, InvalidHold, Scope};
-pub use self::progress::{CopyKind, CopyState, CopyStatus, Progress};
+pub use self::progress::{CopyKind, CopyScope, CopyState, CopyStatus, Progress};
 pub(crate) use self::protection::enforce;
 pub use self::protection::{SNAPSHOT_PAUSE_SECONDS, has_server_state, obstacle, stale_snapshot};
 pub use self::redacted::{Redacted, RedactedCopy, RedactedEvent};
@@ -59,6 +61,11 @@ pub fn holds_stream() -> StreamName {
 /// Returns `$scrubs`.
 pub fn scrubs_stream() -> StreamName {
     own_stream(names::SCRUBS)
+}
+
+/// Returns `$erasure-confirmations`.
+pub fn confirmations_stream() -> StreamName {
+    own_stream(names::CONFIRMATIONS)
 }
 
 /// Returns the stream of an erasure. Its first event is [`Started`], and each later one is a

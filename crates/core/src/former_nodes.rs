@@ -1,6 +1,6 @@
 //! The nodes that have left a cluster with a copy of its data, as the events of `$system` record them.
 //!
-//! No erasure can reach the disk of such a node, so reports list it until an administrator states that its data
+//! No erasure can reach the disk of such a node, so reports list it until an administrator confirms that its data
 //! directory was deleted. No rule reads these events.
 //!
 //! # Invariants
@@ -65,10 +65,6 @@ impl Removal {
     }
 }
 
-/// The type of the event with which an administrator states that a node's data directory no longer exists.
-/// Its data is a [`NodeKey`].
-pub const DATA_DELETED_TYPE: &str = "$nodeDataDeleted";
-
 /// The type of the event that `annals node recover` appends.
 pub const RECOVERY_TYPE: &str = "$clusterRecovered";
 
@@ -85,15 +81,8 @@ struct Recovery {
 pub struct FormerNode {
     /// The record of its removal. `None` if a recovery or a restore left it behind.
     pub removal: Option<Removal>,
-    /// The statement that its data directory was deleted, if there is one.
-    pub deletion: Option<Deletion>,
-}
-
-/// An administrator's statement that a data directory was deleted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Deletion {
-    /// The administrator; `None` without authentication.
-    pub recorded_by: Option<String>,
+    /// The position of the latest record that it has left.
+    pub recorded_at: u64,
 }
 
 /// The result of reading `$system` from its start.
@@ -115,16 +104,14 @@ impl FormerNodes {
         position: u64,
         event_type: &str,
         data: &[u8],
-        author: Option<&str>,
     ) -> Result<(), serde_json::Error> {
         match event_type {
             Removal::TYPE => {
-                // This replaces a deletion, which was premature if the node was still a member.
                 let removal: Removal = annals_json::from_slice(data)?;
                 let key = removal.key;
                 let former = FormerNode {
                     removal: Some(removal),
-                    deletion: None,
+                    recorded_at: position,
                 };
                 self.nodes.insert(key, former);
             }
@@ -132,7 +119,7 @@ impl FormerNodes {
                 let recovery: Recovery = annals_json::from_slice(data)?;
                 let cluster = recovery.former_cluster;
                 for node in recovery.members_given_up {
-                    self.leave_behind(NodeKey { cluster, node });
+                    self.leave_behind(NodeKey { cluster, node }, position);
                 }
             }
             Restore::TYPE => {
@@ -141,23 +128,16 @@ impl FormerNodes {
                     cluster: restore.former_cluster,
                     node: NodeKey::WHOLE_CLUSTER,
                 };
-                self.leave_behind(key);
+                self.leave_behind(key, position);
                 self.first_restore.get_or_insert(position);
-            }
-            DATA_DELETED_TYPE => {
-                let key: NodeKey = annals_json::from_slice(data)?;
-                if let Some(former) = self.nodes.get_mut(&key) {
-                    let recorded_by = author.map(str::to_owned);
-                    former.deletion = Some(Deletion { recorded_by });
-                }
             }
             _ => {}
         }
         Ok(())
     }
 
-    fn leave_behind(&mut self, key: NodeKey) {
-        self.nodes.entry(key).or_default().deletion = None;
+    fn leave_behind(&mut self, key: NodeKey, position: u64) {
+        self.nodes.entry(key).or_default().recorded_at = position;
     }
 }
 
@@ -174,36 +154,27 @@ mod tests {
         (Removal::TYPE, data)
     }
 
-    fn deletion(cluster: Uuid, node: u64) -> (&'static str, Value) {
-        (DATA_DELETED_TYPE, json!({"cluster": cluster, "node": node}))
-    }
-
-    /// Returns the ids of the nodes that may still have their data after these events.
-    fn with_data(events: &[(&str, Value)]) -> Vec<u64> {
+    /// Returns the id of each former node after these events, with the position of its latest record.
+    fn former_nodes(events: &[(&str, Value)]) -> Vec<(u64, u64)> {
         let mut former = FormerNodes::default();
-        for (event_type, data) in events {
-            let added = former.add(1, event_type, data.to_string().as_bytes(), None);
+        for (position, (event_type, data)) in (1..).zip(events) {
+            let added = former.add(position, event_type, data.to_string().as_bytes());
             added.expect("the event is valid");
         }
-        former.nodes.retain(|_, node| node.deletion.is_none());
-        former.nodes.keys().map(|key| key.node).collect()
+        let nodes = former.nodes.iter();
+        nodes
+            .map(|(key, node)| (key.node, node.recorded_at))
+            .collect()
     }
 
     #[test]
-    fn a_deletion_counts_only_after_the_removal_of_the_same_node() {
-        assert_eq!(with_data(&[removal(2), deletion(CLUSTER, 2)]), [0; 0]);
-        assert_eq!(with_data(&[deletion(CLUSTER, 2), removal(2)]), [2]);
-        assert_eq!(with_data(&[removal(2), deletion(Uuid::max(), 2)]), [2]);
-        assert_eq!(
-            with_data(&[removal(2), deletion(CLUSTER, 2), removal(2)]),
-            [2]
-        );
+    fn a_repeated_removal_replaces_the_earlier_one() {
+        assert_eq!(former_nodes(&[removal(2), removal(2)]), [(2, 2)]);
     }
 
     #[test]
     fn a_recovery_leaves_nodes_behind() {
         let data = json!({"formerCluster": CLUSTER, "node": 1, "membersGivenUp": [2, 3]});
-        let events = [(RECOVERY_TYPE, data), deletion(CLUSTER, 2)];
-        assert_eq!(with_data(&events), [3]);
+        assert_eq!(former_nodes(&[(RECOVERY_TYPE, data)]), [(2, 1), (3, 1)]);
     }
 }

@@ -1,9 +1,9 @@
 //! The rows of a report about nodes that have left the cluster. No scrub can reach their disks any more.
 //!
 //! The log does not show which events such a node has: even a later event may have been imported from it. So it
-//! is listed in every report until it is forgotten, unless it had reported the scrub of that erasure.
+//! is listed in every report until its deletion is confirmed, unless it had reported the scrub of that erasure.
 
-use annals_core::erasure::{CopyKind, CopyState, CopyStatus};
+use annals_core::erasure::{CopyKind, CopyScope, CopyState, CopyStatus};
 use annals_core::former_nodes::{FormerNode, FormerNodes, NodeKey};
 use annals_core::system_streams::names;
 use annals_core::{Revision, StreamName};
@@ -14,9 +14,6 @@ use uuid::Uuid;
 
 use crate::journal;
 use crate::scrub;
-
-/// The maximum number of former nodes that a report lists by name, of manual and of done ones each.
-const LISTED_MAX: usize = 100;
 
 /// The nodes that are no longer members.
 #[derive(Debug, Default)]
@@ -43,7 +40,6 @@ impl Departures {
                 record.position().get(),
                 record.event_type(),
                 record.data_slice(),
-                record.created_by(),
             );
             is_incomplete |= added.is_err();
         }
@@ -68,37 +64,47 @@ impl Departures {
 
     /// Returns the rows for one erasure. `has_scrubbed` is true for a node that has reported its scrub.
     pub(crate) fn rows(&self, has_scrubbed: impl Fn(NodeKey) -> bool) -> Vec<CopyStatus> {
-        let mut manual = Vec::new();
-        let mut done = Vec::new();
+        let mut rows = Vec::new();
         for (key, former) in &self.former.nodes {
             let name = self.name_of(*key, former);
-            if has_scrubbed(*key) {
-                done.push(row(name, CopyState::Done, scrub::DONE.to_owned()));
-            } else if let Some(deletion) = &former.deletion {
-                let detail = match &deletion.recorded_by {
-                    Some(author) => format!("The data was recorded as deleted by {author}."),
-                    None => "The data was recorded as deleted.".to_owned(),
-                };
-                done.push(row(name, CopyState::Done, detail));
+            let mut row = if has_scrubbed(*key) {
+                CopyStatus::new(CopyKind::NodeFiles, name, CopyState::Done, scrub::DONE)
             } else {
-                manual.push(row(name, CopyState::Manual, self.instruction(*key)));
-            }
+                CopyStatus::new(
+                    CopyKind::NodeFiles,
+                    name,
+                    CopyState::Manual,
+                    instruction(*key),
+                )
+            };
+            row.key = self.key_of(*key);
+
+            // A confirmation before the latest record was premature, because the node was still a member.
+            let identity = format!("{}/{}@{}", key.cluster, key.node, former.recorded_at);
+            rows.push(row.scoped(CopyScope::Deleted(identity)));
         }
 
-        let unlisted = manual.len().saturating_sub(LISTED_MAX);
-        manual.truncate(LISTED_MAX);
-        if unlisted > 0 {
-            let detail = format!("{unlisted} more former nodes may have the content too.");
-            manual.push(row(String::new(), CopyState::Manual, detail));
-        }
         if self.is_incomplete {
             let detail = "The stream `$system` is tombstoned, or has events that cannot be read. Nodes that \
                           were removed may be missing from this report.";
-            manual.push(row(String::new(), CopyState::Manual, detail.to_owned()));
+            let row = CopyStatus::new(CopyKind::NodeFiles, "", CopyState::Manual, detail);
+            rows.push(row.keyed("unrecorded"));
         }
-        done.truncate(LISTED_MAX);
-        manual.extend(done);
-        manual
+        rows
+    }
+
+    /// Returns the key of a node's row. That of a whole cluster has another prefix, so that a routine confirmation
+    /// of all former nodes does not cover it.
+    fn key_of(&self, key: NodeKey) -> String {
+        let NodeKey { cluster, node } = key;
+        let kind = CopyKind::NodeFiles.as_str();
+        if node == NodeKey::WHOLE_CLUSTER {
+            format!("former-cluster:{cluster}")
+        } else if cluster == self.cluster {
+            format!("{kind}:{node}")
+        } else {
+            format!("{kind}:{node}@{cluster}")
+        }
     }
 
     fn name_of(&self, key: NodeKey, former: &FormerNode) -> String {
@@ -113,27 +119,15 @@ impl Departures {
         }
         name
     }
-
-    /// Returns what an operator has to do about a node that may have the content.
-    fn instruction(&self, key: NodeKey) -> String {
-        let NodeKey { cluster, node } = key;
-        if node == NodeKey::WHOLE_CLUSTER {
-            return format!(
-                "The restore of this cluster found its backups. Its disks may have the content, and so may \
-                 backups that are not listed here. Delete them, and then run `annals cluster forget --cluster {cluster}`."
-            );
-        }
-        let mut command = format!("annals cluster forget {node}");
-        if cluster != self.cluster {
-            command.push_str(&format!(" --cluster {cluster}"));
-        }
-        format!(
-            "It is no longer a member, and its files may have the content. Delete its data directory, \
-             and then run `{command}`."
-        )
-    }
 }
 
-fn row(name: String, state: CopyState, detail: String) -> CopyStatus {
-    CopyStatus::new(CopyKind::NodeFiles, name, state, detail)
+/// Returns what an operator has to do about a node that may have the content.
+fn instruction(key: NodeKey) -> &'static str {
+    if key.node == NodeKey::WHOLE_CLUSTER {
+        "The restore of this cluster found its backups. Its disks may have the content, and so may backups that are \
+         not listed here. Delete them, and then confirm this row. That closes it in all reports, also in later ones."
+    } else {
+        "It is no longer a member, and its files may have the content. Delete its data directory, and then confirm \
+         this row. That closes it in all reports, also in later ones."
+    }
 }

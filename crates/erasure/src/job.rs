@@ -384,7 +384,7 @@ fn without_stream_name(failure: Failure) -> Failure {
 
 /// True if the row is about content that the cluster still has, and that new backups therefore include. Emitted
 /// events do not count, because they may be meant to stay. Redacting them later moves `clean_after`.
-fn reaches_later_backups(copy: &CopyStatus) -> bool {
+pub(crate) fn reaches_later_backups(copy: &CopyStatus) -> bool {
     let is_content = matches!(
         copy.kind,
         CopyKind::Events

@@ -121,6 +121,25 @@ pub(crate) fn events_of(store: &Store, redacted: Redacted) -> Result<Vec<Redacte
     Ok(events)
 }
 
+/// Returns the position of an erasure's latest redaction before a revision of `$redactions`, or that of its request
+/// if that is later.
+pub(crate) fn last_redaction(
+    store: &Store,
+    recorded: &Recorded,
+    until: u64,
+) -> Result<Position, Failure> {
+    let stream = erasure::redactions_stream();
+    for revision in (recorded.request.first_redaction..until).rev() {
+        if let Some(record) = store.record_at(&stream, Revision::saturating(revision))?
+            && let Some(redacted) = record.redaction()
+            && redacted.erasure == recorded.request.id
+        {
+            return Ok(record.position().max(recorded.position));
+        }
+    }
+    Ok(recorded.position)
+}
+
 /// Appends the progress of an erasure, unless its stream has changed since `after`. Returns the new
 /// revision, or `None` if it has changed.
 pub(crate) async fn write_progress(

@@ -9,15 +9,19 @@
 //! | `scrub` | every node | removes the replaced bytes from the node's files, and reports that |
 //! | `resent` | every node | requests another scrub when a client sends erased content again |
 //! | `report`, `kept`, `former_nodes`, `connectors`, `preview` | any node | answers what is left, and what an erasure would do |
+//! | `rows`, `confirmations` | any node | closes the manual rows that a person has confirmed |
+//! | `completion` | any node, and the leader | records when a report has become done |
 //!
 //! # Invariants
 //! - All progress is in the log (`journal`). A job can start again at any point, on any node.
 //! - A copy is reported as done only after the step that removes it was applied. Whatever cannot be
-//!   reached is pending or manual.
+//!   reached is pending or manual, until a person confirms it.
 //! - Nothing that this crate writes or logs contains the content of an event, or the name of a derived stream,
 //!   which a script may have computed from that content.
 #![forbid(unsafe_code)]
 
+mod completion;
+mod confirmations;
 mod connectors;
 mod derived;
 mod former_nodes;
@@ -28,6 +32,7 @@ mod leader;
 mod preview;
 mod report;
 mod resent;
+mod rows;
 mod running_backups;
 mod scrub;
 mod search;
@@ -51,6 +56,8 @@ pub struct Erasures {
     projections: Arc<Projections>,
     /// What this node has read of `$scrubs`.
     scrubs: parking_lot::Mutex<scrub::Scrubs>,
+    /// What this node has read of `$erasure-confirmations`.
+    confirmations: parking_lot::Mutex<Arc<confirmations::Confirmations>>,
     backup_reads: running_backups::SharedReads,
     /// The jobs that are running or waiting on this node.
     unfinished_jobs: AtomicUsize,
@@ -63,6 +70,7 @@ impl Erasures {
             log,
             projections,
             scrubs: parking_lot::Mutex::default(),
+            confirmations: parking_lot::Mutex::default(),
             backup_reads: parking_lot::Mutex::default(),
             unfinished_jobs: AtomicUsize::new(0),
         }
@@ -71,7 +79,12 @@ impl Erasures {
     /// Runs the jobs whenever this node leads, and scrubs its files on request. Returns when the process
     /// stops.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(leader::run(&self), scrub::run(&self), resent::run(&self));
+        tokio::join!(
+            leader::run(&self),
+            scrub::run(&self),
+            resent::run(&self),
+            completion::run(&self)
+        );
     }
 
     /// Returns the number of jobs that are running or waiting on this node. It is 0 on a follower.

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::time::{Duration, Instant};
 
+use annals_connectors::erasure::Inventory;
 use annals_core::erasure::{
     self, CopyKind, CopyState, CopyStatus, EVENTS_MAX, Holds, Progress, RedactedEvent, Rejection,
     Request, Subject,
@@ -16,11 +17,12 @@ use annals_log::{Failure, blocking, check_erasure_request};
 use annals_raft::Status;
 use annals_store::{Direction, Record, Store};
 
+use crate::confirmations::{self, Confirmations};
 use crate::former_nodes::Departures;
 use crate::job::listed;
 use crate::kept::{Kept, Staying};
 use crate::search::{Purpose, Search, describe_at};
-use crate::{Erasures, connectors, derived, report};
+use crate::{Erasures, derived, report, rows};
 
 /// The number of the events of streams whose copies a preview seeks.
 const EXAMINED_MAX: u64 = 10_000;
@@ -85,7 +87,9 @@ impl Erasures {
         let store = self.log.store().clone();
         let status = self.log.status();
         let checked = request.clone();
-        let (mut preview, examined) = blocking(move || examine(&store, &status, &checked)).await?;
+        let confirmations = confirmations::current(self).await?;
+        let (mut preview, examined) =
+            blocking(move || examine(&store, &status, &confirmations, &checked)).await?;
 
         let has_all_events = examined.len() as u64 == preview.event_count;
         let mut forecast = Forecast {
@@ -107,9 +111,9 @@ impl Erasures {
             unexamined.clone_from(&request.subject.streams);
         }
         let store = self.log.store().clone();
-        let systems =
-            blocking(move || connectors::preview_rows(&store, &redacted, &unexamined)).await?;
-        preview.copies.extend(systems);
+        let read_rows =
+            move || Ok::<_, Failure>(Inventory::read(&store)?.preview(&redacted, &unexamined));
+        preview.copies.extend(blocking(read_rows).await?);
 
         let mut copies = forecast.into_rows();
         preview.kept.is_truncated |= copies.iter().any(|row| row.state == CopyState::Pending);
@@ -265,6 +269,7 @@ impl Forecast {
 fn examine(
     store: &Store,
     status: &Status,
+    confirmations: &Confirmations,
     request: &Request,
 ) -> Result<(Preview, Vec<RedactedEvent>), Failure> {
     check_erasure_request(store, request)?;
@@ -310,7 +315,9 @@ fn examine(
     let backups = report::backup_rows(store, &departures, request.id, first_erased, &not_started)?;
     let mut copies = departures.rows(|_| false);
     copies.extend(backups);
+    confirmations.close(request.id, Position::new(u64::MAX), &mut copies);
     copies.retain(|row| row.state == CopyState::Manual);
+    rows::abridge(&mut copies);
     copies.splice(..0, remaining_streams.into_iter().map(placeholder_row));
 
     let preview = Preview {

@@ -1,34 +1,41 @@
 //! The report of an erasure, and the request to run its job again.
 //!
-//! The job records the rows about the log and the projections. The rows about nodes, backups and connectors
-//! are computed for each report, because they can change after the job has finished.
+//! The job records the rows about the log and the projections. The rows about nodes, backups and connectors are
+//! computed for each report, because they can change after the job has finished. So are the effects of
+//! confirmations, and of a job that is suspended or cancelled.
 
-use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Instant;
 
-use annals_core::backup::{Completed, Deleted};
-use annals_core::erasure::{self, CopyKind, CopyState, CopyStatus, Progress, Rejection, Started};
+use annals_background::Permit;
+use annals_core::backup::Completed;
+use annals_core::erasure::{
+    self, CopyKind, CopyScope, CopyState, CopyStatus, Progress, Rejection, Started,
+};
 use annals_core::system_streams::names;
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Position, Properties, Revision,
     Role, StreamName, Target, Timestamp,
 };
-use annals_log::resumable::Halts;
+use annals_log::resumable::{Halt, Halts};
 use annals_log::{Author, Caller, Component, Failure, blocking};
 use annals_raft::{Route, Status};
 use annals_store::Store;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::Erasures;
-use crate::connectors;
+use crate::confirmations::{self, Confirmations, Run};
+use crate::connectors::Systems;
 use crate::former_nodes::Departures;
+use crate::job::reaches_later_backups;
 use crate::journal::{self, Recorded};
 use crate::leader::work_of;
 use crate::scrub::{self, Scrubs};
+use crate::{Erasures, rows};
 
-/// The maximum number of backups that a report lists by name, of existing and of deleted ones each.
-const BACKUPS_LISTED_MAX: usize = 100;
+/// The number of the latest erasures that a list of the open ones examines although they were completed. A report
+/// opens again if a client sends the content again, for example, and that concerns recent erasures.
+const REEXAMINED_MAX: u64 = 100;
 
 /// The state of an erasure.
 #[derive(Clone, Debug)]
@@ -47,10 +54,21 @@ pub struct Report {
     pub emitted: bool,
     /// The state of each copy.
     pub copies: Vec<CopyStatus>,
-    /// False while the job may still redact further events.
+    /// False while the job may still redact further events without an operator's retry.
     pub is_job_finished: bool,
     /// The revision of `$redactions` before which all redactions of this erasure are, so far.
     pub(crate) redactions_until: u64,
+    /// Pending while the job runs or any row is pending, otherwise manual if any row is, and otherwise done.
+    pub state: CopyState,
+    /// The time at which the log recorded that the report is done. `None` in the other states, and while that
+    /// record cannot be written.
+    pub completed_at: Option<Timestamp>,
+    /// The run of the job that the report describes.
+    pub(crate) run: Run,
+    /// The position of the latest confirmation that has closed a row. An earlier completion does not count.
+    pub(crate) confirmed_at: Position,
+    /// True if the job was halted before it requested a scrub, and no other request covers its redactions.
+    pub(crate) lacks_scrub: bool,
 }
 
 /// A page of reports, the latest request first.
@@ -62,37 +80,75 @@ pub struct ReportPage {
     pub next: Option<u64>,
 }
 
+/// The parts of the cluster's state that all reports of one call share.
+struct ClusterState {
+    confirmations: Arc<Confirmations>,
+    scrubs: Scrubs,
+    halts: Halts,
+    status: Status,
+}
+
 impl Erasures {
-    /// Returns the report of an erasure, from this node's state.
+    /// Returns the report of an erasure, from this node's state. If it has become done, this records that.
     ///
     /// # Errors
     /// [`Failure::ErasureNotFound`], or the failure of a read.
     pub async fn report(&self, id: Uuid) -> Result<Report, Failure> {
-        let scrubs = scrub::current(self).await?;
-        let halts = self.log.halts().await?;
-        let status = self.log.status();
+        let mut report = self.unabridged_report(id, Permit::foreground()).await?;
+        rows::abridge(&mut report.copies);
+        self.complete(std::slice::from_mut(&mut report)).await;
+        Ok(report)
+    }
+
+    async fn cluster_state(&self) -> Result<ClusterState, Failure> {
+        Ok(ClusterState {
+            confirmations: confirmations::current(self).await?,
+            scrubs: scrub::current(self).await?,
+            halts: self.log.halts().await?,
+            status: self.log.status(),
+        })
+    }
+
+    /// Returns a report with a row for every backup and former node, and writes nothing.
+    pub(crate) async fn unabridged_report(
+        &self,
+        id: Uuid,
+        permit: Permit,
+    ) -> Result<Report, Failure> {
+        let cluster = self.cluster_state().await?;
         let store = self.log.store().clone();
         blocking(move || {
-            let recorded = existing(&store, id)?;
-            let departures = Departures::read(&store, &status)?;
-            let mut report = report_of(&store, recorded, &halts, &scrubs, &status, &departures)?;
-            connectors::add_rows(&store, std::slice::from_mut(&mut report))?;
-            Ok(report)
+            permit.run(|| {
+                let recorded = existing(&store, id)?;
+                let departures = Departures::read(&store, &cluster.status)?;
+                report_of(
+                    &store,
+                    recorded,
+                    &cluster,
+                    &departures,
+                    &mut Systems::default(),
+                )
+            })
         })
         .await
     }
 
-    /// Returns up to `limit` reports, starting before a place that an earlier page has returned.
+    /// Returns up to `limit` reports, starting before a place that an earlier page has returned. With `only_open`,
+    /// it omits those that are done.
     ///
     /// # Errors
     /// The failure of a read.
-    pub async fn reports(&self, before: Option<u64>, limit: usize) -> Result<ReportPage, Failure> {
-        let scrubs = scrub::current(self).await?;
-        let halts = self.log.halts().await?;
-        let status = self.log.status();
+    pub async fn reports(
+        &self,
+        before: Option<u64>,
+        limit: usize,
+        only_open: bool,
+    ) -> Result<ReportPage, Failure> {
+        let cluster = self.cluster_state().await?;
         let store = self.log.store().clone();
-        blocking(move || {
-            let departures = Departures::read(&store, &status)?;
+        let mut page = blocking(move || {
+            let departures = Departures::read(&store, &cluster.status)?;
+            let mut systems = Systems::default();
             let list = erasure::erasures_stream();
             let length = journal::length(&store, &list)?;
             let mut revision = before.map_or(length, |before| before.min(length));
@@ -107,22 +163,26 @@ impl Erasures {
                 };
                 // A retry adds another link. That of the request directly follows the request.
                 let link = store.position_at(&list, Revision::saturating(revision))?;
-                if link == Some(recorded.position.next()) {
-                    reports.push(report_of(
-                        &store,
-                        recorded,
-                        &halts,
-                        &scrubs,
-                        &status,
-                        &departures,
-                    )?);
+                if link != Some(recorded.position.next()) {
+                    continue;
+                }
+                let is_old = length - revision > REEXAMINED_MAX;
+                let run = Run::of(&recorded, &cluster.status);
+                if only_open && is_old && cluster.confirmations.was_completed(run) {
+                    continue;
+                }
+                let mut report = report_of(&store, recorded, &cluster, &departures, &mut systems)?;
+                if !only_open || report.state != CopyState::Done {
+                    rows::abridge(&mut report.copies);
+                    reports.push(report);
                 }
             }
-            connectors::add_rows(&store, &mut reports)?;
             let next = (revision > 0).then_some(revision);
-            Ok(ReportPage { reports, next })
+            Ok::<_, Failure>(ReportPage { reports, next })
         })
-        .await
+        .await?;
+        self.complete(&mut page.reports).await;
+        Ok(page)
     }
 
     /// Makes the job of an erasure run again from its start, even if it is suspended or cancelled. Returns
@@ -193,39 +253,70 @@ fn existing(store: &Store, id: Uuid) -> Result<Recorded, Failure> {
 fn report_of(
     store: &Store,
     recorded: Recorded,
-    halts: &Halts,
-    scrubs: &Scrubs,
-    status: &Status,
+    cluster: &ClusterState,
     departures: &Departures,
+    systems: &mut Systems,
 ) -> Result<Report, Failure> {
-    let progress = &recorded.progress;
-    let mut copies = progress.copies.clone();
+    let ClusterState {
+        confirmations,
+        scrubs,
+        halts,
+        status,
+    } = cluster;
+    let id = recorded.request.id;
+    let mut progress = recorded.progress.clone();
+    let mut copies = std::mem::take(&mut progress.copies);
     if copies.is_empty() {
         copies = pending_rows(&recorded.request, "waiting to start");
     }
-    if !progress.is_finished
-        && let Some(halt) = halts.of(&work_of(recorded.request.id))
-    {
-        for copy in &mut copies {
-            if copy.state == CopyState::Pending {
-                copy.detail = format!("The job is not finished: {halt}.");
-            }
-        }
-    }
-    let redactions = erasure::redactions_stream();
-    let first_revision = Revision::saturating(recorded.request.first_redaction);
-    let first_redaction = store.position_at(&redactions, first_revision)?;
-    let first_redaction = first_redaction.unwrap_or(recorded.position);
-    let first_erased = first_erased(store, &recorded.request)?;
-    copies.extend(scrubs.rows(progress, first_redaction, status, departures));
-    let id = recorded.request.id;
-    copies.extend(backup_rows(store, departures, id, first_erased, progress)?);
 
     // Redactions after the end of the job belong to other erasures, which connectors need not finish first.
+    let redactions = erasure::redactions_stream();
     let redactions_until = match progress.scrub.filter(|_| progress.is_finished) {
         Some(end) => store.stream_len_at(&redactions, Position::new(end))?,
         None => journal::length(store, &redactions)?,
     };
+    let last_redaction = journal::last_redaction(store, &recorded, redactions_until)?;
+
+    let mut lacks_scrub = false;
+    if !progress.is_finished
+        && let Some(halt) = halts.of(&work_of(id))
+    {
+        apply_halt(halt, last_redaction, &mut progress, &mut copies);
+        lacks_scrub = progress.is_finished && !scrubs.is_requested_after(last_redaction);
+    }
+
+    // The job's rows come first, because their confirmations decide which backups are listed.
+    let mut confirmed_at = confirmations.close(id, last_redaction, &mut copies);
+    if progress.is_finished
+        && progress.clean_after.is_none()
+        && !copies.iter().any(reaches_later_backups)
+    {
+        // A person has dealt with the content that the job left, so later backups must not open the report
+        // again. The positions of that content are unknown.
+        progress.clean_after = Some(confirmed_at.max(last_redaction).get());
+        progress.last_erased = Some(u64::MAX);
+    }
+
+    // Add the copies outside the log.
+    let first_revision = Revision::saturating(recorded.request.first_redaction);
+    let first_redaction = store.position_at(&redactions, first_revision)?;
+    let first_redaction = first_redaction.unwrap_or(recorded.position);
+    let first_erased = first_erased(store, &recorded.request)?;
+    copies.extend(scrubs.rows(&progress, first_redaction, status, departures));
+    copies.extend(backup_rows(store, departures, id, first_erased, &progress)?);
+    let revisions = recorded.request.first_redaction..redactions_until;
+    copies.extend(systems.rows(store, id, revisions, &progress)?);
+
+    // No row may be added after this.
+    rows::make_keys_unique(&mut copies);
+    confirmed_at = confirmed_at.max(confirmations.close(id, last_redaction, &mut copies));
+    let state = rows::overall_state(progress.is_finished, &copies);
+    let run = Run::of(&recorded, status);
+    let mut completed_at = None;
+    if state == CopyState::Done {
+        completed_at = confirmations.completed_at(run, confirmed_at);
+    }
     Ok(Report {
         rebuild: progress.rebuild,
         emitted: progress.emitted,
@@ -236,7 +327,40 @@ fn report_of(
         position: recorded.position,
         copies,
         redactions_until,
+        state,
+        completed_at,
+        run,
+        confirmed_at,
+        lacks_scrub,
     })
+}
+
+/// Adjusts the progress and the rows of an unfinished job that does not run.
+///
+/// A paused job continues when the pause ends. Any other one has ended, and left its pending rows to an operator.
+/// The nodes must still scrub what it has redacted, so their rows are pending and cannot be confirmed.
+fn apply_halt(
+    halt: Halt,
+    last_redaction: Position,
+    progress: &mut Progress,
+    copies: &mut [CopyStatus],
+) {
+    let has_ended = halt != Halt::Paused;
+    for copy in copies
+        .iter_mut()
+        .filter(|copy| copy.state == CopyState::Pending)
+    {
+        copy.detail = format!("The job is not finished: {halt}.");
+        if has_ended {
+            copy.state = CopyState::Manual;
+            copy.detail += " Until then, these copies may have the content.";
+        }
+    }
+    if has_ended {
+        progress.is_finished = true;
+        progress.scrub = Some(last_redaction.get());
+        progress.clean_after = None;
+    }
 }
 
 /// Returns the rows of a job that has not finished. The first one is about the requested events.
@@ -260,8 +384,7 @@ pub(crate) fn pending_rows(request: &Started, activity: &str) -> Vec<CopyStatus>
     rows
 }
 
-/// Returns a row for each recorded backup that may have erased content, the latest first. Those that
-/// were deleted follow the others.
+/// Returns a row for each recorded backup that may have erased content, the latest first.
 pub(crate) fn backup_rows(
     store: &Store,
     departures: &Departures,
@@ -276,23 +399,10 @@ pub(crate) fn backup_rows(
     let from = first_erased.min(departures.first_restore().unwrap_or(u64::MAX));
     let first_report = store.stream_len_at(&stream, Position::new(from))?;
     let mut rows = Vec::new();
-    let mut deleted_rows = Vec::new();
-    let mut deleted_by: HashMap<String, Option<String>> = HashMap::new();
-    let mut unlisted = 0;
+    let now = store.now();
     let mut unreadable = 0;
     for revision in (first_report..journal::length(store, &stream)?).rev() {
         let record = store.record_at(&stream, Revision::saturating(revision))?;
-
-        // A deletion follows the report of its backup, so it is read first.
-        if let Some(record) = &record
-            && record.event_type() == Deleted::TYPE
-        {
-            if let Ok(deleted) = annals_json::from_slice::<Deleted>(record.data_slice()) {
-                deleted_by.insert(deleted.backup, record.created_by().map(str::to_owned));
-            }
-            continue;
-        }
-
         let Some(record) = record else {
             unreadable += 1;
             continue;
@@ -306,57 +416,50 @@ pub(crate) fn backup_rows(
         {
             continue;
         }
-        if let Some(author) = deleted_by.get(&report.backup) {
-            if deleted_rows.len() < BACKUPS_LISTED_MAX {
-                deleted_rows.push(deleted_row(&report, author.as_deref()));
-            }
-            continue;
-        }
-        if rows.len() == BACKUPS_LISTED_MAX {
-            unlisted += 1;
-            continue;
-        }
-        let detail = format!(
-            "This {} backup up to position {} may contain the content. Restore it only with \
-             --erasures-from. Delete it when you can, and then run `annals backup forget {}`.",
-            report.kind, report.through, report.backup
-        );
-        rows.push(CopyStatus::new(
-            CopyKind::Backup,
-            name_of(&report),
-            CopyState::Manual,
-            detail,
-        ));
+        rows.push(backup_row(&report, record.position(), now));
     }
 
     let summary = |state, detail: String| CopyStatus::new(CopyKind::Backup, "", state, detail);
-    if unlisted > 0 {
-        let detail = format!("{unlisted} earlier backups may contain the content too.");
-        rows.push(summary(CopyState::Manual, detail));
-    }
     if unreadable > 0 {
         let detail = format!("The reports of {unreadable} backups were deleted or cannot be read.");
-        rows.push(summary(CopyState::Manual, detail));
+        rows.push(summary(CopyState::Manual, detail).keyed("unreadable"));
     }
     if store.head(&stream)?.tombstoned {
         let detail = "The stream `$backups` is tombstoned, so later backups were not recorded.";
-        rows.push(summary(CopyState::Manual, detail.to_owned()));
+        rows.push(summary(CopyState::Manual, detail.to_owned()).keyed("unrecorded"));
     }
     if rows.is_empty() {
         let detail = "No recorded backup contains the content. The cluster has no record of exports, \
                       volume snapshots, copies of backups and interrupted backups.";
         rows.push(summary(CopyState::Done, detail.to_owned()));
     }
-    rows.extend(deleted_rows);
     Ok(rows)
 }
 
-fn deleted_row(backup: &Completed, author: Option<&str>) -> CopyStatus {
-    let detail = match author {
-        Some(author) => format!("It was recorded as deleted by {author}."),
-        None => "It was recorded as deleted.".to_owned(),
+/// Returns the row of a backup that has the content if it still exists. Its report is at `recorded_at`.
+fn backup_row(backup: &Completed, recorded_at: Position, now: Timestamp) -> CopyStatus {
+    let manual = |action: &str| {
+        let detail = format!(
+            "This {} backup up to position {} may contain the content. Restore it only with --erasures-from. \
+             {action} That closes it in all reports, also in later ones.",
+            backup.kind, backup.through
+        );
+        CopyStatus::new(CopyKind::Backup, name_of(backup), CopyState::Manual, detail)
     };
-    CopyStatus::new(CopyKind::Backup, name_of(backup), CopyState::Done, detail)
+    let row = match backup.expires.map(Timestamp::from_ticks) {
+        Some(expires) if expires <= now => {
+            let detail = format!("Its declared retention ended on {}.", rows::date(expires));
+            CopyStatus::new(CopyKind::Backup, name_of(backup), CopyState::Done, detail)
+        }
+        Some(expires) => manual(&format!(
+            "Its declared retention ends on {}. If you delete it earlier, confirm this row.",
+            rows::date(expires)
+        )),
+        None => manual("Delete it when you can, and then confirm this row."),
+    };
+    let identity = format!("{}@{}", backup.backup, recorded_at.get());
+    row.keyed(&backup.backup)
+        .scoped(CopyScope::Deleted(identity))
 }
 
 fn name_of(backup: &Completed) -> String {
@@ -411,4 +514,50 @@ fn was_clean_in_old_cluster(
     let from = store.stream_len_at(&erasure::redactions_stream(), recorded_at)?;
     let (redacted_since, _) = journal::redacted_events(store, erasure, from, 1)?;
     Ok(redacted_since.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_is_manual_until_its_retention_ends() {
+        let expires = Timestamp::from_ticks(0).plus_seconds(86_400);
+        let backup = Completed {
+            backup: "b1".to_owned(),
+            expires: Some(expires.ticks()),
+            ..Completed::default()
+        };
+        let before = backup_row(&backup, Position::new(5), expires.minus_seconds(1));
+        assert_eq!(before.state, CopyState::Manual);
+        assert_eq!(before.key, "backup:b1");
+        assert!(before.detail.contains("1970-01-02"), "{before:?}");
+        assert_eq!(
+            backup_row(&backup, Position::new(5), expires).state,
+            CopyState::Done
+        );
+    }
+
+    #[test]
+    fn a_halted_job_is_manual_and_needs_a_scrub_unless_it_is_only_paused() {
+        let halted = |halt| {
+            let mut progress = Progress {
+                clean_after: Some(3),
+                ..Progress::default()
+            };
+            let mut copies = [CopyStatus::new(
+                CopyKind::Snapshots,
+                "",
+                CopyState::Pending,
+                "",
+            )];
+            apply_halt(halt, Position::new(7), &mut progress, &mut copies);
+            let state = rows::overall_state(progress.is_finished, &copies);
+            (state, progress.scrub, progress.clean_after)
+        };
+        for halt in [Halt::Crashed, Halt::Failed, Halt::Cancelled] {
+            assert_eq!(halted(halt), (CopyState::Manual, Some(7), None));
+        }
+        assert_eq!(halted(Halt::Paused), (CopyState::Pending, None, Some(3)));
+    }
 }

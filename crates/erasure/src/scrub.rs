@@ -136,6 +136,11 @@ impl Scrubs {
             .count()
     }
 
+    /// True if a scrub was requested after a position.
+    pub(crate) fn is_requested_after(&self, position: Position) -> bool {
+        self.requested > position
+    }
+
     /// True if a scrub was requested for this content since it was last sent.
     pub(crate) fn covers(&self, resent: Resent) -> bool {
         let mut requests = self.requested_again.iter();
@@ -196,7 +201,8 @@ impl Scrubs {
                 (CopyState::Pending, detail)
             };
             let name = format!("node {} ({})", member.id, member.address);
-            rows.push(CopyStatus::new(CopyKind::NodeFiles, name, state, detail));
+            let row = CopyStatus::new(CopyKind::NodeFiles, name, state, detail);
+            rows.push(row.keyed(&member.id.to_string()));
         }
 
         rows.extend(departures.rows(|key| {

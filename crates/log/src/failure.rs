@@ -641,6 +641,7 @@ impl From<erasure::Rejection> for Failure {
             | Rejection::NoRevision { .. }
             | Rejection::NoStream { .. }
             | Rejection::NoErasure { .. }
+            | Rejection::NoRow { .. }
             | Rejection::NoHold { .. } => Failure::ErasureNotFound(Box::new(rejection)),
             Rejection::IdTaken { .. }
             | Rejection::Protected { .. }
@@ -649,6 +650,7 @@ impl From<erasure::Rejection> for Failure {
             | Rejection::SnapshotsPaused { .. }
             | Rejection::SnapshotImported { .. }
             | Rejection::HoldExists { .. }
+            | Rejection::RowPending { .. }
             | Rejection::TooManyHolds => Failure::Erasure(Box::new(rejection)),
         }
     }

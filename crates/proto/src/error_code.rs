@@ -156,7 +156,7 @@ error_codes! {
     DoctorConnectors = "ANN-3021",
     /// A drain or a stop hook is waiting for its turn.
     DoctorDrain = "ANN-3022",
-    /// An erasure has been pending for a long time.
+    /// An erasure has been pending or manual for a long time.
     DoctorErasures = "ANN-3023",
     /// A node cannot use an identity provider.
     DoctorProviders = "ANN-3024",

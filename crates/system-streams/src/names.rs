@@ -66,6 +66,9 @@ pub const ERASURE: &str = "$erasure-";
 /// The erased events that a restored log lacks, because they came after its end. The name has the prefix
 /// [`ERASURE`], so the rules for those streams apply.
 pub const UNRESTORED: &str = "$erasure-unrestored";
+/// The confirmations of the manual rows of reports, and the completions of erasures. The rules for [`ERASURE`] apply
+/// to it too.
+pub const CONFIRMATIONS: &str = "$erasure-confirmations";
 /// The requests to remove erased content from the files of all nodes, and the report of each node.
 pub const SCRUBS: &str = "$scrubs";
 /// The legal holds. The latest event lists all that are in force.

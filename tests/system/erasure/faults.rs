@@ -29,6 +29,11 @@ async fn a_node_that_is_down_stays_pending_and_erases_when_it_catches_up() {
     // The report names the node, whose files do have the marker.
     let report = erasures.wait_until_pending(&request.id, 1).await;
     assert_eq!(state_of_node(&report, absent), State::Pending);
+    let mut pending = erasures::in_state(&report, State::Pending);
+    let row = pending.pop().expect("a pending row").key.clone();
+    let id = request.id.parse().expect("a UUID");
+    let confirmed = client.erasures().confirm(id, &[row], "it is down").await;
+    erasures::assert_rejected(confirmed, ErrorCode::InvalidRequest);
     copies.assert_in_no_response(&cluster).await;
     cluster.search(absent, &copies.marker).exits(EXIT_FOUND);
     let report = erasures.get(&request.id).await.expect("a report");
@@ -81,7 +86,7 @@ async fn a_member_that_is_removed_before_it_has_erased_is_reported_manual() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_node_that_was_removed_before_the_erasure_is_manual_until_it_is_forgotten() {
+async fn a_node_that_was_removed_before_the_erasure_is_manual_until_it_is_confirmed() {
     let mut cluster = Fixture::start(3, &[]).await;
     let client = cluster.admin().await;
     let marker = new_marker();
@@ -91,11 +96,7 @@ async fn a_node_that_was_removed_before_the_erasure_is_manual_until_it_is_forgot
     let removed = cluster.follower().await;
     let status = cluster.client(removed).cluster().status().await;
     let removed_id = status.expect("a status").node;
-    let id = removed_id.to_string();
-
-    // A member cannot be forgotten.
-    let forget = ["cluster", "forget", "--yes", &id];
-    cluster.command(leader, &forget).exits(4);
+    let row = format!("node-files:{removed_id}");
     cluster.kill_for_search(removed);
     let removal = client.cluster().remove(removed_id, true).await;
     removal.expect("the member is removed");
@@ -107,17 +108,26 @@ async fn a_node_that_was_removed_before_the_erasure_is_manual_until_it_is_forgot
     cluster.search(removed, &marker).exits(EXIT_FOUND);
     assert_eq!(state_of_node(&report, removed), State::Manual);
 
-    // One unknown id rejects the whole command.
+    // One unknown row rejects the whole command.
     let status = ["erasure", "status", &request.id];
-    let with_unknown = [&forget[..], &["99"]].concat();
+    let confirm = [
+        "erasure",
+        "confirm",
+        &request.id,
+        "--reason",
+        "wiped",
+        "--yes",
+    ];
+    let with_unknown = [&confirm[..], &[row.as_str(), "node-files:99"]].concat();
     cluster.command(leader, &with_unknown).exits(3);
     let printed = cluster.command(leader, &status).exits(6).out;
-    assert!(printed.contains("annals cluster forget"), "{printed}");
+    let advice = format!("annals erasure confirm {} '{row}' --reason", request.id);
+    assert!(printed.contains(&advice), "{printed}");
 
-    cluster.command(leader, &forget).exits(0);
-    cluster.wait_until_current().await;
+    let all_former_nodes = [&confirm[..], &["node-files"]].concat();
+    cluster.command(leader, &all_former_nodes).exits(0);
     let printed = cluster.command(leader, &status).exits(0).out;
-    assert!(printed.contains("deleted by admin"), "{printed}");
+    assert!(printed.contains("Confirmed by admin on"), "{printed}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{CHANGES_ACCOUNTS, MARKER, Site, listed_backups, read, state, wait_for_erasure};
 use crate::support::signed_in::run_with_input;
-use crate::support::{Running, eventually};
+use crate::support::{CommandOutput, Running, eventually};
 
 /// Runs the job of an erasure again, and returns its final report.
 fn retry(node: &Running, id: &str, more: &[&str]) -> Value {
@@ -15,34 +15,68 @@ fn retry(node: &Running, id: &str, more: &[&str]) -> Value {
     wait_for_erasure(node, id)
 }
 
+fn confirm(node: &Running, id: &str, rows: &[&str]) -> CommandOutput {
+    node.run(
+        &[
+            &["erasure", "confirm", id, "--reason", "gone", "--yes"],
+            rows,
+        ]
+        .concat(),
+    )
+}
+
 #[test]
-fn a_report_is_done_after_the_earlier_backups_are_forgotten() {
+fn a_report_is_done_after_the_earlier_backups_are_confirmed_or_have_expired() {
     let site = Site::new();
-    let forget = |ids: &[&str]| {
-        site.node
-            .run(&[&["backup", "forget", "--yes"], ids].concat())
-    };
-    forget(&["unknown"]).exits(3);
     site.register("user-1", MARKER);
+    site.register("user-2", "bob@example.com");
     let (first, _) = site.back_up(&[]);
-    let (second, _) = site.back_up(&[]);
+    let (second, _) = site.back_up(&["--retention", "30d"]);
+    site.back_up(&["--retention", "1s"]);
     let id = site.erase(&["event", "redact", "user-1@0"]);
-    let status = || site.node.run(&["erasure", "status", &id, "-o", "json"]);
+    let status = |id: &str| site.node.run(&["erasure", "status", id, "-o", "json"]);
+    let first_row = format!("backup:{first}");
+    let second_row = format!("backup:{second}");
+    eventually("the third backup has expired", || {
+        status(&id).out.contains("retention ended").then_some(())
+    });
 
-    // One unknown id rejects the whole command.
-    forget(&[&first, "unknown"]).exits(3);
-    let report = status().exits(6).json();
+    // One unknown row rejects the whole command.
+    let rejected = confirm(&site.node, &id, &[&first_row, "unknown"]).exits(3);
+    assert!(rejected.err.contains(&second_row), "{rejected:?}");
+    let report = status(&id).exits(6).json();
     assert_eq!(listed_backups(&report), [second.as_str(), first.as_str()]);
-    let advice = format!("annals backup forget {first}");
-    assert!(report.to_string().contains(&advice), "{report}");
+    assert!(report["completedAt"].is_null(), "{report}");
 
-    forget(&[&first]).exits(0);
-    assert_eq!(listed_backups(&status().exits(6).json()), [second.as_str()]);
+    confirm(&site.node, &id, &[&first_row]).exits(0);
+    assert_eq!(
+        listed_backups(&status(&id).exits(6).json()),
+        [second.as_str()]
+    );
 
-    // A backup can be forgotten twice.
-    forget(&[&first, &second]).exits(0);
-    let report = status().exits(0).json().to_string();
-    assert_eq!(report.matches("recorded as deleted").count(), 2, "{report}");
+    // A row can be confirmed twice, and that does not move the time of the completion.
+    confirm(&site.node, &id, &[&first_row, &second_row]).exits(0);
+    let report = status(&id).exits(0).json();
+    assert_eq!(
+        report.to_string().matches("Confirmed").count(),
+        2,
+        "{report}"
+    );
+    assert!(report["completedAt"].is_string(), "{report}");
+    confirm(&site.node, &id, &["backup"]).exits(0);
+    assert_eq!(
+        status(&id).exits(0).json()["completedAt"],
+        report["completedAt"]
+    );
+
+    // The confirmations hold after a retry, which is completed again, and for a later erasure.
+    let retried = retry(&site.node, &id, &[]);
+    assert!(
+        retried["completedAt"].as_str() > report["completedAt"].as_str(),
+        "{retried}"
+    );
+    let later = site.erase(&["event", "redact", "user-2@0"]);
+    status(&later).exits(0);
 }
 
 #[test]
@@ -148,6 +182,21 @@ fn later_backups_are_listed_while_a_projection_keeps_the_content() {
 }
 
 #[test]
+fn a_backup_after_the_confirmation_of_a_projection_does_not_open_the_report() {
+    let site = site_with_a_state_that_needs_a_rebuild();
+    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let (earlier, _) = site.back_up(&[]);
+    confirm(&site.node, &id, &["projection-states:latest"]).exits(0);
+    site.back_up(&[]);
+
+    // A retry finds the same, so the row stays closed.
+    let report = retry(&site.node, &id, &[]);
+    assert_eq!(listed_backups(&report), [earlier]);
+    confirm(&site.node, &id, &["backup"]).exits(0);
+    site.node.run(&["erasure", "status", &id]).exits(0);
+}
+
+#[test]
 fn a_restored_cluster_lists_the_backups_of_the_old_one() {
     let site = Site::new();
     site.register("user-1", MARKER);
@@ -182,33 +231,31 @@ fn a_restored_cluster_lists_the_backups_of_the_old_one() {
 }
 
 #[test]
-fn a_restored_cluster_lists_the_nodes_of_the_old_one_until_they_are_forgotten() {
+fn a_restored_cluster_lists_the_nodes_of_the_old_one_until_they_are_confirmed() {
     let site = Site::new();
     site.register("user-1", MARKER);
     let (backup, _) = site.back_up(&[]);
     let status = site.node.run(&["cluster", "status", "-o", "json"]).json();
     let old_cluster = status["cluster"].as_str().expect("an id");
-    let advice = format!("annals cluster forget --cluster {old_cluster}");
+    let row = format!("former-cluster:{old_cluster}");
 
     let node = site.restore("node", &[]).start();
-    node.run(&["backup", "forget", &backup, "--yes"]).exits(0);
     let erase = |stream: &str, flag: &str| {
         node.run(&[
             "stream", "erase", stream, "--reason", "r", "--yes", flag, "-o", "json",
         ])
     };
     let preview = erase("user-1", "--dry-run").exits(0).out;
-    assert!(preview.contains(&advice), "{preview}");
+    assert!(preview.contains(&row), "{preview}");
     let report = erase("user-1", "--wait").exits(6).json();
-    assert!(report.to_string().contains(&advice), "{report}");
+    assert!(report.to_string().contains(&row), "{report}");
 
     // A routine cleanup does not cover the old cluster.
     let id = report["id"].as_str().expect("an id");
-    node.run(&["cluster", "forget", "--all", "--yes"]).exits(0);
+    confirm(&node, id, &[&format!("backup:{backup}"), "node-files"]).exits(0);
     node.run(&["erasure", "status", id]).exits(6);
 
-    node.run(&["cluster", "forget", "--cluster", old_cluster, "--yes"])
-        .exits(0);
+    confirm(&node, id, &[&row]).exits(0);
     node.run(&["erasure", "status", id]).exits(0);
 }
 

@@ -3,8 +3,8 @@
 
 use annals_proto::annals::v1::legal_hold::Scope;
 use annals_proto::annals::v1::{
-    EventReference, GetErasureRequest, LegalHold, LiftHoldRequest, ListErasuresReply,
-    ListErasuresRequest, ListHoldsReply, ListHoldsRequest, RetryErasureRequest,
+    ConfirmErasureRequest, EventReference, GetErasureRequest, LegalHold, LiftHoldRequest,
+    ListErasuresReply, ListErasuresRequest, ListHoldsReply, ListHoldsRequest, RetryErasureRequest,
     StartErasureRequest,
 };
 use prost::Message;
@@ -144,12 +144,18 @@ fn invalid_ids(victim: &Victim) {
             rebuild: true,
             emitted: true,
         };
+        let confirm = ConfirmErasureRequest {
+            id: id.clone(),
+            rows: vec!["backup".to_owned()],
+            reason: "ticket 1".to_owned(),
+        };
         let start = StartErasureRequest {
             id,
             ..valid.clone()
         };
         call(victim, "Get", &get).is(&[INVALID_ARGUMENT]);
         call(victim, "Retry", &retry).is(&[INVALID_ARGUMENT]);
+        call(victim, "Confirm", &confirm).is(&[INVALID_ARGUMENT]);
         call(victim, "Start", &start).is(&[INVALID_ARGUMENT]);
     }
 
@@ -161,7 +167,16 @@ fn invalid_ids(victim: &Victim) {
     };
     call(victim, "Retry", &unknown).is(&[NOT_FOUND]);
     for (limit, before) in [(u32::MAX, None), (1, Some(0)), (1, Some(u64::MAX))] {
-        call(victim, "List", &ListErasuresRequest { limit, before }).is(&[OK, INVALID_ARGUMENT]);
+        call(
+            victim,
+            "List",
+            &ListErasuresRequest {
+                limit,
+                before,
+                open: true,
+            },
+        )
+        .is(&[OK, INVALID_ARGUMENT]);
     }
     assert_nothing_was_erased(victim);
 }

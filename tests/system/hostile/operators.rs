@@ -37,7 +37,7 @@ pub(crate) const SHAPES: &[Shape] = &[
 const UNAUTHENTICATED: &str = "16";
 
 /// Methods that only an operator may call.
-const OPERATORS: [&str; 52] = [
+const OPERATORS: [&str; 53] = [
     "annals.v1.Cluster/AddNode",
     "annals.v1.Cluster/Promote",
     "annals.v1.Cluster/Remove",
@@ -66,6 +66,7 @@ const OPERATORS: [&str; 52] = [
     "annals.v1.Erasures/List",
     "annals.v1.Erasures/Retry",
     "annals.v1.Erasures/DescribeRedacted",
+    "annals.v1.Erasures/Confirm",
     "annals.v1.Erasures/PlaceHold",
     "annals.v1.Erasures/LiftHold",
     "annals.v1.Erasures/ListHolds",

@@ -121,6 +121,12 @@ def erasure(erasure_id: UUID) -> Operation[erasures.Erasure]:
     return erasures.from_message(reply.messages[0])
 
 
+def confirm_erasure(erasure_id: UUID, rows: Iterable[str], reason: str) -> Operation[erasures.Erasure]:
+    request = erasure_pb2.ConfirmErasureRequest(id=str(erasure_id), rows=rows, reason=reason)
+    reply = yield from send(Call("/annals.v1.Erasures/Confirm", request, erasure_pb2.Erasure, is_write=True))
+    return erasures.from_message(reply.messages[0])
+
+
 def _expected_number(expected: int | StreamState) -> int:
     if isinstance(expected, StreamState):
         return _EXPECTED[expected]

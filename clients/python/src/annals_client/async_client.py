@@ -193,6 +193,10 @@ class AsyncAnnals:
         """See `Annals.erasure`."""
         return await self._run(_log.erasure(erasure_id))
 
+    async def confirm_erasure(self, erasure_id: UUID, *rows: str, reason: str) -> Erasure:
+        """See `Annals.confirm_erasure`."""
+        return await self._run(_log.confirm_erasure(erasure_id, rows, reason))
+
     async def close(self) -> None:
         """See `Annals.close`."""
         if self._is_closed:

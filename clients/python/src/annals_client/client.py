@@ -237,6 +237,13 @@ class Annals:
         """Returns the current report of an erasure."""
         return self._run(_log.erasure(erasure_id))
 
+    def confirm_erasure(self, erasure_id: UUID, *rows: str, reason: str) -> Erasure:
+        """Closes manual rows of a report by their keys, all or none, and records the caller and the reason.
+
+        It cannot be undone, and repeating it has no further effect. `reason` must not contain personal data.
+        """
+        return self._run(_log.confirm_erasure(erasure_id, rows, reason))
+
     def close(self) -> None:
         """Closes the connections, including those of the official client if this object has created it."""
         with self._channels_lock:

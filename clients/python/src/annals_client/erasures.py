@@ -1,9 +1,11 @@
 """The report of an erasure. docs/guides/personal-data.md explains its rows."""
 
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 from typing import Literal
 from uuid import UUID
 
+from ._calls import EPOCH
 from ._proto import erasure_pb2
 
 CopyState = Literal["done", "pending", "manual"]
@@ -23,6 +25,10 @@ class ErasureCopy:
     state: CopyState
     """The cluster will remove a pending copy. For a manual one, `detail` says what you have to do."""
     detail: str
+    key: str
+    """The name of the row for `confirm_erasure`."""
+    shared: bool
+    """True if a confirmation also closes the row in the reports of other erasures."""
 
 
 @dataclass(frozen=True)
@@ -48,14 +54,21 @@ class Erasure:
     """False while the job may still redact further events."""
     kept: ErasureKept | None
     """None while the job runs."""
+    state: CopyState
+    """Pending while the job runs or any copy is pending, otherwise manual if any copy is, and otherwise done."""
+    completed_at: datetime | None
+    """When the cluster recorded that the report is done. None in the other states."""
 
 
 def from_message(message: erasure_pb2.Erasure) -> Erasure:
     """Converts a report. A state that a later release adds counts as manual, never as done."""
     copies = [
-        ErasureCopy(copy.kind, copy.name, _STATES.get(copy.state, "manual"), copy.detail) for copy in message.copies
+        ErasureCopy(copy.kind, copy.name, _STATES.get(copy.state, "manual"), copy.detail, copy.key, copy.shared)
+        for copy in message.copies
     ]
     kept = None
     if message.HasField("kept"):
         kept = ErasureKept(tuple((entry.kind, entry.value) for entry in message.kept.entries), message.kept.truncated)
-    return Erasure(UUID(message.id), message.position, tuple(copies), message.job_finished, kept)
+    state = _STATES.get(message.state, "manual")
+    completed_at = EPOCH + timedelta(microseconds=message.completed_at // 10) if message.completed_at else None
+    return Erasure(UUID(message.id), message.position, tuple(copies), message.job_finished, kept, state, completed_at)

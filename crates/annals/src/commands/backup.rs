@@ -2,10 +2,10 @@
 
 mod access;
 mod erasures;
-mod forget;
 mod search;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use annals_backup::access::LaterChanges;
 use annals_backup::create::{self, BackupOptions};
@@ -19,8 +19,6 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use self::erasures::{AppliedErasures, ErasureFlags};
-use self::forget::ForgetFlags;
-pub(crate) use self::forget::Forgotten;
 use self::search::BackupSearch;
 use crate::Connection;
 use crate::commands::At;
@@ -42,7 +40,7 @@ The destination is a directory or s3://BUCKET/PREFIX. For S3, set AWS_ACCESS_KEY
 AWS_SECRET_ACCESS_KEY and AWS_REGION. For other S3-compatible stores, also set AWS_ENDPOINT.
 
 Examples:
-  annals backup create --to /var/backups/annals
+  annals backup create --to /var/backups/annals --retention 30d
   annals backup create --to s3://backups/annals --incremental --resume")]
     Create {
         /// Destination: a directory or s3://BUCKET/PREFIX.
@@ -61,6 +59,10 @@ Examples:
         /// missing.
         #[arg(long)]
         without_quorum: bool,
+        /// Declare that the backup will be deleted within this time, such as 30d. The reports of
+        /// erasures then show it as done. Annals does not delete it.
+        #[arg(long, value_name = "DURATION", value_parser = crate::duration::time)]
+        retention: Option<Duration>,
     },
     /// List the backups in a directory or bucket.
     #[command(after_help = "\
@@ -137,9 +139,6 @@ Examples:
         #[command(flatten)]
         erasures: ErasureFlags,
     },
-    /// Record that backups were deleted, for the reports of erasures.
-    #[command(after_help = forget::HELP)]
-    Forget(ForgetFlags),
 }
 
 /// An entry in a list of backups.
@@ -280,6 +279,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             resume,
             rate,
             without_quorum,
+            retention,
         } => {
             let kind = if incremental {
                 Kind::Incremental
@@ -291,10 +291,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 resume,
                 bytes_per_second: rate,
                 as_applied: without_quorum,
+                retention,
             };
             create(&arguments.connection, &Place::open(&to)?, options, format).await
         }
-        Command::Forget(flags) => forget::run(&arguments.connection, flags).await,
         Command::Ls { from } => list(&Place::open(&from)?, format).await,
         Command::Verify {
             from,

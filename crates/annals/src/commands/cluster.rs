@@ -1,6 +1,5 @@
 //! `annals cluster`: operates a cluster.
 
-pub(crate) mod forget;
 pub(crate) mod hash;
 mod leaderless;
 mod names;
@@ -109,9 +108,6 @@ Examples:
         #[command(flatten)]
         consent: Consent,
     },
-    /// Record that the data directories of former nodes were deleted, for the reports of erasures.
-    #[command(after_help = forget::HELP)]
-    Forget(forget::ForgetFlags),
     /// Scale the cluster down, or wait for it to scale up. Read replicas are not counted.
     #[command(after_help = "\
 Scaling down removes the nodes whose names sort last, one at a time, and only while the
@@ -219,7 +215,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             print_change(cluster.remove(node, force).await?, "removed", format)?;
             eprintln!(
                 "note: the node has a copy of the events, which erasures no longer reach. Delete its data \
-                 directory, and then run `annals cluster forget {node}`"
+                 directory. The reports of erasures list it until you confirm their row `node-files:{node}`"
             );
         }
         Command::Replace {
@@ -238,7 +234,6 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             )
             .await?;
         }
-        Command::Forget(flags) => forget::run(&Client::new(settings), flags, format).await?,
         Command::Scale {
             nodes,
             consent,

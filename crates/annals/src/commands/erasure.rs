@@ -1,7 +1,7 @@
-//! `annals erasure`: follows erasures, and retries them. `annals event redact` and
+//! `annals erasure`: follows erasures, retries them, and confirms their rows. `annals event redact` and
 //! `annals stream erase` start one ([`start`]).
 //!
-//! A command that reports on an erasure exits with code 0 only if every copy is done. The codes for
+//! A command that waits for an erasure or shows its status exits with code 0 only if every copy is done. The codes for
 //! pending and manual copies differ from that of a rejection, after which nothing was erased.
 
 mod kept;
@@ -33,7 +33,8 @@ pub(crate) enum Command {
     /// Show the state of every copy of the erased events.
     #[command(after_help = "\
 Each copy is done, pending (it will be removed without further action) or manual (you have to
-remove it). Exits with code 0 if all copies are done, 5 if any is pending, and otherwise 6.
+remove it, and then run `annals erasure confirm`). Exits with code 0 if all copies are done, 5 if
+any is pending, and otherwise 6.
 
 Examples:
   annals erasure status 0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10
@@ -77,6 +78,33 @@ Examples:
         emitted: bool,
         #[command(flatten)]
         waiting: Waiting,
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// Close manual rows of a report, and record who did so and why.
+    #[command(after_help = "\
+Run this after you have removed a copy, or have checked that it may stay. The command removes and
+checks nothing, and cannot be undone. If one row is unknown or pending, none is confirmed.
+
+Confirming a backup or a former node states that it is deleted, which closes it in all reports,
+also in later ones. A connector's target is confirmed for all erasures so far. Any other row
+belongs to one erasure, and opens again if a retry finds more.
+
+Examples:
+  annals erasure confirm 0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10 emitted-events --reason 'only amounts'
+  annals erasure confirm 0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10 node-files:4 --reason 'disk wiped' --yes")]
+    Confirm {
+        /// Id of the erasure.
+        #[arg(add = ArgValueCandidates::new(complete::erasures))]
+        id: String,
+        /// Rows, as the report names them. `backup` selects all its backups, and `node-files` all
+        /// its former nodes, but no former cluster.
+        #[arg(value_name = "ROW", required = true)]
+        rows: Vec<String>,
+        /// Why the rows need no further action. It is kept permanently, so it must not contain
+        /// personal data.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
         #[command(flatten)]
         consent: Consent,
     },
@@ -128,6 +156,22 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             let report = erasures.retry(id, Retry { rebuild, emitted }).await?;
             finish(&erasures, report, &waiting, format).await
         }
+        Command::Confirm {
+            id,
+            rows,
+            reason,
+            consent,
+        } => {
+            let id = parse_id(&id)?;
+            let what = format!(
+                "this permanently records that no further action is needed for {}. A backup or a former node \
+                 then counts as deleted in all reports, also in later ones",
+                rows.join(", ")
+            );
+            consent.ask(&what, "confirm")?;
+            let report = erasures.confirm(id, &rows, &reason).await?;
+            Ok(report::print(&report, format)?)
+        }
     }
 }
 
@@ -155,7 +199,7 @@ async fn finish(
     require_done(erasures, &report).await
 }
 
-/// Returns the first report without a pending copy, or the latest one at the timeout or at a halt.
+/// Returns the first report without a pending copy, or the latest one at the timeout or at a pause.
 async fn wait(erasures: &Erasures, first: Report, timeout: Duration) -> Result<Report, Failure> {
     if first.state() != State::Pending {
         return Ok(first);
@@ -217,6 +261,9 @@ async fn ls(erasures: &Erasures, limit: u32, format: Format) -> Result<(), Failu
                     report.id.to_string(),
                     report.state().to_string(),
                     Time::from(report.requested_at).to_string(),
+                    report
+                        .completed_at
+                        .map_or("-".to_owned(), |time| Time::from(time).to_string()),
                     report.requested_by.as_deref().unwrap_or("-").to_owned(),
                     report.subject(),
                     report.reason.clone(),
@@ -229,7 +276,15 @@ async fn ls(erasures: &Erasures, limit: u32, format: Format) -> Result<(), Failu
         }
     }
     if format == Format::Table {
-        let header = ["ID", "STATE", "REQUESTED", "BY", "ERASES", "REASON"];
+        let header = [
+            "ID",
+            "STATE",
+            "REQUESTED",
+            "COMPLETED",
+            "BY",
+            "ERASES",
+            "REASON",
+        ];
         output::table(&header, rows)?;
     }
     if before.is_some() {

@@ -239,5 +239,5 @@ impl Ledger {
 
 fn is_of_ledger(stream: &str) -> bool {
     [names::REDACTIONS, names::ERASURES, names::HOLDS].contains(&stream)
-        || stream.starts_with(names::ERASURE)
+        || (stream.starts_with(names::ERASURE) && stream != names::CONFIRMATIONS)
 }

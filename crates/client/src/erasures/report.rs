@@ -32,6 +32,10 @@ pub struct CopyStatus {
     pub state: State,
     /// What was done, what is awaited, or what an operator has to do.
     pub detail: String,
+    /// The name of the row for [`super::Erasures::confirm`], such as `emitted-events` or `node-files:4`.
+    pub key: String,
+    /// True if a confirmation also closes the row in the reports of other erasures.
+    pub shared: bool,
 }
 
 /// An erasure, with the state of every copy.
@@ -61,6 +65,10 @@ pub struct Report {
     pub copies: Vec<CopyStatus>,
     /// False while the job may still find further copies.
     pub job_finished: bool,
+    /// When the cluster recorded that the report is done. `None` in the other states, and while that record cannot
+    /// be written.
+    pub completed_at: Option<SystemTime>,
+    state: State,
     /// The position that the report reflects.
     pub as_of: u64,
 }
@@ -132,6 +140,22 @@ impl Report {
         let Ok(id) = erasure.id.parse() else {
             return Err(Error::Protocol("the id of an erasure is not a UUID"));
         };
+
+        // A row whose state this client does not know must not be hidden by the node's summary.
+        let copies: Vec<CopyStatus> = erasure.copies.into_iter().map(row).collect();
+        let reported = known_state(erasure.state).unwrap_or(State::Manual);
+        let has = |state: State| reported == state || copies.iter().any(|copy| copy.state == state);
+        let state = if has(State::Pending) {
+            State::Pending
+        } else if has(State::Manual) {
+            State::Manual
+        } else {
+            State::Done
+        };
+        let mut completed_at = None;
+        if state == State::Done && erasure.completed_at != 0 {
+            completed_at = Some(UNIX_EPOCH + Duration::from_micros(erasure.completed_at / 10));
+        }
         Ok(Report {
             id,
             reason: erasure.reason,
@@ -143,7 +167,9 @@ impl Report {
             streams: erasure.streams,
             kept: erasure.kept.map(Kept::new),
             emitted: erasure.emitted,
-            copies: erasure.copies.into_iter().map(row).collect(),
+            copies,
+            completed_at,
+            state,
             job_finished: erasure.job_finished,
             as_of: erasure.as_of,
         })
@@ -152,13 +178,7 @@ impl Report {
     /// Returns the overall state: pending while the job runs or any copy is pending, otherwise manual if
     /// any copy is manual, and otherwise done.
     pub fn state(&self) -> State {
-        if !self.job_finished || self.count(State::Pending) > 0 {
-            State::Pending
-        } else if self.count(State::Manual) > 0 {
-            State::Manual
-        } else {
-            State::Done
-        }
+        self.state
     }
 
     /// Describes what the request names, such as `stream customer-7` or `2 streams and position 4711`.
@@ -204,15 +224,22 @@ impl Preview {
     }
 }
 
-fn row(copy: v1::ErasureCopy) -> CopyStatus {
+fn known_state(state: i32) -> Option<State> {
     use v1::erasure_copy::State as Wire;
+    match Wire::try_from(state) {
+        Ok(Wire::Done) => Some(State::Done),
+        Ok(Wire::Pending) => Some(State::Pending),
+        Ok(Wire::Manual) => Some(State::Manual),
+        Ok(Wire::Unspecified) | Err(_) => None,
+    }
+}
+
+fn row(copy: v1::ErasureCopy) -> CopyStatus {
     let mut detail = copy.detail;
-    let state = match Wire::try_from(copy.state) {
-        Ok(Wire::Done) => State::Done,
-        Ok(Wire::Pending) => State::Pending,
-        Ok(Wire::Manual) => State::Manual,
+    let state = match known_state(copy.state) {
+        Some(state) => state,
         // Nothing is known about this copy, and waiting may not change that.
-        Ok(Wire::Unspecified) | Err(_) => {
+        None => {
             detail = format!(
                 "the server reports the unknown state {}; upgrade this client: {detail}",
                 copy.state
@@ -225,6 +252,8 @@ fn row(copy: v1::ErasureCopy) -> CopyStatus {
         name: copy.name,
         state,
         detail,
+        key: copy.key,
+        shared: copy.shared,
     }
 }
 
@@ -253,6 +282,7 @@ mod tests {
             id: Uuid::new_v4().to_string(),
             copies: copies(states),
             job_finished: true,
+            state: DONE,
             ..v1::Erasure::default()
         };
         Report::new(erasure).expect("the id is a UUID")
@@ -267,9 +297,14 @@ mod tests {
     }
 
     #[test]
-    fn an_erasure_is_pending_until_its_job_has_finished() {
-        let mut report = report(&[DONE]);
-        report.job_finished = false;
+    fn an_erasure_has_the_state_that_the_node_reports() {
+        let erasure = v1::Erasure {
+            id: Uuid::new_v4().to_string(),
+            copies: copies(&[DONE]),
+            state: PENDING,
+            ..v1::Erasure::default()
+        };
+        let report = Report::new(erasure).expect("the id is a UUID");
         assert_eq!(report.state(), State::Pending);
     }
 

@@ -72,6 +72,16 @@ pub(super) struct ApiRetry {
     emitted: bool,
 }
 
+/// The request to close manual rows of a report. If one is unknown or pending, none is confirmed.
+#[derive(Deserialize, JsonSchema)]
+#[serde(rename = "ErasureConfirmation", deny_unknown_fields)]
+pub(super) struct ApiConfirmation {
+    /// The keys of the rows. `backup` selects all backups of the report, and `node-files` all single former nodes.
+    rows: Vec<String>,
+    /// Why the rows need no further action; 1 to 512 bytes. It is kept permanently, so it must not contain personal data.
+    reason: String,
+}
+
 /// An erasure, with the state of every copy.
 #[derive(Serialize, JsonSchema)]
 #[serde(rename = "Erasure", rename_all = "camelCase")]
@@ -85,6 +95,8 @@ pub(super) struct ApiErasure<'a> {
     requested_by: Option<&'a str>,
     /// The time of the request, in UTC (RFC 3339).
     requested_at: String,
+    /// The time at which the cluster recorded that the report is done, in UTC (RFC 3339). Null in the other states.
+    completed_at: Option<String>,
     /// The position of the request in the log.
     position: u64,
     /// True if projections may be rebuilt.
@@ -115,6 +127,10 @@ struct ApiCopy<'a> {
     state: &'static str,
     /// What was done, what is awaited, or what an operator has to do.
     detail: &'a str,
+    /// The name of the row in a confirmation.
+    key: &'a str,
+    /// True if a confirmation also closes the row in the reports of other erasures.
+    shared: bool,
 }
 
 /// A page of erasures, the latest first.
@@ -245,6 +261,7 @@ impl<'a> ApiErasure<'a> {
             reason: &report.reason,
             requested_by: report.requested_by.as_deref(),
             requested_at: utc(report.requested_at),
+            completed_at: report.completed_at.map(utc),
             position: report.position,
             rebuild: report.rebuild,
             positions: &report.positions,
@@ -264,6 +281,8 @@ impl<'a> ApiCopy<'a> {
             name: &copy.name,
             state: copy.state.as_str(),
             detail: &copy.detail,
+            key: &copy.key,
+            shared: copy.shared,
         }
     }
 }
@@ -373,6 +392,23 @@ pub(super) async fn retry(
     };
     let report = client.erasures().retry(parse_id(id)?, retry).await?;
     Ok(accepted(&report))
+}
+
+pub(super) async fn confirm(
+    console: &Console,
+    client: &Client,
+    id: &str,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<Response> {
+    let body: ApiConfirmation = receive(console, client, headers, body).await?;
+    let id = parse_id(id)?;
+    let confirmed = client
+        .erasures()
+        .confirm(id, &body.rows, &body.reason)
+        .await;
+    let report = confirmed.map_err(problem)?;
+    Ok(changed(report.as_of, &ApiErasure::of(&report)))
 }
 
 pub(super) async fn list_holds(console: &Console, client: &Client) -> Result<Response> {

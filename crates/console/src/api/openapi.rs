@@ -26,7 +26,7 @@ use utoipa::openapi::{
 };
 
 use super::append_if::ApiConditionalAppend;
-use super::erasures::{ApiNewErasure, ApiNewHold, ApiPreview, ApiRetry};
+use super::erasures::{ApiConfirmation, ApiNewErasure, ApiNewHold, ApiPreview, ApiRetry};
 use super::json::{ApiAppended, ApiPage, ApiState};
 use super::query::ApiQueryRequest;
 use super::sql::{ApiSqlResult, ApiStatement};
@@ -63,6 +63,8 @@ enum EndpointKind {
     StartErasure,
     /// `POST`, with the options of the retry in the request body.
     RetryErasure,
+    /// `POST`, with the rows and the reason in the request body.
+    ConfirmErasure,
     /// `PUT`, with a legal hold in the request body.
     PlaceHold,
     /// `DELETE`.
@@ -402,6 +404,7 @@ impl Endpoint {
             EndpointKind::Append | EndpointKind::Sql => "POST",
             EndpointKind::AppendIf | EndpointKind::Query => "POST",
             EndpointKind::StartErasure | EndpointKind::RetryErasure => "POST",
+            EndpointKind::ConfirmErasure => "POST",
             EndpointKind::PlaceHold => "PUT",
             EndpointKind::LiftHold => "DELETE",
         }
@@ -432,6 +435,7 @@ impl Endpoint {
             EndpointKind::Subscribe => ("200", "text/event-stream"),
             EndpointKind::Append | EndpointKind::AppendIf => ("201", "application/json"),
             EndpointKind::StartErasure | EndpointKind::RetryErasure => ("202", "application/json"),
+            EndpointKind::ConfirmErasure => ("200", "application/json"),
             EndpointKind::PlaceHold | EndpointKind::LiftHold => ("200", "application/json"),
         };
         let mut success = response("Success.", media_type, &(self.response)(schemas));
@@ -462,6 +466,7 @@ impl Endpoint {
             EndpointKind::Sql => Some(json_body::<ApiStatement>(schemas)),
             EndpointKind::StartErasure => Some(json_body::<ApiNewErasure>(schemas)),
             EndpointKind::RetryErasure => Some(json_body::<ApiRetry>(schemas)),
+            EndpointKind::ConfirmErasure => Some(json_body::<ApiConfirmation>(schemas)),
             EndpointKind::PlaceHold => Some(json_body::<ApiNewHold>(schemas)),
         };
         operation.request_body(body).build()
@@ -565,6 +570,7 @@ pub fn openapi() -> Value {
             EndpointKind::Append | EndpointKind::Sql => HttpMethod::Post,
             EndpointKind::AppendIf | EndpointKind::Query => HttpMethod::Post,
             EndpointKind::StartErasure | EndpointKind::RetryErasure => HttpMethod::Post,
+            EndpointKind::ConfirmErasure => HttpMethod::Post,
             EndpointKind::PlaceHold => HttpMethod::Put,
             EndpointKind::LiftHold => HttpMethod::Delete,
         };

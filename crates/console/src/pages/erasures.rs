@@ -38,6 +38,7 @@ pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
             tr {
                 td { a href={ "/erasures/" (report.id) } { (time(report.requested_at)) } }
                 td { (badge(report.state())) }
+                td { @if let Some(at) = report.completed_at { (time(at)) } @else { (NO_VALUE) } }
                 td.name { (subject(report)) }
                 td.name { (report.requested_by.as_deref().unwrap_or(NO_VALUE)) }
                 td.prose { (clip(&report.reason, 200)) }
@@ -52,7 +53,7 @@ pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
                     "annals stream erase customer-7 --reason 'ticket 4711'",
                 ))
             } @else {
-                (table("Erasures", &["Requested", "State", "Erases", "By", "Reason"], &rows))
+                (table("Erasures", &["Requested", "State", "Completed", "Erases", "By", "Reason"], &rows))
             }
             (pager(context, "before", page.next))
         }
@@ -71,6 +72,7 @@ pub(super) async fn page(context: &RequestContext, id: &str) -> Result<WebPage> 
                 (fact("Erases", subject(&report)))
                 (fact("Requested", time(report.requested_at)))
                 @if let Some(login) = &report.requested_by { (fact("By", login)) }
+                @if let Some(at) = report.completed_at { (fact("Completed", time(at))) }
                 (fact("Reason", clip(&report.reason, 512)))
                 (fact("Id", html! { code { (report.id) } }))
             }
@@ -82,7 +84,8 @@ pub(super) async fn page(context: &RequestContext, id: &str) -> Result<WebPage> 
                 State::Manual => {
                     p.notice.warning {
                         "The content may still be in the copies that are marked manual. "
-                        "Remove it there, or remove the cause and retry."
+                        "Remove the cause and retry, or deal with the copy and confirm its row: "
+                        code { "annals erasure confirm " (report.id) " ROW --reason TEXT" }
                     }
                 }
             }
@@ -108,14 +111,14 @@ pub(crate) fn copies(copies: &[CopyStatus]) -> Markup {
         @for copy in sorted.iter().take(COPIES_MAX) {
             tr {
                 td { (badge(copy.state)) }
-                td { (clip(&copy.kind, 40)) }
+                td.name { (clip(if copy.key.is_empty() { &copy.kind } else { &copy.key }, 200)) }
                 td.name { (clip(&copy.name, 200)) }
                 td.prose { (clip(&copy.detail, 1_000)) }
             }
         }
     };
     html! {
-        (table("Copies", &["State", "Kind", "Name", "Detail"], &rows))
+        (table("Copies", &["State", "Row", "Name", "Detail"], &rows))
         @if copies.len() > COPIES_MAX {
             p.notice.warning {
                 "Only " (COPIES_MAX) " of " (copies.len()) " copies are shown. The command line shows all."

@@ -56,24 +56,73 @@ pub struct CopyStatus {
     pub name: String,
     /// Whether the copy is gone.
     pub state: CopyState,
-    /// What was done, what is awaited, or what an operator has to do. It never quotes content, and the job
-    /// records no name of a derived stream in it.
+    /// What was done, what is awaited, or what an operator has to do. It never quotes content, and the job records
+    /// no name of a derived stream in it. That of a manual row must change only if the finding does, because a
+    /// confirmation depends on it.
     pub detail: String,
+    /// The name by which the row is confirmed. It is unique in a report.
+    pub key: String,
+    /// The reports in which a confirmation closes the row.
+    pub scope: CopyScope,
 }
 
 impl CopyStatus {
-    /// Creates an entry.
+    /// Creates a row that belongs to one erasure. Its key is `KIND`, or `KIND:NAME`.
     pub fn new(
         kind: CopyKind,
         name: impl Into<String>,
         state: CopyState,
         detail: impl Into<String>,
     ) -> CopyStatus {
+        let name: String = name.into();
+        let mut key = kind.as_str().to_owned();
+        if !name.is_empty() {
+            key = format!("{key}:{name}");
+        }
         CopyStatus {
             kind,
-            name: name.into(),
+            name,
             state,
             detail: detail.into(),
+            key,
+            scope: CopyScope::Erasure,
+        }
+    }
+
+    /// Changes the key to `KIND:SUFFIX`, for a row whose name is empty or too long to type.
+    pub fn keyed(self, suffix: &str) -> CopyStatus {
+        let key = format!("{}:{suffix}", self.kind.as_str());
+        CopyStatus { key, ..self }
+    }
+
+    /// Changes the scope.
+    pub fn scoped(self, scope: CopyScope) -> CopyStatus {
+        CopyStatus { scope, ..self }
+    }
+}
+
+/// The reports in which a confirmation closes a row.
+///
+/// A row that several reports share has an identity. That must be the same in all of them, also after a restore,
+/// and unique within its kind.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CopyScope {
+    /// One report, while the row has the detail that it had when it was confirmed.
+    Erasure,
+    /// All reports, including later ones, because the copy was deleted: a backup or a former node.
+    Deleted(String),
+    /// The reports whose redactions all precede the confirmation: the external system of a connector. It may
+    /// outlive the connector, so a later erasure needs another confirmation.
+    Cleaned(String),
+}
+
+impl CopyScope {
+    /// True if a confirmation affects the reports of other erasures too.
+    pub fn is_shared(&self) -> bool {
+        match self {
+            CopyScope::Erasure => false,
+            CopyScope::Deleted(_) | CopyScope::Cleaned(_) => true,
         }
     }
 }

@@ -114,6 +114,25 @@ pub enum Rejection {
         "There are {HOLDS_MAX} legal holds, which is the maximum. One hold can cover a prefix."
     )]
     TooManyHolds,
+    /// The report has no row with the key to confirm.
+    #[error("The report has no row '{row}', so nothing was confirmed. Its open rows are: {open}.")]
+    NoRow {
+        /// The key.
+        row: String,
+        /// The first rows that are not done, each with its state.
+        open: String,
+    },
+    /// The row to confirm is pending.
+    #[error(
+        "The row '{row}' is pending, and only manual rows can be confirmed, so nothing was \
+         confirmed. The open rows are: {open}."
+    )]
+    RowPending {
+        /// The key.
+        row: String,
+        /// The first rows that are not done, each with its state.
+        open: String,
+    },
 }
 
 /// The reason why an event can never be redacted.

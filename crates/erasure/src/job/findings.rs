@@ -22,7 +22,7 @@ const REMEMBERED_MAX: usize = 100_000;
 
 /// Copies that cannot be redacted.
 struct Blocked {
-    /// The first rejection, as a sentence.
+    /// The rejection of the earliest one, as a sentence. A retry may find them in another order.
     reason: String,
     /// Their positions; at most [`REMEMBERED_MAX`].
     positions: BTreeSet<u64>,
@@ -111,6 +111,13 @@ impl Findings {
             reason: reason_of(rejection),
             positions: BTreeSet::new(),
         });
+        if blocked
+            .positions
+            .first()
+            .is_some_and(|first| position < *first)
+        {
+            blocked.reason = reason_of(rejection);
+        }
         if blocked.positions.len() < REMEMBERED_MAX {
             blocked.positions.insert(position);
         }
@@ -227,7 +234,7 @@ impl Findings {
             detail = format!(
                 "Projections have emitted events for the erased ones. They were kept, with the states and results \
                  that follow from them: {}. Redact those that repeat the content. To redact all of them, run \
-                 `annals erasure retry` with `--emitted`.",
+                 `annals erasure retry` with `--emitted`. If they may stay, confirm this row.",
                 listed(&self.kept)
             );
         }
@@ -338,6 +345,22 @@ mod tests {
         let detail = findings.derived_row(CopyKind::ResultStreams).detail;
         assert!(detail.contains("case-17"), "{detail}");
         assert!(!detail.contains("ada@"), "{detail}");
+    }
+
+    #[test]
+    fn a_row_does_not_depend_on_the_order_in_which_its_events_were_found() {
+        let row = |positions: [u64; 2]| {
+            let mut findings = findings();
+            for position in positions {
+                findings.note_blocked(
+                    CopyKind::Snapshots,
+                    position,
+                    &Rejection::NoEvent { position },
+                );
+            }
+            findings.derived_row(CopyKind::Snapshots)
+        };
+        assert_eq!(row([3, 4]), row([4, 3]));
     }
 
     #[test]

@@ -122,14 +122,7 @@ async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec
     match command {
         // The entry is one of the events of this append.
         Command::Append(_) if changes_account => Vec::new(),
-        // The only append that a caller causes there is the request to run an erasure again.
-        Command::Append(append) if changes_erasure => {
-            let ids = append
-                .targets
-                .iter()
-                .filter_map(|target| target.stream.as_str().strip_prefix(names::ERASURE));
-            ids.map(|id| Action::new("erasures:retry", id)).collect()
-        }
+        Command::Append(append) if changes_erasure => report_actions(append),
         Command::Append(append) if changes_work => {
             let mut actions = Vec::new();
             for (_, event) in &append.events {
@@ -204,6 +197,26 @@ async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec
         },
         Command::Project(_) => Vec::new(),
     }
+}
+
+/// Returns the entries for the appends to the records of erasures that a caller causes: a confirmation, or a retry.
+fn report_actions(append: &Append) -> Vec<Action> {
+    let mut actions = Vec::new();
+    for (_, event) in &append.events {
+        if let Ok(confirmed) = annals_json::from_slice::<erasure::Confirmed>(event.data()) {
+            let id = confirmed.erasure.to_string();
+            actions.push(Action::new("erasures:confirm", id));
+        }
+    }
+    for target in &append.targets {
+        let stream = target.stream.as_str();
+        if stream != names::CONFIRMATIONS
+            && let Some(id) = stream.strip_prefix(names::ERASURE)
+        {
+            actions.push(Action::new("erasures:retry", id));
+        }
+    }
+    actions
 }
 
 /// Returns the entries for a command about an erasure or a legal hold.

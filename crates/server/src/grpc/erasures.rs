@@ -199,7 +199,11 @@ impl Erasures for Service {
             };
 
             let as_of = self.context.log.store().tail();
-            let page = self.context.erasures.reports(request.before, limit).await?;
+            let page = self
+                .context
+                .erasures
+                .reports(request.before, limit, request.open)
+                .await?;
             let reports = page.reports.into_iter();
             Ok(v1::ListErasuresReply {
                 erasures: reports
@@ -237,6 +241,24 @@ impl Erasures for Service {
     ) -> Result<Response<v1::DescribeRedactedReply>, Status> {
         self.respond(redacted::describe(&self.context, request, self.deadline()))
             .await
+    }
+
+    async fn confirm(
+        &self,
+        request: Request<v1::ConfirmErasureRequest>,
+    ) -> Result<Response<v1::Erasure>, Status> {
+        self.respond(async {
+            let caller = self.administrator(&request, CHANGE).await?;
+            let request = request.into_inner();
+            let id = parse_id(&request.id)?;
+            let erasures = &self.context.erasures;
+            let confirmed = erasures.confirm(&caller, id, &request.rows, &request.reason);
+            if let Some(position) = confirmed.await? {
+                self.wait_for_own_write(position).await?;
+            }
+            self.report(id).await.map_err(Failure::unfinished)
+        })
+        .await
     }
 
     async fn place_hold(
@@ -347,6 +369,8 @@ fn report_to_proto(report: Report, as_of: Position) -> v1::Erasure {
         kept: None,
         copies: report.copies.into_iter().map(copy_to_proto).collect(),
         job_finished: report.is_job_finished,
+        state: state_to_proto(report.state).into(),
+        completed_at: report.completed_at.map_or(0, |time| time.ticks()),
         as_of: as_of.get(),
     }
 }
@@ -386,17 +410,22 @@ fn kept_to_proto(kept: Kept) -> v1::ErasureKept {
     }
 }
 
-fn copy_to_proto(copy: CopyStatus) -> v1::ErasureCopy {
-    let state = match copy.state {
+fn state_to_proto(state: CopyState) -> v1::erasure_copy::State {
+    match state {
         CopyState::Done => v1::erasure_copy::State::Done,
         CopyState::Pending => v1::erasure_copy::State::Pending,
         CopyState::Manual => v1::erasure_copy::State::Manual,
-    };
+    }
+}
+
+fn copy_to_proto(copy: CopyStatus) -> v1::ErasureCopy {
     v1::ErasureCopy {
         kind: copy.kind.as_str().to_owned(),
         name: copy.name,
-        state: state.into(),
+        state: state_to_proto(copy.state).into(),
         detail: copy.detail,
+        key: copy.key,
+        shared: copy.scope.is_shared(),
     }
 }
 

@@ -90,8 +90,8 @@ pub(super) async fn run(
         }),
     }?;
     eprintln!(
-        "note: if the old data directory still exists, delete it. Then run `annals cluster forget {}`, \
-         for the reports of erasures",
+        "note: if the old data directory still exists, delete it. The reports of erasures list it \
+         until you confirm their row `node-files:{}`",
         old.id
     );
     Ok(())

@@ -118,7 +118,7 @@ pub(super) async fn run(
                      (Kubernetes: lower the number of replicas, then delete their PVCs)",
                 )?;
                 output::line(
-                    "afterwards, run `annals cluster forget` with their ids, for the reports of erasures",
+                    "the reports of erasures list them until you run `annals erasure confirm`",
                 )?;
             }
         }

@@ -3,6 +3,7 @@
 use std::io;
 
 use annals_client::erasures::{CopyStatus, Preview, Report, Request, State};
+use annals_client::printable;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -25,6 +26,8 @@ pub(crate) struct ErasureReport {
     requested_by: Option<String>,
     /// Time of the request.
     requested_at: Time,
+    /// Time at which the cluster recorded that the report is done; null in the other states.
+    completed_at: Option<Time>,
     /// Position of the request in the log.
     position: u64,
     /// Whether projections may be rebuilt.
@@ -57,6 +60,10 @@ struct ErasureCopy {
     state: &'static str,
     /// What was done, what is awaited, or what an operator has to do.
     detail: String,
+    /// Name of the row for `annals erasure confirm`.
+    key: String,
+    /// Whether a confirmation also closes the row in the reports of other erasures.
+    shared: bool,
 }
 
 /// What an erasure would do.
@@ -102,6 +109,7 @@ impl ErasureReport {
             reason: report.reason.clone(),
             requested_by: report.requested_by.clone(),
             requested_at: report.requested_at.into(),
+            completed_at: report.completed_at.map(Time::from),
             position: report.position,
             rebuild: report.rebuild,
             positions: report.positions.clone(),
@@ -121,6 +129,8 @@ impl ErasureCopy {
             name: copy.name.clone(),
             state: copy.state.as_str(),
             detail: copy.detail.clone(),
+            key: copy.key.clone(),
+            shared: copy.shared,
         }
     }
 }
@@ -164,19 +174,40 @@ pub(super) fn print(report: &Report, format: Format) -> io::Result<()> {
     output::styled("state      ", style, report.state().as_str(), "")?;
     output::line(&format!("erases     {}", report.subject()))?;
     output::line(&format!("requested  {requested_at}{author}"))?;
+    if let Some(completed_at) = report.completed_at {
+        output::line(&format!("completed  {}", Time::from(completed_at)))?;
+    }
     output::line(&format!("reason     {}", report.reason))?;
     output::line("")?;
 
     let rows = report.copies.iter().map(|copy| {
         let state = copy.state.to_string();
-        vec![state, label(copy), copy.detail.clone()]
+        vec![state, copy.key.clone(), label(copy), copy.detail.clone()]
     });
-    output::table(&["STATE", "COPY", "DETAIL"], rows.collect())?;
+    output::table(&["STATE", "ROW", "COPY", "DETAIL"], rows.collect())?;
     output::line("")?;
     for line in report.kept.iter().flat_map(kept::describe) {
         output::line(&line)?;
     }
-    output::line("Not tracked: exports, copies of backups, and what applications have read.")
+    output::line("Not tracked: exports, copies of backups, and what applications have read.")?;
+
+    // Show the command that closes the manual rows.
+    let mut keys = Vec::new();
+    for copy in &report.copies {
+        if copy.state == State::Manual && !copy.key.is_empty() {
+            keys.push(printable::shell_name(&copy.key));
+        }
+    }
+    if !keys.is_empty() {
+        output::line("")?;
+        output::line("When you have dealt with the manual rows, confirm them:")?;
+        let keys = keys.join(" ");
+        output::line(&format!(
+            "  annals erasure confirm {} {keys} --reason TEXT",
+            report.id
+        ))?;
+    }
+    Ok(())
 }
 
 /// Returns the lines that describe a preview. They are not escaped yet.

@@ -51,6 +51,14 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         response: SchemaGenerator::subschema_for::<ApiErasure>,
     },
     Endpoint {
+        id: "confirmErasure",
+        kind: EndpointKind::ConfirmErasure,
+        path: "erasures/{id}/confirm",
+        summary: "Closes manual rows of a report, and records who did so, when and why. Repeating it has no further effect.",
+        parameters: &[ERASURE],
+        response: SchemaGenerator::subschema_for::<ApiErasure>,
+    },
+    Endpoint {
         id: "listHolds",
         kind: EndpointKind::Read,
         path: "holds",

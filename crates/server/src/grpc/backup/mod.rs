@@ -79,6 +79,7 @@ impl Backup for Service {
             location,
             started_at,
             has_states,
+            expires,
         } = request.into_inner();
         if !KINDS.contains(&kind.as_str()) {
             return Err(Status::invalid_argument(
@@ -107,6 +108,7 @@ impl Backup for Service {
             location: Some(location).filter(|location| !location.is_empty()),
             started_at,
             has_states,
+            expires,
             inherited: None,
         };
         let position = self

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/erasure.proto.
  */
 export const file_annals_v1_erasure: GenFile = /*@__PURE__*/
-  fileDesc("Chdhbm5hbHMvdjEvZXJhc3VyZS5wcm90bxIJYW5uYWxzLnYxIpABChNTdGFydEVyYXN1cmVSZXF1ZXN0EgoKAmlkGAEgASgJEg4KBnJlYXNvbhgCIAEoCRIPCgdyZWJ1aWxkGAMgASgIEikKBmV2ZW50cxgEIAMoCzIZLmFubmFscy52MS5FdmVudFJlZmVyZW5jZRIOCgZzdHJlYW0YBSABKAkSEQoJdG9tYnN0b25lGAYgASgIIkQKDkV2ZW50UmVmZXJlbmNlEhAKCHBvc2l0aW9uGAEgASgEEg4KBnN0cmVhbRgCIAEoCRIQCghyZXZpc2lvbhgDIAEoBCKXAgoHRXJhc3VyZRIKCgJpZBgBIAEoCRIOCgZyZWFzb24YAiABKAkSFAoMcmVxdWVzdGVkX2J5GAMgASgJEhQKDHJlcXVlc3RlZF9hdBgEIAEoBBIQCghwb3NpdGlvbhgFIAEoBBIPCgdyZWJ1aWxkGAYgASgIEhEKCXBvc2l0aW9ucxgHIAMoBBIOCgZzdHJlYW0YCCABKAkSJgoGY29waWVzGAkgAygLMhYuYW5uYWxzLnYxLkVyYXN1cmVDb3B5EhcKD3JlZGFjdGlvbnNfZnJvbRgKIAEoBBIYChByZWRhY3Rpb25zX3VudGlsGAsgASgEEhQKDGpvYl9maW5pc2hlZBgMIAEoCBINCgVhc19vZhgNIAEoBCKpAQoLRXJhc3VyZUNvcHkSDAoEa2luZBgBIAEoCRIMCgRuYW1lGAIgASgJEisKBXN0YXRlGAMgASgOMhwuYW5uYWxzLnYxLkVyYXN1cmVDb3B5LlN0YXRlEg4KBmRldGFpbBgEIAEoCSJBCgVTdGF0ZRIVChFTVEFURV9VTlNQRUNJRklFRBAAEggKBERPTkUQARILCgdQRU5ESU5HEAISCgoGTUFOVUFMEAMiHwoRR2V0RXJhc3VyZVJlcXVlc3QSCgoCaWQYASABKAkygAEKCEVyYXN1cmVzEjsKBVN0YXJ0Eh4uYW5uYWxzLnYxLlN0YXJ0RXJhc3VyZVJlcXVlc3QaEi5hbm5hbHMudjEuRXJhc3VyZRI3CgNHZXQSHC5hbm5hbHMudjEuR2V0RXJhc3VyZVJlcXVlc3QaEi5hbm5hbHMudjEuRXJhc3VyZWIGcHJvdG8z");
+  fileDesc("Chdhbm5hbHMvdjEvZXJhc3VyZS5wcm90bxIJYW5uYWxzLnYxIqIBChNTdGFydEVyYXN1cmVSZXF1ZXN0EgoKAmlkGAEgASgJEg4KBnJlYXNvbhgCIAEoCRIPCgdyZWJ1aWxkGAMgASgIEg8KB2VtaXR0ZWQYByABKAgSKQoGZXZlbnRzGAQgAygLMhkuYW5uYWxzLnYxLkV2ZW50UmVmZXJlbmNlEg8KB3N0cmVhbXMYBSADKAkSEQoJdG9tYnN0b25lGAYgASgIIkQKDkV2ZW50UmVmZXJlbmNlEhAKCHBvc2l0aW9uGAEgASgEEg4KBnN0cmVhbRgCIAEoCRIQCghyZXZpc2lvbhgDIAEoBCJ1CgtFcmFzdXJlS2VwdBItCgdlbnRyaWVzGAEgAygLMhwuYW5uYWxzLnYxLkVyYXN1cmVLZXB0LkVudHJ5EhEKCXRydW5jYXRlZBgCIAEoCBokCgVFbnRyeRIMCgRraW5kGAEgASgJEg0KBXZhbHVlGAIgASgJIvECCgdFcmFzdXJlEgoKAmlkGAEgASgJEg4KBnJlYXNvbhgCIAEoCRIUCgxyZXF1ZXN0ZWRfYnkYAyABKAkSFAoMcmVxdWVzdGVkX2F0GAQgASgEEhAKCHBvc2l0aW9uGAUgASgEEg8KB3JlYnVpbGQYBiABKAgSEQoJcG9zaXRpb25zGAcgAygEEg8KB3N0cmVhbXMYCCADKAkSDwoHZW1pdHRlZBgOIAEoCBImCgZjb3BpZXMYCSADKAsyFi5hbm5hbHMudjEuRXJhc3VyZUNvcHkSFAoMam9iX2ZpbmlzaGVkGAwgASgIEg0KBWFzX29mGA0gASgEEisKBXN0YXRlGA8gASgOMhwuYW5uYWxzLnYxLkVyYXN1cmVDb3B5LlN0YXRlEhQKDGNvbXBsZXRlZF9hdBgQIAEoBBIkCgRrZXB0GBQgASgLMhYuYW5uYWxzLnYxLkVyYXN1cmVLZXB0EhAKCGZpbHRlcmVkGBUgASgIIsYBCgtFcmFzdXJlQ29weRIMCgRraW5kGAEgASgJEgwKBG5hbWUYAiABKAkSKwoFc3RhdGUYAyABKA4yHC5hbm5hbHMudjEuRXJhc3VyZUNvcHkuU3RhdGUSDgoGZGV0YWlsGAQgASgJEgsKA2tleRgFIAEoCRIOCgZzaGFyZWQYBiABKAgiQQoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIICgRET05FEAESCwoHUEVORElORxACEgoKBk1BTlVBTBADIh8KEUdldEVyYXN1cmVSZXF1ZXN0EgoKAmlkGAEgASgJIkEKFUNvbmZpcm1FcmFzdXJlUmVxdWVzdBIKCgJpZBgBIAEoCRIMCgRyb3dzGAIgAygJEg4KBnJlYXNvbhgDIAEoCTLBAQoIRXJhc3VyZXMSOwoFU3RhcnQSHi5hbm5hbHMudjEuU3RhcnRFcmFzdXJlUmVxdWVzdBoSLmFubmFscy52MS5FcmFzdXJlEjcKA0dldBIcLmFubmFscy52MS5HZXRFcmFzdXJlUmVxdWVzdBoSLmFubmFscy52MS5FcmFzdXJlEj8KB0NvbmZpcm0SIC5hbm5hbHMudjEuQ29uZmlybUVyYXN1cmVSZXF1ZXN0GhIuYW5uYWxzLnYxLkVyYXN1cmViBnByb3RvMw");
 
 /**
  * @generated from message annals.v1.StartErasureRequest
@@ -239,6 +239,33 @@ export const GetErasureRequestSchema: GenMessage<GetErasureRequest> = /*@__PURE_
   messageDesc(file_annals_v1_erasure, 4);
 
 /**
+ * @generated from message annals.v1.ConfirmErasureRequest
+ */
+export type ConfirmErasureRequest = Message<"annals.v1.ConfirmErasureRequest"> & {
+  /**
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * @generated from field: repeated string rows = 2;
+   */
+  rows: string[];
+
+  /**
+   * @generated from field: string reason = 3;
+   */
+  reason: string;
+};
+
+/**
+ * Describes the message annals.v1.ConfirmErasureRequest.
+ * Use `create(ConfirmErasureRequestSchema)` to create a new message.
+ */
+export const ConfirmErasureRequestSchema: GenMessage<ConfirmErasureRequest> = /*@__PURE__*/
+  messageDesc(file_annals_v1_erasure, 6);
+
+/**
  * @generated from service annals.v1.Erasures
  */
 export const Erasures: GenService<{
@@ -256,6 +283,14 @@ export const Erasures: GenService<{
   get: {
     methodKind: "unary";
     input: typeof GetErasureRequestSchema;
+    output: typeof ErasureSchema;
+  },
+  /**
+   * @generated from rpc annals.v1.Erasures.Confirm
+   */
+  confirm: {
+    methodKind: "unary";
+    input: typeof ConfirmErasureRequestSchema;
     output: typeof ErasureSchema;
   },
 }> = /*@__PURE__*/
