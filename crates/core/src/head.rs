@@ -22,6 +22,9 @@ pub struct Head {
     /// The number of events that the stream had when it was last erased as a whole. They count as erased
     /// from the request on, although its job redacts them later. No rule reads this.
     pub erased_before: u64,
+    /// True if the stream may have a redacted stub between whole events. Unlike the two fields above, this
+    /// also covers the placeholders of an import.
+    pub has_erasure: bool,
 }
 
 /// The state of a stream as the rules see it (docs/reference/protocol.md#expected-state).
@@ -78,6 +81,7 @@ impl Head {
     /// snapshot no longer competes with later ones, which may cover fewer events.
     pub fn redact(&mut self, revision: Revision, at: Position) {
         self.redacted_at = Some(at);
+        self.has_erasure = true;
         self.furthest
             .take_if(|furthest| furthest.revision == revision);
     }

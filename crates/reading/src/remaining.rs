@@ -42,7 +42,7 @@ pub fn remaining(store: &Store, view: &StreamView) -> Result<Option<Remaining>, 
     };
 
     // Most streams cannot have a stub, and need no further lookup.
-    if view.head.redacted_at.is_none() && !view.head.metadata.present {
+    if !view.head.has_erasure && !view.head.metadata.present {
         let count = revision - first + 1;
         return Ok(Some(Remaining { count, last }));
     }
@@ -51,7 +51,7 @@ pub fn remaining(store: &Store, view: &StreamView) -> Result<Option<Remaining>, 
     if first == 0 && revision > 0 && store.record_at(stream, Revision::FIRST)?.is_none() {
         first = 1;
     }
-    let earlier = if view.head.redacted_at.is_some() {
+    let earlier = if view.head.has_erasure {
         store.count_unskipped(stream, first..revision)?
     } else {
         // A scavenge leaves stubs only at the start of a stream.

@@ -451,6 +451,7 @@ impl<'s> Effects<'s> {
             );
             slot.head.last = Some(revision);
         }
+        slot.head.has_erasure |= record.is_redacted();
         Run::extend(&mut slot.runs, revision.get(), record.position());
         Ok(())
     }
@@ -475,7 +476,9 @@ impl<'s> Effects<'s> {
         if let Some(started) = Started::from_event(stream, record.event_type(), record.data_slice())
         {
             for (erased, length) in started.stream_lengths() {
-                self.touched(&erased)?.head.erased_before = length;
+                let head = &mut self.touched(&erased)?.head;
+                head.erased_before = length;
+                head.has_erasure = true;
             }
         }
         if stream.as_str() == policies::STREAM && record.revision() != Revision::TOMBSTONE {

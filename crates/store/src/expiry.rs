@@ -282,7 +282,7 @@ fn first_after_stubs(
     let mut low = 0;
     let mut high = last.get() + 1;
     // A redaction leaves a stub among whole events, which would mislead the bisection.
-    if store.head(stream)?.redacted_at.is_some() {
+    if store.head(stream)?.has_erasure {
         high = 0;
     }
     while low < high {

@@ -59,6 +59,7 @@ impl StreamHead {
             furthest,
             redacted_at,
             erased_before,
+            has_erasure,
         } = &self.head;
         let Metadata {
             present,
@@ -68,7 +69,7 @@ impl StreamHead {
             acl,
         } = metadata;
         let flag = |is: bool, flag: u8| if is { flag } else { 0 };
-        let has_erasure = redacted_at.is_some() || *erased_before > 0;
+        let has_erasure = *has_erasure || redacted_at.is_some() || *erased_before > 0;
         out.clear();
         out.put_u64_le(self.list.get());
         out.put_u64_le(last.map_or(NO_REVISION, Revision::get));
@@ -151,9 +152,6 @@ impl StreamHead {
             let position = Position::new(bytes.get_u64_le());
             redacted_at = Some(position).filter(|position| *position > Position::START);
             erased_before = bytes.get_u64_le();
-            if redacted_at.is_none() && erased_before == 0 {
-                return Err(Corruption::Invalid("its erasure is empty"));
-            }
         }
         let acl = if has_acl {
             let acl = Acl::take(&mut bytes).filter(|_| bytes.is_empty());
@@ -179,6 +177,7 @@ impl StreamHead {
                 furthest,
                 redacted_at,
                 erased_before,
+                has_erasure,
             },
         })
     }
@@ -298,7 +297,7 @@ mod tests {
             list: u64,
             last in proptest::option::of(0..=Revision::TOMBSTONE.get()),
             tombstoned: bool,
-            erasure in (proptest::option::of(1..=u64::MAX), 0..3_u64),
+            erasure in (proptest::option::of(1..=u64::MAX), 0..3_u64, proptest::bool::ANY),
             present: bool,
             max_count: Option<u64>,
             max_age_seconds: Option<u64>,
@@ -317,9 +316,10 @@ mod tests {
                 truncate_before: truncate_before.and_then(Revision::new),
                 acl: acl.map(|json| Arc::new(Acl::parse(&json))),
             };
-            let (redacted_at, erased_before) = erasure;
+            let (redacted_at, erased_before, has_placeholder) = erasure;
+            let has_erasure = has_placeholder || redacted_at.is_some() || erased_before > 0;
             let redacted_at = redacted_at.map(Position::new);
-            let head = Head { last: last.and_then(Revision::new), tombstoned, metadata, furthest, redacted_at, erased_before };
+            let head = Head { last: last.and_then(Revision::new), tombstoned, metadata, furthest, redacted_at, erased_before, has_erasure };
             let head = StreamHead { list: ListId::new(list), head };
             let mut bytes = Vec::new();
             head.encode(&mut bytes);

@@ -37,9 +37,17 @@ impl Cursor {
             // The search for the events with several tags passes stubs without returning them.
             None => tally.entries == 0 && matches!(self.list, List::Matching(_)),
         };
-        // The skip maps also contain the stubs of redacted events. The head does not record imported placeholders,
-        // so a jump can pass those that directly follow scavenged events, unless one is the last event.
-        let may_pass_placeholder = self.has_placeholders::<S>() && self.redacted_at().is_some();
+        // The skip maps also contain the stubs of redacted events.
+        let has_erasure = match &self.list {
+            List::Stream { view, .. } => view.as_ref().is_some_and(|view| view.head.has_erasure),
+            List::All { .. }
+            | List::Index { .. }
+            | List::Selected { .. }
+            | List::Merged { .. }
+            | List::Union(_)
+            | List::Matching(_) => true,
+        };
+        let may_pass_placeholder = self.has_placeholders::<S>() && has_erasure;
         if !is_sparse || may_pass_placeholder {
             let doubled = self.short_range.map(|entries| entries * 2);
             self.short_range = doubled.filter(|entries| *entries <= SHORT_RANGE_MAX);

@@ -136,6 +136,12 @@ fn an_imported_placeholder_is_a_redacted_event() {
         assert!(!positions(counted(&store, source), &store).contains(&2));
     }
 
+    // It is no redaction of this cluster, so it does not hide or reject snapshots.
+    let name = StreamName::new("a-1").expect("valid");
+    let head = store.head(&name).expect("a head");
+    assert!(head.has_erasure);
+    assert_eq!(head.redacted_at, None);
+
     // An event with content is rejected, so that the content is not lost silently.
     let with_content = candidate(78, "$erased", "[1]").check();
     assert_eq!(with_content.err(), Some(InvalidCandidate::ReservedType));

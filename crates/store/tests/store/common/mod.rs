@@ -92,6 +92,7 @@ impl Heads for Reference {
             for (erased, length) in started.iter().flat_map(Started::stream_lengths) {
                 if erased == *stream {
                     head.erased_before = length;
+                    head.has_erasure = true;
                 }
             }
             for position in redaction_in(placed).iter().flat_map(Redacted::positions) {
