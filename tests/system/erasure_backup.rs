@@ -603,12 +603,16 @@ fn the_search_covers_files_that_no_manifest_lists_and_fails_on_damage() {
 }
 
 #[test]
-fn an_import_reports_redacted_events_and_holds_and_skips_their_records() {
+fn an_import_keeps_the_revisions_of_redacted_events_and_reports_holds() {
     let site = Site::without_accounts(CHANGES_ACCOUNTS);
     for email in ["first@example.com", MARKER, "third@example.com"] {
         site.register("user-1", email);
     }
-    site.erase(&["event", "redact", "user-1@1"]);
+    for stream in ["user-2", "user-2", "user-3"] {
+        site.register(stream, MARKER);
+    }
+    site.erase(&["event", "redact", "user-1@1", "user-2@0", "user-2@1"]);
+    site.erase(&["stream", "erase", "user-3"]);
     let hold = [
         "hold", "place", "case-9", "--prefix", "user-", "--reason", "a case",
     ];
@@ -628,48 +632,38 @@ fn an_import_reports_redacted_events_and_holds_and_skips_their_records() {
     let lines = fs::read_to_string(&file).expect("the export");
     assert!(lines.contains("$redactions") && !lines.contains(MARKER));
 
+    let assert_revisions = |node: &Running| {
+        let erased = |stream: &str| -> Vec<bool> {
+            let events = read(node, stream);
+            events
+                .iter()
+                .map(|event| event["type"] == "$erased")
+                .collect()
+        };
+        assert_eq!(erased("user-1"), [false, true, false]);
+        assert_eq!(erased("user-2"), [true, true]);
+        assert!(erased("user-3").is_empty());
+    };
     let source = site.node.url();
+    let by_prefix = site.path("prefix.ndjson");
     for origin in [["--file", &file], ["--from", &source]] {
         let target = Running::dev_without_accounts(CHANGES_ACCOUNTS, 1, &[]);
         let import = [&["import", "--system"], &origin[..]].concat();
-        let rejected = target.run(&import).exits(4);
-        assert!(
-            rejected.err.contains("missing revisions 1 to 1"),
-            "{rejected:#?}"
-        );
-        let imported = target
-            .run(&[&import[..], &["--allow-incomplete"]].concat())
-            .exits(0);
+        let imported = target.run(&import).exits(0);
         assert!(imported.err.contains("case-9"), "{imported:#?}");
         if origin[0] == "--from" {
             assert!(imported.err.contains(lost_tags), "{imported:#?}");
+            let export = ["export", "--prefix", "user-", "--to", &by_prefix];
+            target.run(&export).exits(0);
         }
-        assert_eq!(read(&target, "user-1").len(), 2);
+        assert_revisions(&target);
         assert!(read(&target, "$redactions").is_empty());
     }
 
-    // The export of a stream by its name has no holes, so its events keep their revisions.
-    let named = site.path("named.ndjson");
-    let export = ["export", "--stream", "user-1", "--to", &named];
-    site.node.run(&export).exits(0);
-    let target = Running::dev_without_accounts(CHANGES_ACCOUNTS, 1, &[]);
-    target.run(&["import", "--file", &named]).exits(0);
-    let events = read(&target, "user-1");
-    assert_eq!(events.len(), 3);
-    assert_eq!(events[1]["type"], "$erased");
-
-    // The log of the target omits the placeholder. So an export by prefix has a hole, which an import rejects.
-    let by_prefix = site.path("prefix.ndjson");
-    let export = ["export", "--prefix", "user-", "--to", &by_prefix];
-    target.run(&export).exits(0);
-    let lines = fs::read_to_string(&by_prefix).expect("the export");
-    assert_eq!(lines.lines().count(), 2, "{lines}");
+    // Imported placeholders are exported again.
     let third = Running::dev_without_accounts(CHANGES_ACCOUNTS, 1, &[]);
-    let rejected = third.run(&["import", "--file", &by_prefix]).exits(4);
-    assert!(
-        rejected.err.contains("missing revisions 1 to 1"),
-        "{rejected:#?}"
-    );
+    third.run(&["import", "--file", &by_prefix]).exits(0);
+    assert_revisions(&third);
 }
 
 #[test]

@@ -114,6 +114,13 @@ impl Client {
         self.with_header("annals-fell-behind", MetadataValue::from_static("true"))
     }
 
+    /// Returns a client on the same connection whose reads of the log include the placeholders of redacted
+    /// events. Servers other than Annals ignore it.
+    #[must_use]
+    pub fn with_placeholders(&self) -> Client {
+        self.with_header("annals-placeholders", MetadataValue::from_static("true"))
+    }
+
     /// Returns a client on the same connection whose requests name the address of the client for which
     /// they are made. A node believes it only from the certificate of a proxy. Annals only.
     #[must_use]

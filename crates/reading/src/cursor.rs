@@ -88,6 +88,8 @@ enum List {
     All {
         by: Option<SelectedBy>,
         tail: Position,
+        /// See [`Span::placeholders`](crate::Span::placeholders).
+        has_placeholders: bool,
     },
     /// Several streams and indexes, by position.
     Merged {
@@ -731,9 +733,13 @@ impl Cursor {
                 return Ok(Taken::Beyond);
             }
             page.count_entry();
-            if record.is_redacted() && self.has_placeholders::<S>() {
-                page.event(&placeholder(record))?;
-                self.left -= 1;
+            if record.is_redacted()
+                && self.has_placeholders::<S>()
+                && !record.stream_name().is_system()
+            {
+                if self.show(page, number, &placeholder(record))? {
+                    self.left -= 1;
+                }
             } else if record.is_reclaimed() && !self.shows_stub(record) {
                 page.reclaimed(record);
             } else if self.show(page, number, record)? {
@@ -756,7 +762,17 @@ impl Cursor {
     /// snapshots and of parked events, would mistake one for an entry.
     fn has_placeholders<S: Sink>(&self) -> bool {
         S::TAKES_PLACEHOLDERS
-            && matches!(&self.list, List::Stream { name, .. } if !name.is_system())
+            && match &self.list {
+                List::Stream { name, .. } => !name.is_system(),
+                List::All {
+                    has_placeholders, ..
+                } => *has_placeholders,
+                List::Index { .. }
+                | List::Selected { .. }
+                | List::Merged { .. }
+                | List::Union(_)
+                | List::Matching(_) => false,
+            }
     }
 
     /// True if the entry of a reclaimed event is still shown.

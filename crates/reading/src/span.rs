@@ -27,6 +27,8 @@ pub struct Span {
     pub until: Option<Bound>,
     /// Also returns truncated, expired and deleted events, unless a scavenge has reclaimed them.
     pub hidden: bool,
+    /// A read of the log also returns the placeholders of redacted events, as a read of their streams does.
+    pub placeholders: bool,
 }
 
 /// The entries of a list that a span leaves, by their numbers.

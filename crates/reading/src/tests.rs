@@ -351,6 +351,7 @@ fn agrees_with_a_filter(
         after: place(after),
         until: place(until),
         hidden: false,
+        placeholders: false,
     };
     let is_within = |at: u64| {
         as_of.is_none_or(|as_of| at <= as_of)

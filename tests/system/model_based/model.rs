@@ -205,16 +205,14 @@ impl Model {
         revision >= self.next_revision(stream) && !self.is_tombstoned(stream)
     }
 
-    /// True if the latest event with one of these ids is reclaimed, in a stream with an erasure.
+    /// True if the latest event with one of these ids is redacted, or reclaimed in a stream with an erasure.
     pub(crate) fn may_repeat_erased_event(&self, part: &Part) -> bool {
         let mut erasures = self.erasures.iter();
-        if !erasures.any(|erasure| erasure.stream == part.stream) {
-            return false;
-        }
+        let has_erasure = erasures.any(|erasure| erasure.stream == part.stream);
         part.events.iter().any(|draft| {
             let events = self.events(&part.stream);
             let latest = events.filter(|event| event.draft.id == draft.id).last();
-            latest.is_some_and(|event| event.is_reclaimed)
+            latest.is_some_and(|event| event.is_redacted || (has_erasure && event.is_reclaimed))
         })
     }
 
@@ -350,14 +348,23 @@ impl Model {
         }
     }
 
-    /// The result of an export and an import into an empty node. Reclaimed events, projections, erasures
-    /// and holds stay behind. Revisions count from 0 again, and `$tb` and `$through` still mean the same events.
+    /// The result of an export and an import into an empty node. Scavenged events, projections, erasures
+    /// and holds stay behind, and redacted events become placeholders.
+    /// Revisions count from 0 again, and `$tb` and `$through` still mean the same events.
     pub(crate) fn exported_and_imported(&self) -> Model {
-        let exported = |stream| self.events(stream).filter(|event| !event.is_reclaimed);
+        let is_exported = |event: &&Event| {
+            !event.is_reclaimed || (event.is_redacted && !event.stream.starts_with('$'))
+        };
+        let exported = |stream| self.events(stream).filter(is_exported);
         let mut imported = Model::default();
-        for event in self.log.iter().filter(|event| !event.is_reclaimed) {
+        for event in self.log.iter().filter(is_exported) {
             let mut event = event.clone();
             event.cause = None;
+            if event.is_redacted {
+                event.draft.event_type = "$erased".to_owned();
+                event.draft.data = json!({});
+                event.draft.metadata = json!({});
+            }
             let owner = self
                 .log
                 .iter()

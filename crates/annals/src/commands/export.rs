@@ -1,7 +1,6 @@
 //! `annals export`: writes events as newline-delimited JSON.
 
 mod file;
-mod placeholders;
 
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Write};
@@ -17,7 +16,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use self::file::ExportFile;
-use self::placeholders::WithPlaceholders;
 use crate::Connection;
 use crate::commands::{NUMBER_MAX, cut_of, last_position, warn_scavenged};
 use crate::failure::Failure;
@@ -36,7 +34,7 @@ go to standard error.
 
 With --stream, --prefix or --correlation, only the events that match at least one of them are
 exported. Deleted, truncated and expired events are included until a scavenge removes them.
-A stream of --stream has a placeholder of the type $erased for each redacted event.
+An exported stream has a placeholder of the type $erased for each redacted event.
 
 A new file is named FILE.partial until the export has succeeded. To resume an interrupted export
 or to extend a complete one, pass the position of the last line to --after-position; --to then
@@ -155,8 +153,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let end = last_position(&client).await.map(|last| last.min(until));
 
     // An export that is denied, or cannot reach a node, fails here and touches no file.
-    let found = placeholders::read(&client, &selection.streams, after).await?;
-    let mut reader = WithPlaceholders::new(Reader::new(client.clone(), selection, after), found);
+    let mut reader = Reader::new(client.with_placeholders(), selection, after);
     let mut next = Ok(reader.next().await?);
 
     // Open the output. A resumed export appends to its file.

@@ -438,7 +438,7 @@ async fn read_source(
             *lock(&validator.holds) = holds;
             let after = Some(after).filter(|after| *after > 0);
             tokio::spawn(send_history(
-                Reader::new(client, selection, after),
+                Reader::new(client.with_placeholders(), selection, after),
                 validator,
                 sender,
             ));

@@ -157,7 +157,12 @@ impl Cursor {
                 let last = before(Position::new(bounds.end));
                 let by = selection.map(|selection| selection.by);
                 let next = first_position(start, last, direction).map(Position::get);
-                (tail, List::All { by, tail: last }, next, bounds)
+                let list = List::All {
+                    by,
+                    tail: last,
+                    has_placeholders: span.placeholders,
+                };
+                (tail, list, next, bounds)
             }
             Source::Merged {
                 lists,
@@ -392,7 +397,14 @@ impl Cursor {
                     Some(SelectedBy::Tag(tag)) => {
                         (List::Matching(Matching::of_log(tag)), next, progress)
                     }
-                    by => (List::All { by, tail }, next, progress),
+                    by => {
+                        let list = List::All {
+                            by,
+                            tail,
+                            has_placeholders: false,
+                        };
+                        (list, next, progress)
+                    }
                 }
             }
             Source::Merged {

@@ -193,6 +193,7 @@ impl Plan {
             after: Some(Bound::Position(range.after)),
             until: Some(Bound::Position(range.until)),
             hidden: false,
+            placeholders: false,
         };
         let start = match direction {
             Direction::Forward => Start::Beginning,

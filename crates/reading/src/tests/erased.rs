@@ -101,6 +101,31 @@ fn only_a_client_that_reads_the_stream_gets_a_placeholder() {
     assert_eq!(read_all(&mut counted(&store, stream("a-1")), &store), [2]);
 }
 
+#[test]
+fn a_read_of_the_log_has_placeholders_on_request() {
+    // A run of stubs that is long enough for a jump, and a stub of a system stream.
+    let mut streams = vec!["a-1"; 40];
+    streams.extend(["b-1", "$mine", "a-1"]);
+    let (store, _directory) = store(&streams);
+    redact(&store, &Vec::from_iter(1..=42));
+
+    let read = |by: SelectedBy, placeholders: bool| {
+        let span = Span {
+            as_of: Some(Position::new(43)),
+            placeholders,
+            ..Span::default()
+        };
+        let cursor = Cursor::within(&store, &span, log(by), Direction::Forward, u64::MAX);
+        positions(cursor.expect("begun"), &store)
+    };
+    assert_eq!(read(SelectedBy::Everything, false), [43]);
+    assert_eq!(
+        read(SelectedBy::Everything, true),
+        Vec::from_iter((1..=41).chain([43_u64]))
+    );
+    assert_eq!(read(prefix("b-"), true), [41]);
+}
+
 fn candidate(id: u128, event_type: &'static str, data: &'static str) -> Candidate {
     Candidate {
         stream: "a-1".into(),

@@ -43,6 +43,9 @@ const SINCE_SNAPSHOT: &str = "annals-since-snapshot";
 /// The request header with which a subscriber asks for `fell_behind` responses. Its value is `true`.
 const FELL_BEHIND: &str = "annals-fell-behind";
 
+/// The request header with which a read of the log asks for the placeholders of redacted events. Its value is `true`.
+const PLACEHOLDERS: &str = "annals-placeholders";
+
 /// The messages of a read. Always empty: they travel as bytes ([`super::body`]).
 pub(crate) type Messages = stream::Empty<Result<ReadResp, Status>>;
 
@@ -119,6 +122,8 @@ async fn open<T>(
     let is_via_console = request.extensions().get::<ViaConsole>().is_some();
     let fell_behind = request.metadata().get(FELL_BEHIND);
     let wants_fell_behind = fell_behind.is_some_and(|value| value == "true");
+    let placeholders = request.metadata().get(PLACEHOLDERS);
+    let wants_placeholders = placeholders.is_some_and(|value| value == "true");
     // Take a read slot before parsing, because a compiled filter is larger than its source.
     let memory = ReadMemory::open(context, &caller).await?;
     let mut query = parse(request.into_inner(), context.log.read_scope(&caller)?)?;
@@ -157,6 +162,7 @@ async fn open<T>(
         (span, caveats.partial_append) = blocking(settle).await?;
         caveats.scavenged = scavenged(context);
     }
+    span.placeholders = wants_placeholders && matches!(query.source, Source::All { .. });
     let (stamp, opened) = match query.amount {
         Amount::Count { direction, count } => {
             read::open(context, &memory, stamp, query, span, direction, count).await?

@@ -87,6 +87,7 @@ impl RequestedSpan {
             after: self.after.map(place).transpose()?,
             until: self.until.map(place).transpose()?,
             hidden: self.hidden,
+            placeholders: false,
         })
     }
 
