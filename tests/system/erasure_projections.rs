@@ -472,6 +472,29 @@ async fn no_failure_quotes_an_erased_event() {
     );
 }
 
+/// The job, the runner and the halts meet only in a node.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_projection_whose_runner_is_halted_is_manual_instead_of_being_awaited() {
+    let cluster = Fixture::start(1);
+    let keyed = collecting("fromCategory('user').partitionBy(e => e.data.k)");
+    cluster.create("p", &keyed).await;
+    let secret = cluster.fill(&["p"]).await;
+    let work = |action: &str| {
+        cluster
+            .nodes
+            .run_as_admin(&["work", action, "projection", "p"])
+            .exits(0);
+    };
+    work("cancel");
+
+    let report = cluster.erase(Subject::positions([secret]), true).await;
+    assert_state(&report, "p", State::Manual);
+
+    work("retry");
+    assert_state(&cluster.retry(&report, true).await, "p", State::Done);
+    assert_eq!(cluster.seen("p", "key").await, json!(["a", "other", "b"]));
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_rebuild_that_awaits_confirmation_is_corrected_too() {
     let cluster = Fixture::start(1);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use annals_core::projection::{Change, Id, Mode, Projection, RunStatus};
 use annals_log::Failure;
+use annals_log::resumable::Halt;
 use annals_projector::messages::Partitions;
 
 use super::exposure::Exposure;
@@ -17,6 +18,7 @@ use super::history::Script;
 use super::{Correction, DELETED, change, with_store};
 use crate::definition::Definition;
 use crate::handle::Projections;
+use crate::waiting::halt_of;
 
 /// The interval at which the progress is checked. A notification would come with every step.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -38,6 +40,14 @@ pub(super) fn instruction(entry: &Projection, why: &str) -> String {
 /// Returns the instruction for a projection that cannot be rebuilt now, if that is so.
 pub(super) fn blocker(projections: &Projections, entry: &Projection, why: &str) -> Option<String> {
     if let Some(action) = status_blocker(entry) {
+        return Some(manual(why, &action));
+    }
+    if entry.mode == Mode::Continuous
+        && let Some(halt) = lasting_halt(projections, entry)
+    {
+        let action = format!(
+            "No rebuild can run, because {halt}. Then run `annals erasure retry` with `--rebuild`"
+        );
         return Some(manual(why, &action));
     }
     if is_disk_full(projections) {
@@ -67,6 +77,11 @@ fn status_blocker(entry: &Projection) -> Option<String> {
         ));
     }
     None
+}
+
+/// Returns the halt of a projection's runner, unless it is a pause, which also stops the job of the erasure.
+fn lasting_halt(projections: &Projections, entry: &Projection) -> Option<Halt> {
+    halt_of(projections, entry).filter(|halt| *halt != Halt::Paused)
 }
 
 fn is_disk_full(projections: &Projections) -> bool {
@@ -172,6 +187,7 @@ async fn finish(
             .get(entry.id)
             .is_some_and(writes_results)
         && !is_disk_full(projections)
+        && lasting_halt(projections, entry).is_none()
     {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
