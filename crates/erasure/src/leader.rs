@@ -3,7 +3,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use annals_core::erasure;
 use annals_log::resumable::{Halt, Work, WorkKind};
@@ -118,10 +118,46 @@ async fn finish(erasures: &Arc<Erasures>, id: Uuid) -> Result<(), Halt> {
     let mut delay = RETRY_DELAY_MIN;
     while let Err(error) = log.attempt(&work, job::run(erasures, id)).await? {
         tracing::warn!(erasure = %id, %error, ?delay, "an erasure job was interrupted; retrying");
-        log.note_failure(&work, &error);
+        let deadline = Instant::now() + journal::COMMAND_TIMEOUT;
+        let has_quorum = log.read_barrier(deadline).await.is_ok();
+        log.note_failure(&work, &attributed(error, has_quorum));
         tokio::time::sleep(delay).await;
         delay = (delay * 2).min(RETRY_DELAY_MAX);
     }
     log.note_progress(&work);
     Ok(())
+}
+
+/// Returns the failure that counts towards the suspension of a job.
+///
+/// Other work is never suspended for a timeout or a quota. But a report must not stay pending for ever, so these
+/// count against a job while the cluster is available.
+fn attributed(failure: Failure, has_quorum: bool) -> Failure {
+    match failure {
+        Failure::TimedOut(_) | Failure::NotReady | Failure::QuotaExceeded(_) if has_quorum => {
+            Failure::Broken
+        }
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transient_failure_counts_against_a_job_only_while_the_cluster_has_a_quorum() {
+        assert!(matches!(
+            attributed(Failure::NotReady, true),
+            Failure::Broken
+        ));
+        assert!(matches!(
+            attributed(Failure::NotReady, false),
+            Failure::NotReady
+        ));
+        assert!(matches!(
+            attributed(Failure::ShuttingDown, true),
+            Failure::ShuttingDown
+        ));
+    }
 }
