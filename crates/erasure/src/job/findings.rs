@@ -118,15 +118,11 @@ impl Findings {
         {
             blocked.reason = reason_of(rejection);
         }
-        if blocked.positions.len() < REMEMBERED_MAX {
-            blocked.positions.insert(position);
-        }
+        remember(&mut blocked.positions, position);
     }
 
     pub(super) fn note_kept(&mut self, position: u64) {
-        if self.kept.len() < REMEMBERED_MAX {
-            self.kept.insert(position);
-        }
+        remember(&mut self.kept, position);
     }
 
     /// Adds rows about projections. A row that needs an operator is never replaced by a later one.
@@ -249,6 +245,17 @@ impl Findings {
     }
 }
 
+/// Adds a position. A full set keeps the lowest positions and the highest one, which a row shows.
+fn remember(positions: &mut BTreeSet<u64>, position: u64) {
+    positions.insert(position);
+    if positions.len() > REMEMBERED_MAX
+        && let Some(highest) = positions.pop_last()
+    {
+        positions.pop_last();
+        positions.insert(highest);
+    }
+}
+
 /// Returns the sentence for a rejection. It names no stream, because a script may have computed that name.
 fn reason_of(rejection: &Rejection) -> String {
     if let Rejection::Held { hold, .. } = rejection {
@@ -265,7 +272,8 @@ fn redacted(count: u64) -> String {
     }
 }
 
-/// Returns `position 7`, or the first of several positions.
+/// Returns `position 7`, or the first of several positions with the number of the others and the last one. A
+/// confirmation covers the detail of its row, so that must change when a position is added.
 pub(crate) fn listed(positions: &BTreeSet<u64>) -> String {
     let first: Vec<String> = positions
         .iter()
@@ -277,8 +285,11 @@ pub(crate) fn listed(positions: &BTreeSet<u64>) -> String {
         _ => "positions ".to_owned(),
     };
     text += &first.join(", ");
-    if positions.len() > LISTED_MAX {
-        text += &format!(" and at least {} more", positions.len() - LISTED_MAX);
+    if positions.len() > LISTED_MAX
+        && let Some(last) = positions.last()
+    {
+        let more = positions.len() - LISTED_MAX;
+        text += &format!(" and at least {more} more, up to position {last}");
     }
     text
 }
@@ -374,5 +385,26 @@ mod tests {
             findings.derived_row(CopyKind::ResultStreams).state,
             CopyState::Done
         );
+    }
+
+    #[test]
+    fn a_later_event_changes_a_row_that_lists_only_some_positions() {
+        let detail = |positions: &[u64]| {
+            let mut findings = findings();
+            for position in positions {
+                findings.note_kept(*position);
+            }
+            findings.derived_row(CopyKind::EmittedEvents).detail
+        };
+        for count in [60, REMEMBERED_MAX as u64] {
+            let mut positions: Vec<u64> = (1..=count).collect();
+            let before = detail(&positions);
+            positions.push(count + 1);
+            assert_ne!(detail(&positions), before);
+
+            // The number is the same if another one was redacted in the meantime.
+            positions.remove(55);
+            assert_ne!(detail(&positions), before);
+        }
     }
 }
