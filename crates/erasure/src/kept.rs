@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use annals_background::{Kind, Permit, StepSize, Task};
-use annals_core::erasure::{self, Progress, RedactedEvent};
+use annals_core::erasure::{self, CopyState, Progress, RedactedEvent};
 use annals_core::{Position, Revision, StreamName};
 use annals_log::{Failure, blocking};
 use annals_store::{Record, Store};
@@ -30,6 +30,14 @@ const STEP: StepSize = StepSize {
 
 /// The time after which no further step starts. A caller waits for the list.
 const TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Returns the time for the steps after the first. A pending report gets none, because waiting clients poll it.
+fn time_for(state: CopyState) -> Duration {
+    match state {
+        CopyState::Pending => Duration::ZERO,
+        CopyState::Manual | CopyState::Done => TIME_MAX,
+    }
+}
 
 /// What an erasure keeps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -115,7 +123,7 @@ impl Staying {
 
 impl Erasures {
     /// Returns what the erasure of a report keeps, from this node's state. Returns `None` unless its job has
-    /// finished.
+    /// finished. While the report is pending, the list of a large erasure is truncated after one step.
     ///
     /// # Errors
     /// The failure of a read.
@@ -137,7 +145,9 @@ impl Erasures {
             redactions: report.request.first_redaction..report.redactions_until,
             ..Reader::new(Vec::new(), finished.progress.staying)
         };
-        self.read_kept(reader).await.map(Some)
+        self.read_kept(reader, time_for(report.state))
+            .await
+            .map(Some)
     }
 
     /// Returns what would be kept if the events at the positions `redacted` were redacted.
@@ -146,11 +156,12 @@ impl Erasures {
         redacted: Vec<u64>,
         staying: Vec<u64>,
     ) -> Result<Kept, Failure> {
-        self.read_kept(Reader::new(redacted, staying)).await
+        self.read_kept(Reader::new(redacted, staying), TIME_MAX)
+            .await
     }
 
-    async fn read_kept(&self, mut reader: Reader) -> Result<Kept, Failure> {
-        let deadline = Instant::now() + TIME_MAX;
+    async fn read_kept(&self, mut reader: Reader, time: Duration) -> Result<Kept, Failure> {
+        let deadline = Instant::now() + time;
         let task = Task::new(self.log.background(), Kind::Scan, "");
         let mut permit = Permit::foreground();
         loop {
@@ -264,4 +275,16 @@ impl Reader {
 
 fn existing(store: &Store, position: Position) -> Result<Record, Failure> {
     store.stored_record(position)?.ok_or(Failure::NotReady)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_report_that_is_no_longer_polled_gets_more_than_one_step() {
+        assert!(time_for(CopyState::Pending).is_zero());
+        assert_eq!(time_for(CopyState::Manual), TIME_MAX);
+        assert_eq!(time_for(CopyState::Done), TIME_MAX);
+    }
 }
