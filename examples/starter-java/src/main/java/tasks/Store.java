@@ -26,6 +26,7 @@ import java.util.function.Function;
 final class Store {
     static final String STREAM_PREFIX = "task-";
 
+    private static final String FIRST_EVENT_TYPE = Task.TaskAdded.class.getSimpleName();
     private static final int ATTEMPTS_MAX = 10;
     private static final int TIMEOUT_SECONDS = 15;
     private static final ObjectMapper JSON = new ObjectMapper();
@@ -54,6 +55,10 @@ final class Store {
                 RecordedEvent recorded = read.getOriginalEvent();
                 if (recorded.getEventId().equals(firstEventId)) {
                     return; // The command was executed before.
+                }
+                // A task starts with this event, so whatever was erased or deleted before it belongs to an earlier one.
+                if (eventCount == 0 && recorded.getEventType().equals(FIRST_EVENT_TYPE)) {
+                    eventCount = recorded.getRevision();
                 }
                 if (recorded.getRevision() != eventCount) {
                     throw new IllegalStateException(stream + " lacks events, so its state would be wrong");
