@@ -368,7 +368,8 @@ fn dry_run(mapping: EventMapping<'_>, event: Recorded) -> Result<Vec<String>, St
 
 /// Returns what the target would receive if an event were erased.
 fn erasure_of(mapping: EventMapping<'_>, event: &Recorded) -> Result<Option<Outbound>, String> {
-    mapping.map_erasure(&RedactedEvent::from(event), event, ConnectorMark::default())
+    let mapped = mapping.map_erasure(&RedactedEvent::from(event), event, ConnectorMark::default());
+    mapped.map_err(|reason| reason.detail().to_owned())
 }
 
 /// Describes what a target would receive for `on_erase`.

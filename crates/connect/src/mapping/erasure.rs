@@ -8,19 +8,20 @@ use uuid::Uuid;
 
 use super::{EventMapping, Outbound, OutboundKind, header_lines, input};
 use crate::definition::{EraseMessage, TargetSettings};
+use crate::fault::RejectionReason;
 
 /// The event type in the headers of a message for `on_erase`.
 const ERASED: &str = "$erased";
 
 impl EventMapping<'_> {
     /// Maps an event that `redaction` has redacted. Returns `None` if there is nothing to send. An error is that of an
-    /// expression. It can quote only what is in the event's stub.
+    /// expression. Its detail can quote the name of a derived stream, which may contain the erased content.
     pub(crate) fn map_erasure(
         &self,
         event: &RedactedEvent,
         redaction: &Recorded,
         mark: ConnectorMark,
-    ) -> Result<Option<Outbound>, String> {
+    ) -> Result<Option<Outbound>, RejectionReason> {
         // Expressions see the event's own fields, so they have the values that they had at its delivery.
         let stub = Recorded {
             stream: event.stream.clone(),
@@ -48,8 +49,10 @@ impl EventMapping<'_> {
                     .args
                     .iter()
                     .map(|argument| argument.value(&fields));
-                outbound.rule_arguments =
-                    vec![(postgres.on.len(), arguments.collect::<Result<_, _>>()?)];
+                let values = arguments
+                    .collect::<Result<_, String>>()
+                    .map_err(RejectionReason::of_expression)?;
+                outbound.rule_arguments = vec![(postgres.on.len(), values)];
                 return Ok(Some(outbound));
             }
             TargetSettings::Http(_, shape)
@@ -65,13 +68,17 @@ impl EventMapping<'_> {
         };
         outbound.key = match (&shape.on_erase, original_key) {
             (None, _) => return Ok(None),
-            (Some(EraseMessage::Notice(Some(key))), _) => key.string(&fields)?,
+            (Some(EraseMessage::Notice(Some(key))), _) => key
+                .string(&fields)
+                .map_err(RejectionReason::of_expression)?,
             (Some(EraseMessage::Notice(None)), _)
                 if matches!(self.target, TargetSettings::Http(..)) =>
             {
                 event.stream.clone()
             }
-            (Some(EraseMessage::Notice(None)), key) => key?,
+            (Some(EraseMessage::Notice(None)), key) => {
+                key.map_err(RejectionReason::of_expression)?
+            }
             (Some(EraseMessage::Tombstone), Ok(key)) => {
                 outbound.kind = OutboundKind::Tombstone;
                 key
@@ -118,6 +125,10 @@ mod tests {
     use crate::testing::{event, http_sink, map};
 
     fn erasure(definition: &ConnectorDefinition) -> Option<Outbound> {
+        try_erasure(definition).expect("no expression fails")
+    }
+
+    fn try_erasure(definition: &ConnectorDefinition) -> Result<Option<Outbound>, RejectionReason> {
         let ConnectorRoute::Sink(source, target) = &definition.route else {
             panic!("the connector is not a sink");
         };
@@ -127,9 +138,7 @@ mod tests {
             cluster: "cluster",
         };
         let order = event("order-1", "{}");
-        let mapped =
-            mapping.map_erasure(&RedactedEvent::from(&order), &order, ConnectorMark::at(9));
-        mapped.expect("no expression fails")
+        mapping.map_erasure(&RedactedEvent::from(&order), &order, ConnectorMark::at(9))
     }
 
     fn sink(target: &str) -> ConnectorDefinition {
@@ -176,5 +185,17 @@ mod tests {
         let (rule, arguments) = &call.rule_arguments[0];
         assert_eq!(*rule, 1);
         assert_eq!(arguments[0].to_string(), r#"["order-1","Placed",1]"#);
+    }
+
+    #[test]
+    fn the_error_of_an_expression_does_not_show_the_name_of_the_stream() {
+        let definition = sink(
+            "kind = 'postgres'\nurl = 'postgres://db'\non = [{ sql = 'a' }]\n\
+             on_erase = { sql = 'b', args = ['.stream + 1'] }",
+        );
+        let Err(reason) = try_erasure(&definition) else {
+            panic!("a number cannot be added to a string");
+        };
+        assert!(!reason.to_string().contains("order-1"), "{reason}");
     }
 }
