@@ -474,11 +474,18 @@ fn lag(members: &[ProbedMember], later: &StatusReply) -> Option<Finding> {
 }
 
 fn projections(all: &[ProjectionInfo]) -> Finding {
+    /// The most that is shown of each reason. It keeps the finding short, and suffices for the name of a hold.
+    const REASON_CHARS_MAX: usize = 200;
+
     // Halted work has its own check.
-    let failed: Vec<&str> = all
+    let failed: Vec<String> = all
         .iter()
         .filter(|info| info.is_faulted() || (!info.reason.is_empty() && info.halt.is_none()))
-        .map(|info| info.name.as_str())
+        .map(|info| {
+            let first_line = info.reason.lines().next().unwrap_or("no reason");
+            let reason: String = first_line.chars().take(REASON_CHARS_MAX).collect();
+            format!("{} ({reason})", info.name)
+        })
         .collect();
     if failed.is_empty() {
         return Finding::pass(PROJECTIONS, "no failures");
@@ -696,6 +703,31 @@ mod tests {
         assert_eq!(
             parked([("s::a".to_owned(), 0)].into_iter()).grade,
             Grade::Pass
+        );
+    }
+
+    #[test]
+    fn a_faulted_projection_gets_a_warning_with_its_reason() {
+        let faulted = ProjectionInfo {
+            name: "mailer".to_owned(),
+            mode: "Continuous".to_owned(),
+            status: "Faulted".to_owned(),
+            state: annals_client::ProjectionState::Faulted,
+            halt: None,
+            reason: "The legal hold 'audit-7' forbids it.".to_owned(),
+            warning: String::new(),
+            progress: None,
+            position: String::new(),
+            checkpoint: String::new(),
+            events: 0,
+            version: 0,
+            epoch: 0,
+        };
+        let finding = projections(&[faulted]);
+        assert_eq!(finding.grade, Grade::Warn);
+        assert_eq!(
+            finding.found,
+            "failures in mailer (The legal hold 'audit-7' forbids it.)"
         );
     }
 }
