@@ -150,6 +150,16 @@ impl OverlapCheck {
         if self.follows(first, &latest).await? || self.is_deletion_of_nothing(&latest).await? {
             return Ok(Repeats::default());
         }
+
+        // The source may also continue after placeholders at the end of the stream.
+        let last = self
+            .read_backwards(&first.stream, Some(1), ControlFlow::Break)
+            .await?;
+        if let Some(placeholder) = last.filter(Recorded::is_erased)
+            && self.follows(first, &placeholder).await?
+        {
+            return Ok(Repeats::default());
+        }
         Ok(Repeats {
             ids: self.ids_from(first).await?.unwrap_or_default(),
             latest: Some(latest.id),
