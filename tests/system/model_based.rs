@@ -178,8 +178,8 @@ fn run_cases(caller: Account, cases: u32, seed: u64) {
 mod regressions {
     use super::Operation::{
         Append, AppendIf, Backup, CreateProjection, Delete, EraseStream, ExportImport, Import,
-        LiftHold, Link, PlaceHold, Redact, Restart, Restore, RestoreIntoAppend, RestoreToStep,
-        Retry, Scavenge, Snapshot, Tombstone, Truncate,
+        LiftHold, Link, PlaceHold, Redact, RedactAndConfirm, Restart, Restore, RestoreIntoAppend,
+        RestoreToStep, Retry, Scavenge, Snapshot, Tombstone, Truncate,
     };
     use super::queries::{Guard, QUERIES};
     use super::{Account, Expect, Operation, Projection, run_case};
@@ -331,6 +331,27 @@ mod regressions {
             ExportImport,
         ]);
         assert_agrees(&operations);
+    }
+
+    #[test]
+    fn confirmed_rows_stay_closed_in_a_retry_and_shared_ones_in_later_reports() {
+        let confirm = |back| RedactAndConfirm {
+            stream: CART,
+            back,
+            rebuild: false,
+            emitted: false,
+        };
+        assert_agrees(&[
+            CreateProjection(Projection::Invoices),
+            FOUR_EVENTS,
+            Backup,
+            confirm(0),
+            Backup,
+            confirm(1),
+            Restore,
+            confirm(2),
+            confirm(3),
+        ]);
     }
 
     #[test]

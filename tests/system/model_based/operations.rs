@@ -101,6 +101,13 @@ pub(crate) enum Operation {
         rebuild: bool,
         emitted: bool,
     },
+    /// The same, and then confirms every manual row of the report and retries the erasure.
+    RedactAndConfirm {
+        stream: Stream,
+        back: u64,
+        rebuild: bool,
+        emitted: bool,
+    },
     EraseStream {
         stream: Stream,
         tombstone: bool,
@@ -209,6 +216,14 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
             emitted,
         },
     );
+    let confirm = (cart(), 0..4_u64, any::<bool>(), any::<bool>()).prop_map(
+        |(stream, back, rebuild, emitted)| Operation::RedactAndConfirm {
+            stream,
+            back,
+            rebuild,
+            emitted,
+        },
+    );
     let erase = (
         any_stream(),
         proptest::bool::weighted(0.2),
@@ -273,7 +288,8 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
             3,
             projection().prop_map(Operation::RebuildProjection).boxed(),
         ),
-        ("redact", 5, redact.boxed()),
+        ("redact", 4, redact.boxed()),
+        ("redact-and-confirm", 2, confirm.boxed()),
         ("erase-stream", 2, erase.boxed()),
         ("place-hold", 2, place_hold.boxed()),
         ("lift-hold", 4, lift_hold.boxed()),

@@ -5,6 +5,7 @@
 //!   that a projection saw do not depend on the speed of the machine.
 
 mod erasure;
+mod report;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,6 +19,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tonic::Code;
 
+use self::report::Outside;
 use super::checks::compare;
 use super::model::{Draft, LINK, Model, Outcome, Part, SNAPSHOT_PREFIX, Subject};
 use super::node::{Node, event_id, eventually, outcome, run, until_caught_up};
@@ -59,6 +61,8 @@ pub(crate) struct World {
     sent: Vec<Part>,
     /// The storage with the backups of this cluster since its last scavenge.
     backups: Option<PathBuf>,
+    /// What the reports of erasures must list outside this cluster.
+    outside: Outside,
     /// The source of ids, amounts and names.
     counter: u64,
     /// Dropped last, after the node has ended.
@@ -98,6 +102,7 @@ impl World {
             inside_appends: Vec::new(),
             sent: Vec::new(),
             backups: None,
+            outside: Outside::default(),
             counter: 0,
             directory,
         };
@@ -220,6 +225,18 @@ impl World {
                 self.erase(stream, Subject::Event { revision }, rebuild, emitted)
                     .await?;
             }
+            Operation::RedactAndConfirm {
+                stream,
+                back,
+                rebuild,
+                emitted,
+            } => {
+                let revision = self.model.next_revision(stream).saturating_sub(back + 1);
+                let subject = Subject::Event { revision };
+                if let Some(erased) = self.erase(stream, subject, rebuild, emitted).await? {
+                    self.confirm_and_retry(&erased).await?;
+                }
+            }
             Operation::EraseStream {
                 stream,
                 tombstone,
@@ -227,7 +244,7 @@ impl World {
                 emitted,
             } => {
                 self.erase(stream, Subject::Stream { tombstone }, rebuild, emitted)
-                    .await?
+                    .await?;
             }
             Operation::PlaceHold { scope, immutable } => self.place_hold(scope, immutable).await?,
             Operation::LiftHold { back } => self.lift_hold(back).await?,
@@ -536,12 +553,15 @@ impl World {
     async fn move_to(&mut self, data: &Path, port: u16) -> Result<()> {
         self.follower = None;
         self.backups = None;
+        self.outside = Outside::default();
         self.node = Node::start(data, port, self.node.caller).await?;
         Ok(())
     }
 
     /// Takes a backup, incremental if possible. Returns its storage.
     fn backup(&mut self) -> Result<PathBuf> {
+        self.outside
+            .add_backup(self.model.log.len(), self.backups.is_some());
         if let Some(storage) = &self.backups {
             self.node
                 .command(&["backup", "create", "--to", text(storage), "--incremental"])?;
@@ -583,6 +603,7 @@ impl World {
         let (ran, data, port) = self.run_restore(None)?;
         ensure!(ran.code == 0, "the restore failed: {ran:#?}");
         self.move_to(&data, port).await?;
+        self.outside.is_restored = true;
         self.wait_for_erasures().await
     }
 
@@ -618,6 +639,7 @@ impl World {
             }
         }
         self.move_to(&data, port).await?;
+        self.outside.is_restored = true;
         self.wait_for_erasures().await
     }
 

@@ -44,7 +44,7 @@ impl Hold {
 }
 
 impl Model {
-    pub(super) fn is_held(&self, stream: &str) -> bool {
+    pub(crate) fn is_held(&self, stream: &str) -> bool {
         self.holds.iter().any(|hold| hold.covers(stream))
     }
 

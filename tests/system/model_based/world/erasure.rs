@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 
 use annals_client::Kind;
-use annals_client::erasures::{self, EventReference, Report, Request, State};
-use anyhow::{Result, ensure};
+use annals_client::erasures::{self, EventReference, Report, Request, Retry, State};
+use anyhow::{Context as _, Result, ensure};
 use uuid::Uuid;
 
+use super::report::{Expectation, PROJECTION_STATES, check_state};
 use super::{World, from_the_end, same_outcome};
 use crate::model_based::checks::parse_states;
 use crate::model_based::model::{Erasure, Hold, Outcome, Subject};
@@ -18,17 +19,24 @@ use crate::model_based::projections::Projection;
 
 const REASON: &str = "model";
 
-/// The kind of the rows of a report that are about the states of a projection.
-const PROJECTION_STATES: &str = "projection-states";
+/// An erasure that has ended.
+pub(super) struct Erased {
+    stream: &'static str,
+    /// The ids of the events that it names.
+    ids: BTreeSet<u64>,
+    /// Its first report that was not pending.
+    report: Report,
+}
 
 impl World {
+    /// Runs an erasure to its end, and checks its report. Returns `None` if it is rejected.
     pub(super) async fn erase(
         &mut self,
         stream: &'static str,
         subject: Subject,
         rebuild: bool,
         emitted: bool,
-    ) -> Result<()> {
+    ) -> Result<Option<Erased>> {
         let requested = match subject {
             Subject::Event { revision } => {
                 let stream = stream.to_owned();
@@ -54,27 +62,81 @@ impl World {
             subject,
             emitted,
         };
-        let named = self.model.named_by(&erasure);
-        let id_at = |index: usize| self.model.log[index].draft.id;
-        let erased_ids: BTreeSet<u64> = named.iter().copied().map(id_at).collect();
-        let keeps_emitted = !emitted
-            && self.model.log.iter().any(|event| {
-                !event.is_reclaimed && event.cause.is_some_and(|cause| named.contains(&cause))
-            });
-        same_outcome(found, self.model.erase(erasure))?;
+        let before = self.model.clone();
+        same_outcome(found, self.model.erase(erasure.clone()))?;
         if found == Outcome::Rejected {
-            return Ok(());
+            return Ok(None);
         }
 
         let report = self.wait_for_erasure(request.id).await?;
-        let lists_emitted = report.copies.iter().any(|copy| {
-            copy.kind == "emitted-events" && copy.name.is_empty() && copy.state == State::Manual
-        });
+        let named = before.named_by(&erasure);
+        let id_at = |index: usize| before.log[index].draft.id;
+        let ids: BTreeSet<u64> = named.iter().copied().map(id_at).collect();
+        let expectation = Expectation {
+            erasure: &erasure,
+            before: &before,
+            named: &named,
+            erased_ids: &ids,
+            outside: &self.outside,
+        };
+        expectation
+            .check(&report)
+            .with_context(|| format!("{report:#?}"))?;
+
+        let erased = Erased {
+            stream,
+            ids,
+            report,
+        };
+        self.check_states(&erased).await?;
+        Ok(Some(erased))
+    }
+
+    /// Confirms the manual rows of an erasure that has just ended, and retries it. The job finds the same again,
+    /// so the rows must stay closed.
+    pub(super) async fn confirm_and_retry(&mut self, erased: &Erased) -> Result<()> {
+        let erasures = self.node.admin.erasures();
+        let id = erased.report.id;
+
+        // Each confirmation closes exactly its row.
+        let mut open = manual_keys(&erased.report);
+        while let Some(key) = open.pop() {
+            let report = erasures.confirm(id, &[key], REASON).await?;
+            ensure!(
+                manual_keys(&report) == open,
+                "only {open:?} must be left: {report:#?}"
+            );
+        }
+        for row in &erased.report.copies {
+            if row.shared && row.state == State::Manual {
+                self.outside.confirmed.insert(row.key.clone());
+            }
+        }
+        let confirmed = self.wait_until_done(id).await?;
+
+        erasures.retry(id, Retry::default()).await?;
+        let retried = self.wait_until_done(id).await?;
         ensure!(
-            lists_emitted || !keeps_emitted,
-            "the kept events are not listed: {report:#?}"
+            retried.completed_at >= confirmed.completed_at,
+            "the retry was completed before the confirmation: {retried:#?}"
         );
 
+        // A confirmation changes no state, so the first report still describes them.
+        self.check_states(erased).await
+    }
+
+    /// Waits for an erasure that must have no manual row.
+    async fn wait_until_done(&self, id: Uuid) -> Result<Report> {
+        let report = self.wait_for_erasure(id).await?;
+        check_state(&report).with_context(|| format!("{report:#?}"))?;
+        ensure!(report.state() == State::Done, "not done: {report:#?}");
+        Ok(report)
+    }
+
+    /// Checks the states of all projections against the rows of a report.
+    async fn check_states(&mut self, erased: &Erased) -> Result<()> {
+        let report = &erased.report;
+        let rebuild = report.rebuild;
         self.run_projections().await?;
         let projections: Vec<Projection> = self.model.projections.keys().copied().collect();
         for projection in projections {
@@ -90,12 +152,12 @@ impl World {
                 continue;
             }
             let may_change = |partition: &str| match projection {
-                Projection::Carts => partition == stream,
+                Projection::Carts => partition == erased.stream,
                 // It can have received the event through a link in any partition.
                 Projection::Lists => true,
                 Projection::Invoices | Projection::Everything => rebuild,
             };
-            self.adopt_states(projection, &erased_ids, may_change)
+            self.adopt_states(projection, &erased.ids, may_change)
                 .await?;
         }
         Ok(())
@@ -144,12 +206,13 @@ impl World {
         Ok(())
     }
 
-    /// Waits until no copy of an erasure is pending.
+    /// Waits until an erasure is manual, or is done and has its time of completion.
     async fn wait_for_erasure(&self, id: Uuid) -> Result<Report> {
         let erasures = self.node.admin.erasures();
         eventually("the erasure has finished", async || {
             let report = erasures.status(id).await?;
-            Ok((report.count(State::Pending) == 0).then_some(report))
+            let has_ended = report.state() == State::Manual || report.completed_at.is_some();
+            Ok(has_ended.then_some(report))
         })
         .await
     }
@@ -201,4 +264,12 @@ impl World {
     fn forget_steps(&mut self) {
         self.steps.clear();
     }
+}
+
+fn manual_keys(report: &Report) -> Vec<String> {
+    let manual = report
+        .copies
+        .iter()
+        .filter(|row| row.state == State::Manual);
+    manual.map(|row| row.key.clone()).collect()
 }
