@@ -9,6 +9,7 @@
 //!   after the erasure was reported done.
 //! - A linearizable read of a stream returns all content that was acknowledged before it started, unless
 //!   an erasure of that content had been requested.
+//! - It also returns the events that the projection has emitted, even those for erased events.
 //! - A read of a stream has no holes in its revisions: a redacted event leaves a placeholder.
 //! - The final states of each node have all content that was not erased.
 //! - Every erasure is reported done, and the files of no node have erased content at the end.
@@ -33,9 +34,18 @@ pub enum Record {
         /// The time of the acknowledgement.
         complete: Nanos,
     },
+    /// The projection has emitted an event. It is in no state, and no erasure may remove it.
+    Emitted {
+        /// The name of its stream.
+        stream: String,
+        /// The unique string in its data.
+        content: String,
+        /// The time at which the projection was known to have processed its cause.
+        complete: Nanos,
+    },
     /// An erasure was acknowledged.
     Erasure(Erasure),
-    /// A report had every copy as done.
+    /// A report was done, and had a time of completion.
     Done {
         /// The id of the erasure.
         id: String,
@@ -120,6 +130,7 @@ pub struct Judgement {
 struct Content<'h> {
     stream: &'h str,
     written: Nanos,
+    is_emitted: bool,
     erasure: Option<&'h Erasure>,
     /// The time at which its erasure was first reported done.
     done: Option<Nanos>,
@@ -129,7 +140,7 @@ impl Content<'_> {
     fn is_in(&self, source: &Source) -> bool {
         match source {
             Source::Stream(name) => name == self.stream,
-            Source::Log | Source::States | Source::FinalStates => true,
+            Source::Log | Source::States | Source::FinalStates => !self.is_emitted,
         }
     }
 
@@ -186,7 +197,10 @@ pub fn judge(records: &[Record]) -> Judgement {
                     judgement.violations.push(violation);
                 }
             }
-            Record::Written { .. } | Record::Erasure(_) | Record::Done { .. } => {}
+            Record::Written { .. }
+            | Record::Emitted { .. }
+            | Record::Erasure(_)
+            | Record::Done { .. } => {}
         }
     }
 
@@ -231,12 +245,18 @@ fn contents<'h>(records: &'h [Record], done: &HashMap<&str, Nanos>) -> Vec<(&'h 
             stream,
             content,
             complete,
+        }
+        | Record::Emitted {
+            stream,
+            content,
+            complete,
         } = record
         {
             let erasure = erasures.get(content.as_str()).copied();
             let known = Content {
                 stream,
                 written: *complete,
+                is_emitted: matches!(record, Record::Emitted { .. }),
                 erasure,
                 done: erasure.and_then(|erasure| done.get(erasure.id.as_str()).copied()),
             };
@@ -383,6 +403,24 @@ mod tests {
         assert!(!is_valid(linearizable(stream(), 45, &[])));
         assert!(!is_valid(local(Source::FinalStates, 45, &[])));
         assert!(is_valid(local(Source::FinalStates, 45, KEPT)));
+    }
+
+    #[test]
+    fn an_emitted_event_stays_in_its_stream() {
+        let violations = |read| {
+            let mut records = history();
+            records.push(Record::Emitted {
+                stream: "ledger".to_owned(),
+                content: "booking".to_owned(),
+                complete: 15,
+            });
+            records.push(Record::Read(read));
+            judge(&records).violations.len()
+        };
+        let ledger = || Source::Stream("ledger".to_owned());
+        assert_eq!(violations(linearizable(ledger(), 45, &["booking"])), 0);
+        assert_eq!(violations(linearizable(ledger(), 45, &[])), 1);
+        assert_eq!(violations(local(Source::FinalStates, 45, KEPT)), 0);
     }
 
     #[test]

@@ -2,8 +2,10 @@
 //!
 //! One process writes the stream of a person, and erases an earlier one: alternately one event and the
 //! whole stream. It retries each request until it is acknowledged, and starts the next erasure as soon
-//! as the job of the previous one has finished. A job is therefore in progress most of the time. Another
-//! process reads the streams, the log and the states. `annals_checker::erasure` checks the result.
+//! as the job of the previous one has finished. A job is therefore in progress most of the time. The
+//! projection also emits a booking for each person, which must stay, so the process confirms that row of
+//! each report. Another process reads the streams, the log and the states. `annals_checker::erasure`
+//! checks the result.
 //!
 //! # Invariants
 //! - All content that starts with [`ERASED_PREFIX`] is erased before the load stops, so one search of a
@@ -18,7 +20,7 @@ use std::time::Duration;
 use annals_checker::erasure::{Erasure, Read, Record, Source};
 use annals_checker::history::NodeNumber;
 use annals_proto::annals::v1::erasure_copy::State;
-use annals_proto::annals::v1::{EventReference, StartErasureRequest};
+use annals_proto::annals::v1::{self, EventReference, StartErasureRequest};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -38,6 +40,12 @@ pub const KEPT_PREFIX: &str = "content-kept-";
 
 /// The start of the names of the streams, which is their category.
 const STREAM_PREFIX: &str = "person-";
+
+/// The stream to which the projection emits.
+const LEDGER: &str = "ledger";
+
+/// The kind of the rows about emitted events, and the key of the one that lists the booking.
+const EMITTED_EVENTS: &str = "emitted-events";
 
 /// The number of people who are written but not erased yet. A node that goes down has their events.
 const PEOPLE_AHEAD: usize = 3;
@@ -134,7 +142,11 @@ impl ErasureLoad {
 
         let caller = &mut self.last_caller;
         let mut sources: Vec<Source> = (0..eraser.people).map(stream_of).collect();
-        sources.extend([Source::Log, Source::FinalStates]);
+        sources.extend([
+            Source::Stream(LEDGER.to_owned()),
+            Source::Log,
+            Source::FinalStates,
+        ]);
         for node in caller.endpoints.nodes() {
             let wire = caller.connections.to(node).await?;
             calls::wait_for_projection(wire, eraser.last_position).await?;
@@ -153,6 +165,21 @@ fn stream_name(person: u64) -> String {
 
 fn stream_of(person: u64) -> Source {
     Source::Stream(stream_name(person))
+}
+
+/// Returns the keys of the manual rows. Only emitted events may need a decision.
+fn manual_rows(report: &v1::Erasure) -> Result<Vec<String>> {
+    let mut keys = Vec::new();
+    for copy in &report.copies {
+        if copy.state() == State::Manual {
+            ensure!(
+                copy.kind == EMITTED_EVENTS,
+                "a copy was not reached: {report:?}"
+            );
+            keys.push(copy.key.clone());
+        }
+    }
+    Ok(keys)
 }
 
 /// A client that makes one call at a time.
@@ -316,6 +343,11 @@ impl Eraser {
         self.last_position = position;
         let wait = |wire| calls::wait_for_projection(wire, position);
         self.caller.persist("the projection", wait).await?;
+        self.caller.note(Record::Emitted {
+            stream: LEDGER.to_owned(),
+            content: format!("{KEPT_PREFIX}{stream}"),
+            complete: recorder.now(),
+        });
 
         let mut request = StartErasureRequest {
             id: fresh_id(&mut self.caller.rng).to_string(),
@@ -336,7 +368,8 @@ impl Eraser {
         Ok(())
     }
 
-    /// Requests an erasure, and waits until its job has finished. A node may still be pending then.
+    /// Requests an erasure, waits until its job has finished, and confirms the booking. A node may still be
+    /// pending then.
     async fn erase(&mut self, Planned { request, contents }: Planned) -> Result<()> {
         let id = request.id.clone();
         let invoke = self.caller.recorder.now();
@@ -357,6 +390,13 @@ impl Eraser {
             let get = |wire| calls::report(wire, id.clone());
             report = self.caller.persist("a report", get).await?;
         }
+
+        // The checker reports a confirmation that is lost, because the erasure is then never done.
+        let rows = manual_rows(&report)?;
+        let lists_booking = rows.iter().any(|key| key == EMITTED_EVENTS);
+        ensure!(lists_booking, "the booking is not listed: {report:?}");
+        let confirm = |wire| calls::confirm(wire, id.clone(), rows.clone());
+        self.caller.persist("a confirmation", confirm).await?;
         self.not_done.push_back(id);
         self.finished.send_modify(|finished| *finished += 1);
         Ok(())
@@ -367,11 +407,14 @@ impl Eraser {
         while let Some(id) = self.not_done.front().cloned() {
             let get = |wire| calls::report(wire, id.clone());
             let report = self.caller.persist("a report", get).await?;
-            let is_in = |state| report.copies.iter().any(|copy| copy.state() == state);
-            ensure!(!is_in(State::Manual), "a copy was not reached: {report:?}");
-            if is_in(State::Pending) {
+
+            // A node that lags may lack the confirmation, or be unable to record the completion.
+            manual_rows(&report)?;
+            if report.state() != State::Done || report.completed_at == 0 {
                 break;
             }
+            let are_all_done = report.copies.iter().all(|copy| copy.state() == State::Done);
+            ensure!(are_all_done, "a report is done before its rows: {report:?}");
             let complete = self.caller.recorder.now();
             self.caller.note(Record::Done { id, complete });
             self.not_done.pop_front();

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use annals_checker::erasure::Source;
 use annals_checker::history::{Direction, EventId, Expected, Outcome, Proposed, Target};
 use annals_proto::annals::v1::{
-    Erasure, GetErasureRequest, PartitionsRequest, StartErasureRequest, WaitRequest,
+    ConfirmErasureRequest, Erasure, GetErasureRequest, PartitionsRequest, StartErasureRequest,
+    WaitRequest,
 };
 use annals_proto::event_store::client::projections::create_req::options::{Continuous, Mode};
 use annals_proto::event_store::client::projections::{CreateReq, create_req};
@@ -18,7 +19,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
 use uuid::Uuid;
 
-use super::{CALL_TIMEOUT, ERASED_PREFIX, KEPT_PREFIX, STREAM_PREFIX};
+use super::{CALL_TIMEOUT, ERASED_PREFIX, KEPT_PREFIX, LEDGER, STREAM_PREFIX};
 use crate::Recorder;
 use crate::calls::{self, Draft, How, Terms};
 use crate::payload::{Event, Metadata, seen_digest};
@@ -26,12 +27,6 @@ use crate::wire::Wire;
 
 const PROJECTION: &str = "people";
 const EVENT_TYPE: &str = "Noted";
-
-/// Copies the content of each event into the state of its stream, and so into the result streams.
-const SCRIPT: &str = "fromCategory('person').foreachStream().when({
-  $init: () => ({ contents: [] }),
-  Noted: (s, e) => { s.contents.push(e.data.content); },
-}).outputState()";
 
 /// More events than any run writes.
 const ALL: u64 = 10_000_000;
@@ -54,15 +49,29 @@ pub(super) fn is_broken_connection(error: &anyhow::Error) -> bool {
     status.is_none_or(|status| std::error::Error::source(status).is_some())
 }
 
+/// Returns a script that copies the content of each event into the state of its stream, and so into the result
+/// streams. It emits a booking for the second event of each stream, which is always erased.
+fn script() -> String {
+    format!(
+        "fromCategory('person').foreachStream().when({{
+           $init: () => ({{ contents: [] }}),
+           Noted: (s, e) => {{
+             s.contents.push(e.data.content);
+             if (e.sequenceNumber == 1) emit('{LEDGER}', 'Booked', {{ content: '{KEPT_PREFIX}' + e.streamId }});
+           }},
+         }}).outputState()"
+    )
+}
+
 pub(super) fn create_projection(wire: Wire) -> Pending<()> {
     let continuous = Continuous {
         name: PROJECTION.to_owned(),
-        emit_enabled: false,
+        emit_enabled: true,
         track_emitted_streams: false,
     };
     let options = Some(create_req::Options {
         mode: Some(Mode::Continuous(continuous)),
-        query: SCRIPT.to_owned(),
+        query: script(),
         ..create_req::Options::default()
     });
     Box::pin(async move {
@@ -135,6 +144,15 @@ pub(super) fn start(wire: Wire, request: StartErasureRequest) -> Pending<Erasure
 pub(super) fn report(wire: Wire, id: String) -> Pending<Erasure> {
     let request = GetErasureRequest { id };
     Box::pin(async move { Ok(wire.erasures().get(request).await?.into_inner()) })
+}
+
+pub(super) fn confirm(wire: Wire, id: String, rows: Vec<String>) -> Pending<Erasure> {
+    let request = ConfirmErasureRequest {
+        id,
+        rows,
+        reason: "the bookings have no erased content".to_owned(),
+    };
+    Box::pin(async move { Ok(wire.erasures().confirm(request).await?.into_inner()) })
 }
 
 pub(super) fn read(wire: Wire, source: Source, linearizable: bool) -> Pending<Response> {
