@@ -126,7 +126,7 @@ pub(super) async fn replace(
                     tokio::time::sleep(POLL_INTERVAL).await;
                     continue;
                 }
-                // The erased events are missing, so every such rebuild needs this.
+                // The history is incomplete, which `--rebuild` accepts in advance.
                 let generation = rebuild.generation.number;
                 Change::ConfirmRebuild { name, generation }
             }
