@@ -8,20 +8,22 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class StartErasureRequest(_message.Message):
-    __slots__ = ("id", "reason", "rebuild", "events", "stream", "tombstone")
+    __slots__ = ("id", "reason", "rebuild", "emitted", "events", "streams", "tombstone")
     ID_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     REBUILD_FIELD_NUMBER: _ClassVar[int]
+    EMITTED_FIELD_NUMBER: _ClassVar[int]
     EVENTS_FIELD_NUMBER: _ClassVar[int]
-    STREAM_FIELD_NUMBER: _ClassVar[int]
+    STREAMS_FIELD_NUMBER: _ClassVar[int]
     TOMBSTONE_FIELD_NUMBER: _ClassVar[int]
     id: str
     reason: str
     rebuild: bool
+    emitted: bool
     events: _containers.RepeatedCompositeFieldContainer[EventReference]
-    stream: str
+    streams: _containers.RepeatedScalarFieldContainer[str]
     tombstone: bool
-    def __init__(self, id: _Optional[str] = ..., reason: _Optional[str] = ..., rebuild: bool = ..., events: _Optional[_Iterable[_Union[EventReference, _Mapping]]] = ..., stream: _Optional[str] = ..., tombstone: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., reason: _Optional[str] = ..., rebuild: bool = ..., emitted: bool = ..., events: _Optional[_Iterable[_Union[EventReference, _Mapping]]] = ..., streams: _Optional[_Iterable[str]] = ..., tombstone: bool = ...) -> None: ...
 
 class EventReference(_message.Message):
     __slots__ = ("position", "stream", "revision")
@@ -34,16 +36,33 @@ class EventReference(_message.Message):
     def __init__(self, position: _Optional[int] = ..., stream: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class ErasurePreview(_message.Message):
-    __slots__ = ("event_count", "events", "copies", "as_of")
+    __slots__ = ("event_count", "events", "copies", "as_of", "kept")
     EVENT_COUNT_FIELD_NUMBER: _ClassVar[int]
     EVENTS_FIELD_NUMBER: _ClassVar[int]
     COPIES_FIELD_NUMBER: _ClassVar[int]
     AS_OF_FIELD_NUMBER: _ClassVar[int]
+    KEPT_FIELD_NUMBER: _ClassVar[int]
     event_count: int
     events: _containers.RepeatedCompositeFieldContainer[ErasedEvent]
     copies: _containers.RepeatedCompositeFieldContainer[ErasureCopy]
     as_of: int
-    def __init__(self, event_count: _Optional[int] = ..., events: _Optional[_Iterable[_Union[ErasedEvent, _Mapping]]] = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., as_of: _Optional[int] = ...) -> None: ...
+    kept: ErasureKept
+    def __init__(self, event_count: _Optional[int] = ..., events: _Optional[_Iterable[_Union[ErasedEvent, _Mapping]]] = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., as_of: _Optional[int] = ..., kept: _Optional[_Union[ErasureKept, _Mapping]] = ...) -> None: ...
+
+class ErasureKept(_message.Message):
+    __slots__ = ("entries", "truncated")
+    class Entry(_message.Message):
+        __slots__ = ("kind", "value")
+        KIND_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        kind: str
+        value: str
+        def __init__(self, kind: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    TRUNCATED_FIELD_NUMBER: _ClassVar[int]
+    entries: _containers.RepeatedCompositeFieldContainer[ErasureKept.Entry]
+    truncated: bool
+    def __init__(self, entries: _Optional[_Iterable[_Union[ErasureKept.Entry, _Mapping]]] = ..., truncated: bool = ...) -> None: ...
 
 class ErasedEvent(_message.Message):
     __slots__ = ("position", "stream", "revision", "id", "type", "correlation_id")
@@ -62,7 +81,7 @@ class ErasedEvent(_message.Message):
     def __init__(self, position: _Optional[int] = ..., stream: _Optional[str] = ..., revision: _Optional[int] = ..., id: _Optional[str] = ..., type: _Optional[str] = ..., correlation_id: _Optional[str] = ...) -> None: ...
 
 class Erasure(_message.Message):
-    __slots__ = ("id", "reason", "requested_by", "requested_at", "position", "rebuild", "positions", "stream", "copies", "redactions_from", "redactions_until", "job_finished", "as_of")
+    __slots__ = ("id", "reason", "requested_by", "requested_at", "position", "rebuild", "positions", "streams", "emitted", "copies", "job_finished", "as_of", "state", "completed_at", "kept")
     ID_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     REQUESTED_BY_FIELD_NUMBER: _ClassVar[int]
@@ -70,12 +89,14 @@ class Erasure(_message.Message):
     POSITION_FIELD_NUMBER: _ClassVar[int]
     REBUILD_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_FIELD_NUMBER: _ClassVar[int]
-    STREAM_FIELD_NUMBER: _ClassVar[int]
+    STREAMS_FIELD_NUMBER: _ClassVar[int]
+    EMITTED_FIELD_NUMBER: _ClassVar[int]
     COPIES_FIELD_NUMBER: _ClassVar[int]
-    REDACTIONS_FROM_FIELD_NUMBER: _ClassVar[int]
-    REDACTIONS_UNTIL_FIELD_NUMBER: _ClassVar[int]
     JOB_FINISHED_FIELD_NUMBER: _ClassVar[int]
     AS_OF_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    COMPLETED_AT_FIELD_NUMBER: _ClassVar[int]
+    KEPT_FIELD_NUMBER: _ClassVar[int]
     id: str
     reason: str
     requested_by: str
@@ -83,16 +104,18 @@ class Erasure(_message.Message):
     position: int
     rebuild: bool
     positions: _containers.RepeatedScalarFieldContainer[int]
-    stream: str
+    streams: _containers.RepeatedScalarFieldContainer[str]
+    emitted: bool
     copies: _containers.RepeatedCompositeFieldContainer[ErasureCopy]
-    redactions_from: int
-    redactions_until: int
     job_finished: bool
     as_of: int
-    def __init__(self, id: _Optional[str] = ..., reason: _Optional[str] = ..., requested_by: _Optional[str] = ..., requested_at: _Optional[int] = ..., position: _Optional[int] = ..., rebuild: bool = ..., positions: _Optional[_Iterable[int]] = ..., stream: _Optional[str] = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., redactions_from: _Optional[int] = ..., redactions_until: _Optional[int] = ..., job_finished: bool = ..., as_of: _Optional[int] = ...) -> None: ...
+    state: ErasureCopy.State
+    completed_at: int
+    kept: ErasureKept
+    def __init__(self, id: _Optional[str] = ..., reason: _Optional[str] = ..., requested_by: _Optional[str] = ..., requested_at: _Optional[int] = ..., position: _Optional[int] = ..., rebuild: bool = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Iterable[str]] = ..., emitted: bool = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., job_finished: bool = ..., as_of: _Optional[int] = ..., state: _Optional[_Union[ErasureCopy.State, str]] = ..., completed_at: _Optional[int] = ..., kept: _Optional[_Union[ErasureKept, _Mapping]] = ...) -> None: ...
 
 class ErasureCopy(_message.Message):
-    __slots__ = ("kind", "name", "state", "detail")
+    __slots__ = ("kind", "name", "state", "detail", "key", "shared")
     class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         STATE_UNSPECIFIED: _ClassVar[ErasureCopy.State]
@@ -107,11 +130,15 @@ class ErasureCopy(_message.Message):
     NAME_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     DETAIL_FIELD_NUMBER: _ClassVar[int]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    SHARED_FIELD_NUMBER: _ClassVar[int]
     kind: str
     name: str
     state: ErasureCopy.State
     detail: str
-    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., state: _Optional[_Union[ErasureCopy.State, str]] = ..., detail: _Optional[str] = ...) -> None: ...
+    key: str
+    shared: bool
+    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., state: _Optional[_Union[ErasureCopy.State, str]] = ..., detail: _Optional[str] = ..., key: _Optional[str] = ..., shared: bool = ...) -> None: ...
 
 class GetErasureRequest(_message.Message):
     __slots__ = ("id",)
@@ -120,12 +147,14 @@ class GetErasureRequest(_message.Message):
     def __init__(self, id: _Optional[str] = ...) -> None: ...
 
 class ListErasuresRequest(_message.Message):
-    __slots__ = ("limit", "before")
+    __slots__ = ("limit", "before", "open")
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     BEFORE_FIELD_NUMBER: _ClassVar[int]
+    OPEN_FIELD_NUMBER: _ClassVar[int]
     limit: int
     before: int
-    def __init__(self, limit: _Optional[int] = ..., before: _Optional[int] = ...) -> None: ...
+    open: bool
+    def __init__(self, limit: _Optional[int] = ..., before: _Optional[int] = ..., open: bool = ...) -> None: ...
 
 class ListErasuresReply(_message.Message):
     __slots__ = ("erasures", "next", "as_of")
@@ -138,12 +167,49 @@ class ListErasuresReply(_message.Message):
     def __init__(self, erasures: _Optional[_Iterable[_Union[Erasure, _Mapping]]] = ..., next: _Optional[int] = ..., as_of: _Optional[int] = ...) -> None: ...
 
 class RetryErasureRequest(_message.Message):
-    __slots__ = ("id", "rebuild")
+    __slots__ = ("id", "rebuild", "emitted")
     ID_FIELD_NUMBER: _ClassVar[int]
     REBUILD_FIELD_NUMBER: _ClassVar[int]
+    EMITTED_FIELD_NUMBER: _ClassVar[int]
     id: str
     rebuild: bool
-    def __init__(self, id: _Optional[str] = ..., rebuild: bool = ...) -> None: ...
+    emitted: bool
+    def __init__(self, id: _Optional[str] = ..., rebuild: bool = ..., emitted: bool = ...) -> None: ...
+
+class DescribeRedactedRequest(_message.Message):
+    __slots__ = ("positions",)
+    POSITIONS_FIELD_NUMBER: _ClassVar[int]
+    positions: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, positions: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class DescribeRedactedReply(_message.Message):
+    __slots__ = ("stubs",)
+    class Stub(_message.Message):
+        __slots__ = ("position", "stream", "revision", "id", "type")
+        POSITION_FIELD_NUMBER: _ClassVar[int]
+        STREAM_FIELD_NUMBER: _ClassVar[int]
+        REVISION_FIELD_NUMBER: _ClassVar[int]
+        ID_FIELD_NUMBER: _ClassVar[int]
+        TYPE_FIELD_NUMBER: _ClassVar[int]
+        position: int
+        stream: str
+        revision: int
+        id: str
+        type: str
+        def __init__(self, position: _Optional[int] = ..., stream: _Optional[str] = ..., revision: _Optional[int] = ..., id: _Optional[str] = ..., type: _Optional[str] = ...) -> None: ...
+    STUBS_FIELD_NUMBER: _ClassVar[int]
+    stubs: _containers.RepeatedCompositeFieldContainer[DescribeRedactedReply.Stub]
+    def __init__(self, stubs: _Optional[_Iterable[_Union[DescribeRedactedReply.Stub, _Mapping]]] = ...) -> None: ...
+
+class ConfirmErasureRequest(_message.Message):
+    __slots__ = ("id", "rows", "reason")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    ROWS_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    rows: _containers.RepeatedScalarFieldContainer[str]
+    reason: str
+    def __init__(self, id: _Optional[str] = ..., rows: _Optional[_Iterable[str]] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class LegalHold(_message.Message):
     __slots__ = ("name", "stream", "prefix", "reason", "immutable")

@@ -371,3 +371,29 @@ class ScanPage(_message.Message):
     created_by: ScanPage.Values
     tags: ScanPage.Values
     def __init__(self, as_of: _Optional[int] = ..., after: _Optional[int] = ..., until: _Optional[int] = ..., through: _Optional[int] = ..., done: bool = ..., rows: _Optional[int] = ..., examined: _Optional[int] = ..., plan: _Optional[_Union[ScanPage.Plan, _Mapping]] = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., categories: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., revisions: _Optional[_Iterable[int]] = ..., types: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., ids: _Optional[bytes] = ..., created: _Optional[_Iterable[int]] = ..., correlations: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., is_json: _Optional[_Iterable[bool]] = ..., data: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., metadata: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., created_by: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., tags: _Optional[_Union[ScanPage.Values, _Mapping]] = ...) -> None: ...
+
+class CheckHeldRequest(_message.Message):
+    __slots__ = ("scan", "projection", "after", "until", "read_since", "checked")
+    SCAN_FIELD_NUMBER: _ClassVar[int]
+    PROJECTION_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_FIELD_NUMBER: _ClassVar[int]
+    READ_SINCE_FIELD_NUMBER: _ClassVar[int]
+    CHECKED_FIELD_NUMBER: _ClassVar[int]
+    scan: ScanRequest
+    projection: str
+    after: int
+    until: int
+    read_since: int
+    checked: int
+    def __init__(self, scan: _Optional[_Union[ScanRequest, _Mapping]] = ..., projection: _Optional[str] = ..., after: _Optional[int] = ..., until: _Optional[int] = ..., read_since: _Optional[int] = ..., checked: _Optional[int] = ...) -> None: ...
+
+class CheckHeldReply(_message.Message):
+    __slots__ = ("erased", "checked", "more")
+    ERASED_FIELD_NUMBER: _ClassVar[int]
+    CHECKED_FIELD_NUMBER: _ClassVar[int]
+    MORE_FIELD_NUMBER: _ClassVar[int]
+    erased: bool
+    checked: int
+    more: bool
+    def __init__(self, erased: bool = ..., checked: _Optional[int] = ..., more: bool = ...) -> None: ...

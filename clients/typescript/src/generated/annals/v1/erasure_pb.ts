@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/erasure.proto.
  */
 export const file_annals_v1_erasure: GenFile = /*@__PURE__*/
-  fileDesc("Chdhbm5hbHMvdjEvZXJhc3VyZS5wcm90bxIJYW5uYWxzLnYxIqIBChNTdGFydEVyYXN1cmVSZXF1ZXN0EgoKAmlkGAEgASgJEg4KBnJlYXNvbhgCIAEoCRIPCgdyZWJ1aWxkGAMgASgIEg8KB2VtaXR0ZWQYByABKAgSKQoGZXZlbnRzGAQgAygLMhkuYW5uYWxzLnYxLkV2ZW50UmVmZXJlbmNlEg8KB3N0cmVhbXMYBSADKAkSEQoJdG9tYnN0b25lGAYgASgIIkQKDkV2ZW50UmVmZXJlbmNlEhAKCHBvc2l0aW9uGAEgASgEEg4KBnN0cmVhbRgCIAEoCRIQCghyZXZpc2lvbhgDIAEoBCJ1CgtFcmFzdXJlS2VwdBItCgdlbnRyaWVzGAEgAygLMhwuYW5uYWxzLnYxLkVyYXN1cmVLZXB0LkVudHJ5EhEKCXRydW5jYXRlZBgCIAEoCBokCgVFbnRyeRIMCgRraW5kGAEgASgJEg0KBXZhbHVlGAIgASgJIvECCgdFcmFzdXJlEgoKAmlkGAEgASgJEg4KBnJlYXNvbhgCIAEoCRIUCgxyZXF1ZXN0ZWRfYnkYAyABKAkSFAoMcmVxdWVzdGVkX2F0GAQgASgEEhAKCHBvc2l0aW9uGAUgASgEEg8KB3JlYnVpbGQYBiABKAgSEQoJcG9zaXRpb25zGAcgAygEEg8KB3N0cmVhbXMYCCADKAkSDwoHZW1pdHRlZBgOIAEoCBImCgZjb3BpZXMYCSADKAsyFi5hbm5hbHMudjEuRXJhc3VyZUNvcHkSFAoMam9iX2ZpbmlzaGVkGAwgASgIEg0KBWFzX29mGA0gASgEEisKBXN0YXRlGA8gASgOMhwuYW5uYWxzLnYxLkVyYXN1cmVDb3B5LlN0YXRlEhQKDGNvbXBsZXRlZF9hdBgQIAEoBBIkCgRrZXB0GBQgASgLMhYuYW5uYWxzLnYxLkVyYXN1cmVLZXB0EhAKCGZpbHRlcmVkGBUgASgIIsYBCgtFcmFzdXJlQ29weRIMCgRraW5kGAEgASgJEgwKBG5hbWUYAiABKAkSKwoFc3RhdGUYAyABKA4yHC5hbm5hbHMudjEuRXJhc3VyZUNvcHkuU3RhdGUSDgoGZGV0YWlsGAQgASgJEgsKA2tleRgFIAEoCRIOCgZzaGFyZWQYBiABKAgiQQoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIICgRET05FEAESCwoHUEVORElORxACEgoKBk1BTlVBTBADIh8KEUdldEVyYXN1cmVSZXF1ZXN0EgoKAmlkGAEgASgJIkEKFUNvbmZpcm1FcmFzdXJlUmVxdWVzdBIKCgJpZBgBIAEoCRIMCgRyb3dzGAIgAygJEg4KBnJlYXNvbhgDIAEoCTLBAQoIRXJhc3VyZXMSOwoFU3RhcnQSHi5hbm5hbHMudjEuU3RhcnRFcmFzdXJlUmVxdWVzdBoSLmFubmFscy52MS5FcmFzdXJlEjcKA0dldBIcLmFubmFscy52MS5HZXRFcmFzdXJlUmVxdWVzdBoSLmFubmFscy52MS5FcmFzdXJlEj8KB0NvbmZpcm0SIC5hbm5hbHMudjEuQ29uZmlybUVyYXN1cmVSZXF1ZXN0GhIuYW5uYWxzLnYxLkVyYXN1cmViBnByb3RvMw");
+  fileDesc("Chdhbm5hbHMvdjEvZXJhc3VyZS5wcm90bxIJYW5uYWxzLnYxIqIBChNTdGFydEVyYXN1cmVSZXF1ZXN0EgoKAmlkGAEgASgJEg4KBnJlYXNvbhgCIAEoCRIPCgdyZWJ1aWxkGAMgASgIEg8KB2VtaXR0ZWQYByABKAgSKQoGZXZlbnRzGAQgAygLMhkuYW5uYWxzLnYxLkV2ZW50UmVmZXJlbmNlEg8KB3N0cmVhbXMYBSADKAkSEQoJdG9tYnN0b25lGAYgASgIIkQKDkV2ZW50UmVmZXJlbmNlEhAKCHBvc2l0aW9uGAEgASgEEg4KBnN0cmVhbRgCIAEoCRIQCghyZXZpc2lvbhgDIAEoBCJ1CgtFcmFzdXJlS2VwdBItCgdlbnRyaWVzGAEgAygLMhwuYW5uYWxzLnYxLkVyYXN1cmVLZXB0LkVudHJ5EhEKCXRydW5jYXRlZBgCIAEoCBokCgVFbnRyeRIMCgRraW5kGAEgASgJEg0KBXZhbHVlGAIgASgJIt8CCgdFcmFzdXJlEgoKAmlkGAEgASgJEg4KBnJlYXNvbhgCIAEoCRIUCgxyZXF1ZXN0ZWRfYnkYAyABKAkSFAoMcmVxdWVzdGVkX2F0GAQgASgEEhAKCHBvc2l0aW9uGAUgASgEEg8KB3JlYnVpbGQYBiABKAgSEQoJcG9zaXRpb25zGAcgAygEEg8KB3N0cmVhbXMYCCADKAkSDwoHZW1pdHRlZBgOIAEoCBImCgZjb3BpZXMYCSADKAsyFi5hbm5hbHMudjEuRXJhc3VyZUNvcHkSFAoMam9iX2ZpbmlzaGVkGAwgASgIEg0KBWFzX29mGA0gASgEEisKBXN0YXRlGA8gASgOMhwuYW5uYWxzLnYxLkVyYXN1cmVDb3B5LlN0YXRlEhQKDGNvbXBsZXRlZF9hdBgQIAEoBBIkCgRrZXB0GBQgASgLMhYuYW5uYWxzLnYxLkVyYXN1cmVLZXB0IsYBCgtFcmFzdXJlQ29weRIMCgRraW5kGAEgASgJEgwKBG5hbWUYAiABKAkSKwoFc3RhdGUYAyABKA4yHC5hbm5hbHMudjEuRXJhc3VyZUNvcHkuU3RhdGUSDgoGZGV0YWlsGAQgASgJEgsKA2tleRgFIAEoCRIOCgZzaGFyZWQYBiABKAgiQQoFU3RhdGUSFQoRU1RBVEVfVU5TUEVDSUZJRUQQABIICgRET05FEAESCwoHUEVORElORxACEgoKBk1BTlVBTBADIh8KEUdldEVyYXN1cmVSZXF1ZXN0EgoKAmlkGAEgASgJMoABCghFcmFzdXJlcxI7CgVTdGFydBIeLmFubmFscy52MS5TdGFydEVyYXN1cmVSZXF1ZXN0GhIuYW5uYWxzLnYxLkVyYXN1cmUSNwoDR2V0EhwuYW5uYWxzLnYxLkdldEVyYXN1cmVSZXF1ZXN0GhIuYW5uYWxzLnYxLkVyYXN1cmViBnByb3RvMw");
 
 /**
  * @generated from message annals.v1.StartErasureRequest
@@ -32,14 +32,19 @@ export type StartErasureRequest = Message<"annals.v1.StartErasureRequest"> & {
   rebuild: boolean;
 
   /**
+   * @generated from field: bool emitted = 7;
+   */
+  emitted: boolean;
+
+  /**
    * @generated from field: repeated annals.v1.EventReference events = 4;
    */
   events: EventReference[];
 
   /**
-   * @generated from field: string stream = 5;
+   * @generated from field: repeated string streams = 5;
    */
-  stream: string;
+  streams: string[];
 
   /**
    * @generated from field: bool tombstone = 6;
@@ -82,6 +87,50 @@ export const EventReferenceSchema: GenMessage<EventReference> = /*@__PURE__*/
   messageDesc(file_annals_v1_erasure, 1);
 
 /**
+ * @generated from message annals.v1.ErasureKept
+ */
+export type ErasureKept = Message<"annals.v1.ErasureKept"> & {
+  /**
+   * @generated from field: repeated annals.v1.ErasureKept.Entry entries = 1;
+   */
+  entries: ErasureKept_Entry[];
+
+  /**
+   * @generated from field: bool truncated = 2;
+   */
+  truncated: boolean;
+};
+
+/**
+ * Describes the message annals.v1.ErasureKept.
+ * Use `create(ErasureKeptSchema)` to create a new message.
+ */
+export const ErasureKeptSchema: GenMessage<ErasureKept> = /*@__PURE__*/
+  messageDesc(file_annals_v1_erasure, 2);
+
+/**
+ * @generated from message annals.v1.ErasureKept.Entry
+ */
+export type ErasureKept_Entry = Message<"annals.v1.ErasureKept.Entry"> & {
+  /**
+   * @generated from field: string kind = 1;
+   */
+  kind: string;
+
+  /**
+   * @generated from field: string value = 2;
+   */
+  value: string;
+};
+
+/**
+ * Describes the message annals.v1.ErasureKept.Entry.
+ * Use `create(ErasureKept_EntrySchema)` to create a new message.
+ */
+export const ErasureKept_EntrySchema: GenMessage<ErasureKept_Entry> = /*@__PURE__*/
+  messageDesc(file_annals_v1_erasure, 2, 0);
+
+/**
  * @generated from message annals.v1.Erasure
  */
 export type Erasure = Message<"annals.v1.Erasure"> & {
@@ -121,24 +170,19 @@ export type Erasure = Message<"annals.v1.Erasure"> & {
   positions: bigint[];
 
   /**
-   * @generated from field: string stream = 8;
+   * @generated from field: repeated string streams = 8;
    */
-  stream: string;
+  streams: string[];
+
+  /**
+   * @generated from field: bool emitted = 14;
+   */
+  emitted: boolean;
 
   /**
    * @generated from field: repeated annals.v1.ErasureCopy copies = 9;
    */
   copies: ErasureCopy[];
-
-  /**
-   * @generated from field: uint64 redactions_from = 10;
-   */
-  redactionsFrom: bigint;
-
-  /**
-   * @generated from field: uint64 redactions_until = 11;
-   */
-  redactionsUntil: bigint;
 
   /**
    * @generated from field: bool job_finished = 12;
@@ -149,6 +193,21 @@ export type Erasure = Message<"annals.v1.Erasure"> & {
    * @generated from field: uint64 as_of = 13;
    */
   asOf: bigint;
+
+  /**
+   * @generated from field: annals.v1.ErasureCopy.State state = 15;
+   */
+  state: ErasureCopy_State;
+
+  /**
+   * @generated from field: uint64 completed_at = 16;
+   */
+  completedAt: bigint;
+
+  /**
+   * @generated from field: annals.v1.ErasureKept kept = 20;
+   */
+  kept?: ErasureKept | undefined;
 };
 
 /**
@@ -156,7 +215,7 @@ export type Erasure = Message<"annals.v1.Erasure"> & {
  * Use `create(ErasureSchema)` to create a new message.
  */
 export const ErasureSchema: GenMessage<Erasure> = /*@__PURE__*/
-  messageDesc(file_annals_v1_erasure, 2);
+  messageDesc(file_annals_v1_erasure, 3);
 
 /**
  * @generated from message annals.v1.ErasureCopy
@@ -181,6 +240,16 @@ export type ErasureCopy = Message<"annals.v1.ErasureCopy"> & {
    * @generated from field: string detail = 4;
    */
   detail: string;
+
+  /**
+   * @generated from field: string key = 5;
+   */
+  key: string;
+
+  /**
+   * @generated from field: bool shared = 6;
+   */
+  shared: boolean;
 };
 
 /**
@@ -188,7 +257,7 @@ export type ErasureCopy = Message<"annals.v1.ErasureCopy"> & {
  * Use `create(ErasureCopySchema)` to create a new message.
  */
 export const ErasureCopySchema: GenMessage<ErasureCopy> = /*@__PURE__*/
-  messageDesc(file_annals_v1_erasure, 3);
+  messageDesc(file_annals_v1_erasure, 4);
 
 /**
  * @generated from enum annals.v1.ErasureCopy.State
@@ -219,7 +288,7 @@ export enum ErasureCopy_State {
  * Describes the enum annals.v1.ErasureCopy.State.
  */
 export const ErasureCopy_StateSchema: GenEnum<ErasureCopy_State> = /*@__PURE__*/
-  enumDesc(file_annals_v1_erasure, 3, 0);
+  enumDesc(file_annals_v1_erasure, 4, 0);
 
 /**
  * @generated from message annals.v1.GetErasureRequest
@@ -236,7 +305,7 @@ export type GetErasureRequest = Message<"annals.v1.GetErasureRequest"> & {
  * Use `create(GetErasureRequestSchema)` to create a new message.
  */
 export const GetErasureRequestSchema: GenMessage<GetErasureRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_erasure, 4);
+  messageDesc(file_annals_v1_erasure, 5);
 
 /**
  * @generated from message annals.v1.ConfirmErasureRequest
