@@ -35,7 +35,7 @@ pub struct Permissions {
 pub struct Question {
     /// A login name or `<provider>:<subject>`. Empty for the caller.
     pub user: String,
-    /// `$r`, `$w`, `$d`, `$mr`, `$mw`, `$consume` or `$manage`.
+    /// `$r`, `$w`, `$d`, `$mr`, `$mw`, `$consume`, `$manage` or `$erase`.
     pub permission: String,
     /// The stream, the source of a consumer group, or `$projections-<name>` for a projection.
     pub stream: String,

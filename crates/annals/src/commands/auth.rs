@@ -66,6 +66,9 @@ pub(crate) enum Permission {
     /// Manage the stream's consumer groups, or create the projection and change it as its owner.
     #[value(alias = "$manage")]
     Manage,
+    /// Erase the stream, or single events of it.
+    #[value(alias = "$erase")]
+    Erase,
 }
 
 impl Permission {
@@ -78,6 +81,7 @@ impl Permission {
             Permission::WriteMetadata => "$mw",
             Permission::Consume => "$consume",
             Permission::Manage => "$manage",
+            Permission::Erase => "$erase",
         }
     }
 }

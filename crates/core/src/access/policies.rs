@@ -35,7 +35,7 @@ use annals_system_streams::conventions::CategoryRule;
 use annals_system_streams::names;
 
 pub use self::document::Invalid;
-use super::{ADMINS, Acl, Permission, Principal};
+use super::{ADMINS, Acl, Permission, Principal, Proof, Source, Verdict};
 use crate::StreamName;
 
 /// The stream whose events are the documents.
@@ -80,7 +80,7 @@ pub fn stream() -> StreamName {
     StreamName::new(STREAM).expect("our own names are valid")
 }
 
-/// A permission that only a rule can grant. KurrentDB has neither.
+/// A permission that only a rule can grant. KurrentDB has none of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Privilege {
     /// Consume from the consumer groups of the streams.
@@ -88,6 +88,8 @@ pub enum Privilege {
     /// Create, change and delete the consumer groups of the streams. In a rule for `$projections-…`, also
     /// create and change the projections with that prefix.
     Manage,
+    /// Erase the streams and their events. See [`erase_verdict`].
+    Erase,
 }
 
 impl Privilege {
@@ -96,6 +98,7 @@ impl Privilege {
         match self {
             Privilege::Consume => "$consume",
             Privilege::Manage => "$manage",
+            Privilege::Erase => "$erase",
         }
     }
 }
@@ -107,6 +110,7 @@ pub struct Policy {
     acl: Acl,
     consumers: Option<Vec<String>>,
     managers: Option<Vec<String>>,
+    erasers: Option<Vec<String>>,
 }
 
 impl Policy {
@@ -125,6 +129,7 @@ impl Policy {
         match privilege {
             Privilege::Consume => self.consumers.as_deref(),
             Privilege::Manage => self.managers.as_deref(),
+            Privilege::Erase => self.erasers.as_deref(),
         }
     }
 }
@@ -270,6 +275,7 @@ impl Policies {
                 acl: Acl::closed(),
                 consumers: Some(Vec::new()),
                 managers: Some(Vec::new()),
+                erasers: Some(Vec::new()),
             });
             let rule = Rule {
                 prefix: String::new(),
@@ -358,6 +364,13 @@ impl Policies {
         })
     }
 
+    /// True if some rule lets a principal erase streams.
+    pub fn has_streams_erasable_by(&self, principal: &Principal) -> bool {
+        self.rules.iter().any(|IndexedRule { rule, .. }| {
+            !rule.prefix.starts_with('$') && grants_erase(rule, principal)
+        })
+    }
+
     /// True if a rule whose prefix starts with `prefix` has a `$manage` list without this principal.
     pub fn has_other_manager_below(&self, prefix: &str, principal: &Principal) -> bool {
         self.rules.iter().any(|IndexedRule { rule, .. }| {
@@ -381,6 +394,32 @@ impl Policies {
     pub fn rule_count(&self) -> usize {
         self.rules.len()
     }
+}
+
+/// Decides whether a principal may erase a stream, or single events of it.
+///
+/// Only the rule with the longest prefix counts, also if it does not mention `$erase`. No ACL and no default does,
+/// and only administrators erase events of system streams.
+pub fn erase_verdict(policies: Option<&Policies>, principal: &Principal, stream: &str) -> Verdict {
+    let (is_allowed, source) = if principal.is_admin() {
+        (true, Source::Administrator)
+    } else if stream.starts_with('$') {
+        (false, Source::SystemStream)
+    } else if let Some(rule) = policies.and_then(|policies| policies.rule_for(stream)) {
+        (grants_erase(rule, principal), Source::Rule(rule.clone()))
+    } else {
+        (false, Source::Group(ADMINS))
+    };
+    Verdict {
+        is_allowed,
+        key: Privilege::Erase.key(),
+        source,
+    }
+}
+
+/// `$all` would also match the token for local use, which is for operating one node.
+fn grants_erase(rule: &Rule, principal: &Principal) -> bool {
+    principal.proof != Proof::LocalToken && rule.grants(principal, Privilege::Erase)
 }
 
 /// Returns the category of application streams whose index has this name.

@@ -49,6 +49,7 @@ enum Question {
     Consume(GroupName),
     ManageGroups(StreamName),
     ManageProjection(Name),
+    Erase(StreamName),
 }
 
 impl Service {
@@ -175,6 +176,9 @@ impl Question {
                 group: request.group.clone(),
             }));
         }
+        if key == Privilege::Erase.key() && request.group.is_empty() {
+            return Ok(Question::Erase(stream));
+        }
         if key == Privilege::Manage.key() {
             return match request.stream.strip_prefix(projection::STREAMS) {
                 Some(name) if request.group.is_empty() => Name::new(name.to_owned())
@@ -184,14 +188,14 @@ impl Question {
             };
         }
 
-        let Some(permission) = Permission::ALL.into_iter().find(|one| one.key() == key) else {
-            let why = "a permission is one of $r, $w, $d, $mr, $mw, $consume and $manage";
-            return Err(Failure::invalid("permission", why));
-        };
         if !request.group.is_empty() {
             let why = "a consumer group matters only for $consume and $manage";
             return Err(Failure::invalid("group", why));
         }
+        let Some(permission) = Permission::ALL.into_iter().find(|one| one.key() == key) else {
+            let why = "a permission is one of $r, $w, $d, $mr, $mw, $consume, $manage and $erase";
+            return Err(Failure::invalid("permission", why));
+        };
 
         // Name the stream as a request would, so that it is resolved in the same way.
         Ok(match permission {
@@ -213,7 +217,8 @@ impl Question {
             Question::AddEntry(_)
             | Question::Consume(_)
             | Question::ManageGroups(_)
-            | Question::ManageProjection(_) => false,
+            | Question::ManageProjection(_)
+            | Question::Erase(_) => false,
         }
     }
 
@@ -240,6 +245,14 @@ impl Question {
             }
             Question::ManageProjection(name) => {
                 annals_projections::permissions::deployer_verdict(store, principal, name)
+            }
+            Question::Erase(stream) => {
+                let rules = store.policies()?;
+                Ok(policies::erase_verdict(
+                    rules.as_deref(),
+                    principal,
+                    stream.as_str(),
+                ))
             }
         }
     }

@@ -96,6 +96,8 @@ struct PolicyJson {
     consumers: Option<Vec<String>>,
     #[serde(rename = "$manage")]
     managers: Option<Vec<String>>,
+    #[serde(rename = "$erase")]
+    erasers: Option<Vec<String>>,
 }
 
 #[derive(Deserialize)]
@@ -191,6 +193,7 @@ fn parse_policy(name: &str, json: &str) -> Result<Policy, String> {
         ]),
         consumers: policy.consumers,
         managers: policy.managers,
+        erasers: policy.erasers,
     })
 }
 
@@ -291,9 +294,10 @@ fn default_policy(policies: &PoliciesByName, name: String) -> Result<Arc<Policy>
             policy: name,
         });
     };
-    if policy.consumers.is_some() || policy.managers.is_some() {
-        let why =
-            format!("the policy \"{name}\" has $consume or $manage, which only a rule can grant");
+    if policy.consumers.is_some() || policy.managers.is_some() || policy.erasers.is_some() {
+        let why = format!(
+            "the policy \"{name}\" has $consume, $manage or $erase, which only a rule can grant"
+        );
         return Err(malformed(PART, why));
     }
     Ok(policy.clone())

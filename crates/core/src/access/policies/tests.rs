@@ -374,3 +374,51 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn only_the_longest_rule_for_an_application_stream_grants_erase() {
+    let mut granting = document(&["user-staff-", "user-", "$projections-"], "ann");
+    granting["streamRules"][0]["policy"] = json!("all");
+    granting["streamPolicies"]["ann"]["$erase"] = json!(["privacy"]);
+    let policies = parse(&granting).expect("a valid document");
+    let may_erase =
+        |who: &Principal, stream: &str| erase_verdict(Some(&policies), who, stream).is_allowed;
+
+    let officer = principal("bob", &["privacy"]);
+    assert!(may_erase(&officer, "user-1"));
+    for stream in [
+        "user-staff-1",
+        "order-1",
+        "$$user-1",
+        "$snapshot-s@user-1",
+        "$projections-p",
+    ] {
+        assert!(!may_erase(&officer, stream), "{stream}");
+        assert!(may_erase(&principal("root", &[ADMINS]), stream), "{stream}");
+    }
+
+    // Ann has every other permission on the stream.
+    let ann = principal("ann", &[]);
+    assert!(!may_erase(&ann, "user-1"));
+    assert!(!erase_verdict(None, &ann, "user-1").is_allowed);
+    assert!(policies.has_streams_erasable_by(&officer));
+    assert!(!policies.has_streams_erasable_by(&ann));
+}
+
+#[test]
+fn erase_for_every_account_excludes_the_local_token_and_cannot_be_a_default() {
+    let mut granting = document(&["user-"], "all");
+    granting["streamPolicies"]["all"]["$erase"] = json!(["$all"]);
+    let policies = parse(&granting).expect("a valid document");
+    for proof in [Proof::LocalToken, Proof::Anonymous] {
+        let who = Principal {
+            proof,
+            ..principal("ann", &[])
+        };
+        assert!(!erase_verdict(Some(&policies), &who, "user-1").is_allowed);
+        assert!(!policies.has_streams_erasable_by(&who));
+    }
+
+    granting["defaultStreamRules"] = json!({"userStreams": "all", "systemStreams": "ann"});
+    assert!(matches!(parse(&granting), Err(Invalid::Malformed { .. })));
+}
