@@ -207,6 +207,7 @@ fn of_erasures() -> Vec<(&'static str, Vec<u8>)> {
             reason: "ticket 12".to_owned(),
             rebuild: true,
             emitted: true,
+            actor: annals_core::erasure::Actor::Cluster,
         })
     };
     let changes = [

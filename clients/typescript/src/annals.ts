@@ -110,7 +110,7 @@ export class Annals {
     return count;
   }
 
-  /** Deletes streams, and starts to remove the copies of their events. It needs an administrator, and is permanent. */
+  /** Deletes streams, and starts to remove the copies of their events. It needs `$erase`, and is permanent. */
   erase(streams: string | readonly string[], options: EraseOptions): Promise<Erasure> {
     return erase(this.#connection, typeof streams === "string" ? [streams] : [...streams], options);
   }

@@ -12,7 +12,7 @@ const TICKS_PER_MS = 10_000n;
 export interface EraseOptions {
   /** For example, the number of a ticket. It is kept permanently, so it must not contain personal data. */
   reason: string;
-  /** An idempotency key. A request with an id that was used before has no further effect. */
+  /** An idempotency key. Repeating a request has no further effect, and another request with its id is rejected. */
   id?: string | undefined;
   /** Closes the streams permanently. */
   tombstone?: boolean | undefined;
@@ -46,6 +46,11 @@ export interface Erasure {
    * If it is `truncated`, further values may be kept.
    */
   kept: { entries: { kind: string; value: string }[]; truncated: boolean } | undefined;
+  /**
+   * True unless the caller is an administrator. The report then names only what the caller may read. The other copies
+   * have neither a name nor a key, but keep their state.
+   */
+  filtered: boolean;
 }
 
 /** Deletes streams, and starts the job that removes the copies of their events. */
@@ -66,7 +71,7 @@ export async function confirm(connection: Connection, id: string, rows: string[]
   return fromWire(await connection.unary("write", Erasures.method.confirm, { id: uuidOf(id), rows, reason }));
 }
 
-function fromWire({ id, position, jobFinished, state, completedAt, copies, kept }: WireErasure): Erasure {
+function fromWire({ id, position, jobFinished, state, completedAt, copies, kept, filtered }: WireErasure): Erasure {
   return {
     id,
     position,
@@ -78,6 +83,7 @@ function fromWire({ id, position, jobFinished, state, completedAt, copies, kept 
       return { kind, name, state: stateOf(copy.state), detail, key, shared };
     }),
     kept: kept && { entries: kept.entries.map(({ kind, value }) => ({ kind, value })), truncated: kept.truncated },
+    filtered,
   };
 }
 

@@ -1,4 +1,6 @@
-//! Erasure of events and of their copies, and legal holds. Annals only, and for administrators only.
+//! Erasure of events and of their copies, and legal holds. Annals only.
+//!
+//! Erasing needs `$erase` on the streams, and holds need an administrator.
 //!
 //! An erasure removes its events from all reads at once. A job then follows their content into the
 //! derived copies, and the [`Report`] lists each copy as done, pending or manual.
@@ -186,7 +188,8 @@ impl Erasures {
     /// Returns the reason why the job of a pending erasure does not run, which is a node's option `pause_work`. A
     /// job that is suspended or cancelled has manual rows instead. Returns `None` also if the reason is unknown.
     pub async fn halt_of(&self, report: &Report) -> Option<Halt> {
-        if report.job_finished {
+        // Each call of an ordinary account would be denied, and audited.
+        if report.job_finished || report.filtered {
             return None;
         }
         let maintenance = self.client.maintenance();

@@ -1,7 +1,7 @@
 //! Erasure: removing the content of chosen events, and legal holds that forbid it.
 //!
-//! To *redact* an event is to replace it with its stub, as a scavenge does. An *erasure* is one request
-//! of an administrator: it redacts the events that were named, and a job then follows their content
+//! To *redact* an event is to replace it with its stub, as a scavenge does. An *erasure* is one
+//! request: it redacts the events that were named, and a job then follows their content
 //! into the copies that Annals has made (the crate `annals-erasure`).
 //!
 //! # Invariants
@@ -14,6 +14,7 @@
 //! - No event that a [`Hold`] covers is redacted or reclaimed.
 //! - The events of `$redactions` and `$holds` are never reclaimed, so rules may read their data.
 
+mod actor;
 mod change;
 mod confirmed;
 mod hold;
@@ -25,6 +26,7 @@ mod rejection;
 use annals_system_streams::names;
 use uuid::Uuid;
 
+pub use self::actor::Actor;
 pub(crate) use self::change::decide_change;
 pub use self::change::{Change, ErasedStream, Request, Started, Subject};
 pub use self::confirmed::{Claim, Confirmed};
@@ -72,6 +74,11 @@ pub fn confirmations_stream() -> StreamName {
 /// [`Progress`] that replaces the one before it.
 pub fn stream_of(erasure: Uuid) -> StreamName {
     StreamName::new(format!("{}{erasure}", names::ERASURE)).expect("our own names are valid")
+}
+
+/// Returns the erasure of which this is the [`stream_of`].
+pub fn id_in(stream: &StreamName) -> Option<Uuid> {
+    Uuid::try_parse(stream.as_str().strip_prefix(names::ERASURE)?).ok()
 }
 
 fn own_stream(name: &'static str) -> StreamName {

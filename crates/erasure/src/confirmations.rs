@@ -17,14 +17,14 @@ use annals_core::erasure::{
     self, Claim, Confirmed, CopyScope, CopyState, CopyStatus, REASON_BYTES_MAX,
 };
 use annals_core::{Append, Command, Event, Expected, Position, Revision, Timestamp};
-use annals_log::{Author, Caller, Component, Failure, Log, blocking};
+use annals_log::{Author, Component, Eraser, Failure, Log, blocking};
 use annals_raft::{Route, Status};
 use annals_store::Store;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::journal::{self, Recorded};
-use crate::{Erasures, rows};
+use crate::{Erasures, disclosure, rows};
 
 const COMPLETED: &str = "$erasuresCompleted";
 
@@ -90,10 +90,10 @@ impl Erasures {
     ///
     /// # Errors
     /// [`Failure::ErasureNotFound`] for an unknown erasure or row, [`Failure::Erasure`] for a pending row,
-    /// [`Failure::Invalid`], or the failure of the command.
+    /// [`Failure::AccessDenied`] for a row that the caller's report does not show, [`Failure::Invalid`], or the failure of the command.
     pub async fn confirm(
         &self,
-        caller: &Caller,
+        eraser: &Eraser,
         id: Uuid,
         keys: &[String],
         reason: &str,
@@ -107,8 +107,22 @@ impl Erasures {
             return Err(Failure::invalid("rows", why));
         }
 
+        let _turn = self.shares.change_turn(eraser).await;
+        self.log.permit_erasure_change(eraser, id).await?;
+
         // The claims describe the rows as they are now.
         let report = self.unabridged_report(id, Permit::foreground()).await?;
+        let mut report = self.filtered(eraser, report).await?;
+        if report.is_filtered {
+            report.copies.retain(disclosure::is_shown);
+            if !keys
+                .iter()
+                .all(|key| report.copies.iter().any(|row| row.key == *key))
+            {
+                let why = "only administrators confirm rows that the caller's report does not name";
+                return Err(self.log.deny(&eraser.caller, "erasures:change", why));
+            }
+        }
         let mut claims = Vec::new();
         for row in rows::select(&report.copies, keys)? {
             claims.push(claim_of(id, row));
@@ -127,7 +141,7 @@ impl Erasures {
             };
             events.push(journal::json_event(Confirmed::TYPE, confirmed.to_json()));
         }
-        let author = Author::ComponentFor(Component::Erasure, caller);
+        let author = Author::ComponentFor(Component::Erasure, &eraser.caller);
         let deadline = Instant::now() + journal::COMMAND_TIMEOUT;
         let position = append(&self.log, author, events, deadline).await?;
         tracing::info!(erasure = %id, rows = claims.len(), "rows of an erasure's report were confirmed");
@@ -341,6 +355,21 @@ mod tests {
             Position::new(100)
         );
         assert_eq!(rows[0].detail, "Confirmed by ann on 1970-01-01: checked");
+    }
+
+    #[test]
+    fn the_gate_recognises_the_claim_of_a_shared_row() {
+        let affects_others = |scope| {
+            let confirmed = Confirmed {
+                erasure: FIRST,
+                reason: "checked".to_owned(),
+                claims: vec![claim_of(FIRST, &manual("a", scope))],
+            };
+            confirmed.affects_other_erasures()
+        };
+        assert!(!affects_others(CopyScope::Erasure));
+        assert!(affects_others(CopyScope::Deleted(FIRST.to_string())));
+        assert!(affects_others(CopyScope::Cleaned(FIRST.to_string())));
     }
 
     #[test]

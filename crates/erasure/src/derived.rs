@@ -82,7 +82,7 @@ pub(crate) struct Causes {
 
 impl Causes {
     /// Decides on the next record of the log. A record that must be redacted becomes a cause. `redacts_emitted` is
-    /// true if the request allows redacting emitted events.
+    /// true if an emitted event in the stream of this record may be redacted.
     pub(crate) fn examine(&mut self, record: &Record, redacts_emitted: bool) -> Option<Verdict> {
         self.add_if_link(record);
         let position = record.position();

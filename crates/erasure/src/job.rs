@@ -6,7 +6,8 @@
 //! 1. has the projections correct their states, after which no runner writes anything further that it
 //!    derived from the batch;
 //! 2. scans the log for the events that were derived from the batch, and redacts them, which adds them
-//!    to the queue. Emitted events are only listed, unless the request allows redacting them.
+//!    to the queue. Emitted events are only listed, unless a party that has `$erase` on their stream has
+//!    allowed redacting them.
 //!
 //! When the queue is empty, it requests a scrub. Every step can be repeated, so after a failure or a
 //! change of leader the job simply starts again at the head of its queue.
@@ -34,7 +35,7 @@ use crate::journal::{self, COMMAND_TIMEOUT, Recorded};
 use crate::kept::Staying;
 use crate::leader::work_of;
 use crate::search::{Purpose, Search, describe_at};
-use crate::{Erasures, scrub};
+use crate::{Erasures, actors, scrub};
 
 const AUTHOR: Author<'static> = Author::Component(Component::Erasure);
 
@@ -58,13 +59,19 @@ pub(crate) async fn run(erasures: &Arc<Erasures>, id: Uuid) -> Result<(), Failur
         return Ok(());
     }
 
-    tracing::info!(erasure = %id, rebuild = recorded.progress.rebuild, "erasure job started");
+    tracing::info!(erasure = %id, rebuild = recorded.progress.rebuild.is_some(), "erasure job started");
     let started = Instant::now();
+    let share = recorded.request.actor.share().unwrap_or_default();
     let mut job = Job {
         erasures,
-        task: Task::new(erasures.log.background(), Kind::Scavenge, ""),
+        task: Task::new(erasures.log.background(), Kind::Scavenge, &share),
         findings: Findings::new(&recorded.request),
-        search: Search::new(erasures, Purpose::Job, recorded.progress.emitted),
+        search: Search::new(
+            erasures,
+            Purpose::Job,
+            &share,
+            recorded.progress.emitted.clone(),
+        ),
         recorded,
         recorded_at: started,
         redacted: HashSet::new(),
@@ -206,12 +213,17 @@ impl Job<'_> {
         &mut self,
         batch: &[RedactedEvent],
     ) -> Result<Vec<RedactedEvent>, Failure> {
+        let handle = self.erasures.projections.clone();
+        let actor = self.recorded.progress.rebuild.clone();
+        let rebuild_as = self
+            .read(move |store| actors::principal_of(store, &handle, actor.as_ref()))
+            .await?;
+
         let projections = &self.erasures.projections;
-        let rebuild = self.recorded.progress.rebuild;
         let mut correction = std::pin::pin!(annals_projections::erasure::erase(
             projections,
             batch,
-            rebuild
+            rebuild_as.as_ref()
         ));
         let erased = match tokio::time::timeout(PROGRESS_INTERVAL, &mut correction).await {
             Ok(erased) => erased?,
@@ -335,6 +347,7 @@ impl Job<'_> {
             is_finished: true,
             copies,
             staying: self.staying.positions(),
+            lists_only_kept: self.findings.lists_only_kept(),
             clean_after,
             scrub: Some(scrub.get()),
             last_erased: self.findings.last_position(),
@@ -364,7 +377,7 @@ impl Job<'_> {
         let log = &self.erasures.log;
         let after = self.recorded.revision;
         let written = journal::write_progress(log, AUTHOR, self.id(), after, &progress).await?;
-        // Another leader has continued, or an administrator has requested a retry.
+        // Another leader has continued, or a caller has requested a retry.
         self.recorded.revision = written.ok_or(Failure::NotReady)?;
         self.recorded.progress = progress;
         self.recorded_at = Instant::now();

@@ -52,11 +52,7 @@ pub(crate) fn erasure(store: &Store, id: Uuid) -> Result<Option<Recorded>, Failu
 
     let progress: Progress = match store.record_at(&stream, revision)? {
         Some(latest) if revision > Revision::FIRST => parse(&latest)?,
-        Some(_) | None => Progress {
-            rebuild: request.rebuild,
-            emitted: request.emitted,
-            ..Progress::default()
-        },
+        Some(_) | None => Progress::initial(&request),
     };
     let original_time = progress.originally_requested.map(Timestamp::from_ticks);
     Ok(Some(Recorded {
@@ -75,10 +71,7 @@ pub(crate) fn listed_at(store: &Store, revision: u64) -> Result<Option<Uuid>, Fa
     let Some((_, stream)) = link.and_then(|link| link_target(link.data_slice())) else {
         return Ok(None);
     };
-    let id = stream
-        .as_str()
-        .strip_prefix(annals_core::system_streams::names::ERASURE);
-    Ok(id.and_then(|id| Uuid::try_parse(id).ok()))
+    Ok(erasure::id_in(&stream))
 }
 
 /// Returns the number of events that a stream ever had.

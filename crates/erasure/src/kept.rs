@@ -15,12 +15,12 @@ use std::time::{Duration, Instant};
 use annals_background::{Kind, Permit, StepSize, Task};
 use annals_core::erasure::{self, CopyState, Progress, RedactedEvent};
 use annals_core::{Position, Revision, StreamName};
-use annals_log::{Failure, blocking};
+use annals_log::{Eraser, Failure, blocking};
 use annals_store::{Record, Store};
 use uuid::Uuid;
 
 use self::values::Values;
-use crate::{Erasures, Report, journal};
+use crate::{Erasures, Report, disclosure, journal};
 
 /// The most that one step reads. The first step is not paced, and completes the list of an ordinary erasure.
 const STEP: StepSize = StepSize {
@@ -123,14 +123,17 @@ impl Staying {
 
 impl Erasures {
     /// Returns what the erasure of a report keeps, from this node's state. Returns `None` unless its job has
-    /// finished. While the report is pending, the list of a large erasure is truncated after one step.
+    /// finished. The list has only values that the caller may read. While the report is pending, that of a large
+    /// erasure is truncated after one step.
     ///
     /// # Errors
     /// The failure of a read.
-    pub async fn kept(&self, report: &Report) -> Result<Option<Kept>, Failure> {
+    pub async fn kept(&self, eraser: &Eraser, report: &Report) -> Result<Option<Kept>, Failure> {
         if !report.is_job_finished {
             return Ok(None);
         }
+
+        let _turn = self.shares.report_turn(eraser).await;
 
         // A retry may have started since the report was read.
         let id = report.request.id;
@@ -145,24 +148,38 @@ impl Erasures {
             redactions: report.request.first_redaction..report.redactions_until,
             ..Reader::new(Vec::new(), finished.progress.staying)
         };
-        self.read_kept(reader, time_for(report.state))
-            .await
-            .map(Some)
+        let mut kept = self
+            .read_kept(eraser, reader, time_for(report.state))
+            .await?;
+
+        let store = self.log.store().clone();
+        let principal = eraser.principal.clone();
+        blocking(move || {
+            disclosure::filter_kept(&store, &principal, &mut kept);
+            Ok(Some(kept))
+        })
+        .await
     }
 
     /// Returns what would be kept if the events at the positions `redacted` were redacted.
     pub(crate) async fn expected_kept(
         &self,
+        eraser: &Eraser,
         redacted: Vec<u64>,
         staying: Vec<u64>,
     ) -> Result<Kept, Failure> {
-        self.read_kept(Reader::new(redacted, staying), TIME_MAX)
-            .await
+        let reader = Reader::new(redacted, staying);
+        self.read_kept(eraser, reader, TIME_MAX).await
     }
 
-    async fn read_kept(&self, mut reader: Reader, time: Duration) -> Result<Kept, Failure> {
+    async fn read_kept(
+        &self,
+        eraser: &Eraser,
+        mut reader: Reader,
+        time: Duration,
+    ) -> Result<Kept, Failure> {
         let deadline = Instant::now() + time;
-        let task = Task::new(self.log.background(), Kind::Scan, "");
+        let task = Task::new(self.log.background(), Kind::Scan, eraser.caller.name());
         let mut permit = Permit::foreground();
         loop {
             let store = self.log.store().clone();

@@ -1,6 +1,6 @@
 //! The leader task that runs the job of every unfinished erasure.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -17,6 +17,18 @@ use crate::{Erasures, job, journal};
 
 /// The maximum number of jobs that run at once. A job that waits for a rebuild must not block the others.
 const JOBS_MAX: usize = 8;
+
+/// The parts of those for one account that is no administrator, and for all such accounts together.
+const ACCOUNT_JOBS_MAX: usize = 2;
+const ALL_ACCOUNTS_JOBS_MAX: usize = 6;
+
+/// An unfinished erasure.
+#[derive(Clone, PartialEq, Eq)]
+struct Unfinished {
+    id: Uuid,
+    /// The share of the party that has requested it; `None` for an administrator.
+    share: Option<String>,
+}
 
 /// The first and the longest delay before a failed job starts again.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(200);
@@ -46,8 +58,8 @@ async fn lead(erasures: &Arc<Erasures>) -> Result<(), Failure> {
     let mut halts = log.watch_halts();
     let mut list_watch = store.watch_stream(&erasure::erasures_stream());
     let mut listed = 0;
-    let mut waiting = VecDeque::new();
-    let mut running_ids = HashSet::new();
+    let mut waiting: VecDeque<Unfinished> = VecDeque::new();
+    let mut running_shares: HashMap<Uuid, Option<String>> = HashMap::new();
     let mut running = JoinSet::new();
     loop {
         // A request and a retry both add a link to the list.
@@ -55,25 +67,27 @@ async fn lead(erasures: &Arc<Erasures>) -> Result<(), Failure> {
         let reader = store.clone();
         let (unfinished, length) = blocking(move || unfinished_from(&reader, listed)).await?;
         listed = length;
-        for id in unfinished {
-            if !waiting.contains(&id) {
-                waiting.push_back(id);
+        for job in unfinished {
+            if !waiting.contains(&job) {
+                waiting.push_back(job);
             }
         }
 
         // An erasure that is retried while its job runs waits for that job. A halted one waits too, so
         // that it does not block the others.
         halts.mark_unchanged();
-        let may_start = |id: &Uuid| log.halt_of(&work_of(*id)).is_none();
         while running.len() < JOBS_MAX
-            && let Some(index) = waiting
-                .iter()
-                .position(|id| !running_ids.contains(id) && may_start(id))
-            && let Some(id) = waiting.remove(index)
+            && let Some(index) = waiting.iter().position(|job| {
+                has_place(&running_shares, job) && log.halt_of(&work_of(job.id)).is_none()
+            })
+            && let Some(job) = waiting.remove(index)
         {
-            running_ids.insert(id);
+            running_shares.insert(job.id, job.share.clone());
             let erasures = erasures.clone();
-            running.spawn(async move { (id, finish(&erasures, id).await) });
+            running.spawn(async move {
+                let result = finish(&erasures, job.id).await;
+                (job, result)
+            });
         }
         let jobs = waiting.len() + running.len();
         erasures.unfinished_jobs.store(jobs, Ordering::Relaxed);
@@ -81,18 +95,34 @@ async fn lead(erasures: &Arc<Erasures>) -> Result<(), Failure> {
         tokio::select! {
             () = list_watch.changed() => {}
             _ = halts.changed() => {}
-            Some(Ok((id, result))) = running.join_next() => {
-                running_ids.remove(&id);
-                if result.is_err() && !waiting.contains(&id) {
-                    waiting.push_back(id);
+            Some(Ok((job, result))) = running.join_next() => {
+                running_shares.remove(&job.id);
+                if result.is_err() && !waiting.contains(&job) {
+                    waiting.push_back(job);
                 }
             }
         }
     }
 }
 
+/// True if a job is not running, and the running ones leave a place for its share.
+fn has_place(running: &HashMap<Uuid, Option<String>>, job: &Unfinished) -> bool {
+    if running.contains_key(&job.id) {
+        return false;
+    }
+    let Some(share) = &job.share else {
+        return true;
+    };
+    let of_account = running
+        .values()
+        .flatten()
+        .filter(|other| *other == share)
+        .count();
+    of_account < ACCOUNT_JOBS_MAX && running.values().flatten().count() < ALL_ACCOUNTS_JOBS_MAX
+}
+
 /// Returns the unfinished erasures from a revision of `$erasures` on, and the length of that stream.
-fn unfinished_from(store: &Store, from: u64) -> Result<(Vec<Uuid>, u64), Failure> {
+fn unfinished_from(store: &Store, from: u64) -> Result<(Vec<Unfinished>, u64), Failure> {
     let length = journal::length(store, &erasure::erasures_stream())?;
     let mut unfinished = Vec::new();
     for revision in from..length {
@@ -100,7 +130,8 @@ fn unfinished_from(store: &Store, from: u64) -> Result<(Vec<Uuid>, u64), Failure
             && let Some(recorded) = journal::erasure(store, id)?
             && !recorded.progress.is_finished
         {
-            unfinished.push(id);
+            let share = recorded.request.actor.share();
+            unfinished.push(Unfinished { id, share });
         }
     }
     Ok((unfinished, length))
@@ -159,5 +190,25 @@ mod tests {
             attributed(Failure::ShuttingDown, true),
             Failure::ShuttingDown
         ));
+    }
+
+    #[test]
+    fn one_account_leaves_places_for_others_and_all_leave_some_for_administrators() {
+        let mut running = HashMap::new();
+        let mut start_all = |share: Option<&str>| {
+            let before = running.len();
+            for _ in 0..3 {
+                let job = Unfinished {
+                    id: Uuid::new_v4(),
+                    share: share.map(str::to_owned),
+                };
+                if has_place(&running, &job) {
+                    running.insert(job.id, job.share);
+                }
+            }
+            running.len() - before
+        };
+        let started = [Some("a"), Some("b"), Some("c"), Some("d"), None].map(&mut start_all);
+        assert_eq!(started, [2, 2, 2, 0, 3]);
     }
 }

@@ -4,12 +4,13 @@
 //!
 //! | module | runs on | task |
 //! |---|---|---|
-//! | `leader`, `job` | the leader | redacts derived events, and has projections correct their states |
+//! | `leader`, `job`, `actors` | the leader | redacts derived events, and has projections correct their states |
 //! | `search`, `derived` | the leader; for a preview, any node | finds the events that were derived from erased ones |
 //! | `scrub` | every node | removes the replaced bytes from the node's files, and reports that |
 //! | `resent` | every node | requests another scrub when a client sends erased content again |
 //! | `report`, `kept`, `former_nodes`, `connectors`, `preview` | any node | answers what is left, and what an erasure would do |
 //! | `rows`, `confirmations` | any node | closes the manual rows that a person has confirmed |
+//! | `disclosure`, `shares` | any node | limits what an ordinary account sees, and what it may use |
 //! | `completion` | any node, and the leader | records when a report has become done |
 //!
 //! # Invariants
@@ -20,10 +21,12 @@
 //!   which a script may have computed from that content.
 #![forbid(unsafe_code)]
 
+mod actors;
 mod completion;
 mod confirmations;
 mod connectors;
 mod derived;
+mod disclosure;
 mod former_nodes;
 mod job;
 mod journal;
@@ -36,6 +39,7 @@ mod rows;
 mod running_backups;
 mod scrub;
 mod search;
+mod shares;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -49,6 +53,7 @@ pub use self::preview::Preview;
 pub use self::report::{Report, ReportPage};
 pub use self::running_backups::{BackupRead, QueryRead};
 pub use self::scrub::check_held_states;
+pub use self::shares::{Turn, UNFINISHED_MAX};
 
 /// The erasures of a cluster, as one node runs and reports them.
 pub struct Erasures {
@@ -59,6 +64,7 @@ pub struct Erasures {
     /// What this node has read of `$erasure-confirmations`.
     confirmations: parking_lot::Mutex<Arc<confirmations::Confirmations>>,
     backup_reads: running_backups::SharedReads,
+    shares: shares::Shares,
     /// The jobs that are running or waiting on this node.
     unfinished_jobs: AtomicUsize,
 }
@@ -72,6 +78,7 @@ impl Erasures {
             scrubs: parking_lot::Mutex::default(),
             confirmations: parking_lot::Mutex::default(),
             backup_reads: parking_lot::Mutex::default(),
+            shares: shares::Shares::new(),
             unfinished_jobs: AtomicUsize::new(0),
         }
     }

@@ -13,11 +13,12 @@ use annals_core::erasure::{
 };
 use annals_core::projection::Registry;
 use annals_core::{Position, Revision, StreamName};
-use annals_log::{Failure, blocking, check_erasure_request};
+use annals_log::{Eraser, Failure, blocking, check_erasure_request};
 use annals_raft::Status;
 use annals_store::{Direction, Record, Store};
 
 use crate::confirmations::{self, Confirmations};
+use crate::disclosure::{self, Named};
 use crate::former_nodes::Departures;
 use crate::job::listed;
 use crate::kept::{Kept, Staying};
@@ -51,6 +52,8 @@ pub struct Preview {
     pub copies: Vec<CopyStatus>,
     /// What the erasure would keep.
     pub kept: Kept,
+    /// True if all of this is limited to what the caller may read.
+    pub is_filtered: bool,
 }
 
 /// What would become of a derived event.
@@ -82,14 +85,19 @@ impl Erasures {
     /// Returns the effects that a request would have, from this node's state.
     ///
     /// # Errors
-    /// The failure with which the request would be rejected.
-    pub async fn preview(&self, request: Request) -> Result<Preview, Failure> {
+    /// The failure with which the request would be rejected, or [`Failure::QuotaExceeded`].
+    pub async fn preview(&self, eraser: &Eraser, request: Request) -> Result<Preview, Failure> {
+        let _turn = self.shares.preview_turn(eraser)?;
+        self.log.permit_subject(eraser, &request.subject).await?;
+
         let store = self.log.store().clone();
         let status = self.log.status();
         let checked = request.clone();
         let confirmations = confirmations::current(self).await?;
         let (mut preview, examined) =
-            blocking(move || examine(&store, &status, &confirmations, &checked)).await?;
+            blocking(move || examine(&store, &status, &confirmations, &checked))
+                .await
+                .map_err(|failure| self.filter_rejection(eraser, failure))?;
 
         let has_all_events = examined.len() as u64 == preview.event_count;
         let mut forecast = Forecast {
@@ -98,12 +106,12 @@ impl Erasures {
             queue: examined,
             ..Forecast::default()
         };
-        let has_ended = self.follow(&request, &mut forecast).await?;
+        let has_ended = self.follow(eraser, &request, &mut forecast).await?;
 
         let redacted = std::mem::take(&mut forecast.redacted);
         let positions = redacted.iter().map(|event| event.position).collect();
         let staying = forecast.staying.positions();
-        preview.kept = self.expected_kept(positions, staying).await?;
+        preview.kept = self.expected_kept(eraser, positions, staying).await?;
 
         // Connectors may have sent the derived events too.
         let mut unexamined: Vec<StreamName> = Vec::new();
@@ -115,28 +123,52 @@ impl Erasures {
             move || Ok::<_, Failure>(Inventory::read(&store)?.preview(&redacted, &unexamined));
         preview.copies.extend(blocking(read_rows).await?);
 
+        // Show the caller what it may read.
         let mut copies = forecast.into_rows();
-        preview.kept.is_truncated |= copies.iter().any(|row| row.state == CopyState::Pending);
+        preview.kept.is_truncated |= copies
+            .iter()
+            .any(|(row, _)| row.state == CopyState::Pending);
+        copies.extend(preview.copies.drain(..).map(|row| (row, Named::Stream)));
+        let store = self.log.store().clone();
+        let principal = eraser.principal.clone();
+        let mut preview = blocking(move || {
+            disclosure::filter_preview(&store, &principal, &request.subject, copies, &mut preview)?;
+            Ok::<_, Failure>(preview)
+        })
+        .await?;
+
         if !has_all_events || !has_ended {
             preview.kept.is_truncated = true;
             let detail = "This preview is incomplete, because its search has reached a limit. The erasure searches \
                           the whole log, and may find further copies.";
-            copies.insert(
+            preview.copies.insert(
                 0,
                 CopyStatus::new(CopyKind::Events, "", CopyState::Pending, detail),
             );
         }
-        preview.copies.splice(..0, copies);
         Ok(preview)
     }
 
     /// Seeks the copies of the queued events, as the job does. Returns false if it has stopped at a limit.
-    async fn follow(&self, request: &Request, forecast: &mut Forecast) -> Result<bool, Failure> {
+    async fn follow(
+        &self,
+        eraser: &Eraser,
+        request: &Request,
+        forecast: &mut Forecast,
+    ) -> Result<bool, Failure> {
         let deadline = Instant::now() + SEARCH_TIME_MAX;
         let store = self.log.store().clone();
         let holds = blocking(move || store.holds()).await?;
         let registry = self.log.store().projections();
-        let mut search = Search::new(self, Purpose::Preview, request.emitted);
+        let mut emitted_as = None;
+        if request.emitted {
+            emitted_as = Some(eraser.actor.clone());
+        }
+        let mut rebuild_as = None;
+        if request.rebuild {
+            rebuild_as = Some(&eraser.principal);
+        }
+        let mut search = Search::new(self, Purpose::Preview, eraser.caller.name(), emitted_as);
 
         while !forecast.queue.is_empty() {
             if Instant::now() >= deadline {
@@ -149,7 +181,7 @@ impl Erasures {
             let expected = annals_projections::erasure::preview(
                 &self.projections,
                 &batch,
-                request.rebuild,
+                rebuild_as,
                 deadline,
             );
             let expected = expected.await?;
@@ -235,8 +267,12 @@ impl Forecast {
         true
     }
 
-    fn into_rows(self) -> Vec<CopyStatus> {
-        let mut rows: Vec<CopyStatus> = self.projections.into_values().collect();
+    fn into_rows(self) -> Vec<(CopyStatus, Named)> {
+        let mut rows = Vec::from_iter(
+            self.projections
+                .into_values()
+                .map(|row| (row, Named::Projection)),
+        );
         for ((kind, fate, stream), positions) in self.events {
             let (state, outcome) = match fate {
                 Fate::Redacted => (CopyState::Done, "will be redacted"),
@@ -259,7 +295,7 @@ impl Forecast {
                 "this stream"
             };
             let detail = format!("{count} of {place} {outcome}: {}.", listed(&positions));
-            rows.push(CopyStatus::new(kind, stream, state, detail));
+            rows.push((CopyStatus::new(kind, stream, state, detail), Named::Stream));
         }
         rows
     }
@@ -325,6 +361,7 @@ fn examine(
         events,
         copies,
         kept: Kept::default(),
+        is_filtered: false,
     };
     Ok((preview, examined))
 }

@@ -18,7 +18,7 @@ use annals_core::{
     Role, StreamName, Target, Timestamp,
 };
 use annals_log::resumable::{Halt, Halts};
-use annals_log::{Author, Caller, Component, Failure, blocking};
+use annals_log::{Author, Component, Eraser, Failure, blocking};
 use annals_raft::{Route, Status};
 use annals_store::Store;
 use bytes::Bytes;
@@ -31,7 +31,7 @@ use crate::job::reaches_later_backups;
 use crate::journal::{self, Recorded};
 use crate::leader::work_of;
 use crate::scrub::{self, Scrubs};
-use crate::{Erasures, rows};
+use crate::{Erasures, disclosure, rows};
 
 /// The number of the latest erasures that a list of the open ones examines although they were completed. A report
 /// opens again if a client sends the content again, for example, and that concerns recent erasures.
@@ -69,6 +69,12 @@ pub struct Report {
     pub(crate) confirmed_at: Position,
     /// True if the job was halted before it requested a scrub, and no other request covers its redactions.
     pub(crate) lacks_scrub: bool,
+    /// True if the report is limited to what its reader may read.
+    pub is_filtered: bool,
+    /// True if all requested events are redacted.
+    pub(crate) is_subject_redacted: bool,
+    /// [`Progress::staying`], if [`Progress::lists_only_kept`].
+    pub(crate) kept_events: Option<Vec<u64>>,
 }
 
 /// A page of reports, the latest request first.
@@ -89,15 +95,35 @@ struct ClusterState {
 }
 
 impl Erasures {
-    /// Returns the report of an erasure, from this node's state. If it has become done, this records that.
+    /// Returns the report of an erasure, from this node's state and as the caller may see it. If it has become
+    /// done, this records that.
     ///
     /// # Errors
     /// [`Failure::ErasureNotFound`], or the failure of a read.
-    pub async fn report(&self, id: Uuid) -> Result<Report, Failure> {
+    pub async fn report(&self, eraser: &Eraser, id: Uuid) -> Result<Report, Failure> {
+        let _turn = self.shares.report_turn(eraser).await;
+        self.log
+            .permit_own_erasure(eraser, "erasures:read", id)
+            .await?;
         let mut report = self.unabridged_report(id, Permit::foreground()).await?;
         rows::abridge(&mut report.copies);
         self.complete(std::slice::from_mut(&mut report)).await;
-        Ok(report)
+        self.filtered(eraser, report).await
+    }
+
+    /// Returns the part of a report that a caller may read.
+    pub(crate) async fn filtered(
+        &self,
+        eraser: &Eraser,
+        mut report: Report,
+    ) -> Result<Report, Failure> {
+        let store = self.log.store().clone();
+        let principal = eraser.principal.clone();
+        blocking(move || {
+            disclosure::filter_report(&store, &principal, &mut report)?;
+            Ok(report)
+        })
+        .await
     }
 
     async fn cluster_state(&self) -> Result<ClusterState, Failure> {
@@ -134,11 +160,51 @@ impl Erasures {
     }
 
     /// Returns up to `limit` reports, starting before a place that an earlier page has returned. With `only_open`,
-    /// it omits those that are done.
+    /// it omits those that are done. Only administrators get the reports of other parties.
     ///
     /// # Errors
     /// The failure of a read.
     pub async fn reports(
+        &self,
+        eraser: &Eraser,
+        before: Option<u64>,
+        limit: usize,
+        only_open: bool,
+    ) -> Result<ReportPage, Failure> {
+        if eraser.principal.is_admin() {
+            return self.all_reports(before, limit, only_open).await;
+        }
+
+        // One call examines at most `limit` erasures, so a page of open ones may be short.
+        let _turn = self.shares.report_turn(eraser).await;
+        let cluster = self.cluster_state().await?;
+        let store = self.log.store().clone();
+        let index = self.shares.index.clone();
+        let party = eraser.actor.party().unwrap_or_default();
+        let principal = eraser.principal.clone();
+        let mut page = blocking(move || {
+            let (ids, next) = index.lock().page(&store, &party, before, limit)?;
+            let departures = Departures::read(&store, &cluster.status)?;
+            let mut systems = Systems::default();
+            let mut reports = Vec::new();
+            for id in ids {
+                let recorded = existing(&store, id)?;
+                let mut report = report_of(&store, recorded, &cluster, &departures, &mut systems)?;
+                if !only_open || report.state != CopyState::Done {
+                    // A list does not read the kept events, so it withholds their row.
+                    report.kept_events = None;
+                    disclosure::filter_report(&store, &principal, &mut report)?;
+                    reports.push(report);
+                }
+            }
+            Ok::<_, Failure>(ReportPage { reports, next })
+        })
+        .await?;
+        self.complete(&mut page.reports).await;
+        Ok(page)
+    }
+
+    async fn all_reports(
         &self,
         before: Option<u64>,
         limit: usize,
@@ -185,27 +251,42 @@ impl Erasures {
         Ok(page)
     }
 
-    /// Makes the job of an erasure run again from its start, even if it is suspended or cancelled. Returns
-    /// the position of that request.
+    /// Makes the job of an erasure run again from its start. Returns the position of that request.
+    ///
+    /// Only an administrator resumes a job that is suspended or cancelled. The retry of another caller has no effect
+    /// on an unfinished job unless it allows more, so that retries cannot fill the log.
     ///
     /// # Errors
-    /// [`Failure::ErasureNotFound`], or the failure of the command.
+    /// [`Failure::ErasureNotFound`], [`Failure::AccessDenied`], [`Failure::QuotaExceeded`], or the failure of the
+    /// command.
     pub async fn retry(
         &self,
-        caller: &Caller,
+        eraser: &Eraser,
         id: Uuid,
         rebuild: bool,
         emitted: bool,
     ) -> Result<Position, Failure> {
+        let caller = &eraser.caller;
+        let _turn = self.shares.change_turn(eraser).await;
+        self.log.permit_erasure_change(eraser, id).await?;
         let store = self.log.store().clone();
         let recorded = blocking(move || existing(&store, id)).await?;
-        let progress = Progress {
-            rebuild: rebuild || recorded.progress.rebuild,
-            emitted: emitted || recorded.progress.emitted,
-            clean_after: recorded.progress.clean_after,
-            originally_requested: recorded.progress.originally_requested,
-            ..Progress::default()
-        };
+        let earlier = &recorded.progress;
+
+        if !eraser.principal.is_admin() {
+            let halt = self.log.halts().await?.of(&work_of(id));
+            if halt.is_some_and(|halt| halt != Halt::Paused) {
+                let why = "only administrators retry a job that is suspended or cancelled";
+                return Err(self.log.deny(caller, "erasures:change", why));
+            }
+            let allows_more =
+                (rebuild && earlier.rebuild.is_none()) || (emitted && earlier.emitted.is_none());
+            if !earlier.is_finished && !allows_more {
+                return Ok(recorded.position);
+            }
+            self.check_share(eraser, id).await?;
+        }
+        let progress = earlier.retried(&eraser.actor, rebuild, emitted);
 
         // The progress stops a job that is running. The link makes the leader start a new one.
         let stream = erasure::stream_of(id);
@@ -239,8 +320,10 @@ impl Erasures {
             .propose(author, command, Route::Forward, deadline)
             .await?;
         let appended = outcome.into_append()?.map_err(Failure::from_rejection)?;
-        let released = self.log.release_work(Some(caller), &work_of(id)).await;
-        released.map_err(Failure::unfinished)?;
+        if eraser.principal.is_admin() {
+            let released = self.log.release_work(Some(caller), &work_of(id)).await;
+            released.map_err(Failure::unfinished)?;
+        }
         Ok(appended.position)
     }
 }
@@ -268,6 +351,14 @@ fn report_of(
     let mut copies = std::mem::take(&mut progress.copies);
     if copies.is_empty() {
         copies = pending_rows(&recorded.request, "waiting to start");
+    }
+
+    let is_subject_redacted = copies
+        .iter()
+        .any(|row| row.kind == CopyKind::Events && row.state == CopyState::Done);
+    let mut kept_events = None;
+    if progress.lists_only_kept {
+        kept_events = Some(progress.staying.clone());
     }
 
     // Redactions after the end of the job belong to other erasures, which connectors need not finish first.
@@ -318,8 +409,8 @@ fn report_of(
         completed_at = confirmations.completed_at(run, confirmed_at);
     }
     Ok(Report {
-        rebuild: progress.rebuild,
-        emitted: progress.emitted,
+        rebuild: progress.rebuild.is_some(),
+        emitted: progress.emitted.is_some(),
         is_job_finished: progress.is_finished,
         request: recorded.request,
         requested_by: recorded.requested_by,
@@ -332,6 +423,9 @@ fn report_of(
         run,
         confirmed_at,
         lacks_scrub,
+        is_filtered: false,
+        is_subject_redacted,
+        kept_events,
     })
 }
 

@@ -8,14 +8,15 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use annals_background::{Kind, Permit, StepSize, Task};
-use annals_core::erasure::{CopyKind, RedactedEvent};
-use annals_core::{Position, StreamName};
+use annals_core::access::policies::erase_verdict;
+use annals_core::erasure::{Actor, CopyKind, RedactedEvent};
+use annals_core::{Position, Principal, StreamName};
 use annals_log::{Failure, blocking};
 use annals_projections::Projections;
 use annals_store::{PageLimit, Record, Store};
 
-use crate::Erasures;
 use crate::derived::{self, Carried, Causes, Verdict};
+use crate::{Erasures, actors};
 
 /// The most that one step of a scan reads.
 const SCAN_STEP: StepSize = StepSize {
@@ -38,7 +39,8 @@ pub(crate) struct Search {
     projections: Arc<Projections>,
     task: Task,
     purpose: Purpose,
-    redacts_emitted: bool,
+    /// The party with whose current permissions emitted events are redacted.
+    emitted_as: Option<Actor>,
     carried: Carried,
     /// For derived events: the position up to which a scan has already looked for their own effects.
     scanned_through: HashMap<u64, Position>,
@@ -71,8 +73,13 @@ struct Scan {
 }
 
 impl Search {
-    /// Creates a search. Its reads are background work.
-    pub(crate) fn new(erasures: &Erasures, purpose: Purpose, redacts_emitted: bool) -> Search {
+    /// Creates a search. Its reads are background work of `share`.
+    pub(crate) fn new(
+        erasures: &Erasures,
+        purpose: Purpose,
+        share: &str,
+        emitted_as: Option<Actor>,
+    ) -> Search {
         let kind = match purpose {
             Purpose::Job => Kind::Scavenge,
             Purpose::Preview => Kind::Scan,
@@ -80,9 +87,9 @@ impl Search {
         Search {
             store: erasures.log.store().clone(),
             projections: erasures.projections.clone(),
-            task: Task::new(erasures.log.background(), kind, ""),
+            task: Task::new(erasures.log.background(), kind, share),
             purpose,
-            redacts_emitted,
+            emitted_as,
             carried: Carried::default(),
             scanned_through: HashMap::new(),
             scan: None,
@@ -140,9 +147,11 @@ impl Search {
 
         let permit = self.task.admit().await;
         let store = self.store.clone();
-        let redacts_emitted = self.redacts_emitted;
+        let projections = self.projections.clone();
+        let actor = self.emitted_as.clone();
         let (scan, mut page) = blocking(move || {
-            let page = scan.next_page(&store, permit, redacts_emitted)?;
+            let emitted_as = actors::principal_of(&store, &projections, actor.as_ref())?;
+            let page = scan.next_page(&store, permit, emitted_as.as_deref())?;
             Ok::<_, Failure>((scan, page))
         })
         .await?;
@@ -164,7 +173,7 @@ impl Scan {
         &mut self,
         store: &Store,
         permit: Permit,
-        redacts_emitted: bool,
+        emitted_as: Option<&Principal>,
     ) -> Result<Page, Failure> {
         let size = permit.size(SCAN_STEP);
         let limit = PageLimit {
@@ -172,6 +181,7 @@ impl Scan {
             bytes: size.bytes,
         };
 
+        let policies = store.policies()?;
         let after = self.through;
         let mut copies = Vec::new();
         let mut kept = Vec::new();
@@ -181,6 +191,10 @@ impl Scan {
             if self.causes.has_derived_key(record) {
                 partition_keys.push(record.position());
             }
+            let redacts_emitted = emitted_as.is_some_and(|principal| {
+                principal.is_admin()
+                    || erase_verdict(policies.as_deref(), principal, record.stream()).is_allowed
+            });
             match self.causes.examine(record, redacts_emitted) {
                 Some(Verdict::Redact(kind)) => {
                     self.derived.push(record.position().get());

@@ -27,6 +27,7 @@ mod conventions;
 mod cost;
 mod credentials;
 mod declared;
+mod erasers;
 mod erasure;
 mod groups;
 mod links;
@@ -47,6 +48,7 @@ use annals_raft::{Route, Ticket, WaitLimits};
 
 use self::auditing::PendingAudit;
 pub use self::author::{Author, Component};
+pub use self::erasers::{Eraser, actor_of};
 pub use self::erasure::check_request as check_erasure_request;
 pub use self::permissions::is_closed_to_all;
 use self::wait::Wait;
@@ -196,6 +198,9 @@ impl Log {
         wait: Wait<'_>,
     ) -> Result<Admitted, Failure> {
         let principal = permissions::check(self, author, command)?;
+        if let Author::ComponentFor(Component::Erasure, caller) = author {
+            Box::pin(erasers::check(self, caller, command, wait)).await?;
+        }
         credentials::check(self, author, command, wait).await?;
         declared::check(self, author, command)?;
         accounts::check(author, command)?;

@@ -39,7 +39,7 @@ use std::time::{Duration, Instant};
 
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus, RedactedEvent};
 use annals_core::projection::{Answer, Change, Id, Mode, Projection, Reason};
-use annals_core::{Command, Housekeeping, Outcome, Position};
+use annals_core::{Command, Housekeeping, Outcome, Position, Principal};
 use annals_log::{Author, Component, Failure, LEADERLESS_MAX, blocking};
 use annals_raft::{Route, WaitLimits};
 use annals_store::Store;
@@ -50,8 +50,8 @@ use self::exposure::Exposure;
 use self::history::{Histories, History};
 use self::inputs::Inputs;
 use self::refold::Refolded;
-use crate::failures;
 use crate::handle::Projections;
+use crate::{failures, permissions};
 
 /// How long to wait for a command to be committed.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
@@ -81,7 +81,7 @@ pub struct Erased {
 pub async fn preview(
     projections: &Projections,
     events: &[RedactedEvent],
-    rebuild: bool,
+    rebuild_as: Option<&Arc<Principal>>,
     deadline: Instant,
 ) -> Result<Erased, Failure> {
     let store = projections.log.store();
@@ -89,7 +89,7 @@ pub async fn preview(
     let mut expected = Erased::default();
     while let Some(batch) = histories.next_batch(store).await? {
         let inputs = Inputs::for_preview(projections, events, &batch, deadline).await?;
-        let part = preview_batch(projections, &batch, inputs, rebuild, deadline).await?;
+        let part = preview_batch(projections, &batch, inputs, rebuild_as, deadline).await?;
         expected.copies.extend(part.copies);
         expected.redact.extend(part.redact);
         expected.staying.extend(part.staying);
@@ -102,7 +102,7 @@ async fn preview_batch(
     projections: &Projections,
     histories: &[Arc<History>],
     inputs: Arc<Inputs>,
-    rebuild: bool,
+    rebuild_as: Option<&Arc<Principal>>,
     deadline: Instant,
 ) -> Result<Erased, Failure> {
     let store = projections.log.store();
@@ -122,6 +122,7 @@ async fn preview_batch(
             continue;
         }
 
+        let rebuild = may_rebuild(projections, rebuild_as, history).await?;
         let (state, detail) = match &entry {
             Some(entry) => expected(projections, entry, &exposure, &inputs, rebuild).await?,
             None => (CopyState::Done, DELETED.to_owned()),
@@ -190,7 +191,7 @@ pub async fn unredacted(
 }
 
 /// Corrects the states of all projections that may have read these events, which must be redacted.
-/// With `rebuild`, it rebuilds those that cannot be corrected otherwise, and waits for them.
+/// It rebuilds those that cannot be corrected otherwise and that `rebuild_as` may change, and waits for them.
 ///
 /// Afterwards no step that was computed from the content can be applied, except for the projections that
 /// are reported as manual. The future may be dropped at any time.
@@ -200,7 +201,7 @@ pub async fn unredacted(
 pub async fn erase(
     projections: &Projections,
     events: &[RedactedEvent],
-    rebuild: bool,
+    rebuild_as: Option<&Arc<Principal>>,
 ) -> Result<Erased, Failure> {
     let store = projections.log.store();
     let mut histories = Histories::load(store).await?;
@@ -211,7 +212,7 @@ pub async fn erase(
         // A long rebuild of one projection must not delay the others. Nearly every log has only one batch.
         let each = batch
             .iter()
-            .map(|history| erase_in(projections, history, &inputs, rebuild));
+            .map(|history| erase_in(projections, history, &inputs, rebuild_as));
         for part in try_join_all(each).await? {
             erased.copies.extend(part.copies);
             erased.redact.extend(part.redact);
@@ -241,7 +242,7 @@ async fn erase_in(
     projections: &Projections,
     history: &Arc<History>,
     inputs: &Arc<Inputs>,
-    rebuild: bool,
+    rebuild_as: Option<&Arc<Principal>>,
 ) -> Result<Erased, Failure> {
     let store = projections.log.store();
     if !exposure::selects_any(history, inputs).await {
@@ -261,6 +262,7 @@ async fn erase_in(
     }
 
     // Correct the states first, because a new fault could quote one that is not corrected yet.
+    let rebuild = may_rebuild(projections, rebuild_as, history).await?;
     let correction = match &entry {
         Some(entry) => correct(projections, history, entry, &exposure, inputs, rebuild).await?,
         None => Correction::Done {
@@ -288,6 +290,26 @@ async fn erase_in(
     let remaining = outputs::remaining(projections, history, &exposure, inputs, rebuild);
     erased.copies.extend(remaining.await?);
     Ok(erased)
+}
+
+/// True if there is a principal, and it may change a projection. A deleted one counts with its last owner.
+async fn may_rebuild(
+    projections: &Projections,
+    principal: Option<&Arc<Principal>>,
+    history: &Arc<History>,
+) -> Result<bool, Failure> {
+    let Some(principal) = principal.cloned() else {
+        return Ok(false);
+    };
+    let history = Arc::clone(history);
+    with_store(projections, move |store| {
+        let registry = store.projections();
+        let entry = registry
+            .get(history.entry.id)
+            .map_or(&history.entry, Arc::as_ref);
+        permissions::may_modify(store, &principal, entry)
+    })
+    .await
 }
 
 /// Corrects the generations that may have folded the events. `fenced` is the entry at the fence.

@@ -185,6 +185,32 @@ pub fn deployer_verdict(
     })
 }
 
+/// True if a principal may make every change to a projection. Blocking.
+pub(crate) fn may_modify(
+    store: &Store,
+    principal: &Principal,
+    projection: &Projection,
+) -> Result<bool, Failure> {
+    if principal.is_admin() {
+        return Ok(true);
+    }
+    Ok(
+        deployer_verdict(store, principal, &projection.name)?.is_allowed
+            && owns_projection(store, principal, projection)?,
+    )
+}
+
+/// Returns the current principal of an account. `None` if it is deleted or disabled.
+///
+/// # Errors
+/// The store cannot be read.
+pub fn principal_named(
+    projections: &Projections,
+    login: &str,
+) -> Result<Option<Arc<Principal>>, Failure> {
+    projections.access.principal_named(login)
+}
+
 /// Checks [`deployer_verdict`]. A denial is audited.
 fn permit_deployer_of(
     projections: &Projections,

@@ -776,6 +776,7 @@ mod tests {
             reason: "a test".to_owned(),
             rebuild: false,
             emitted: false,
+            actor: annals_core::erasure::Actor::Cluster,
         };
         apply(store, Change::Start(request).into());
     }

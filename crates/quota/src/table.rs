@@ -350,6 +350,33 @@ rows! {
         options: &[],
         then: "RESOURCE_EXHAUSTED",
     }
+    ERASURE_PREVIEWS {
+        name: "erasure_previews",
+        bounds: "previews of erasures",
+        unit: Unit::Count,
+        per: "account that is no administrator",
+        size: size(8, 2),
+        options: &[],
+        then: "RESOURCE_EXHAUSTED",
+    }
+    ERASURE_REPORTS {
+        name: "erasure_reports",
+        bounds: "reports of erasures that are being built",
+        unit: Unit::Count,
+        per: "account that is no administrator",
+        size: size(16, 2),
+        options: &[],
+        then: "waits",
+    }
+    ERASURE_CHANGES {
+        name: "erasure_changes",
+        bounds: "requests, retries and confirmations of erasures that are being committed",
+        unit: Unit::Count,
+        per: "account that is no administrator",
+        size: size(16, 1),
+        options: &[],
+        then: "waits",
+    }
     HTTP_BODIES {
         name: "http_bodies",
         bounds: "memory for HTTP bodies above 64 KiB that are being received or sent",

@@ -216,7 +216,7 @@ class Annals:
     ) -> Erasure:
         """Deletes streams, irreversibly erases their events and those at `positions`, and starts to remove copies.
 
-        It needs an administrator. `reason` is kept permanently, so it must not contain personal data. A second
+        It needs `$erase` on them. `reason` is kept permanently, so it must not contain personal data. A second
         request with the same `erasure_id` has no further effect. `tombstone` closes the streams permanently, and
         `rebuild` rebuilds the projections that cannot be corrected otherwise. The events that projections have
         emitted for the erased ones are kept and reported, unless `emitted` is true.

@@ -26,7 +26,7 @@ class ErasureCopy:
     """The cluster will remove a pending copy. For a manual one, `detail` says what you have to do."""
     detail: str
     key: str
-    """The name of the row for `confirm_erasure`."""
+    """The name of the row for `confirm_erasure`. It is empty if only an administrator may see the row."""
     shared: bool
     """True if a confirmation also closes the row in the reports of other erasures."""
 
@@ -58,6 +58,8 @@ class Erasure:
     """Pending while the job runs or any copy is pending, otherwise manual if any copy is, and otherwise done."""
     completed_at: datetime | None
     """When the cluster recorded that the report is done. None in the other states."""
+    filtered: bool
+    """True unless the caller is an administrator. The report then names only what the caller may read."""
 
 
 def from_message(message: erasure_pb2.Erasure) -> Erasure:
@@ -71,4 +73,13 @@ def from_message(message: erasure_pb2.Erasure) -> Erasure:
         kept = ErasureKept(tuple((entry.kind, entry.value) for entry in message.kept.entries), message.kept.truncated)
     state = _STATES.get(message.state, "manual")
     completed_at = EPOCH + timedelta(microseconds=message.completed_at // 10) if message.completed_at else None
-    return Erasure(UUID(message.id), message.position, tuple(copies), message.job_finished, kept, state, completed_at)
+    return Erasure(
+        id=UUID(message.id),
+        position=message.position,
+        copies=tuple(copies),
+        job_finished=message.job_finished,
+        kept=kept,
+        state=state,
+        completed_at=completed_at,
+        filtered=message.filtered,
+    )

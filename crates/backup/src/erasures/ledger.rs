@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use annals_core::erasure::{self, CopyKind, CopyState, Holds, Progress, Started};
+use annals_core::erasure::{self, Actor, CopyKind, CopyState, Holds, Progress, Started};
 use annals_core::system_streams::names;
 use annals_core::{Revision, Timestamp};
 use annals_store::Record;
@@ -46,8 +46,8 @@ pub(super) struct Erasure {
     pub(super) request_time: Timestamp,
     /// The author of the request, if it was authenticated.
     pub(super) requested_by: Option<String>,
-    /// True if the request or a retry has allowed redacting emitted events.
-    pub(super) emitted: bool,
+    /// [`Progress::emitted`] of its last run.
+    pub(super) emitted: Option<Actor>,
     pub(super) redactions: Redactions,
     /// The position since which the job is finished; `None` while it is not.
     pub(super) finished_at: Option<u64>,
@@ -189,7 +189,7 @@ impl Ledger {
         self.indexes.insert(started.id, self.erasures.len());
         self.erasures.push(Erasure {
             redactions: self.early.remove(&started.id).unwrap_or_default(),
-            emitted: started.emitted,
+            emitted: Progress::initial(&started).emitted,
             started,
             requested_at: position.get(),
             request_time: record.created(),
@@ -215,7 +215,9 @@ impl Ledger {
         if let Some(ticks) = progress.originally_requested {
             erasure.request_time = Timestamp::from_ticks(ticks);
         }
-        erasure.emitted |= progress.emitted;
+        if progress.emitted.is_some() {
+            erasure.emitted.clone_from(&progress.emitted);
+        }
         if progress.is_finished {
             erasure.finished_at.get_or_insert(record.position().get());
             erasure.clean_after = progress.clean_after;

@@ -6,7 +6,9 @@
 use std::collections::{BTreeSet, HashSet};
 
 use annals_core::backup::Completed;
-use annals_core::erasure::{self, Answer, Change, EVENTS_MAX, Hold, Progress, Request, Subject};
+use annals_core::erasure::{
+    self, Actor, Answer, Change, EVENTS_MAX, Hold, Progress, Request, Subject,
+};
 use annals_core::former_nodes::Restore;
 use annals_core::system_streams::names;
 use annals_core::{
@@ -147,7 +149,7 @@ impl Recorder<'_> {
         let mut remaining = positions.to_vec();
 
         if erasure.requested_at <= end {
-            self.reopen(id, erasure.emitted)?;
+            self.reopen(id, erasure.emitted.clone())?;
         } else {
             let subject = self.subject_of(erasure, positions)?;
             remaining.retain(|position| !subject.events.contains(position));
@@ -157,16 +159,16 @@ impl Recorder<'_> {
                 subject,
                 reason: erasure.started.reason.clone(),
                 rebuild: erasure.started.rebuild,
-                emitted: erasure.emitted,
+                emitted: erasure.emitted.is_some(),
+                actor: erasure.started.actor.clone(),
             };
             self.change(Change::Start(request), erasure.requested_by.as_deref())?;
 
             // The repeated request has the time of the restore, but reports must show the original one.
             let progress = Progress {
-                rebuild: erasure.started.rebuild,
-                emitted: erasure.emitted,
+                emitted: erasure.emitted.clone(),
                 originally_requested: Some(erasure.request_time.ticks()),
-                ..Progress::default()
+                ..Progress::initial(&erasure.started)
             };
             self.append(erasure::stream_of(id), Progress::TYPE, progress.to_json())?;
         }
@@ -205,7 +207,7 @@ impl Recorder<'_> {
     }
 
     /// Makes the job of an erasure in the restored log run again, if it has finished there.
-    fn reopen(&mut self, id: Uuid, emitted: bool) -> Result<(), Error> {
+    fn reopen(&mut self, id: Uuid, emitted: Option<Actor>) -> Result<(), Error> {
         let store = self.state.store();
         let stream = erasure::stream_of(id);
         let last = store.head(&stream).map_err(unreadable)?.last;

@@ -68,6 +68,9 @@ pub struct Report {
     /// When the cluster recorded that the report is done. `None` in the other states, and while that record cannot
     /// be written.
     pub completed_at: Option<SystemTime>,
+    /// True unless the caller is an administrator. The report then names only what the caller may read. The other
+    /// rows have neither a name nor a key, but keep their state.
+    pub filtered: bool,
     state: State,
     /// The position that the report reflects.
     pub as_of: u64,
@@ -97,6 +100,8 @@ pub struct Preview {
     pub copies: Vec<CopyStatus>,
     /// What it would keep.
     pub kept: Kept,
+    /// As [`Report::filtered`]. The events of streams that the caller may not read are then not counted either.
+    pub filtered: bool,
     /// The position that the preview reflects.
     pub as_of: u64,
 }
@@ -170,6 +175,7 @@ impl Report {
             copies,
             completed_at,
             state,
+            filtered: erasure.filtered,
             job_finished: erasure.job_finished,
             as_of: erasure.as_of,
         })
@@ -193,6 +199,9 @@ impl Report {
             [] => {}
             [position] => parts.push(format!("position {position}")),
             positions => parts.push(format!("{} events", positions.len())),
+        }
+        if parts.is_empty() {
+            return "single events".to_owned();
         }
         parts.join(" and ")
     }
@@ -219,6 +228,7 @@ impl Preview {
             events: events.collect(),
             copies: preview.copies.into_iter().map(row).collect(),
             kept: Kept::new(preview.kept.unwrap_or_default()),
+            filtered: preview.filtered,
             as_of: preview.as_of,
         }
     }

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use super::plan::{ActionForm, ActionPlan, Planned};
 use crate::api::erasures::parse_id;
 use crate::context::RequestContext;
-use crate::pages::erasures::{copies, kept, scope};
+use crate::pages::erasures::{FILTERED, copies, kept, scope};
 use crate::parameters::Parameters;
 use crate::problem::HttpProblem;
 use crate::view::format::{NO_VALUE, clip, count, counted};
@@ -126,12 +126,14 @@ fn describe(request: &Request, preview: &Preview) -> Markup {
     html! {
         p {
             "This permanently erases the data, metadata and author of "
+            @if preview.filtered { "at least " }
             b { (counted(preview.event_count, "event")) } ". "
             @if !request.subject.streams.is_empty() {
                 @if request.subject.tombstone { "The stream name can never be used again." }
                 @else { "The stream is deleted, and its name can be reused." }
             }
         }
+        @if preview.filtered { p.notice { (FILTERED) } }
         (table("Erased events", &columns, &rows))
         @if omitted > 0 { p.quiet { "And " (count(omitted)) " more." } }
         h3 { "What remains" }

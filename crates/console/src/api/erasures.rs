@@ -112,6 +112,8 @@ pub(super) struct ApiErasure<'a> {
     copies: Vec<ApiCopy<'a>>,
     /// The log position that the report reflects.
     as_of: u64,
+    /// Whether it names only what the caller may read. The other copies then have neither a name nor a key.
+    filtered: bool,
 }
 
 /// A copy of the erased content.
@@ -158,6 +160,8 @@ pub(super) struct ApiPreview<'a> {
     kept: ApiKept<'a>,
     /// The log position that the preview reflects.
     as_of: u64,
+    /// Whether it names and counts only what the caller may read.
+    filtered: bool,
 }
 
 /// The parts of an event that remain in its stub.
@@ -269,6 +273,7 @@ impl<'a> ApiErasure<'a> {
             kept: report.kept.as_ref().map(ApiKept::of),
             emitted: report.emitted,
             copies: report.copies.iter().map(ApiCopy::of).collect(),
+            filtered: report.filtered,
             as_of: report.as_of,
         }
     }
@@ -302,6 +307,7 @@ impl<'a> ApiPreview<'a> {
             events: events.collect(),
             copies: preview.copies.iter().map(ApiCopy::of).collect(),
             kept: ApiKept::of(&preview.kept),
+            filtered: preview.filtered,
             as_of: preview.as_of,
         }
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use annals_client::erasures::{CopyStatus, Hold, Kept, Report, Scope, State};
+use annals_client::permissions::Question;
 use maud::{Markup, html};
 
 use crate::api::erasures::parse_id;
@@ -26,8 +27,12 @@ const KEPT_MAX: usize = 50;
 /// The number of holds that the page of a stream names.
 const NAMED_HOLDS_MAX: usize = 5;
 
-/// The list of holds needs a leader, and the page of a stream must also work without one.
-const HOLDS_TIMEOUT: Duration = Duration::from_millis(500);
+/// The list of holds and the check of a permission need a leader, and the page of a stream must also work without one.
+const HINT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The notice in the report and the preview of a caller that is no administrator.
+pub(crate) const FILTERED: &str =
+    "This names and counts only what your account may read. An administrator sees everything.";
 
 pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
     let before = context.params.number("before")?;
@@ -58,7 +63,7 @@ pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
             (pager(context, "before", page.next))
         }
     };
-    let actions = html! { a.button href="/holds" { "Legal holds" } };
+    let actions = html! { @if context.is_admin() { a.button href="/holds" { "Legal holds" } } };
     Ok(WebPage::new("Erasures", actions, body))
 }
 
@@ -89,6 +94,7 @@ pub(super) async fn page(context: &RequestContext, id: &str) -> Result<WebPage> 
                     }
                 }
             }
+            @if report.filtered { p.notice { (FILTERED) } }
             h2 { "Copies" }
             (copies(&report.copies))
             @if let Some(values) = &report.kept {
@@ -203,6 +209,21 @@ pub(crate) fn scope(hold: &Hold) -> Markup {
     }
 }
 
+/// True if the caller is known to have `$erase` on a stream. It only decides whether a button is shown.
+pub(super) async fn may_erase(context: &RequestContext, stream: &str) -> bool {
+    if context.is_admin() {
+        return true;
+    }
+    let question = Question {
+        permission: "$erase".to_owned(),
+        stream: stream.to_owned(),
+        ..Question::default()
+    };
+    let permissions = context.client.permissions();
+    let answer = tokio::time::timeout(HINT_TIMEOUT, permissions.check(&question)).await;
+    matches!(answer, Ok(Ok(answer)) if answer.allowed)
+}
+
 /// Returns a notice for each hold that covers a stream. Only administrators can list holds.
 pub(super) async fn hold_notices(context: &RequestContext, stream: &str) -> Markup {
     if !context.is_admin() {
@@ -210,7 +231,7 @@ pub(super) async fn hold_notices(context: &RequestContext, stream: &str) -> Mark
     }
     // The notice is only a hint, so the page does not depend on it. The node enforces the holds.
     let holds = context.client.holds();
-    let holds = tokio::time::timeout(HOLDS_TIMEOUT, holds.list()).await;
+    let holds = tokio::time::timeout(HINT_TIMEOUT, holds.list()).await;
     let Ok(Ok(holds)) = holds else {
         return html! {};
     };

@@ -139,6 +139,7 @@ async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
         }
         p { a href={ "/events/" (position) "/event.json" } { "Download the event as JSON" } }
     };
+    let may_erase = super::erasures::may_erase(context, &event.stream).await;
     let actions = html! {
         @if let Some(id) = &correlation {
             a.button.primary href=(links::path("correlations", id)) { "Show the flow" }
@@ -146,7 +147,7 @@ async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
         @if is_copyable {
             (action_button(context, "Append a similar event", "append", &[("stream", &event.stream), ("like", &position)]))
         }
-        @if context.is_admin() {
+        @if may_erase {
             (action_button(context, "Redact", "redact", &[("event", &position)]))
         }
     };

@@ -71,11 +71,13 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
     let mut state_field = html! {};
     let mut state = None;
     let mut holds = html! {};
+    let mut may_erase = false;
     if !context.params.flag("partial") {
         let panel = StatePanel::choose(context, name).await?;
         state_field = panel.field();
         state = panel.render(context, selection.at).await;
         holds = super::erasures::hold_notices(context, name).await;
+        may_erase = !name.starts_with('$') && super::erasures::may_erase(context, name).await;
     }
 
     let body = html! {
@@ -121,7 +123,7 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
         @if !is_index {
             @for (label, action) in ACTIONS { (action_button(context, label, action, &[("stream", name)])) }
         }
-        @if context.is_admin() && !name.starts_with('$') {
+        @if may_erase {
             (action_button(context, "Erase", "erase", &[("stream", name)]))
         }
     };

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{
-    Answer, EVENTS_MAX, HOLDS_MAX, Hold, Holds, Protection, Redacted, RedactedCopy, RedactedEvent,
-    Rejection, Scope, obstacle, to_json,
+    Actor, Answer, EVENTS_MAX, HOLDS_MAX, Hold, Holds, Protection, Redacted, RedactedCopy,
+    RedactedEvent, Rejection, Scope, obstacle, to_json,
 };
 use crate::command::{put_bytes, put_len, read_stream};
 use crate::decide::{Decision, Heads, Placing, own_event};
@@ -18,7 +18,7 @@ use crate::{Outcome, Position, Revision, StreamName};
 /// A command about an erasure or a hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Start an erasure. A repeated request with the same id has no further effect.
+    /// Start an erasure. If the same party repeats the request, that has no further effect.
     Start(Request),
     /// Redact further events for an erasure: the rest of a stream, or derived copies.
     Redact {
@@ -46,6 +46,8 @@ pub struct Request {
     pub rebuild: bool,
     /// True to redact the events that projections have emitted for the erased ones. Otherwise they are listed.
     pub emitted: bool,
+    /// The party that makes the request, and owns the erasure.
+    pub actor: Actor,
 }
 
 /// The events that an erasure removes. It names at most [`EVENTS_MAX`] events and streams together.
@@ -90,6 +92,8 @@ pub struct Started {
     pub rebuild: bool,
     /// See [`Request::emitted`].
     pub emitted: bool,
+    /// See [`Request::actor`].
+    pub actor: Actor,
     /// The positions of the single events that the request names, ascending.
     pub positions: Vec<u64>,
     /// The streams that the request names, each once.
@@ -205,6 +209,7 @@ fn start<H: Heads>(
         reason: request.reason.clone(),
         rebuild: request.rebuild,
         emitted: request.emitted,
+        actor: request.actor.clone(),
         positions: positions.iter().map(|position| position.get()).collect(),
         streams: Vec::new(),
         tombstone: subject.tombstone,
@@ -418,16 +423,26 @@ const PLACE_HOLD: u8 = 3;
 const LIFT_HOLD: u8 = 4;
 
 impl Request {
-    /// Returns the id of the erasure's first event: a hash of the whole request.
+    /// Returns the id of the erasure's first event: a hash of the request and its party.
+    ///
+    /// The hash is cryptographic. Otherwise an account could make another party's request look like a retry.
     fn event_id(&self) -> crate::EventId {
         let mut encoded = BytesMut::new();
-        self.put(&mut encoded);
-        let hash = xxhash_rust::xxh3::xxh3_128(&encoded).to_be_bytes();
-        crate::EventId::new(uuid::Builder::from_custom_bytes(hash).into_uuid())
+        self.put_without_actor(&mut encoded);
+        put_bytes(
+            &mut encoded,
+            self.actor.party().unwrap_or_default().as_bytes(),
+        );
+        crate::EventId::new(Uuid::new_v5(&self.id, &encoded))
             .expect("a UUID with a version is not nil")
     }
 
     fn put(&self, out: &mut BytesMut) {
+        self.put_without_actor(out);
+        self.actor.put(out);
+    }
+
+    fn put_without_actor(&self, out: &mut BytesMut) {
         out.put_u8(START);
         put_positions(out, &self.subject.events);
         put_len(out, self.subject.streams.len());
@@ -453,6 +468,7 @@ impl Request {
             reason: input.text()?.to_string(),
             rebuild: input.flag()?,
             emitted: input.flag()?,
+            actor: Actor::read(input)?,
         })
     }
 }

@@ -19,7 +19,8 @@ pub struct Confirmed {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Claim {
-    /// Identifies the row in every report to which the claim applies.
+    /// Identifies the row in every report to which the claim applies. If that is one report, it starts with the id
+    /// of the erasure and a slash.
     pub subject: String,
     /// True if it also covers the redactions that come after it.
     pub is_final: bool,
@@ -28,6 +29,14 @@ pub struct Claim {
 impl Confirmed {
     /// The type of the event.
     pub const TYPE: &str = "$erasureConfirmed";
+
+    /// True if a claim applies to the report of another erasure too.
+    pub fn affects_other_erasures(&self) -> bool {
+        let prefix = format!("{}/", self.erasure);
+        self.claims
+            .iter()
+            .any(|claim| !claim.subject.starts_with(&prefix))
+    }
 
     /// Returns the data of the event.
     pub fn to_json(&self) -> Bytes {

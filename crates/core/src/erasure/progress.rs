@@ -3,22 +3,28 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::{Actor, Started};
+
 /// The data of each event of an erasure's stream after the first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Progress {
     /// True if the job has nothing left to do. Nodes may still have to scrub their files.
     pub is_finished: bool,
-    /// True if projections may be rebuilt. A retry can allow what the request did not.
-    pub rebuild: bool,
-    /// True if emitted events are redacted. A retry can allow that too.
-    pub emitted: bool,
+    /// The party with whose current permissions projections are rebuilt. `None` if nobody has allowed that.
+    pub rebuild: Option<Actor>,
+    /// The party with whose current permissions emitted events are redacted. `None` if nobody has allowed that.
+    pub emitted: Option<Actor>,
     /// The copies that the job has examined so far.
     pub copies: Vec<CopyStatus>,
     /// The positions of derived events that stay, from which a report takes their names: one event for each stream,
     /// and each event that names a partition. Set when the job has finished.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub staying: Vec<u64>,
+    /// True if the row for all emitted events lists events that were kept, and neither counts others nor names a
+    /// hold. Their streams are among those of `staying`. Set when the job has finished.
+    #[serde(default)]
+    pub lists_only_kept: bool,
     /// The position of the request in `$scrubs` that covers everything the job has removed.
     pub scrub: Option<u64>,
     /// A backup that started at this position or later has none of the content. `None` before the job has
@@ -39,6 +45,40 @@ impl Progress {
 
     /// The maximum length of [`Progress::staying`]. A list of this length may be incomplete.
     pub const STAYING_MAX: usize = 1_000;
+
+    /// Returns the progress of an erasure whose job has not started.
+    pub fn initial(request: &Started) -> Progress {
+        let mut progress = Progress::default();
+        if request.rebuild {
+            progress.rebuild = Some(request.actor.clone());
+        }
+        if request.emitted {
+            progress.emitted = Some(request.actor.clone());
+        }
+        progress
+    }
+
+    /// Returns the progress with which a retry starts.
+    ///
+    /// What was allowed before stays allowed. It gets an administrator's permissions only if the administrator
+    /// allows it again, and it never keeps another party's in the retry of an ordinary account.
+    pub fn retried(&self, by: &Actor, rebuild: bool, emitted: bool) -> Progress {
+        let is_ordinary = by.share().is_some();
+        let actor_of = |is_allowed: bool, earlier: Option<&Actor>| {
+            if is_allowed || (is_ordinary && earlier.is_some()) {
+                Some(by.clone())
+            } else {
+                earlier.cloned()
+            }
+        };
+        Progress {
+            rebuild: actor_of(rebuild, self.rebuild.as_ref()),
+            emitted: actor_of(emitted, self.emitted.as_ref()),
+            clean_after: self.clean_after,
+            originally_requested: self.originally_requested,
+            ..Progress::default()
+        }
+    }
 
     /// Returns the data of the event.
     pub fn to_json(&self) -> Bytes {

@@ -240,6 +240,7 @@ fn start(id: u128, subject: Subject) -> Change {
         reason: "ticket 12".to_owned(),
         rebuild: false,
         emitted: false,
+        actor: annals_core::erasure::Actor::Cluster,
     })
 }
 
@@ -387,6 +388,31 @@ fn a_retried_request_writes_nothing_and_its_id_is_not_for_another_request() {
         log.rejects(erase_events(1, &[2])),
         Rejection::IdTaken { .. }
     ));
+}
+
+#[test]
+fn an_equal_request_of_another_party_is_no_retry() {
+    let by = |incarnation| {
+        Change::Start(Request {
+            id: Uuid::from_u128(1),
+            subject: Subject::events(positions(&[1])),
+            reason: "ticket 12".to_owned(),
+            rebuild: false,
+            emitted: false,
+            actor: erasure::Actor::Account {
+                name: "ann".to_owned(),
+                incarnation: Uuid::from_u128(incarnation),
+                was_admin: false,
+            },
+        })
+    };
+    let mut log = Log::default();
+    log.append("a-1", "{}");
+    log.applies(by(1));
+    log.applies(by(1));
+    for other in [by(2), erase_events(1, &[1])] {
+        assert!(matches!(log.rejects(other), Rejection::IdTaken { .. }));
+    }
 }
 
 #[test]

@@ -144,6 +144,11 @@ impl Findings {
             .collect()
     }
 
+    /// Returns [`annals_core::erasure::Progress::lists_only_kept`].
+    pub(super) fn lists_only_kept(&self) -> bool {
+        !self.kept.is_empty() && !self.blocked.contains_key(&CopyKind::EmittedEvents)
+    }
+
     pub(super) fn note_endless_chain(&mut self) {
         self.has_endless_chain = true;
     }
@@ -312,6 +317,7 @@ mod tests {
             reason: "ticket 1".to_owned(),
             rebuild: false,
             emitted: false,
+            actor: annals_core::erasure::Actor::Cluster,
             positions: vec![2, 9],
             streams: vec![stream("a-1"), stream("b-1")],
             tombstone: false,

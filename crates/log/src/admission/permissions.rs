@@ -37,12 +37,16 @@ pub(super) fn check(
         Author::ComponentFor(Component::Accounts, caller) => {
             check_account_change(log, caller, command)
         }
-        // An erasure cannot be undone, so `apply` checks that the account has not changed meanwhile.
+        // The gate checks `$erase` next. An erasure cannot be undone, so `apply` checks that the account has not
+        // changed meanwhile. But it would not let an ordinary account append a retry or a confirmation.
         Author::ComponentFor(Component::Erasure, caller) => {
-            log.permit_admin(caller, "erasures:change")?;
-            log.principal(caller)
+            let principal = log.principal(caller)?;
+            if matches!(command, Command::Append(_)) && !principal.is_admin() {
+                return Ok(origin::vouched(author));
+            }
+            Ok(principal)
         }
-        // A provider can make anyone an administrator, so the same holds for it.
+        // A provider can make anyone an administrator, so `apply` checks the account for it too.
         Author::ComponentFor(Component::Providers, caller) => {
             log.permit_admin(caller, "providers:change")?;
             log.principal(caller)

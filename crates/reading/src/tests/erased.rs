@@ -33,6 +33,7 @@ fn erase(store: &Store, subject: erasure::Subject) {
         reason: "a test".to_owned(),
         rebuild: false,
         emitted: false,
+        actor: annals_core::erasure::Actor::Cluster,
     };
     next(store, Change::Start(request).into());
 }

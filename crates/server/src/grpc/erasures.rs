@@ -1,6 +1,6 @@
 //! `annals.v1.Erasures`: erasing events and their copies, and legal holds.
 //!
-//! Every call but `DescribeRedacted` requires an administrator. Each read follows a read barrier, because a stale
+//! Erasures require `$erase`, and holds an administrator. Each read follows a read barrier, because a stale
 //! report could show a retried erasure as done, and a stale list could omit a hold.
 
 mod redacted;
@@ -13,7 +13,7 @@ use annals_core::erasure::{
 };
 use annals_core::{Outcome, Position, Revision, StreamName, UnexpectedOutcome};
 use annals_erasure::{Kept, Preview, Report};
-use annals_log::{Author, Caller, Component, Failure, blocking};
+use annals_log::{Author, Caller, Component, Eraser, Failure, blocking};
 use annals_proto::annals::v1;
 use annals_proto::annals::v1::erasures_server::{Erasures, ErasuresServer};
 use annals_raft::Route;
@@ -59,6 +59,19 @@ impl Service {
         Ok(caller)
     }
 
+    /// As [`Service::administrator`], for a caller that may also have `$erase` on some streams.
+    async fn eraser<T>(
+        &self,
+        request: &Request<T>,
+        operation: &'static str,
+    ) -> Result<Eraser, Failure> {
+        let log = &self.context.log;
+        let caller = self.context.caller(request).await?;
+        log.permit_known(&caller, operation)?;
+        log.read_barrier(self.deadline()).await?;
+        log.permit_eraser(&caller, operation)
+    }
+
     fn deadline(&self) -> Instant {
         Instant::now() + self.context.config.request_timeout()
     }
@@ -89,6 +102,7 @@ impl Service {
 
     async fn parse_request(
         &self,
+        eraser: &Eraser,
         id: Uuid,
         request: v1::StartErasureRequest,
     ) -> Result<erasure::Request, Failure> {
@@ -100,6 +114,14 @@ impl Service {
         let mut streams = Vec::with_capacity(request.streams.len());
         for name in request.streams {
             streams.push(StreamName::new(name)?);
+        }
+
+        // Resolving a reference reveals whether the event exists, so its permission comes first.
+        for reference in &request.events {
+            if !reference.stream.is_empty() {
+                let stream = StreamName::new(reference.stream.clone())?;
+                self.context.log.permit_erasing(eraser, &stream)?;
+            }
         }
         let store = self.context.log.store().clone();
         let references = request.events;
@@ -114,13 +136,14 @@ impl Service {
             reason: request.reason,
             rebuild: request.rebuild,
             emitted: request.emitted,
+            actor: eraser.actor.clone(),
         })
     }
 
-    async fn report(&self, id: Uuid) -> Result<v1::Erasure, Failure> {
+    async fn report(&self, eraser: &Eraser, id: Uuid) -> Result<v1::Erasure, Failure> {
         let as_of = self.context.log.store().tail();
-        let report = self.context.erasures.report(id).await?;
-        let kept = self.context.erasures.kept(&report).await?;
+        let report = self.context.erasures.report(eraser, id).await?;
+        let kept = self.context.erasures.kept(eraser, &report).await?;
         Ok(v1::Erasure {
             kept: kept.map(kept_to_proto),
             ..report_to_proto(report, as_of)
@@ -146,12 +169,12 @@ impl Erasures for Service {
         request: Request<v1::StartErasureRequest>,
     ) -> Result<Response<v1::ErasurePreview>, Status> {
         self.respond(async {
-            self.administrator(&request, READ).await?;
+            let eraser = self.eraser(&request, READ).await?;
             let as_of = self.context.log.store().tail();
             let request = self
-                .parse_request(Uuid::nil(), request.into_inner())
+                .parse_request(&eraser, Uuid::nil(), request.into_inner())
                 .await?;
-            let preview = self.context.erasures.preview(request).await?;
+            let preview = self.context.erasures.preview(&eraser, request).await?;
             Ok(preview_to_proto(preview, as_of))
         })
         .await
@@ -162,11 +185,18 @@ impl Erasures for Service {
         request: Request<v1::StartErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
         self.respond(async {
-            let caller = self.administrator(&request, CHANGE).await?;
+            let eraser = self.eraser(&request, CHANGE).await?;
             let id = parse_id(&request.get_ref().id)?;
-            let request = self.parse_request(id, request.into_inner()).await?;
-            self.commit(&caller, Change::Start(request)).await?;
-            self.report(id).await.map_err(Failure::unfinished)
+            let request = self
+                .parse_request(&eraser, id, request.into_inner())
+                .await?;
+
+            let erasures = &self.context.erasures;
+            let turn = erasures.admit_request(&eraser, id).await?;
+            let committed = self.commit(&eraser.caller, Change::Start(request)).await;
+            drop(turn);
+            committed.map_err(|failure| erasures.filter_rejection(&eraser, failure))?;
+            self.report(&eraser, id).await.map_err(Failure::unfinished)
         })
         .await
     }
@@ -176,8 +206,8 @@ impl Erasures for Service {
         request: Request<v1::GetErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
         self.respond(async {
-            self.administrator(&request, READ).await?;
-            self.report(parse_id(&request.get_ref().id)?).await
+            let eraser = self.eraser(&request, READ).await?;
+            self.report(&eraser, parse_id(&request.get_ref().id)?).await
         })
         .await
     }
@@ -187,7 +217,7 @@ impl Erasures for Service {
         request: Request<v1::ListErasuresRequest>,
     ) -> Result<Response<v1::ListErasuresReply>, Status> {
         self.respond(async {
-            self.administrator(&request, READ).await?;
+            let eraser = self.eraser(&request, READ).await?;
             let request = request.into_inner();
             let limit = match request.limit as usize {
                 0 => LISTED_DEFAULT,
@@ -202,7 +232,7 @@ impl Erasures for Service {
             let page = self
                 .context
                 .erasures
-                .reports(request.before, limit, request.open)
+                .reports(&eraser, request.before, limit, request.open)
                 .await?;
             let reports = page.reports.into_iter();
             Ok(v1::ListErasuresReply {
@@ -221,16 +251,16 @@ impl Erasures for Service {
         request: Request<v1::RetryErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
         self.respond(async {
-            let caller = self.administrator(&request, CHANGE).await?;
+            let eraser = self.eraser(&request, CHANGE).await?;
             let request = request.into_inner();
             let id = parse_id(&request.id)?;
             let position = self
                 .context
                 .erasures
-                .retry(&caller, id, request.rebuild, request.emitted)
+                .retry(&eraser, id, request.rebuild, request.emitted)
                 .await?;
             self.wait_for_own_write(position).await?;
-            self.report(id).await.map_err(Failure::unfinished)
+            self.report(&eraser, id).await.map_err(Failure::unfinished)
         })
         .await
     }
@@ -248,15 +278,15 @@ impl Erasures for Service {
         request: Request<v1::ConfirmErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
         self.respond(async {
-            let caller = self.administrator(&request, CHANGE).await?;
+            let eraser = self.eraser(&request, CHANGE).await?;
             let request = request.into_inner();
             let id = parse_id(&request.id)?;
             let erasures = &self.context.erasures;
-            let confirmed = erasures.confirm(&caller, id, &request.rows, &request.reason);
+            let confirmed = erasures.confirm(&eraser, id, &request.rows, &request.reason);
             if let Some(position) = confirmed.await? {
                 self.wait_for_own_write(position).await?;
             }
-            self.report(id).await.map_err(Failure::unfinished)
+            self.report(&eraser, id).await.map_err(Failure::unfinished)
         })
         .await
     }
@@ -368,6 +398,7 @@ fn report_to_proto(report: Report, as_of: Position) -> v1::Erasure {
         emitted: report.emitted,
         kept: None,
         copies: report.copies.into_iter().map(copy_to_proto).collect(),
+        filtered: report.is_filtered,
         job_finished: report.is_job_finished,
         state: state_to_proto(report.state).into(),
         completed_at: report.completed_at.map_or(0, |time| time.ticks()),
@@ -389,6 +420,7 @@ fn preview_to_proto(preview: Preview, as_of: Position) -> v1::ErasurePreview {
     }
     v1::ErasurePreview {
         event_count: preview.event_count,
+        filtered: preview.is_filtered,
         events,
         kept: Some(kept_to_proto(preview.kept)),
         copies: preview.copies.into_iter().map(copy_to_proto).collect(),

@@ -734,6 +734,13 @@ fn projections(config: &Config) -> Vec<Limit> {
             "`groups/buffers`",
             "its groups stop reading ahead of their consumers",
         ),
+        limit(
+            "erasures of such an account whose jobs have not finished",
+            count(annals_erasure::UNFINISHED_MAX as u64),
+            None,
+            "`erasure/shares`",
+            exhausted,
+        ),
         share("projections of such an account", Kind::Projection, "apply"),
         share(
             "inline projections of such an account",

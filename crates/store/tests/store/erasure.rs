@@ -44,6 +44,7 @@ fn start(id: u128, subject: Subject) -> Change {
         reason: "ticket 12".to_owned(),
         rebuild: false,
         emitted: false,
+        actor: annals_core::erasure::Actor::Cluster,
     })
 }
 

@@ -146,6 +146,7 @@ fn redact(history: &mut History, positions: Vec<Position>) {
         reason: "a test".into(),
         rebuild: false,
         emitted: false,
+        actor: annals_core::erasure::Actor::Cluster,
     };
     let outcome = history.apply(vec![erasure::Change::Start(request).into()]);
     let is_applied = matches!(outcome, Some(Outcome::Erasure(erasure::Answer::Applied(_))));

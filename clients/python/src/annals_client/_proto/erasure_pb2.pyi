@@ -36,18 +36,20 @@ class EventReference(_message.Message):
     def __init__(self, position: _Optional[int] = ..., stream: _Optional[str] = ..., revision: _Optional[int] = ...) -> None: ...
 
 class ErasurePreview(_message.Message):
-    __slots__ = ("event_count", "events", "copies", "as_of", "kept")
+    __slots__ = ("event_count", "events", "copies", "as_of", "kept", "filtered")
     EVENT_COUNT_FIELD_NUMBER: _ClassVar[int]
     EVENTS_FIELD_NUMBER: _ClassVar[int]
     COPIES_FIELD_NUMBER: _ClassVar[int]
     AS_OF_FIELD_NUMBER: _ClassVar[int]
     KEPT_FIELD_NUMBER: _ClassVar[int]
+    FILTERED_FIELD_NUMBER: _ClassVar[int]
     event_count: int
     events: _containers.RepeatedCompositeFieldContainer[ErasedEvent]
     copies: _containers.RepeatedCompositeFieldContainer[ErasureCopy]
     as_of: int
     kept: ErasureKept
-    def __init__(self, event_count: _Optional[int] = ..., events: _Optional[_Iterable[_Union[ErasedEvent, _Mapping]]] = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., as_of: _Optional[int] = ..., kept: _Optional[_Union[ErasureKept, _Mapping]] = ...) -> None: ...
+    filtered: bool
+    def __init__(self, event_count: _Optional[int] = ..., events: _Optional[_Iterable[_Union[ErasedEvent, _Mapping]]] = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., as_of: _Optional[int] = ..., kept: _Optional[_Union[ErasureKept, _Mapping]] = ..., filtered: bool = ...) -> None: ...
 
 class ErasureKept(_message.Message):
     __slots__ = ("entries", "truncated")
@@ -81,7 +83,7 @@ class ErasedEvent(_message.Message):
     def __init__(self, position: _Optional[int] = ..., stream: _Optional[str] = ..., revision: _Optional[int] = ..., id: _Optional[str] = ..., type: _Optional[str] = ..., correlation_id: _Optional[str] = ...) -> None: ...
 
 class Erasure(_message.Message):
-    __slots__ = ("id", "reason", "requested_by", "requested_at", "position", "rebuild", "positions", "streams", "emitted", "copies", "job_finished", "as_of", "state", "completed_at", "kept")
+    __slots__ = ("id", "reason", "requested_by", "requested_at", "position", "rebuild", "positions", "streams", "emitted", "copies", "job_finished", "as_of", "state", "completed_at", "kept", "filtered")
     ID_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     REQUESTED_BY_FIELD_NUMBER: _ClassVar[int]
@@ -97,6 +99,7 @@ class Erasure(_message.Message):
     STATE_FIELD_NUMBER: _ClassVar[int]
     COMPLETED_AT_FIELD_NUMBER: _ClassVar[int]
     KEPT_FIELD_NUMBER: _ClassVar[int]
+    FILTERED_FIELD_NUMBER: _ClassVar[int]
     id: str
     reason: str
     requested_by: str
@@ -112,7 +115,8 @@ class Erasure(_message.Message):
     state: ErasureCopy.State
     completed_at: int
     kept: ErasureKept
-    def __init__(self, id: _Optional[str] = ..., reason: _Optional[str] = ..., requested_by: _Optional[str] = ..., requested_at: _Optional[int] = ..., position: _Optional[int] = ..., rebuild: bool = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Iterable[str]] = ..., emitted: bool = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., job_finished: bool = ..., as_of: _Optional[int] = ..., state: _Optional[_Union[ErasureCopy.State, str]] = ..., completed_at: _Optional[int] = ..., kept: _Optional[_Union[ErasureKept, _Mapping]] = ...) -> None: ...
+    filtered: bool
+    def __init__(self, id: _Optional[str] = ..., reason: _Optional[str] = ..., requested_by: _Optional[str] = ..., requested_at: _Optional[int] = ..., position: _Optional[int] = ..., rebuild: bool = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Iterable[str]] = ..., emitted: bool = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., job_finished: bool = ..., as_of: _Optional[int] = ..., state: _Optional[_Union[ErasureCopy.State, str]] = ..., completed_at: _Optional[int] = ..., kept: _Optional[_Union[ErasureKept, _Mapping]] = ..., filtered: bool = ...) -> None: ...
 
 class ErasureCopy(_message.Message):
     __slots__ = ("kind", "name", "state", "detail", "key", "shared")

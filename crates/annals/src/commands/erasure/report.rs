@@ -11,6 +11,9 @@ use super::kept::{self, ErasureKept};
 use crate::colour;
 use crate::output::{self, Format, Time};
 
+/// The notice in the report and the preview of a caller that is no administrator.
+const FILTERED: &str = "Filtered: this names and counts only what your account may read. An administrator sees everything.";
+
 /// An erasure, with the state of every copy.
 #[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -42,6 +45,8 @@ pub(crate) struct ErasureReport {
     kept: Option<ErasureKept>,
     /// Copies in the cluster, in backups and in the targets of connectors.
     copies: Vec<ErasureCopy>,
+    /// Whether it names only what the caller may read. The other copies then have neither a name nor a key.
+    filtered: bool,
     /// Position that the report reflects.
     as_of: u64,
 }
@@ -79,6 +84,8 @@ pub(crate) struct ErasurePreview {
     copies: Vec<ErasureCopy>,
     /// What it would keep.
     kept: ErasureKept,
+    /// Whether it names and counts only what the caller may read.
+    filtered: bool,
     /// Position that the preview reflects.
     as_of: u64,
 }
@@ -117,6 +124,7 @@ impl ErasureReport {
             kept: report.kept.as_ref().map(ErasureKept::of),
             emitted: report.emitted,
             copies: report.copies.iter().map(ErasureCopy::of).collect(),
+            filtered: report.filtered,
             as_of: report.as_of,
         }
     }
@@ -150,6 +158,7 @@ impl ErasurePreview {
             events: events.collect(),
             copies: preview.copies.iter().map(ErasureCopy::of).collect(),
             kept: ErasureKept::of(&preview.kept),
+            filtered: preview.filtered,
             as_of: preview.as_of,
         }
     }
@@ -189,6 +198,9 @@ pub(super) fn print(report: &Report, format: Format) -> io::Result<()> {
     for line in report.kept.iter().flat_map(kept::describe) {
         output::line(&line)?;
     }
+    if report.filtered {
+        output::line(FILTERED)?;
+    }
     output::line("Not tracked: exports, copies of backups, and what applications have read.")?;
 
     // Show the command that closes the manual rows.
@@ -212,7 +224,7 @@ pub(super) fn print(report: &Report, format: Format) -> io::Result<()> {
 
 /// Returns the lines that describe a preview. They are not escaped yet.
 pub(super) fn describe_preview(request: &Request, preview: &Preview) -> Vec<String> {
-    let count = events(preview.event_count);
+    let count = erased_events(preview);
     let verb = if request.subject.tombstone {
         "Tombstones"
     } else {
@@ -256,6 +268,9 @@ pub(super) fn describe_preview(request: &Request, preview: &Preview) -> Vec<Stri
             copy.detail
         ));
     }
+    if preview.filtered {
+        lines.push(FILTERED.to_owned());
+    }
     if request.rebuild {
         lines.push(
             "A projection that is rebuilt loses the effect of every event that retention has removed."
@@ -271,6 +286,16 @@ pub(super) fn label(copy: &CopyStatus) -> String {
         copy.kind.clone()
     } else {
         format!("{} {}", copy.kind, copy.name)
+    }
+}
+
+/// Describes the number of events that a request would erase.
+pub(super) fn erased_events(preview: &Preview) -> String {
+    let count = events(preview.event_count);
+    if preview.filtered {
+        format!("at least {count}")
+    } else {
+        count
     }
 }
 

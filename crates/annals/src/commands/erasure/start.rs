@@ -139,10 +139,13 @@ fn confirm(request: &Request, preview: &Preview, consent: &Consent) -> Result<()
     let events = report::events(preview.event_count);
     let name = match (&request.subject.streams[..], &preview.events[..]) {
         ([stream], _) if request.subject.events.is_empty() => stream.clone(),
-        ([], [only]) => format!("{}@{}", only.stream, only.revision),
+        ([], [only]) if request.subject.events.len() == 1 || !preview.filtered => {
+            format!("{}@{}", only.stream, only.revision)
+        }
         _ => events.clone(),
     };
-    consent.ask(&format!("this permanently erases {events}"), &name)
+    let erased = report::erased_events(preview);
+    consent.ask(&format!("this permanently erases {erased}"), &name)
 }
 
 /// Adds the id to an error after which the erasure may have started.

@@ -1,4 +1,4 @@
-//! The endpoints for erasures and legal holds. All are for administrators only.
+//! The endpoints for erasures and legal holds. Erasures need `$erase`, and holds an administrator.
 
 use schemars::SchemaGenerator;
 use utoipa::openapi::schema::Type;

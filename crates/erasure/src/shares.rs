@@ -1,0 +1,207 @@
+//! The erasures of each account, and the limits that keep one account from starving the others.
+//!
+//! Administrators have no share, and take nothing from the pools.
+//!
+//! # Limitations
+//! Each node admits one request of an account at a time, and counts those that were committed before. Requests that
+//! reach several nodes at once can therefore exceed [`UNFINISHED_MAX`] by a few. The leader limits the jobs that
+//! run, whatever their number.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use annals_core::Revision;
+use annals_core::erasure;
+use annals_log::resumable::Halt;
+use annals_log::{Eraser, Failure, blocking};
+use annals_quota::table::{ERASURE_CHANGES, ERASURE_PREVIEWS, ERASURE_REPORTS};
+use annals_quota::{Guard, Key, Pool};
+use annals_store::Store;
+use uuid::Uuid;
+
+use crate::leader::work_of;
+use crate::{Erasures, journal};
+
+/// The maximum number of an account's erasures whose jobs have not finished. A burst of requests fits.
+pub const UNFINISHED_MAX: usize = 32;
+
+/// The part of a pool that a call holds until this is dropped.
+#[must_use]
+pub struct Turn {
+    _guard: Option<Guard>,
+}
+
+/// The pools, and what this node has read of `$erasures`.
+pub(crate) struct Shares {
+    previews: Pool,
+    reports: Pool,
+    changes: Pool,
+    pub(crate) index: Arc<parking_lot::Mutex<Index>>,
+}
+
+/// The erasures by the party that has requested them.
+#[derive(Default)]
+pub(crate) struct Index {
+    /// The number of links that were read.
+    length: u64,
+    /// The erasures of each party, in the order of their requests.
+    by_party: HashMap<String, Vec<Uuid>>,
+    /// The erasures of each share that were unfinished when they were last read.
+    unfinished: HashMap<String, HashSet<Uuid>>,
+}
+
+impl Shares {
+    pub(crate) fn new() -> Shares {
+        Shares {
+            previews: Pool::new(&ERASURE_PREVIEWS),
+            reports: Pool::new(&ERASURE_REPORTS),
+            changes: Pool::new(&ERASURE_CHANGES),
+            index: Arc::default(),
+        }
+    }
+
+    /// Returns a turn to run a preview, if one is free.
+    pub(crate) fn preview_turn(&self, eraser: &Eraser) -> Result<Turn, Failure> {
+        let Some(share) = eraser.actor.share() else {
+            return Ok(Turn { _guard: None });
+        };
+        match self.previews.try_take(&Key::account(&share), 1) {
+            Ok(guard) => Ok(Turn { _guard: Some(guard) }),
+            Err(_exhausted) => Err(Failure::QuotaExceeded(
+                "This account or this node is already running too many previews of erasures. Try again, or use \
+                 another node."
+                    .to_owned(),
+            )),
+        }
+    }
+
+    /// Waits for a turn to build reports.
+    pub(crate) async fn report_turn(&self, eraser: &Eraser) -> Turn {
+        turn(&self.reports, eraser).await
+    }
+
+    /// Waits for a turn to commit a request, a retry or a confirmation.
+    pub(crate) async fn change_turn(&self, eraser: &Eraser) -> Turn {
+        turn(&self.changes, eraser).await
+    }
+}
+
+impl Erasures {
+    /// Checks that a caller may have a job for this erasure. It must keep the turn until the request or the retry is
+    /// committed.
+    ///
+    /// # Errors
+    /// [`Failure::QuotaExceeded`], or the failure of a read.
+    pub async fn admit_request(&self, eraser: &Eraser, id: Uuid) -> Result<Turn, Failure> {
+        let turn = self.shares.change_turn(eraser).await;
+
+        // A repeated request starts no job.
+        let store = self.log.store().clone();
+        if blocking(move || journal::erasure(&store, id))
+            .await?
+            .is_none()
+        {
+            self.check_share(eraser, id).await?;
+        }
+        Ok(turn)
+    }
+
+    /// Checks that the caller's share has space for a job of this erasure. The caller must have a turn.
+    pub(crate) async fn check_share(&self, eraser: &Eraser, id: Uuid) -> Result<(), Failure> {
+        let Some(share) = eraser.actor.share() else {
+            return Ok(());
+        };
+        self.log
+            .read_barrier(Instant::now() + journal::COMMAND_TIMEOUT)
+            .await?;
+        let store = self.log.store().clone();
+        let index = self.shares.index.clone();
+        let mut others = blocking(move || index.lock().unfinished_of(&store, &share)).await?;
+
+        // An administrator frees a place by cancelling its job.
+        others.retain(|other| {
+            *other != id && self.log.halt_of(&work_of(*other)) != Some(Halt::Cancelled)
+        });
+        if others.len() < UNFINISHED_MAX {
+            return Ok(());
+        }
+        Err(Failure::QuotaExceeded(format!(
+            "Quota exceeded: an account can have at most {UNFINISHED_MAX} erasures whose jobs have not finished. \
+             Nothing was changed. Try again when one has finished."
+        )))
+    }
+}
+
+impl Index {
+    /// Returns up to `limit` erasures of a party before a place in its own list, the latest first, and the place at
+    /// which the next page starts. Blocking.
+    pub(crate) fn page(
+        &mut self,
+        store: &Store,
+        party: &str,
+        before: Option<u64>,
+        limit: usize,
+    ) -> Result<(Vec<Uuid>, Option<u64>), Failure> {
+        self.catch_up(store)?;
+        let all = self
+            .by_party
+            .get(party)
+            .map(Vec::as_slice)
+            .unwrap_or_default();
+        let before = before.and_then(|before| usize::try_from(before).ok());
+        let end = before.map_or(all.len(), |before| before.min(all.len()));
+        let start = end.saturating_sub(limit);
+        let ids = all[start..end].iter().rev().copied().collect();
+        Ok((ids, (start > 0).then_some(start as u64)))
+    }
+
+    /// Returns the erasures of a share whose jobs have not finished. Blocking.
+    fn unfinished_of(&mut self, store: &Store, share: &str) -> Result<HashSet<Uuid>, Failure> {
+        self.catch_up(store)?;
+        let mut unfinished = HashSet::new();
+        for id in self.unfinished.get(share).into_iter().flatten() {
+            if journal::erasure(store, *id)?.is_some_and(|recorded| !recorded.progress.is_finished)
+            {
+                unfinished.insert(*id);
+            }
+        }
+        self.unfinished.insert(share.to_owned(), unfinished.clone());
+        Ok(unfinished)
+    }
+
+    /// Reads the new links. A request and a retry both add one. Blocking.
+    fn catch_up(&mut self, store: &Store) -> Result<(), Failure> {
+        let list = erasure::erasures_stream();
+        for revision in self.length..journal::length(store, &list)? {
+            if let Some(id) = journal::listed_at(store, revision)?
+                && let Some(recorded) = journal::erasure(store, id)?
+            {
+                let actor = &recorded.request.actor;
+                let link = store.position_at(&list, Revision::saturating(revision))?;
+                if link == Some(recorded.position.next())
+                    && let Some(party) = actor.party()
+                {
+                    self.by_party.entry(party).or_default().push(id);
+                }
+                if !recorded.progress.is_finished
+                    && let Some(share) = actor.share()
+                {
+                    self.unfinished.entry(share).or_default().insert(id);
+                }
+            }
+            self.length = revision + 1;
+        }
+        Ok(())
+    }
+}
+
+async fn turn(pool: &Pool, eraser: &Eraser) -> Turn {
+    let Some(share) = eraser.actor.share() else {
+        return Turn { _guard: None };
+    };
+    let key = Key::account(&share);
+    Turn {
+        _guard: Some(pool.take(&key, 1).await),
+    }
+}
