@@ -4,7 +4,7 @@ Run as a program, this prints the entry points that have a row. tests/system/amp
 that exist. Inputs are functions, so that nothing large is built until its row runs.
 
 The account `attacker` has the default permissions, may read `$all`, and manages the groups and projections whose names
-start with `team-`. The account `bystander` manages those that start with `other-`.
+start with `team-`. The account `bystander` manages those that start with `other-`, and may erase such streams.
 """
 
 import functools
@@ -241,7 +241,7 @@ def team(login):
 
 
 POLICIES = {
-    "streamPolicies": {"team": team("attacker"), "other": team("bystander")},
+    "streamPolicies": {"team": team("attacker"), "other": team("bystander") | {"$erase": ["bystander"]}},
     "streamRules": [
         {"startsWith": f"{prefix}{name}-", "policy": name}
         for name in ("team", "other")
@@ -361,6 +361,36 @@ DENIED = Scene(
         forbidden(Http("GET /api/holds/{name=hold}")),
         forbidden(Http("PUT /api/holds/{name=hold}", padded({"reason": "r", "prefix": "s"}))),
         forbidden(Http("DELETE /api/holds/{name=hold}")),
+    ],
+)
+
+ERASE = {"reason": "r", "streams": ["other-1"]}
+OWN_ERASURE = {"id": OLDEST_ID}
+
+
+def erasing(request, count=100):
+    return flood(request, caller="bystander", count=count)
+
+
+ERASURES = Scene(
+    "erasures",
+    setup=[
+        write("other-1", "T", {}),
+        Row(Rpc("Erasures/Start", ERASE | OWN_ERASURE), caller="bystander"),
+        Row(Rpc("Erasures/Get", OWN_ERASURE), caller="bystander", shows="stream-name"),
+    ],
+    rows=[
+        erasing(Rpc("Erasures/Preview", ERASE)),
+        erasing(Rpc("Erasures/Start", ERASE | OWN_ERASURE)),
+        erasing(Rpc("Erasures/Get", OWN_ERASURE)),
+        erasing(Rpc("Erasures/List", {"limit": 100})),
+        erasing(Rpc("Erasures/Confirm", OWN_ERASURE | {"rows": "events", "reason": "r"})),
+        erasing(Http("POST /api/erasures", padded(ERASE | {"dryRun": True}))),
+        erasing(Http("GET /api/erasures?limit=100")),
+        erasing(Http(f"GET /api/erasures/{{id={OLDEST_ID}}}")),
+        erasing(Page("GET /erasures")),
+        erasing(Page(f"GET /erasures/{{id={OLDEST_ID}}}")),
+        erasing(Rpc("Erasures/Retry", OWN_ERASURE), count=8),
     ],
 )
 
@@ -864,7 +894,7 @@ SQL = Scene(
     ],
 )
 
-SCENES = [DENIED, SMALL, APPENDS, SMALL_BUDGET, LARGE_EVENTS, MANY_STREAMS, STATES, TEAMS, SQL]
+SCENES = [DENIED, ERASURES, SMALL, APPENDS, SMALL_BUDGET, LARGE_EVENTS, MANY_STREAMS, STATES, TEAMS, SQL]
 
 if __name__ == "__main__":
     print("\n".join(sorted({row.request.entry_point() for scene in SCENES for row in scene.rows})))

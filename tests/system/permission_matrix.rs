@@ -217,7 +217,7 @@ fn check_node(column: usize, mut node: Fixture) {
 
 /// Returns the caller's letter if it was allowed, `-` if it was denied, and `?` for any other failure.
 fn cell(row: &Row, response: &Response, letter: char) -> char {
-    let is_hidden = row.shows.is_some() && response.status == "404";
+    let is_hidden = row.shows.is_some() && ["404", "NotFound"].contains(&response.status.as_str());
     if response.is_denied() || is_hidden {
         return '-';
     }

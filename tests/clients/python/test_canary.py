@@ -237,6 +237,10 @@ class Scene:
             {"startsWith": self.markers["rule"], "policy": "closed"},
             {"startsWith": f"$et-{self.word}Reserved", "policy": "closed"},
         ]
+        # The account may erase its own streams, and streams that it may not read.
+        policies["erasable"] = policies["open"] | {"$erase": [self.login]}
+        policies["blind"] = NOBODY | {"$erase": [self.login]}
+        rules += [{"startsWith": f"{self.word}{name}-", "policy": name} for name in ("erasable", "blind")]
         if self.protection == "prefix rules":
             rules += [
                 {"startsWith": self.public, "policy": "open"},
@@ -1052,6 +1056,78 @@ def test_an_administrators_script_grants_nothing_to_the_sender_of_its_input(scen
     for stream in (replies[0][0], *scene.protected_streams()):
         probes |= official("get_stream", stream, backwards=True, limit=20)
     scene.assert_nothing_leaks(probes, sees_public=True)
+
+
+def test_an_account_learns_no_secret_from_its_own_erasures(scene):
+    marker = scene.markers
+    own = f"{scene.word}erasable-1"
+    blind = f"{scene.word}blind-1"
+    held = f"{scene.word}erasable-held"
+    copy_stream = f"{scene.word}blind-{marker['stream']}"
+    outside = f"{marker['rule']}-emitted"
+
+    # A projection and a hold have secret names. So has a stream of emitted events, and the other one lacks `$erase`.
+    emits = f"emit('{copy_stream}', 'Copied', {{}}); emit('{outside}', 'Copied', {{}});"
+    scene.project(marker["script"], f"fromStream('{own}').when({{ Own() {{ {emits} }} }})")
+    scene.administer("hold", "place", marker["hold"], "--stream", held, "--reason", "r")
+    scene.cleanups.append(("hold", "lift", marker["hold"], "--yes"))
+    flow = json.dumps({"$correlationId": marker["correlation"], "$tags": [marker["tag"]]}).encode()
+    scene.set_metadata(blind, {"note": marker["stream_metadata"]})
+    scene.append(blind, event(marker["type"], {"note": marker["data"]}, metadata=flow))
+    scene.append(held, event())
+    scene.append(own, event("Own"))
+    scene.wait_for_projection(marker["script"])
+    scene.wait_for_nodes()
+
+    erasure = str(uuid4())
+    request = {"reason": scene.public_marker, "streams": [own, blind], "emitted": True}
+    probes = calls("api", ["/api/erasures", request | {"dryRun": True}])
+    probes |= calls("cli", ["stream", "erase", own, blind, "--reason", "r", "--dry-run"])
+    probes |= calls("cli", ["stream", "erase", held, "--reason", "r", "--dry-run"])
+    probes |= calls("cli", ["stream", "erase", held, "--reason", "r", "--yes"])
+    scene.assert_nothing_leaks(probes)
+
+    def report() -> dict:
+        return json.loads(scene.account.cli("erasure", "status", erasure, "-o", "json").stdout)
+
+    assert scene.account.api("/api/erasures", request | {"id": erasure}) == 202
+    wait_until("the job has finished", lambda: report()["kept"] is not None)
+    probes = calls("api", [f"/api/erasures/{erasure}"], ["/api/erasures"])
+    probes |= calls("page", [f"/erasures/{erasure}"], ["/erasures"])
+    probes |= calls("cli", ["erasure", "confirm", erasure, "absent", "--reason", "r", "--yes"])
+    scene.assert_nothing_leaks(probes, sees_public=True)
+
+    # Only the emitted event in a stream with `$erase` is gone, and the report does not hide that the other is left.
+    assert (scene.newest(copy_stream).type, scene.newest(outside).type) == ("$erased", "Copied")
+    assert report()["filtered"]
+    assert ("emitted-events", "manual") in [(row["kind"], row["state"]) for row in report()["copies"]]
+    for row in ("emitted-events", "backup"):
+        assert scene.account.api(f"/api/erasures/{erasure}/confirm", {"rows": [row], "reason": "r"}) == 403
+
+    # An id that is in use erases nothing, whoever has used it.
+    other = f"{scene.word}erasable-2"
+    scene.append(other, event("Stays"))
+    for used in (erasure, scene.erasure):
+        assert scene.account.api("/api/erasures", {"id": used, "reason": "r", "streams": [other]}) == 409
+    assert scene.newest(other).type == "Stays"
+
+
+def test_erase_reveals_neither_other_erasures_nor_other_events(scene):
+    def responses(erasure: str, position: int, stream: str) -> list:
+        probes = calls("api", [f"/api/erasures/{erasure}"], [f"/api/erasures/{erasure}/retry", {}])
+        probes |= calls("api", [f"/api/erasures/{erasure}/confirm", {"rows": ["events"], "reason": "r"}])
+        for reference in (position, f"{stream}@0"):
+            for dry_run in (True, False):
+                probes |= calls("api", ["/api/erasures", {"reason": "r", "events": [reference], "dryRun": dry_run}])
+        return [scene.response(scene.account, probe) for probe in probes.values()]
+
+    # A denial names the rule that decides, so the absent stream has the same one.
+    absent = responses(str(uuid4()), 10**12, f"{scene.vault}9")
+    existing = responses(scene.erasure, scene.secret_position, scene.vault)
+    assert [[chunk.replace(b"NAME", b"#") for chunk in chunks] for chunks in existing] == [
+        [chunk.replace(b"NAME", b"#") for chunk in chunks] for chunks in absent
+    ]
+    assert scene.newest(scene.vault).type == f"{scene.word}Filler"
 
 
 def test_the_account_ends_with_the_permissions_that_it_had(scene):
