@@ -37,7 +37,7 @@ test("with a server", async (t) => {
   t.after(server.stop);
   const annals = Annals.connect(server.url);
 
-  await followTheGuide(annals, server.adminUrl);
+  await followTheGuide(annals);
   await subscribe(annals);
   await actOnADeadline(annals);
   await shareAClient(server.url);
@@ -50,7 +50,7 @@ async function shareAClient(url: string) {
   assert.equal((await annals.read("account-ada")).events.length, 2);
 }
 
-async function followTheGuide(annals: Annals, adminUrl: string) {
+async function followTheGuide(annals: Annals) {
   const accounts = annals.repository(account);
   const deposit = await accounts.execute("ada", { type: "Deposit", amount: 100 });
   assert.equal(deposit.state, 100);
@@ -135,9 +135,8 @@ async function followTheGuide(annals: Annals, adminUrl: string) {
 
   assert.equal((await withUpcasts.load("bob")).state, 200);
 
-  const admin = Annals.connect(adminUrl);
-  const { id } = await admin.erase("guest-7f3a", { reason: "TICKET-4711" });
-  const report = await admin.erasure(id);
+  const { id } = await annals.erase("guest-7f3a", { reason: "TICKET-4711" });
+  const report = await annals.erasure(id);
   const remaining = report.copies.filter((copy) => copy.state !== "done");
 
   assert.ok(remaining.every((copy) => copy.state === "pending"));

@@ -19,9 +19,9 @@ def dashboard(annals: Annals, min_free: int) -> list[str]:
     return [f"{row.columns['title']}: {row.columns['free']} free" for row in selection.rows]
 
 
-def forget(annals: Annals, admin: Annals, student: str) -> Erasure:
+def forget(annals: Annals, student: str) -> Erasure:
     annals.execute_by_query(school, Forget(student))
 
     # The id depends only on the student, so a repeated request finds the same erasure.
     stream = f"student-{student}"
-    return admin.erase(stream, reason="requested by the student", erasure_id=uuid5(NAMESPACE_URL, stream))
+    return annals.erase(stream, reason="requested by the student", erasure_id=uuid5(NAMESPACE_URL, stream))

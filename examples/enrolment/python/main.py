@@ -1,12 +1,10 @@
 """Tries each feature once. It needs an empty log with the projection `courses`."""
 
-import os
-
 from annals_client import Annals
 from app import dashboard, forget, register
 from rules import Define, Enrol, Rejected, school
 
-with Annals() as annals, Annals(os.environ["ADMIN_URL"]) as admin:
+with Annals() as annals:
     annals.execute_by_query(school, Define("c1", "Logic", capacity=1))
     annals.execute_by_query(school, Define("c2", "Algebra", capacity=20))
     annals.execute_by_query(school, Define("c3", "Rhetoric", capacity=30))
@@ -30,7 +28,7 @@ with Annals() as annals, Annals(os.environ["ADMIN_URL"]) as admin:
         register(annals, "s3", "Ada", "ADA@example.com")
     except Rejected as rejection:
         print("Ada:", rejection)
-    forget(annals, admin, "s1")
+    forget(annals, "s1")
     print("events with her data:", len(annals.read("student-s1").events))
     register(annals, "s3", "Ada", "ada@example.com")
     print("Ada has registered again")

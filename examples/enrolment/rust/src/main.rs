@@ -21,8 +21,6 @@ use crate::rules::{Command, School};
 #[derive(Clone)]
 struct App {
     store: Annals,
-    /// Only an administrator may erase.
-    admin: Annals,
     school: QueryRepository<School, Annals>,
     email_key: hmac::Key,
 }
@@ -31,10 +29,8 @@ struct App {
 async fn main() -> Result<(), BoxError> {
     tracing_subscriber::fmt().init();
     let secret = std::env::var("EMAIL_SECRET").map_err(|_| "set EMAIL_SECRET")?;
-    let admin_url = std::env::var("ADMIN_URL").map_err(|_| "set ADMIN_URL")?;
     let store = Annals::from_env()?;
     let app = App {
-        admin: Annals::connect(&admin_url)?,
         school: QueryRepository::new(store.clone()),
         email_key: hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()),
         store,
@@ -143,6 +139,6 @@ async fn forget(app: State<App>, Path(student): Path<String>) -> Result<Json<Val
         id: Uuid::new_v5(&Uuid::NAMESPACE_URL, stream.as_bytes()),
         ..Request::new(Subject::stream(&stream), "requested by the student")
     };
-    let report = app.admin.client().erasures().start(&request).await?;
+    let report = app.store.client().erasures().start(&request).await?;
     Ok(Json(json!({ "erasure": report.id })))
 }

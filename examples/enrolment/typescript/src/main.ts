@@ -40,6 +40,6 @@ for (const { title, free } of await coursesWithSeats(annals, 1)) {
 }
 
 console.log(`the same address again: ${await outcome(school.register("s4", "Ada", "ADA@example.com"))}`);
-await school.forget("s1", Annals.connect(process.env.ADMIN_URL));
+await school.forget("s1");
 console.log(`events left in student-s1: ${(await annals.read("student-s1")).events.length}`);
 console.log(`the same address now: ${await outcome(school.register("s4", "Ada", "ADA@example.com"))}`);

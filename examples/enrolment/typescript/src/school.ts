@@ -20,11 +20,11 @@ export function openSchool(annals: Annals, emailSecret: string) {
       return commands.execute({ type: "Enrol", data: { courseId, studentId } }, { id: requestId });
     },
 
-    async forget(studentId: string, admin: Annals) {
+    async forget(studentId: string) {
       await commands.execute({ type: "Forget", data: { studentId } });
       // The id depends only on the student, so a repeated request finds the same erasure.
       const stream = `student-${studentId}`;
-      return admin.erase(stream, { id: stream, reason: "requested by the student" });
+      return annals.erase(stream, { id: stream, reason: "requested by the student" });
     },
   };
 }

@@ -95,14 +95,14 @@ final class App implements AutoCloseable {
     }
 
     /** Returns the id of the erasure, which continues in the background. */
-    UUID forget(String student, HttpApi admin) throws Exception {
+    UUID forget(String student) throws Exception {
         store.execute(new Command.Forget(student));
 
         // The id depends only on the student, so a repeated request finds the same erasure.
         String stream = "student-" + student;
         UUID id = UUID.nameUUIDFromBytes(stream.getBytes(UTF_8));
         String[] streams = {stream};
-        admin.post("/api/erasures", Map.of("id", id, "streams", streams, "reason", "requested by the student"));
+        api.post("/api/erasures", Map.of("id", id, "streams", streams, "reason", "requested by the student"));
         return id;
     }
 

@@ -3,7 +3,6 @@ package enrolment;
 /** Tries each feature once. It needs an empty log with the projection {@code courses}. */
 public final class Main {
     public static void main(String[] arguments) throws Exception {
-        var admin = new HttpApi(App.variable("ADMIN_URL"));
         try (var app = new App(App.variable("ANNALS_URL"), App.variable("EMAIL_SECRET"))) {
             app.define("c1", "Logic", 1);
             app.define("c2", "Algebra", 20);
@@ -28,7 +27,7 @@ public final class Main {
                 System.out.println("Ada: " + rejection.getMessage());
             }
             System.out.println("before: " + app.history("s1"));
-            app.forget("s1", admin);
+            app.forget("s1");
             System.out.println("after: " + app.history("s1"));
             app.register("s3", "Ada", "ada@example.com");
             System.out.println("Ada has registered again");

@@ -60,8 +60,7 @@ class EnrolmentTest {
     void forgettingCanBeRepeatedAndEndsEnrolments() throws Exception {
         String student = newStudent();
         String course = newCourse(5);
-        var admin = new HttpApi(App.variable("ADMIN_URL"));
-        assertEquals(app.forget(student, admin), app.forget(student, admin));
+        assertEquals(app.forget(student), app.forget(student));
         assertEquals(List.of("StudentForgotten"), app.history(student));
         assertThrows(Command.Rejected.class, () -> app.enrol(course, student));
         assertEquals(List.of(), app.history(newId()));
