@@ -77,6 +77,8 @@ pub(crate) async fn run(erasures: &Arc<Erasures>, id: Uuid) -> Result<(), Failur
         redacted: HashSet::new(),
         staying: Staying::default(),
     };
+    let stayed_earlier = job.recorded.progress.staying.iter().copied();
+    job.staying.extend(stayed_earlier.map(Position::new));
     job.load_earlier_redactions().await?;
     job.record("starting").await?;
     let streams = job.recorded.request.streams.clone();

@@ -236,6 +236,25 @@ async fn a_state_that_was_emitted_after_a_link_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_retry_still_names_the_stream_of_an_emitted_event_that_was_redacted_separately() {
+    let cluster = Fixture::start(1);
+    let booking = and(&by_stream(), "emit('ledger-1', 'A', { v: 100 });");
+    cluster.create("p", &booking).await;
+    let secret = cluster.fill(&["p"]).await;
+    let erasures = cluster.admin.erasures();
+    let request = Request::new(Subject::positions([secret]), "a test");
+    let started = erasures.start(&request).await.expect("started");
+    let report = cluster.finished(started).await;
+
+    let ledger = Request::new(Subject::stream("ledger-1"), "a test");
+    let started = erasures.start(&ledger).await.expect("started");
+    cluster.finished(started).await;
+
+    let report = cluster.retry(&report, false).await;
+    assert!(kept_streams(&report).contains(&"ledger-1"), "{report:#?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_preview_lists_what_the_job_redacts_and_emitted_events_stay_unless_requested() {
     let cluster = Fixture::start(1);
     let booking = and(&by_stream(), "emit('ledger-1', 'A', { v: 100 });");
