@@ -12,7 +12,6 @@
 use std::collections::HashSet;
 
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus, Rejection, Subject};
-use annals_core::tag::Tag;
 use annals_core::{Permission, Position, Principal, StreamName};
 use annals_log::{Eraser, Failure};
 use annals_reading::{may_read_projection, permits};
@@ -276,12 +275,9 @@ fn shows_value(reads: &impl Reads, entry: &KeptEntry) -> bool {
     match entry.kind {
         KeptKind::StreamName
         | KeptKind::PartitionKey
+        | KeptKind::Tag
         | KeptKind::CorrelationId
         | KeptKind::EventType => is_in_readable_stream,
-        KeptKind::Tag => {
-            is_in_readable_stream
-                && Tag::new(entry.value.as_str()).is_ok_and(|tag| reads.stream(&tag.stream()))
-        }
         // The value starts with the name of the stream, which `$mr` alone does not reveal.
         KeptKind::StreamMetadata => entry.streams.iter().any(|metastream| {
             reads.stream(metastream)
@@ -376,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_and_stream_metadata_need_their_own_permission_too() {
+    fn a_kept_value_needs_its_stream_and_stream_metadata_its_own_permission_too() {
         let shows = |readable: &'static [&'static str], kind, stream: &'static str| {
             let entry = KeptEntry {
                 kind,
@@ -387,12 +383,7 @@ mod tests {
         };
         assert!(shows(&["user-1"], KeptKind::CorrelationId, "user-1"));
         assert!(!shows(&[], KeptKind::CorrelationId, "user-1"));
-        assert!(shows(
-            &["user-1", "$tag-email:ada"],
-            KeptKind::Tag,
-            "user-1"
-        ));
-        assert!(!shows(&["user-1"], KeptKind::Tag, "user-1"));
+        assert!(shows(&["user-1"], KeptKind::Tag, "user-1"));
         assert!(!shows(&["$tag-email:ada"], KeptKind::Tag, "user-1"));
         assert!(shows(
             &["user-1", "$$user-1"],
