@@ -124,7 +124,7 @@ impl Erasures {
         preview.copies.extend(blocking(read_rows).await?);
 
         // Show the caller what it may read.
-        let mut copies = forecast.into_rows();
+        let mut copies = forecast.into_rows(request.emitted);
         preview.kept.is_truncated |= copies
             .iter()
             .any(|(row, _)| row.state == CopyState::Pending);
@@ -267,7 +267,8 @@ impl Forecast {
         true
     }
 
-    fn into_rows(self) -> Vec<(CopyStatus, Named)> {
+    /// Returns the rows. `emitted` is true if the request allows redacting emitted events.
+    fn into_rows(self, emitted: bool) -> Vec<(CopyStatus, Named)> {
         let mut rows = Vec::from_iter(
             self.projections
                 .into_values()
@@ -276,6 +277,10 @@ impl Forecast {
         for ((kind, fate, stream), positions) in self.events {
             let (state, outcome) = match fate {
                 Fate::Redacted => (CopyState::Done, "will be redacted"),
+                Fate::Kept if emitted => (
+                    CopyState::Manual,
+                    "will be kept, because you lack `$erase` there",
+                ),
                 Fate::Kept => (
                     CopyState::Manual,
                     "will be kept, unless you add `--emitted`",
