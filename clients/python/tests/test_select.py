@@ -90,7 +90,7 @@ def test_a_stopped_projection_is_read_only_on_request(annals: Annals, name: str)
     assert not annals.select(name, min_position=0).running
 
 
-def test_states_that_lack_events_are_read_only_on_request(annals: Annals, name: str) -> None:
+def test_erased_events_are_not_missing_from_a_new_projection(annals: Annals, name: str) -> None:
     append_states(annals, name)
     erasure_id = uuid4()
     erasure = annals.erase(f"{name}-bob", reason="test", erasure_id=erasure_id)
@@ -99,6 +99,15 @@ def test_states_that_lack_events_are_read_only_on_request(annals: Annals, name: 
     confirmed = annals.confirm_erasure(erasure_id, "backup", reason="test")
     assert confirmed.state == "done" or confirmed.completed_at is None
     assert "events" in [copy.key for copy in confirmed.copies]
+
+    annals.official.create_projection(name=name, query=SCRIPT % name)
+    selection = annals.select(name)
+    assert (len(selection.rows), selection.first_missing) == (2, None)
+
+
+def test_states_that_lack_events_are_read_only_on_request(annals: Annals, name: str) -> None:
+    append_states(annals, name)
+    annals.official.set_stream_metadata(f"{name}-bob", metadata={"$tb": 1})
 
     annals.official.create_projection(name=name, query=SCRIPT % name)
     with pytest.raises(IncompleteHistoryError):
