@@ -27,6 +27,9 @@ pub struct Head {
     pub has_erasure: bool,
 }
 
+// Every append moves heads several times. Above this size, each move becomes a call of `memcpy`.
+const _: () = assert!(size_of::<Head>() <= 128);
+
 /// The state of a stream as the rules see it (docs/reference/protocol.md#expected-state).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
