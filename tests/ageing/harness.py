@@ -1,4 +1,4 @@
-"""A cluster with TLS and the ordinary account `app`, whose wall clock a test can shift."""
+"""A cluster with TLS and the ordinary account `app`, whose clock and disks a test can disturb."""
 
 import base64
 import contextlib
@@ -94,16 +94,17 @@ class Site:
     """The nodes, their clock, and clients for them."""
 
     def __init__(self, binary, directory, size, settings):
-        # The library of the fault suite. libfaketime deadlocks with jemalloc.
-        library = directory / "wall_clock.so"
-        source = ROOT / "jepsen-tests/testbed/src/wall_clock.c"
-        subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source, "-ldl"], check=True)
+        # The clock is that of the fault suite. libfaketime deadlocks with jemalloc.
+        library = directory / "faults.so"
+        sources = [ROOT / "jepsen-tests/testbed/src/wall_clock.c", ROOT / "tests/ageing/slow_disk.c"]
+        subprocess.run(["cc", "-shared", "-fPIC", "-o", library, *sources, "-ldl"], check=True)
+        self._slow_disk = directory / "slow-disk"
         self._clock = directory / "clock"
         self._clock.write_bytes(bytes(16))
 
         policy = directory / "policy.json"
         policy.write_text(json.dumps(POLICY))
-        environment = {"LD_PRELOAD": str(library), "WALL_CLOCK": str(self._clock)}
+        environment = {"LD_PRELOAD": str(library), "WALL_CLOCK": str(self._clock), "SLOW_DISK": str(self._slow_disk)}
         self.directory = directory
         self.settings = settings
         options = [f"{name}={value}" for name, value in settings.items()]
@@ -132,6 +133,15 @@ class Site:
         """Sets the clocks of all nodes this far ahead of the real time."""
         with self._clock.open("r+b") as file:
             file.write(struct.pack("=qq", seconds * 10**9, seconds * 10**9))
+
+    @contextlib.contextmanager
+    def slow_disks(self):
+        """Within this block, each sync of each node takes at least 150 ms."""
+        self._slow_disk.touch()
+        try:
+            yield
+        finally:
+            self._slow_disk.unlink()
 
     def annals(self, *arguments, login="app", stdin=None):
         """Runs a command, which must succeed, and returns its output."""
