@@ -29,7 +29,7 @@ pub(super) struct Results {
     /// The rest of the current batch.
     batch: Option<RecordBatch>,
     /// The source of further batches. `None` once it has ended successfully.
-    rows: Option<Rows>,
+    rows: Option<Box<Rows>>,
     /// The reason why the rows were discarded while the session was idle.
     failure: Option<Box<Error>>,
 }
@@ -39,7 +39,7 @@ impl Results {
         Results {
             columns: rows.columns.clone(),
             batch: None,
-            rows: Some(rows),
+            rows: Some(Box::new(rows)),
             failure: None,
         }
     }
