@@ -297,6 +297,7 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
 
     // Assign positions and revisions.
     let mut place = Placing::new(heads);
+    place.events = Vec::with_capacity(append.events.len());
     for (target, event) in &append.events {
         place.event(&append.targets[*target as usize].stream, event.clone())?;
     }
@@ -318,8 +319,10 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
     });
 
     // A write to a soft-deleted stream recreates it.
-    for target in &append.targets {
-        if target.role == Role::Write {
+    for (target, found) in append.targets.iter().zip(&checked) {
+        let is_live = matches!(found.state, State::Live(_));
+        let may_recreate = !is_live || target.stream.is_metastream();
+        if target.role == Role::Write && may_recreate {
             place.undelete(target, append)?;
         }
     }
