@@ -117,7 +117,7 @@ async fn preview_batch(
             if !inputs.is_complete && entry.is_some() && history.resolves_links() {
                 let detail =
                     "it may have read the events through links, which the erasure will check";
-                copies.push(states_entry(name, CopyState::Pending, detail));
+                copies.push(states_entry(history, CopyState::Pending, detail));
             }
             continue;
         }
@@ -128,7 +128,7 @@ async fn preview_batch(
             None => (CopyState::Done, DELETED.to_owned()),
         };
         if is_reported(history, entry.as_deref()) {
-            copies.push(states_entry(name, state, detail));
+            copies.push(states_entry(history, state, detail));
         }
 
         // Search for the results as if the states had just been corrected.
@@ -285,7 +285,7 @@ async fn erase_in(
     if is_reported(history, entry.as_deref()) {
         let name = history.entry.name.as_str();
         tracing::info!(projection = name, ?state, detail, "erasure in a projection");
-        erased.copies.push(states_entry(name, state, detail));
+        erased.copies.push(states_entry(history, state, detail));
     }
     let remaining = outputs::remaining(projections, history, &exposure, inputs, rebuild);
     erased.copies.extend(remaining.await?);
@@ -410,13 +410,27 @@ fn refolded_detail(exposure: &Exposure, verb: &str, first_missing: Option<Positi
     }
 }
 
-/// False for a deleted transient or one-time projection. Clients create many of them.
+/// False for a deleted transient or one-time projection that has left no keys. Clients create many of them.
 fn is_reported(history: &History, entry: Option<&Projection>) -> bool {
-    entry.is_some() || history.entry.mode == Mode::Continuous
+    entry.is_some()
+        || history.entry.mode == Mode::Continuous
+        || outputs::may_have_computed_keys(history)
 }
 
-fn states_entry(name: &str, state: CopyState, detail: impl Into<String>) -> CopyStatus {
-    CopyStatus::new(CopyKind::ProjectionStates, name, state, detail)
+/// Returns the entry for the states of a projection, which also reports the partition keys that may remain.
+fn states_entry(history: &History, state: CopyState, detail: impl Into<String>) -> CopyStatus {
+    let name = &history.entry.name;
+    let mut detail: String = detail.into();
+
+    // An event that has neither created its partition nor caused a result leaves no trace of its key.
+    if outputs::may_have_computed_keys(history) {
+        detail = format!(
+            "{detail}. Partition keys that it computed from the events may remain in `{}` and in the names \
+             of its result streams, even if they are not listed as kept",
+            name.partitions()
+        );
+    }
+    CopyStatus::new(CopyKind::ProjectionStates, name.as_str(), state, detail)
 }
 
 /// Replaces the reason of a faulted generation, if it can quote an event or a state.

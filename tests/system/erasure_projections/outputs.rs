@@ -83,6 +83,37 @@ async fn a_tag_and_a_partition_key_are_named_in_the_report_and_in_no_record_of_t
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_partition_key_that_cannot_be_named_is_reported_by_the_preview_and_every_run() {
+    let cluster = Fixture::start(1);
+    let script = "fromCategory('user').partitionBy(e => e.data.v)\
+                  .when({ $init: () => ({}), A(s) { s.known = true; } }).outputState()";
+    cluster.create("p", script).await;
+    let first = cluster.append("user-1", SECRET).await;
+    cluster.wait(&["p"], first).await;
+
+    // The second event neither creates the partition nor changes its result.
+    let second = cluster.append("user-2", SECRET).await;
+    cluster.wait(&["p"], second).await;
+    let request = Request::new(Subject::positions([second]), "a test");
+    let erasures = cluster.admin.erasures();
+    let preview = erasures.preview(&request).await.expect("a preview");
+    let report = cluster.redact(second).await;
+    let rebuilt = cluster.retry(&report, true).await;
+    let retried = cluster.retry(&report, false).await;
+    assert_state(&retried, "p", State::Done);
+
+    for copies in [
+        &preview.copies,
+        &report.copies,
+        &rebuilt.copies,
+        &retried.copies,
+    ] {
+        let detail = &row(copies, STATES, "p").expect("a row").detail;
+        assert!(detail.contains("`$projections-p-partitions`"), "{detail}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_rebuild_keeps_the_results_of_other_partitions_and_their_effects() {
     let cluster = Fixture::start(1);
     let script = format!("options({{ $everyResult: true }}); {}", keyed("total-{0}"));

@@ -12,7 +12,7 @@ use annals_core::system_streams::metadata_keys::{
 };
 use annals_core::{Position, Revision, StreamName};
 use annals_log::Failure;
-use annals_projector::messages::Source;
+use annals_projector::messages::{Partitions, Source};
 use annals_store::{Author, Record, Store};
 
 use super::exposure::{Exposure, Reach};
@@ -175,7 +175,7 @@ pub(super) async fn remaining(
     if has_emitted {
         let detail = format!(
             "the script may have copied erased content from its state into events that it emitted for \
-             later events, after position {}. Check the script, and redact such events",
+             later events, after position {}, or into the names of their streams. Check the script, and redact such events",
             reach.first
         );
         copies.push(manual(CopyKind::EmittedEvents, &detail));
@@ -191,6 +191,17 @@ pub(super) fn needs_permission(exposure: &Exposure, reach: &Reach, rebuild: bool
 pub(super) fn may_have_results(history: &History) -> bool {
     history.runs.iter().any(|run| match &run.script {
         Some(script) => script.filter.source().produces_results,
+        None => true,
+    })
+}
+
+/// True if any script of a projection may have written partition keys to the log that it computed from events.
+pub(super) fn may_have_computed_keys(history: &History) -> bool {
+    history.runs.iter().any(|run| match &run.script {
+        Some(script) => {
+            let source = script.filter.source();
+            source.produces_results && source.partitions() == Partitions::Custom
+        }
         None => true,
     })
 }

@@ -11,7 +11,6 @@ use std::time::Duration;
 use annals_core::projection::{Change, Id, Mode, Projection, RunStatus};
 use annals_log::Failure;
 use annals_log::resumable::Halt;
-use annals_projector::messages::Partitions;
 
 use super::exposure::Exposure;
 use super::history::Script;
@@ -197,13 +196,9 @@ async fn finish(
     } else {
         "reset"
     };
-    let mut detail = format!(
+    let detail = format!(
         "it was {action}, because {why}. The new states also lack all events that retention has removed"
     );
-    let source = script.filter.source();
-    if source.produces_results && source.partitions() == Partitions::Custom {
-        detail.push_str(". The keys of its partitions stay in the names of their result streams");
-    }
     Ok(Correction::Done {
         detail,
         clean_after,
