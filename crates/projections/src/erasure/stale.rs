@@ -46,8 +46,13 @@ pub(super) async fn find(
     clean_after: Option<Position>,
     rebuild: bool,
 ) -> Result<Erased, Failure> {
+    // A rebuild has written nothing yet, but it will once it is live.
     let Some(reach) = exposure.outputs.clone() else {
-        return Ok(Erased::default());
+        let none = Summary::default();
+        return Ok(Erased {
+            copies: Vec::from_iter(results_entry(history, clean_after.is_some(), &none, &none)),
+            ..Erased::default()
+        });
     };
     if outputs::needs_permission(exposure, &reach, rebuild) {
         return Ok(Erased::default());
@@ -75,6 +80,39 @@ pub(super) async fn find(
         search = trace.finish();
     }
     Ok(search.into_erased())
+}
+
+/// Returns the entry for the results that remain or are still to come, if any may have the content.
+fn results_entry(
+    history: &History,
+    is_corrected: bool,
+    postponed: &Summary,
+    uncertain: &Summary,
+) -> Option<CopyStatus> {
+    let mut details = Vec::new();
+    if let Some(results) = postponed.describe() {
+        details.push(format!(
+            "results with erased content stay until its states are corrected: {results}"
+        ));
+    } else if !is_corrected && outputs::may_have_results(history) {
+        details
+            .push("new results may have erased content until its states are corrected".to_owned());
+    }
+    if let Some(results) = uncertain.describe() {
+        details.push(format!(
+            "results were kept because it is unknown whether their partitions received the events: \
+             {results}. Redact those that have erased content with `annals event redact`"
+        ));
+    }
+    if details.is_empty() {
+        return None;
+    }
+    Some(CopyStatus::new(
+        CopyKind::ResultStreams,
+        history.entry.name.as_str(),
+        CopyState::Manual,
+        details.join(". Other "),
+    ))
 }
 
 /// What is known about a result that was written after an input.
@@ -157,34 +195,16 @@ impl StaleSearch {
     }
 
     fn into_erased(self) -> Erased {
-        let mut details = Vec::new();
-        if let Some(results) = self.postponed.describe() {
-            details.push(format!(
-                "results with erased content stay until its states are corrected: {results}"
-            ));
-        }
-        if let Some(results) = self.uncertain.describe() {
-            details.push(format!(
-                "results were kept because it is unknown whether their partitions received the events: \
-                 {results}. Redact those that have erased content with `annals event redact`"
-            ));
-        }
-
-        let mut copies = Vec::new();
-        if !details.is_empty() {
-            let name = self.history.entry.name.as_str();
-            let detail = details.join(". Other ");
-            copies.push(CopyStatus::new(
-                CopyKind::ResultStreams,
-                name,
-                CopyState::Manual,
-                detail,
-            ));
-        }
+        let entry = results_entry(
+            &self.history,
+            self.is_corrected,
+            &self.postponed,
+            &self.uncertain,
+        );
         let postponed = self.postponed.streams.into_values();
         let uncertain = self.uncertain.streams.into_values();
         Erased {
-            copies,
+            copies: Vec::from_iter(entry),
             redact: self.found,
             staying: postponed.chain(uncertain).collect(),
         }
@@ -476,8 +496,21 @@ fn partition_with_results_in(
 
 #[cfg(test)]
 mod tests {
+    use super::super::history::tests::history_of;
     use super::*;
     use crate::fixtures::{self, partition};
+
+    #[test]
+    fn results_are_manual_while_the_states_are_even_if_none_remains() {
+        // The script is unknown, so it may write results.
+        let history = history_of(&[fixtures::projection()]);
+        let none = Summary::default();
+        let state = |is_corrected: bool| {
+            results_entry(&history, is_corrected, &none, &none).map(|entry| entry.state)
+        };
+        assert_eq!(state(false), Some(CopyState::Manual));
+        assert_eq!(state(true), None);
+    }
 
     #[test]
     fn the_name_of_a_result_stream_yields_its_partition() {
