@@ -255,6 +255,8 @@ impl Job<'_> {
         while let Some(page) = self.search.next_page().await? {
             for event in &page.kept {
                 self.findings.note_kept(event.position);
+            }
+            for event in &page.emitted {
                 self.staying.add_stream_of(event);
             }
             self.staying.extend(page.partition_keys);

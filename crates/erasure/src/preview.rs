@@ -209,6 +209,9 @@ impl Erasures {
                 };
                 forecast.add_copies(page.copies, &holds, &registry)?;
                 forecast.staying.extend(page.partition_keys);
+                for event in &page.emitted {
+                    forecast.staying.add_stream_of(event);
+                }
                 for event in &page.kept {
                     forecast.add(event, CopyKind::EmittedEvents, Fate::Kept);
                 }

@@ -51,7 +51,9 @@ pub(crate) struct Search {
 pub(crate) struct Page {
     /// The events to redact, each with its kind.
     pub(crate) copies: Vec<(RedactedEvent, CopyKind)>,
-    /// The emitted events that stay. Those that any erasure has redacted are left out.
+    /// The emitted events that this erasure does not redact. The names of their streams stay.
+    pub(crate) emitted: Vec<RedactedEvent>,
+    /// Those of them that no other erasure has redacted either.
     pub(crate) kept: Vec<RedactedEvent>,
     /// The events that have a partition key from an erased event. They stay.
     pub(crate) partition_keys: Vec<Position>,
@@ -158,9 +160,9 @@ impl Search {
         self.scan = Some(scan);
 
         // A scavenged event stays on the list, because states may have been folded from it.
-        if !page.kept.is_empty() {
-            page.kept =
-                annals_projections::erasure::unredacted(&self.projections, page.kept).await?;
+        if !page.emitted.is_empty() {
+            let emitted = page.emitted.clone();
+            page.kept = annals_projections::erasure::unredacted(&self.projections, emitted).await?;
         }
         Ok(Some(page))
     }
@@ -184,7 +186,7 @@ impl Scan {
         let policies = store.policies()?;
         let after = self.through;
         let mut copies = Vec::new();
-        let mut kept = Vec::new();
+        let mut emitted = Vec::new();
         let mut partition_keys = Vec::new();
         let visit = |record: &Record| {
             self.through = record.position();
@@ -200,7 +202,7 @@ impl Scan {
                     self.derived.push(record.position().get());
                     copies.push((derived::describe(record), kind));
                 }
-                Some(Verdict::Keep) => kept.push(derived::describe(record)),
+                Some(Verdict::Keep) => emitted.push(derived::describe(record)),
                 None => {}
             }
             ControlFlow::<()>::Continue(())
@@ -209,7 +211,8 @@ impl Scan {
         assert!(self.through > after, "a page before the tail is not empty");
         Ok(Page {
             copies,
-            kept,
+            emitted,
+            kept: Vec::new(),
             partition_keys,
             through: self.through,
             end: self.end,

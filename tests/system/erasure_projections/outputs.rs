@@ -283,6 +283,14 @@ async fn a_retry_still_names_the_stream_of_an_emitted_event_that_was_redacted_se
 
     let report = cluster.retry(&report, false).await;
     assert!(kept_streams(&report).contains(&"ledger-1"), "{report:#?}");
+
+    // So does an erasure that finds only the stub of its emitted event.
+    let request = Request::new(Subject::stream("user-2"), "a test");
+    let preview = erasures.preview(&request).await.expect("a preview");
+    assert!(values(&preview.kept, "stream-name").contains(&"ledger-1"));
+    let started = erasures.start(&request).await.expect("started");
+    let report = cluster.finished(started).await;
+    assert!(kept_streams(&report).contains(&"ledger-1"), "{report:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
