@@ -225,7 +225,8 @@ pub async fn erase(
 }
 
 const DELETED: &str = "the projection was deleted with its states";
-const UNAFFECTED: &str = "its current states were not folded from the events";
+const UNAFFECTED: &str = "its current states were not folded from the events. If it was rebuilt since \
+                          it read them, the states also lack all events that retention had removed";
 
 /// The outcome for the states of one projection, with the detail for the report.
 enum Correction {
