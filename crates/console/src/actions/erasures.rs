@@ -107,6 +107,16 @@ fn erasure_id(params: &Parameters) -> Uuid {
     Uuid::new_v4()
 }
 
+/// Describes the number of events that a request would erase.
+fn erased_events(preview: &Preview) -> String {
+    let count = counted(preview.event_count, "event");
+    match (preview.filtered, preview.event_count) {
+        (true, 0) => "events that your account may not read".to_owned(),
+        (true, _) => format!("at least {count}"),
+        (false, _) => count,
+    }
+}
+
 fn describe(request: &Request, preview: &Preview) -> Markup {
     let rows = html! {
         @for event in &preview.events {
@@ -126,8 +136,7 @@ fn describe(request: &Request, preview: &Preview) -> Markup {
     html! {
         p {
             "This permanently erases the data, metadata and author of "
-            @if preview.filtered { "at least " }
-            b { (counted(preview.event_count, "event")) } ". "
+            b { (erased_events(preview)) } ". "
             @if !request.subject.streams.is_empty() {
                 @if request.subject.tombstone { "The stream name can never be used again." }
                 @else { "The stream is deleted, and its name can be reused." }

@@ -292,10 +292,10 @@ pub(super) fn label(copy: &CopyStatus) -> String {
 /// Describes the number of events that a request would erase.
 pub(super) fn erased_events(preview: &Preview) -> String {
     let count = events(preview.event_count);
-    if preview.filtered {
-        format!("at least {count}")
-    } else {
-        count
+    match (preview.filtered, preview.event_count) {
+        (true, 0) => "events that your account may not read".to_owned(),
+        (true, _) => format!("at least {count}"),
+        (false, _) => count,
     }
 }
 
