@@ -287,9 +287,7 @@ impl Erasures {
             self.check_share(eraser, id).await?;
         }
 
-        // A derived event that has stayed may be gone by now, but the name of its stream is still kept.
-        let mut progress = earlier.retried(&eraser.actor, rebuild, emitted);
-        progress.staying.clone_from(&earlier.staying);
+        let progress = earlier.retried(&eraser.actor, rebuild, emitted);
 
         // The progress stops a job that is running. The link makes the leader start a new one.
         let stream = erasure::stream_of(id);

@@ -219,4 +219,16 @@ mod tests {
         );
         assert_eq!(requested.retried(&ann, false, false).rebuild, None);
     }
+
+    #[test]
+    fn a_retry_keeps_the_events_that_have_stayed() {
+        let finished = Progress {
+            is_finished: true,
+            staying: vec![7, 9],
+            ..Progress::default()
+        };
+        let retried = finished.retried(&Actor::Cluster, false, true);
+        assert_eq!(retried.staying, [7, 9]);
+        assert!(!retried.is_finished);
+    }
 }

@@ -74,6 +74,8 @@ impl Progress {
         Progress {
             rebuild: actor_of(rebuild, self.rebuild.as_ref()),
             emitted: actor_of(emitted, self.emitted.as_ref()),
+            // A derived event that has stayed may be gone by now, but the name of its stream is still kept.
+            staying: self.staying.clone(),
             clean_after: self.clean_after,
             originally_requested: self.originally_requested,
             ..Progress::default()
