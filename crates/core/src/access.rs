@@ -53,6 +53,8 @@ pub const EVERYBODY: &str = "$all";
 /// The accounts that may save snapshots of every stream that they can read and write. See
 /// [`needed`].
 pub const SNAPSHOT_WRITERS: &str = "$snapshots";
+/// Marks the result of [`Principal::vouched_for`]. It grants nothing.
+const VOUCHED: &str = "$vouched";
 /// The stream with the default permissions.
 pub const SETTINGS: &str = annals_system_streams::names::SETTINGS;
 
@@ -177,6 +179,27 @@ impl Principal {
             return Principal::node();
         }
         Principal::administrator(name, Proof::Node)
+    }
+
+    /// As [`Principal::vouched`], but with the proof of a caller. So `apply` checks no permission, and still
+    /// rejects the command if the caller's account or identity has changed.
+    pub fn vouched_for(caller: &Principal) -> Arc<Self> {
+        match caller.proof {
+            Proof::Account(_) | Proof::External { .. } => Arc::new(Principal {
+                name: caller.name.clone(),
+                groups: vec![ADMINS.to_owned(), VOUCHED.to_owned()],
+                proof: caller.proof,
+            }),
+            // The log has nothing with which to compare these.
+            Proof::Anonymous | Proof::LocalToken | Proof::Node | Proof::Open => {
+                Principal::vouched(&caller.name)
+            }
+        }
+    }
+
+    /// True if a node acts for a named caller, which need not be an administrator itself.
+    pub fn is_vouched(&self) -> bool {
+        self.is_in(VOUCHED) || (self.proof == Proof::Node && !self.name.is_empty())
     }
 
     fn administrator(name: &str, proof: Proof) -> Arc<Self> {

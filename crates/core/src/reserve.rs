@@ -6,7 +6,7 @@
 
 use annals_system_streams::{StreamKind, SystemStream, kind_of};
 
-use crate::{Append, Command, Housekeeping, Proof, Proposal, StreamName};
+use crate::{Append, Command, Housekeeping, Proposal, StreamName};
 
 /// The use that a proposal may make of the reserve.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ impl Proposal {
     pub fn reserve_use(&self) -> ReserveUse {
         // A node that acts for a caller has the permissions of an administrator, whoever the caller is.
         let principal = &self.principal;
-        let is_for_caller = principal.proof == Proof::Node && !principal.name.is_empty();
+        let is_for_caller = principal.is_vouched();
         let shared = |kind| {
             ReserveUse::Shared(Share {
                 author: principal.name.clone(),

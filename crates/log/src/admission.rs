@@ -10,7 +10,8 @@
 //!   the principal of the [`Proposal`].
 //! - A caller of a node without accounts takes the path of an administrator.
 //! - If the principal's account has changed, `apply` rejects the command, and the gate admits it again
-//!   with the new account. So a node that lags cannot use a permission that was revoked.
+//!   with the new account. So a node that lags cannot use a permission that was revoked. If a handler has
+//!   checked the permissions, the caller has to retry instead.
 //! - The author of the events is derived from the caller ([`origin`]).
 //! - Event ids that another writer has used do not make an append look applied ([`retries`]).
 //! - The audit trail is derived from the admitted command ([`auditing`]).
@@ -153,8 +154,7 @@ impl Log {
                 // The account has changed, and this node may not know that yet. Nothing was applied.
                 Outcome::Denied(Denied::Account { as_of }) => {
                     self.node.wait_for(as_of, wait.limits.outcome).await?;
-                    if let Author::Projection { .. } = author {
-                        // The projection's runner also read its events with the old permissions.
+                    if !author.is_authorized_by_gate() {
                         return Err(Failure::NotReady);
                     }
                 }

@@ -304,3 +304,37 @@ fn a_denial_names_the_acl_of_a_stream_only_if_the_defaults_are_open() {
         "the $acl of the stream does not grant $w"
     );
 }
+
+#[test]
+fn a_command_that_a_node_vouches_for_needs_no_permission_but_a_current_account() {
+    let outcome = |proof| {
+        let ann = Principal {
+            name: "ann".into(),
+            groups: Vec::new(),
+            proof,
+        };
+        let proposal = Proposal {
+            principal: Principal::vouched_for(&ann),
+            seed: None,
+            command: Command::Append(append("$erasure-confirmations", &[""])),
+        };
+        let replicated = Proposal::decode(proposal.encode()).expect("it is valid");
+        assert_eq!(replicated.principal.name, "ann");
+        assert!(replicated.principal.is_vouched());
+        let Ok(decision) = decide(&CLOSED, &replicated);
+        decision.outcome
+    };
+    for current in [Proof::Account(Revision::FIRST), Proof::LocalToken] {
+        assert!(matches!(outcome(current), Outcome::Appended(_)));
+    }
+    let external = Proof::External {
+        providers: Revision::FIRST,
+        revocation: None,
+    };
+    for outdated in [Proof::Account(Revision::FIRST.next()), external] {
+        assert!(matches!(
+            outcome(outdated),
+            Outcome::Denied(Denied::Account { .. })
+        ));
+    }
+}

@@ -32,6 +32,25 @@ impl<'a> Author<'a> {
             Author::Component(_) | Author::Projection { .. } => None,
         }
     }
+
+    /// True if the gate checks all permissions of this author, so that it can admit a command again after the
+    /// account has changed. Otherwise a handler or the runner of a projection has used the old account.
+    pub(super) fn is_authorized_by_gate(self) -> bool {
+        match self {
+            Author::Caller(_) | Author::Component(_) => true,
+            Author::ComponentFor(component, _) => match component {
+                Component::Accounts | Component::Erasure | Component::Providers => true,
+                Component::Audit
+                | Component::Backups
+                | Component::Groups
+                | Component::Projections
+                | Component::Scavenger
+                | Component::Sessions
+                | Component::Work => false,
+            },
+            Author::Projection { .. } => false,
+        }
+    }
 }
 
 /// A part of the server that writes to the log. Each may write only its own system streams.
@@ -141,5 +160,15 @@ mod tests {
         let stop = Command::Housekeeping(Housekeeping::StopScavenge { id: None });
         assert!(Component::Scavenger.owns(&stop));
         assert!(!Component::Projections.owns(&stop));
+    }
+
+    #[test]
+    fn a_command_that_a_handler_has_authorized_is_not_admitted_again_with_another_account() {
+        let caller = Caller::Node;
+        let is_admitted_again =
+            |component| Author::ComponentFor(component, &caller).is_authorized_by_gate();
+        assert!(is_admitted_again(Component::Erasure));
+        assert!(!is_admitted_again(Component::Groups));
+        assert!(!is_admitted_again(Component::Projections));
     }
 }

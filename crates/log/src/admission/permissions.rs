@@ -37,12 +37,11 @@ pub(super) fn check(
         Author::ComponentFor(Component::Accounts, caller) => {
             check_account_change(log, caller, command)
         }
-        // The gate checks `$erase` next. An erasure cannot be undone, so `apply` checks that the account has not
-        // changed meanwhile. But it would not let an ordinary account append a retry or a confirmation.
+        // The gate checks `$erase` next. No ACL lets an ordinary account append a retry or a confirmation.
         Author::ComponentFor(Component::Erasure, caller) => {
             let principal = log.principal(caller)?;
             if matches!(command, Command::Append(_)) && !principal.is_admin() {
-                return Ok(origin::vouched(author));
+                return Ok(Principal::vouched_for(&principal));
             }
             Ok(principal)
         }
@@ -51,7 +50,15 @@ pub(super) fn check(
             log.permit_admin(caller, "providers:change")?;
             log.principal(caller)
         }
-        Author::Component(_) | Author::ComponentFor(..) => Ok(origin::vouched(author)),
+        // A session grants nothing: each use of it is checked against the current account.
+        Author::Component(_) | Author::ComponentFor(Component::Sessions, _) => {
+            Ok(origin::vouched(author))
+        }
+        // The handler has checked the permissions, and `apply` checks that the account has not changed.
+        Author::ComponentFor(_, caller) => {
+            let principal = log.principal(caller)?;
+            Ok(Principal::vouched_for(&principal))
+        }
         Author::Projection { owner } => match command {
             Command::Project(step) => {
                 check_step(log, author, owner, step)?;

@@ -321,6 +321,13 @@ mod tests {
     }
 
     #[test]
+    fn an_account_for_which_a_node_vouches_has_an_ordinary_share() {
+        let vouched = Principal::vouched_for(&account("ann"));
+        let written = exhaust(&nearly_full(), &append(vouched, "$$orders-1", 10_000));
+        assert!(written <= 100 * MIB / 64);
+    }
+
+    #[test]
     fn many_accounts_together_cannot_fill_the_reserve() {
         let space = nearly_full();
         for number in 0..1_000 {
