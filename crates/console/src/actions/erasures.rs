@@ -146,7 +146,7 @@ fn describe(request: &Request, preview: &Preview) -> Markup {
         (table("Erased events", &columns, &rows))
         @if omitted > 0 { p.quiet { "And " (count(omitted)) " more." } }
         h3 { "What remains" }
-        (kept(&preview.kept))
+        (kept(&preview.kept, preview.filtered))
         h3 { "Affected copies" }
         @if preview.copies.is_empty() {
             p { "No copy was found in the log, a projection, a connector or a recorded backup." }

@@ -99,7 +99,7 @@ pub(super) async fn page(context: &RequestContext, id: &str) -> Result<WebPage> 
             (copies(&report.copies))
             @if let Some(values) = &report.kept {
                 h2 { "What remains" }
-                (kept(values))
+                (kept(values, report.filtered))
             }
         }
         p.quiet { "Not tracked: exports, copies of backups, and what applications have read." }
@@ -134,7 +134,7 @@ pub(crate) fn copies(copies: &[CopyStatus]) -> Markup {
 }
 
 /// Returns a table of the values that an erasure keeps.
-pub(crate) fn kept(kept: &Kept) -> Markup {
+pub(crate) fn kept(kept: &Kept, is_filtered: bool) -> Markup {
     let rows = html! {
         @for (kind, values) in kept.by_kind() {
             tr {
@@ -153,6 +153,12 @@ pub(crate) fn kept(kept: &Kept) -> Markup {
         (table("What remains", &["Kind", "Values"], &rows))
         @if kept.truncated {
             p.notice.warning { "This list is truncated: further values may be kept." }
+        }
+        @if is_filtered {
+            p.notice.warning {
+                "This list omits the kept values that your account may not read, such as the names of result streams. "
+                "They stay even if the report is done. An administrator sees them."
+            }
         }
     }
 }

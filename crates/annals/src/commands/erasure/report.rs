@@ -195,8 +195,10 @@ pub(super) fn print(report: &Report, format: Format) -> io::Result<()> {
     });
     output::table(&["STATE", "ROW", "COPY", "DETAIL"], rows.collect())?;
     output::line("")?;
-    for line in report.kept.iter().flat_map(kept::describe) {
-        output::line(&line)?;
+    if let Some(values) = &report.kept {
+        for line in kept::describe(values, report.filtered) {
+            output::line(&line)?;
+        }
     }
     if report.filtered {
         output::line(FILTERED)?;
@@ -250,7 +252,7 @@ pub(super) fn describe_preview(request: &Request, preview: &Preview) -> Vec<Stri
     if preview.event_count > shown {
         lines.push(format!("  and {} more", preview.event_count - shown));
     }
-    lines.extend(kept::describe(&preview.kept));
+    lines.extend(kept::describe(&preview.kept, preview.filtered));
 
     if preview.copies.is_empty() {
         lines.push(
