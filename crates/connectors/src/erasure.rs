@@ -33,6 +33,10 @@ const DELETION_MARGIN: Duration = Duration::from_secs(5);
 /// The number of stream names that are listed at once.
 const NAMES_PER_PAGE: usize = 1_000;
 
+/// Ends the detail of a row that waits for a worker. The last report does not show whether one is still running.
+const WORKER_ADVICE: &str = "If no worker is running, start one with `annals connector run`. Or pause the connector, \
+                             remove the events there yourself, and confirm this row.";
+
 /// Stands for the revision of a redaction that has not happened yet.
 const FUTURE_REDACTION: u64 = u64::MAX;
 
@@ -319,10 +323,12 @@ fn outlook_of_on_erase(system: &str, entry: &ConnectorEntry, report: &ConnectorR
         ConnectorState::Waiting
         | ConnectorState::Starting
         | ConnectorState::Running
-        | ConnectorState::Paused => Outlook::Worker(detail(
-            "it cannot while no worker is running, or while the cluster's disk is full",
-        )),
-        ConnectorState::Retrying => Outlook::Worker(detail(&failing)),
+        | ConnectorState::Paused => Outlook::Worker(detail(&format!(
+            "it waits for the connector's worker, which cannot run it while the cluster's disk is full. {WORKER_ADVICE}"
+        ))),
+        ConnectorState::Retrying => Outlook::Worker(detail(&format!(
+            "{failing}, and it waits for the connector's worker. {WORKER_ADVICE}"
+        ))),
         ConnectorState::Misconfigured => Outlook::Operator(detail(&format!(
             "{failing}, so fix its definition or its target"
         ))),
@@ -511,6 +517,29 @@ mod tests {
             };
             let found = rows(&inventory(Some(&entry), reported), true);
             assert_eq!(states(&found), [expected], "{state:?}, {entry:?}");
+        }
+    }
+
+    #[test]
+    fn a_row_that_waits_for_a_worker_says_so_and_what_to_do() {
+        for state in [
+            ConnectorState::Waiting,
+            ConnectorState::Running,
+            ConnectorState::Retrying,
+        ] {
+            let reported = ConnectorReport {
+                state,
+                ..report(&[erased_before(5)])
+            };
+            let found = rows(&inventory(Some(&ConnectorEntry::default()), reported), true);
+            assert_eq!(states(&found), [CopyState::Pending]);
+            for part in [
+                "waits for the connector's worker",
+                "annals connector run",
+                "confirm",
+            ] {
+                assert!(found[0].detail.contains(part), "{found:?}");
+            }
         }
     }
 

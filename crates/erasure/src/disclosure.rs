@@ -257,6 +257,10 @@ fn shows_row(reads: &impl Reads, sight: Sight, row: &CopyStatus, named: Named) -
 fn withheld_row(kind: CopyKind, state: CopyState) -> CopyStatus {
     let detail = match state {
         CopyState::Done => "No action is needed. An administrator can see the details.",
+        CopyState::Pending if kind == CopyKind::Connector => {
+            "These copies wait for the job or for a connector's worker. If no worker is running, an administrator \
+             has to start one, or to pause the connector and confirm its row."
+        }
         CopyState::Pending => {
             "The cluster has not finished with these copies. An administrator can see the details."
         }
@@ -339,6 +343,12 @@ mod tests {
         for row in rows {
             assert!(filtered.contains(&withheld_row(row.kind, row.state)));
         }
+    }
+
+    #[test]
+    fn the_withheld_row_of_a_pending_connector_says_that_it_needs_a_worker() {
+        let row = withheld_row(CopyKind::Connector, CopyState::Pending);
+        assert!(row.detail.contains("no worker is running"), "{row:?}");
     }
 
     #[test]
