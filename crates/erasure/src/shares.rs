@@ -1,6 +1,7 @@
 //! The erasures of each account, and the limits that keep one account from starving the others.
 //!
-//! Administrators have no share, and take nothing from the pools.
+//! Administrators have no share, and take nothing from the pools. The cluster has no limit on unfinished erasures
+//! that accounts could use up for each other.
 //!
 //! # Limitations
 //! Each node admits one request of an account at a time, and counts those that were committed before. Requests that
@@ -12,8 +13,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use annals_core::Revision;
-use annals_core::erasure;
-use annals_log::resumable::Halt;
+use annals_core::erasure::{self, Actor};
+use annals_log::resumable::{Halt, Halts};
 use annals_log::{Eraser, Failure, blocking};
 use annals_quota::table::{ERASURE_CHANGES, ERASURE_PREVIEWS, ERASURE_REPORTS};
 use annals_quota::{Guard, Key, Pool};
@@ -47,8 +48,23 @@ pub(crate) struct Index {
     length: u64,
     /// The erasures of each party, in the order of their requests.
     by_party: HashMap<String, Vec<Uuid>>,
-    /// The erasures of each share that were unfinished when they were last read.
-    unfinished: HashMap<String, HashSet<Uuid>>,
+    unfinished: Unfinished,
+}
+
+/// The erasures of each share that were unfinished when they were last read.
+#[derive(Default)]
+struct Unfinished {
+    by_share: HashMap<String, HashSet<Uuid>>,
+}
+
+/// The state of a job, as far as it concerns a share.
+#[derive(Clone, Copy)]
+enum JobState {
+    /// It runs, waits or is suspended, and takes a place.
+    Open,
+    /// An administrator has freed its place, and may still resume it.
+    Cancelled,
+    Finished,
 }
 
 impl Shares {
@@ -115,15 +131,54 @@ impl Erasures {
         self.log
             .read_barrier(Instant::now() + journal::COMMAND_TIMEOUT)
             .await?;
+        let halts = self.log.halts().await?;
         let store = self.log.store().clone();
         let index = self.shares.index.clone();
-        let mut others = blocking(move || index.lock().unfinished_of(&store, &share)).await?;
+        blocking(move || {
+            let mut index = index.lock();
+            index.catch_up(&store)?;
+            index
+                .unfinished
+                .admit(&share, id, |other| job_state(&store, &halts, other))
+        })
+        .await
+    }
+}
 
-        // An administrator frees a place by cancelling its job.
-        others.retain(|other| {
-            *other != id && self.log.halt_of(&work_of(*other)) != Some(Halt::Cancelled)
-        });
-        if others.len() < UNFINISHED_MAX {
+impl Unfinished {
+    /// Counts an erasure against the share of the party that has requested it, if that has one.
+    fn add(&mut self, actor: &Actor, id: Uuid) {
+        if let Some(share) = actor.share() {
+            self.by_share.entry(share).or_default().insert(id);
+        }
+    }
+
+    /// Checks that a share has a place for the job of an erasure, and forgets its finished ones.
+    fn admit(
+        &mut self,
+        share: &str,
+        id: Uuid,
+        state_of: impl Fn(Uuid) -> Result<JobState, Failure>,
+    ) -> Result<(), Failure> {
+        let Some(erasures) = self.by_share.get_mut(share) else {
+            return Ok(());
+        };
+        let others: Vec<Uuid> = erasures
+            .iter()
+            .copied()
+            .filter(|other| *other != id)
+            .collect();
+        let mut open = 0;
+        for other in others {
+            match state_of(other)? {
+                JobState::Open => open += 1,
+                JobState::Cancelled => {}
+                JobState::Finished => {
+                    erasures.remove(&other);
+                }
+            }
+        }
+        if open < UNFINISHED_MAX {
             return Ok(());
         }
         Err(Failure::QuotaExceeded(format!(
@@ -156,20 +211,6 @@ impl Index {
         Ok((ids, (start > 0).then_some(start as u64)))
     }
 
-    /// Returns the erasures of a share whose jobs have not finished. Blocking.
-    fn unfinished_of(&mut self, store: &Store, share: &str) -> Result<HashSet<Uuid>, Failure> {
-        self.catch_up(store)?;
-        let mut unfinished = HashSet::new();
-        for id in self.unfinished.get(share).into_iter().flatten() {
-            if journal::erasure(store, *id)?.is_some_and(|recorded| !recorded.progress.is_finished)
-            {
-                unfinished.insert(*id);
-            }
-        }
-        self.unfinished.insert(share.to_owned(), unfinished.clone());
-        Ok(unfinished)
-    }
-
     /// Reads the new links. A request and a retry both add one. Blocking.
     fn catch_up(&mut self, store: &Store) -> Result<(), Failure> {
         let list = erasure::erasures_stream();
@@ -184,16 +225,25 @@ impl Index {
                 {
                     self.by_party.entry(party).or_default().push(id);
                 }
-                if !recorded.progress.is_finished
-                    && let Some(share) = actor.share()
-                {
-                    self.unfinished.entry(share).or_default().insert(id);
+                if !recorded.progress.is_finished {
+                    self.unfinished.add(actor, id);
                 }
             }
             self.length = revision + 1;
         }
         Ok(())
     }
+}
+
+/// Reads the state of the job of an erasure. Blocking.
+fn job_state(store: &Store, halts: &Halts, id: Uuid) -> Result<JobState, Failure> {
+    if journal::erasure(store, id)?.is_none_or(|recorded| recorded.progress.is_finished) {
+        return Ok(JobState::Finished);
+    }
+    if halts.of(&work_of(id)) == Some(Halt::Cancelled) {
+        return Ok(JobState::Cancelled);
+    }
+    Ok(JobState::Open)
 }
 
 async fn turn(pool: &Pool, eraser: &Eraser) -> Turn {
@@ -203,5 +253,71 @@ async fn turn(pool: &Pool, eraser: &Eraser) -> Turn {
     let key = Key::account(&share);
     Turn {
         _guard: Some(pool.take(&key, 1).await),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FIRST: Uuid = Uuid::from_u128(1);
+    const NEW: Uuid = Uuid::from_u128(1_000);
+
+    /// Returns the state after Ann has requested as many erasures as an account can have.
+    fn filled_by_ann(was_admin: bool) -> Unfinished {
+        let ann = Actor::Account {
+            name: "ann".to_owned(),
+            incarnation: Uuid::nil(),
+            was_admin,
+        };
+        let mut unfinished = Unfinished::default();
+        for number in 1..=UNFINISHED_MAX {
+            unfinished.add(&ann, Uuid::from_u128(number as u128));
+        }
+        unfinished
+    }
+
+    /// True if a share gets a place while the job of [`FIRST`] has this state, and all others are open.
+    fn admits(unfinished: &mut Unfinished, share: &str, id: Uuid, first: JobState) -> bool {
+        let state_of = |other| {
+            Ok(if other == FIRST {
+                first
+            } else {
+                JobState::Open
+            })
+        };
+        let admitted = unfinished.admit(share, id, state_of);
+        assert!(matches!(admitted, Ok(()) | Err(Failure::QuotaExceeded(_))));
+        admitted.is_ok()
+    }
+
+    #[test]
+    fn an_account_uses_up_only_its_own_share() {
+        let mut unfinished = filled_by_ann(false);
+        assert!(!admits(&mut unfinished, "ann", NEW, JobState::Open));
+        assert!(admits(&mut unfinished, "bob", NEW, JobState::Open));
+    }
+
+    #[test]
+    fn the_erasures_of_an_administrator_count_against_no_share() {
+        assert!(filled_by_ann(true).by_share.is_empty());
+    }
+
+    #[test]
+    fn the_retry_of_an_unfinished_erasure_needs_no_further_place() {
+        assert!(admits(
+            &mut filled_by_ann(false),
+            "ann",
+            FIRST,
+            JobState::Open
+        ));
+    }
+
+    #[test]
+    fn a_job_frees_its_place_when_it_has_finished_and_while_it_is_cancelled() {
+        let mut unfinished = filled_by_ann(false);
+        assert!(admits(&mut unfinished, "ann", NEW, JobState::Cancelled));
+        assert!(!admits(&mut unfinished, "ann", NEW, JobState::Open));
+        assert!(admits(&mut unfinished, "ann", NEW, JobState::Finished));
     }
 }
