@@ -47,7 +47,10 @@ pub enum Rejection {
         id: String,
     },
     /// The id was already used for another request.
-    #[error("Erasure '{id}' already exists, for another request.")]
+    #[error(
+        "Erasure '{id}' already exists, for another request or another account, so nothing was \
+         erased. Repeat the request with a new, random id."
+    )]
     IdTaken {
         /// The id.
         id: String,
