@@ -1,4 +1,5 @@
 //! A read model. It lives in memory, and is built from the log at each start.
+//! If you erase a stream, restart the application to remove its task.
 
 use std::collections::BTreeMap;
 
