@@ -1,5 +1,6 @@
 """Tests of the whole application. They run against a temporary server, with the permissions in policies.json."""
 
+import json
 import os
 import subprocess
 from collections.abc import Iterator
@@ -26,9 +27,9 @@ def http(server: TemporaryServer) -> Iterator[TestClient]:
         yield client
 
 
-def administer(server: TemporaryServer, command: str) -> None:
+def run_annals(url: str, command: str, stdin: str = "") -> None:
     program = os.environ.get("ANNALS_BINARY", "annals")
-    subprocess.run([program, *command.split(), "--server", server.admin_url], check=True)
+    subprocess.run([program, *command.split(), "--server", url], input=stdin, text=True, check=True)
 
 
 def test_a_completed_task_is_not_open(http: TestClient) -> None:
@@ -48,12 +49,17 @@ def test_only_a_retry_can_add_a_task_again(http: TestClient) -> None:
 
 
 def test_an_erased_task_stays_absent(server: TemporaryServer, monkeypatch: pytest.MonkeyPatch) -> None:
+    # An administrator allows the application's account to erase tasks.
+    policy = json.loads(POLICY.read_text())
+    policy["streamPolicies"]["read-write"]["$erase"] = ["app"]
+    run_annals(server.admin_url, "policy apply -", json.dumps(policy))
+
     with TestClient(app) as http:
         http.post("/tasks/1", json={"title": "Call Ada"})
         http.post("/tasks/2", json={"title": "Feed the cat"})
-        administer(server, "stream erase task-1 --reason test --yes --wait")
+        run_annals(server.url, "stream erase task-1 --reason test --yes --wait")
         assert http.get("/tasks").json() == {"2": "Feed the cat"}
-        administer(server, "projection rebuild tasks")
+        run_annals(server.url, "projection rebuild tasks")
         assert http.get("/tasks").json() == {"2": "Feed the cat"}
 
     # A later version of the application deploys a new projection.
