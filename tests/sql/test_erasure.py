@@ -4,6 +4,22 @@ import psycopg
 import pytest
 from support import Deployment
 
+CLERK = {"user": "clerk", "password": "clerk-password"}
+
+
+@pytest.fixture(scope="module")
+def site():
+    """Three nodes with an ordinary account, in which no projection of another file can keep a report open."""
+    with Deployment(nodes=3, tls=True) as deployment:
+        deployment.annals("user", "create", CLERK["user"], "--password-stdin", stdin=CLERK["password"])
+        yield deployment
+
+
+@pytest.fixture(scope="module")
+def site_sql(site):
+    with site.start_sql() as server:
+        yield server
+
 
 def append(site, stream, count):
     for _ in range(count):
@@ -16,14 +32,14 @@ def redact(site, event):
 
 
 @pytest.mark.parametrize("pushdown", ["on", "off"])
-def test_every_table_omits_redacted_events(single, single_sql, pushdown):
+def test_every_table_omits_redacted_events(site, site_sql, pushdown):
     stream = f"omitted-{pushdown}"
-    append(single, stream, 4)
-    with single_sql.connect() as db:
+    append(site, stream, 4)
+    with site_sql.connect(**CLERK) as db:
         db.execute(f"SET annals.pushdown = {pushdown}")
         [(before,)] = db.execute("SELECT annals_position()")
-        redact(single, f"{stream}@0")
-        redact(single, f"{stream}@3")
+        redact(site, f"{stream}@0")
+        redact(site, f"{stream}@3")
         where = f"WHERE stream = '{stream}'"
         for statement, expected in [
             (f"SELECT revision FROM events {where} ORDER BY position LIMIT 1", [(1,)]),
@@ -35,12 +51,13 @@ def test_every_table_omits_redacted_events(single, single_sql, pushdown):
             assert db.execute(statement).fetchall() == expected, statement
 
 
-def test_an_erasure_ends_only_the_cursors_that_may_hold_its_content(single, single_sql):
-    append(single, "person-1", 2)
-    append(single, "other-1", 2)
+def test_an_erasure_ends_only_the_cursors_that_may_hold_its_content(site, site_sql):
+    append(site, "person-1", 2)
+    append(site, "other-1", 2)
     script = 'fromCategory("%s").foreachStream().when({ T: (_, event) => ({ name: event.body.name }) });'
     for category in ["person", "other"]:
-        single.annals("projection", "create", category, "--file", "-", stdin=script % category)
+        site.annals("projection", "create", category, "--file", "-", stdin=script % category)
+        site.annals("projection", "grant", category, CLERK["user"])
     affected = {
         "sorted": "SELECT data FROM events WHERE category = 'person' ORDER BY data->>'name'",
         "states": "SELECT state FROM person, (VALUES (1), (2)) v",
@@ -51,11 +68,11 @@ def test_an_erasure_ends_only_the_cursors_that_may_hold_its_content(single, sing
         "other_states": "SELECT state FROM other, (VALUES (1), (2)) v",
         "no_content": "SELECT position FROM events WHERE category = 'person'",
     }
-    with single_sql.connect() as db:
+    with site_sql.connect(**CLERK) as db:
         for name, query in (affected | unaffected).items():
             db.execute(f"DECLARE {name} CURSOR WITH HOLD FOR {query}")
             assert len(db.execute(f"FETCH 1 FROM {name}").fetchall()) == 1
-        redact(single, "person-1@1")
+        redact(site, "person-1@1")
         for name in affected:
             with pytest.raises(psycopg.errors.SerializationFailure):
                 db.execute(f"FETCH 1 FROM {name}")
@@ -64,21 +81,12 @@ def test_an_erasure_ends_only_the_cursors_that_may_hold_its_content(single, sing
         assert db.execute(affected["sorted"]).fetchall() == [({"name": "Ada"},)]
 
 
-@pytest.fixture
-def site():
-    """One node with accounts, in which no projection of another test can keep a report open."""
-    with Deployment(nodes=1, tls=True) as deployment:
-        yield deployment
-
-
-def test_a_cursor_reveals_no_erasure_in_a_stream_that_its_account_may_never_read(site):
-    login = {"user": "clerk", "password": "clerk-password"}
-    site.annals("user", "create", login["user"], "--password-stdin", stdin=login["password"])
+def test_a_cursor_reveals_no_erasure_in_a_stream_that_its_account_may_never_read(site, site_sql):
     only_admins = '{"$acl": {"$r": "$admins"}}'
     site.annals("stream", "meta", "set", "case-secret", only_admins)
     append(site, "case-secret", 1)
     append(site, "case-open", 3)
-    with site.start_sql() as sql, sql.connect(**login) as db:
+    with site_sql.connect(**CLERK) as db:
         db.execute("DECLARE cases CURSOR WITH HOLD FOR SELECT data FROM events WHERE category = 'case'")
         assert len(db.execute("FETCH 1 FROM cases").fetchall()) == 1
         redact(site, "case-secret@0")
