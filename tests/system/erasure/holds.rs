@@ -212,8 +212,30 @@ async fn a_held_copy_is_reported_manual_and_a_retry_erases_it_once_the_hold_is_l
 /// The requests and the runner are in different crates, and only a node connects them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_immutable_hold_rejects_a_reset_or_faults_the_projection() {
-    let cluster = Fixture::start(1, &[]).await;
-    let client = cluster.admin().await;
+    let cluster = Fixture::start(3, &[]).await;
+    let port = cluster.leader().await;
+    let admin = cluster.client(port);
+
+    // An ordinary account owns the projection and its streams.
+    let users = admin.users();
+    let created = users.create("shop", PASSWORD, "Shop", &[]).await;
+    created.expect("the account is created");
+    let shop = ["shop"];
+    let policy = json!({
+        "streamPolicies": {
+            "own": { "$r": shop, "$w": shop, "$d": shop, "$mr": shop, "$mw": shop },
+            "manage": { "$r": [], "$w": [], "$d": [], "$mr": [], "$mw": [], "$manage": shop },
+        },
+        "streamRules": [
+            { "startsWith": "customer-", "policy": "own" },
+            { "startsWith": "mail-", "policy": "own" },
+            { "startsWith": "$projections-mailer", "policy": "manage" },
+        ],
+    });
+    let permissions = admin.permissions();
+    let applied = permissions.apply(&policy.to_string(), Expected::Any).await;
+    applied.expect("the policy is applied");
+    let client = cluster.connect(port, "shop");
     let projections = client.projections();
     let lifetime = Lifetime::Continuous {
         name: "mailer".to_owned(),
@@ -229,7 +251,7 @@ async fn an_immutable_hold_rejects_a_reset_or_faults_the_projection() {
     }
     let emitted = projections.wait(&["mailer"], position).await;
     emitted.expect("the projection has emitted");
-    let erasures = Erasures(client.clone());
+    let erasures = Erasures(admin.clone());
     let placed = erasures.place_hold(HOLD, prefix("mail-a"), true).await;
     placed.expect("the hold is placed");
 
