@@ -80,29 +80,40 @@ impl Input {
         }
     }
 
+    /// Reads a fixed number of bytes. The getters of [`Buf`] cost more, because they also handle split buffers.
+    #[inline]
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
+        let Some(&bytes) = self.0.first_chunk::<N>() else {
+            let missing = N - self.0.len();
+            return Err(DecodeError::Truncated { missing });
+        };
+        self.0.advance(N);
+        Ok(bytes)
+    }
+
+    #[inline]
     pub(crate) fn u8(&mut self) -> Result<u8, DecodeError> {
-        self.need(1)?;
-        Ok(self.0.get_u8())
+        Ok(u8::from_le_bytes(self.array()?))
     }
 
+    #[inline]
     pub(crate) fn u16(&mut self) -> Result<u16, DecodeError> {
-        self.need(2)?;
-        Ok(self.0.get_u16_le())
+        Ok(u16::from_le_bytes(self.array()?))
     }
 
+    #[inline]
     pub(crate) fn u32(&mut self) -> Result<u32, DecodeError> {
-        self.need(4)?;
-        Ok(self.0.get_u32_le())
+        Ok(u32::from_le_bytes(self.array()?))
     }
 
+    #[inline]
     pub(crate) fn u64(&mut self) -> Result<u64, DecodeError> {
-        self.need(8)?;
-        Ok(self.0.get_u64_le())
+        Ok(u64::from_le_bytes(self.array()?))
     }
 
+    #[inline]
     pub(crate) fn u128(&mut self) -> Result<u128, DecodeError> {
-        self.need(16)?;
-        Ok(self.0.get_u128_le())
+        Ok(u128::from_le_bytes(self.array()?))
     }
 
     /// Reads a byte that is 0 or 1.
@@ -114,11 +125,9 @@ impl Input {
         }
     }
 
+    #[inline]
     pub(crate) fn uuid(&mut self) -> Result<Uuid, DecodeError> {
-        self.need(16)?;
-        let mut bytes = [0; 16];
-        self.0.copy_to_slice(&mut bytes);
-        Ok(Uuid::from_bytes(bytes))
+        Ok(Uuid::from_bytes(self.array()?))
     }
 
     /// Reads the number of items that follow, each at least `each` bytes long. It is checked
