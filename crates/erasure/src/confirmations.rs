@@ -167,7 +167,12 @@ impl Confirmations {
             });
             if let Some(statement) = covering {
                 row.state = CopyState::Done;
-                row.detail = statement.detail.to_string();
+                // A row of one erasure may say what remains permanently, and a confirmation does not change that.
+                row.detail = if row.scope == CopyScope::Erasure {
+                    format!("{}. The row said: {}", statement.detail, row.detail)
+                } else {
+                    statement.detail.to_string()
+                };
                 latest = latest.max(statement.position);
             }
         }
@@ -347,14 +352,17 @@ mod tests {
     }
 
     #[test]
-    fn a_confirmed_row_names_the_author_the_date_and_the_reason() {
+    fn a_confirmed_row_names_the_author_the_date_the_reason_and_what_was_confirmed() {
         let mut rows = [manual("position 7", CopyScope::Erasure)];
         let confirmations = confirmed(&rows[0]);
         assert_eq!(
             confirmations.close(FIRST, Position::new(9), &mut rows),
             Position::new(100)
         );
-        assert_eq!(rows[0].detail, "Confirmed by ann on 1970-01-01: checked");
+        assert_eq!(
+            rows[0].detail,
+            "Confirmed by ann on 1970-01-01: checked. The row said: position 7"
+        );
     }
 
     #[test]
