@@ -28,7 +28,13 @@ NEWEST_ID = "33333333-3333-3333-3333-333333333333"
 COSTLY_REGEX = r"^(?:\w{1,9}a)*(?:[ab]*a[ab]{14})c$"
 
 # The services whose messages have another limit than 4 MiB.
-MESSAGE_BYTES_MAX = {"Backup": 17 * MIB, "Erasures": 64 * 1024, "Identities": 96 * 1024, "Permissions": 64 * 1024}
+MESSAGE_BYTES_MAX = {
+    "Backup": 17 * MIB,
+    "Connectors": 64 * 1024,
+    "Erasures": 64 * 1024,
+    "Identities": 96 * 1024,
+    "Permissions": 64 * 1024,
+}
 
 # The CPU seconds of a row that is not cheap: it moves up to a gigabyte, or reads events of 16 MB again and again.
 HEAVY = 15
@@ -287,7 +293,7 @@ OPERATOR_RPCS = """
     Backup/Import Backup/Records Backup/Report
     Cluster/AddNode Cluster/Hash Cluster/Promote Cluster/RaiseClusterVersion Cluster/Remove Cluster/StartScavenge
     Cluster/StopScavenge Cluster/TransferLeader
-    Connectors/Change Connectors/DropParked Connectors/GetParked Connectors/List
+    Connectors/Change Connectors/List
     Erasures/Get Erasures/LiftHold Erasures/List Erasures/ListHolds Erasures/PlaceHold Erasures/Preview Erasures/Retry
     Erasures/Confirm Erasures/DescribeRedacted Erasures/Start
     Identities/ApplyProvider Identities/ChangeIdentity Identities/DeleteProvider Identities/ListProviders
@@ -350,6 +356,11 @@ DENIED = Scene(
     setup=[],
     rows=[
         *map(denied, OPERATOR_RPCS + NODE_RPCS),
+        # The permission is that of a stream whose name is in the request, so the name is checked first.
+        *(
+            Row(largest(rpc), "a name that is too long", count=8, expect="INVALID_ARGUMENT")
+            for rpc in ("Connectors/DropParked", "Connectors/GetParked")
+        ),
         *(forbidden(Page(f"GET {path}")) for path in OPERATOR_PAGES),
         *(forbidden(form(action, fields)) for action, fields in OPERATOR_ACTIONS.items()),
         forbidden(Http("GET /api/erasures?limit=100")),
