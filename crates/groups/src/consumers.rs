@@ -5,13 +5,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use annals_core::group::{ConsumerId, Group};
+use annals_core::group::{ConsumerId, Group, Message};
 use annals_log::{Caller, Failure};
 use tokio::sync::mpsc;
 
 use crate::handle::{ConsumerInfo, Deliveries, Delivery, Who};
 use crate::measured::{Latencies, Rate};
-use crate::redactions::RedactionMark;
 use crate::source::Loaded;
 
 /// All consumers of a group.
@@ -102,23 +101,17 @@ impl Consumers {
             .collect()
     }
 
-    /// Sends a message. `retries` counts its earlier deliveries. Does nothing if the consumer has
-    /// left.
-    pub(crate) fn send(
-        &mut self,
-        to: ConsumerId,
-        loaded: &Loaded,
-        retries: u32,
-        redactions: RedactionMark,
-    ) {
+    /// Sends a message with its event. Does nothing if the consumer has left.
+    pub(crate) fn send(&mut self, to: ConsumerId, message: &Message, loaded: &Loaded) {
         if let Some(consumer) = self.all.get_mut(&to) {
             consumer.delivered += 1;
             // The channel has capacity for every slot. If the client has disconnected, the next
             // tick removes the consumer.
             let _ = consumer.deliveries.try_send(Ok(Delivery {
+                place: message.place,
                 event: loaded.event.clone(),
-                retries,
-                last_redaction: redactions.position(),
+                retries: message.retries,
+                read_at: loaded.read_at,
             }));
         }
     }

@@ -1,7 +1,7 @@
 //! The handle through which request handlers communicate with the runner of a group.
 
-use annals_core::group::{ConsumerId, NackAction};
-use annals_core::{EventId, Position};
+use annals_core::EventId;
+use annals_core::group::{ConsumerId, NackAction, Origin};
 use annals_log::resumable::Halt;
 use annals_log::{Caller, Failure};
 use annals_reading::ResolvedEvent;
@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::definition::Definition;
 use crate::stats::GroupStats;
+use crate::visibility::RemovalMark;
 
 /// The number of requests that may wait for the task.
 const REQUEST_QUEUE_LEN: usize = 1_024;
@@ -23,12 +24,14 @@ pub type Deliveries = mpsc::Receiver<Result<Delivery, Failure>>;
 /// A message for a consumer.
 #[derive(Clone, Debug)]
 pub struct Delivery {
-    /// The event.
+    /// Its location in the source or in the parked stream.
+    pub place: Origin,
+    /// The event as it was loaded. It must be [checked](Delivery::checked) before it is sent.
     pub event: ResolvedEvent<Record>,
     /// The number of earlier deliveries that failed or timed out.
     pub retries: u32,
-    /// The position of the latest redaction that is known not to affect the event.
-    pub last_redaction: Option<Position>,
+    /// The mark from before the event was read.
+    pub read_at: RemovalMark,
 }
 
 /// A request to the task of a group.
@@ -44,6 +47,10 @@ pub(crate) enum Request {
         consumer: ConsumerId,
         ids: Vec<EventId>,
         nack: Option<(NackAction, String)>,
+    },
+    Discard {
+        consumer: ConsumerId,
+        place: Origin,
     },
     Info(oneshot::Sender<Info>),
     Replay {
@@ -199,6 +206,11 @@ impl Handle {
                 nack,
             })
             .await;
+    }
+
+    /// Completes a message that was not sent to its consumer, because its event is gone.
+    pub async fn discard(&self, consumer: ConsumerId, place: Origin) {
+        let _ = self.sender.send(Request::Discard { consumer, place }).await;
     }
 
     /// Returns the state and statistics of the group.

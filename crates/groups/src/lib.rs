@@ -15,6 +15,7 @@
 //! - A runner on a deposed leader cannot write: its appends are not forwarded, and each checkpoint
 //!   expects the revision of the previous one.
 //! - A consumer receives only events that it has permission to read (`permission`).
+//! - A loaded event is not sent after it was deleted, truncated or scavenged (`visibility`).
 //! - A redacted event is not delivered or parked again (`redactions`).
 //!
 //! This crate knows no protocol. The server runs [`Groups::run`], and reaches each group through
@@ -44,6 +45,7 @@ mod settings;
 mod source;
 mod stats;
 mod unread;
+mod visibility;
 
 pub use buffers::ACCOUNT_BYTES_MAX;
 pub use definition::{Definition, Selection};
@@ -56,3 +58,4 @@ pub use registry::{Groups, Leading};
 pub use runner::LOADED_BYTES_WITHHOLDING;
 pub use source::{end, last_at, selected};
 pub use stats::GroupStats;
+pub use visibility::RemovalMark;

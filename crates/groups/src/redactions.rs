@@ -4,7 +4,7 @@
 //! `$redactions` and discards the messages whose events are named there. The runner may lag, and two
 //! checks cover that time:
 //!
-//! - A message is checked against the store before it is sent ([`Delivery::is_redacted`]).
+//! - A message is checked against the store before it is sent ([`crate::visibility`]).
 //! - Parking expects `$redactions` to end at the runner's [`RedactionMark`]. The reason of a parked
 //!   (dead-lettered) message may quote the event, and must not be written after the erasure has
 //!   searched for it.
@@ -16,8 +16,6 @@ use annals_core::{Expected, Position, Revision, Role, Target};
 use annals_log::Failure;
 use annals_reading::{RecordedEvent, ResolvedEvent};
 use annals_store::{Record, Store};
-
-use crate::handle::Delivery;
 
 /// The maximum number of events of `$redactions` that one read examines.
 const READ_EVENTS_MAX: u64 = 256;
@@ -49,11 +47,6 @@ impl RedactionMark {
             None => None,
         };
         Ok(RedactionMark { revision, position })
-    }
-
-    /// Returns the position of the last processed redaction.
-    pub(crate) fn position(self) -> Option<Position> {
-        self.position
     }
 
     /// True if the store has applied a later redaction.
@@ -101,39 +94,6 @@ impl RedactionBatch {
     /// True if the event was redacted. For a link, also if its target was.
     pub(crate) fn affects(&self, event: &ResolvedEvent<Record>) -> bool {
         parts(event).any(|part| self.positions.contains(&part.position()))
-    }
-}
-
-impl Delivery {
-    /// True if there was a redaction that the group had not processed when it assigned this message.
-    /// The caller must then check [`Delivery::is_redacted`] before it sends the message.
-    pub fn may_be_redacted(&self, store: &Store) -> bool {
-        store.registers().last_redaction > self.last_redaction
-    }
-
-    /// True if the event, or the target of its link, has been redacted. The message must not be sent,
-    /// and the group discards it. Blocking.
-    ///
-    /// # Errors
-    /// The store cannot be read.
-    pub fn is_redacted(&self, store: &Store) -> Result<bool, Failure> {
-        for part in parts(&self.event) {
-            // An entry that reports a deletion is delivered even if its event is a stub.
-            if matches!(part, RecordedEvent::Entry(entry) if entry.deleted.is_some()) {
-                continue;
-            }
-            let Some(stored) = store.stored_record(part.position())? else {
-                continue;
-            };
-
-            // A scavenge makes stubs too, but the group does not discard those messages.
-            if stored.is_reclaimed()
-                && store.head(&stored.stream_name())?.redacted_at > self.last_redaction
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 }
 

@@ -8,6 +8,7 @@
 //! the reads and writes that are due. It then waits for a request, a [`Completion`] of background
 //! work, a new event in the source, or a tick.
 //!
+//! - [`gone`] discards the messages whose events were deleted, truncated or scavenged.
 //! - [`halted`] responds to requests while the group is suspended, cancelled or paused.
 //! - [`parked`] parks (dead-letters), replays and truncates messages.
 //! - [`permissions`] decides which consumer may receive which message.
@@ -22,6 +23,7 @@
 //! - If a checkpoint is rejected, the runner discards its state and restarts from the last stored
 //!   checkpoint. Events may then be delivered again, but none is skipped.
 
+mod gone;
 mod halted;
 mod parked;
 mod permissions;
@@ -56,6 +58,7 @@ use crate::requests::Requests;
 use crate::source::{Loaded, SourceBatch};
 use crate::stats::GroupStats;
 use crate::unread::{Counter, Unread};
+use crate::visibility::RemovalMark;
 
 /// The interval between checks for message timeouts and due checkpoints.
 const TICK: Duration = Duration::from_millis(250);
@@ -112,6 +115,8 @@ enum Completion {
     Backlog(Result<Backlog, Failure>),
     /// The count of the unread events has advanced.
     Unread(Result<Unread, Failure>),
+    /// The waiting messages were checked for events that are gone.
+    Sweep(Result<Vec<Origin>, Failure>),
     /// The search for streams that no consumer may read has finished.
     Unreadable {
         /// The id of the next consumer when the search started.
@@ -146,8 +151,10 @@ struct Runner {
     /// The earliest time of the next search for events that no consumer may read. `None` during a
     /// search.
     next_search: Option<Duration>,
-    /// True if loaded events may have waited for a permission, and so may have been deleted since.
-    may_be_stale: bool,
+    /// True while the waiting messages are checked for events that are gone.
+    sweeping: bool,
+    /// The mark at the start of the last such check.
+    swept_at: RemovalMark,
     /// The revision of the checkpoint stream, which the next checkpoint expects.
     checkpoint_revision: Option<Revision>,
     /// True if a checkpoint was written. A group that starts in the middle of its source has a
@@ -277,7 +284,8 @@ impl Runner {
             permissions_as_of: Position::START,
             withheld_since: None,
             next_search: Some(Duration::ZERO),
-            may_be_stale: false,
+            sweeping: false,
+            swept_at: RemovalMark::default(),
             checkpoint_revision,
             has_checkpoint: checkpoint.is_some(),
             writing_checkpoint: false,
@@ -350,29 +358,9 @@ impl Runner {
 
     /// Sends waiting messages to consumers that have free slots and may read them.
     fn deliver(&mut self) {
-        let deliveries = self.permitted_deliveries();
-
-        // Withheld events can stay in memory for a long time. Once there are any, loaded events
-        // count as stale until the buffer has been empty.
-        let is_withholding = self.group.withheld() > 0;
-        let is_still_stale = self.may_be_stale && !self.loaded.is_empty();
-        self.may_be_stale = is_withholding || is_still_stale;
-
-        for Delivery { consumer, message } in deliveries {
-            if self.may_be_stale
-                && let Err(failure) = self.drop_deleted_target(message.place)
-            {
-                // The message counts as in flight, so it is retried after its timeout.
-                tracing::warn!(
-                    group = %self.definition.name,
-                    failure = failure.message(),
-                    "cannot check whether an event was deleted; it will be retried"
-                );
-                continue;
-            }
+        for Delivery { consumer, message } in self.permitted_deliveries() {
             if let Some(loaded) = self.loaded.get(&message.place) {
-                self.consumers
-                    .send(consumer, loaded, message.retries, self.redactions);
+                self.consumers.send(consumer, &message, loaded);
             }
         }
     }
@@ -528,6 +516,7 @@ impl Runner {
                 next_consumer,
                 result,
             } => self.park_unreadable(next_consumer, result),
+            Completion::Sweep(result) => self.finish_sweep(result),
             Completion::Unread(result) => {
                 self.counting_unread = false;
                 self.unread = result.ok().or(self.unread);
@@ -566,6 +555,7 @@ impl Runner {
                 ids,
                 nack,
             } => self.acknowledge(consumer, ids, nack.as_ref()),
+            Request::Discard { consumer, place } => self.discard_unsent(consumer, place),
             Request::Info(reply) => {
                 let info = self.info().await;
                 let _ = reply.send(info);
@@ -655,6 +645,7 @@ impl Runner {
             self.rate.measure(delivered, Instant::now());
             self.consumers.measure(Instant::now());
             self.publish();
+            self.start_sweep();
         }
     }
 

@@ -23,6 +23,7 @@ use annals_store::{IndexName, PageLimit, Record, Store};
 use serde::{Deserialize, Serialize};
 
 use crate::definition::{Definition, Selection};
+use crate::visibility::{RemovalMark, Visibility};
 
 /// An event that a group has loaded.
 #[derive(Clone, Debug)]
@@ -35,6 +36,8 @@ pub(crate) struct Loaded {
     pub(crate) key: u64,
     /// Its size in memory, in bytes.
     pub(crate) bytes: usize,
+    /// The mark from before it was read.
+    pub(crate) read_at: RemovalMark,
 }
 
 /// The result of one read.
@@ -102,12 +105,23 @@ impl GroupSource {
             records: events,
             bytes,
         };
-        let loading = EventLoader::new(self.strategy, self.cursor.is_of_log());
+        let read_at = RemovalMark::current(store);
+        let loading = EventLoader::new(self.strategy, self.cursor.is_of_log(), read_at);
         let mut page = Page::new(store, &self.options, None, limit, loading).within(step);
         let step = self.cursor.read(&mut page)?;
         let EventLoader {
-            events, undecided, ..
+            mut events,
+            undecided,
+            ..
         } = page.into_sink();
+
+        // A cursor that has been live also returns the events that its stream hides. It has already
+        // moved, so an event that cannot be checked stays.
+        let mut visibility = Visibility::new(store, self.cursor.is_of_log());
+        events.retain(|(_, loaded)| {
+            let is_gone = visibility.is_gone(&loaded.event, loaded.read_at);
+            !is_gone.unwrap_or(false)
+        });
         Ok(SourceBatch {
             events,
             passed: self.cursor.passed(),
@@ -128,16 +142,19 @@ fn options(definition: &Definition) -> ReadOptions {
 struct EventLoader {
     strategy: Strategy,
     is_of_log: bool,
+    read_at: RemovalMark,
     events: Vec<(u64, Loaded)>,
     bytes: usize,
     undecided: HashMap<u64, TooCostly>,
 }
 
 impl EventLoader {
-    fn new(strategy: Strategy, is_of_log: bool) -> Self {
+    /// Creates an empty sink. Its events must be read after the mark `read_at` was taken.
+    fn new(strategy: Strategy, is_of_log: bool, read_at: RemovalMark) -> Self {
         EventLoader {
             strategy,
             is_of_log,
+            read_at,
             events: Vec::new(),
             bytes: 0,
             undecided: HashMap::new(),
@@ -165,6 +182,7 @@ impl Sink for EventLoader {
             key: key_of(event, self.strategy),
             bytes,
             event: event.to_owned(),
+            read_at: self.read_at,
         };
         self.bytes += bytes;
         self.events.push((place, loaded));
@@ -205,6 +223,8 @@ pub(crate) fn unpark(
     definition: &Definition,
     message: &Record,
 ) -> Result<Option<Loaded>, Failure> {
+    let read_at = RemovalMark::current(store);
+
     // A link that led to a redacted event would otherwise be replayed without its target.
     if let Some((revision, stream)) = link_target(&message.data())
         && store.head(&stream)?.redacted_at > Some(message.position())
@@ -229,7 +249,7 @@ pub(crate) fn unpark(
         &options,
         None,
         one,
-        EventLoader::new(definition.settings.strategy, false),
+        EventLoader::new(definition.settings.strategy, false, read_at),
     );
     match IndexName::parse(&stream) {
         Some(index) => {
@@ -390,117 +410,4 @@ pub(crate) fn event_links(event: &ResolvedEvent<Record>) -> EventLinks {
 }
 
 #[cfg(test)]
-mod tests {
-    use annals_core::group::Settings;
-    use annals_core::{
-        Append, Batch, Command, Content, Event, EventType, Expected, Properties, Proposal,
-        Timestamp,
-    };
-    use annals_store::{Mark, Options};
-    use bytes::Bytes;
-
-    use super::*;
-
-    /// Makes a store with these events: stream, type, data.
-    fn store_of(events: &[(&str, &str, &'static str)]) -> (Store, tempfile::TempDir) {
-        let directory = tempfile::tempdir().expect("a directory");
-        let store = Store::open(directory.path(), Options::default()).expect("a new store");
-        for (index, (stream, event_type, data)) in (1..).zip(events) {
-            let id = EventId::new(uuid::Uuid::from_u128(u128::from(index))).expect("not nil");
-            let event_type = EventType::new(*event_type).expect("a type");
-            let event = Event::new(
-                id,
-                event_type,
-                Content::Json,
-                Properties::Opaque,
-                Bytes::new(),
-                (*data).into(),
-            );
-            let append = Append::single(
-                StreamName::new(*stream).expect("a name"),
-                Expected::Any,
-                vec![event],
-            );
-            let batch = Batch {
-                stamped: Timestamp::from_ticks(1),
-                proposals: vec![Proposal::of_node(Command::Append(append))],
-            };
-            store
-                .apply(
-                    Mark {
-                        index,
-                        opaque: Bytes::new(),
-                    },
-                    Some(batch),
-                )
-                .expect("applied");
-        }
-        (store, directory)
-    }
-
-    fn definition(source: &str, resolve_links: bool) -> Definition {
-        Definition {
-            name: GroupName {
-                source: source.into(),
-                group: "g".into(),
-            },
-            incarnation: uuid::Uuid::nil(),
-            after: None,
-            from_end: false,
-            selection: None,
-            settings: Settings {
-                resolve_links,
-                ..Settings::default()
-            },
-            account: None,
-        }
-    }
-
-    fn read(store: &Store, definition: &Definition) -> Vec<Loaded> {
-        let mut source = GroupSource::open(store, definition, None).expect("opened");
-        let batch = source
-            .read(
-                store,
-                100,
-                1 << 20,
-                PageLimit {
-                    records: usize::MAX,
-                    bytes: usize::MAX,
-                },
-            )
-            .expect("read");
-        batch.events.into_iter().map(|(_, loaded)| loaded).collect()
-    }
-
-    #[test]
-    fn a_parked_message_links_to_the_original_event() {
-        let (store, _directory) = store_of(&[
-            ("order-1", "T", "{}"),
-            ("order-1", "T", "{}"),
-            ("links", "$>", "1@order-1"),
-        ]);
-        let cases = [
-            ("$ce-order", true, 1, "1@order-1", "1@$ce-order"),
-            ("$ce-order", false, 1, "1@order-1", "1@$ce-order"),
-            ("$et-T", true, 1, "1@order-1", "1@$et-T"),
-            ("order-1", true, 1, "1@order-1", "1@order-1"),
-            ("links", true, 0, "1@order-1", "0@links"),
-            ("links", false, 0, "0@links", "0@links"),
-        ];
-        for (source, resolve_links, place, event, delivered_as) in cases {
-            let last = read(&store, &definition(source, resolve_links))
-                .pop()
-                .expect("an event");
-            let expected = EventLinks {
-                event: event.into(),
-                place,
-                delivered_as: delivered_as.into(),
-            };
-            assert_eq!(
-                event_links(&last.event),
-                expected,
-                "{source} {resolve_links}"
-            );
-        }
-    }
-}
+pub(crate) mod tests;

@@ -43,7 +43,7 @@ pub(crate) struct Counter {
 
 impl Counter {
     /// Waits for a turn, and then runs `step`.
-    async fn in_turn<T>(&self, step: impl Future<Output = T>) -> T {
+    pub(crate) async fn in_turn<T>(&self, step: impl Future<Output = T>) -> T {
         let mut paused_until = self.paused_until.lock().await;
         if let Some(end) = *paused_until {
             tokio::time::sleep_until(end).await;

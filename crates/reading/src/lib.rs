@@ -58,5 +58,5 @@ pub use scope::{
 };
 pub use source::{SelectedBy, Selection, Source, Start};
 pub use span::{Bound, Span};
-pub use view::{is_erased, shows, view};
+pub use view::{is_erased, shows, try_view, view};
 pub use wakeup::Wakeup;

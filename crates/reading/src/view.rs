@@ -24,7 +24,12 @@ pub fn view(store: &Store, stream: &StreamName, now: Timestamp) -> Result<Stream
     as_shown(store, view, described.as_ref(), now)
 }
 
-/// Returns the same with the log position at which it was so.
+/// As [`view`], but never waits: `None` if it would have to.
+pub fn try_view(store: &Store, stream: &StreamName, now: Timestamp) -> Option<StreamView> {
+    try_view_as_of(store, stream, now).map(|(_, view)| view)
+}
+
+/// Returns a view with the log position at which it was so.
 pub(crate) fn view_as_of(
     store: &Store,
     stream: &StreamName,

@@ -1,8 +1,18 @@
-//! Removing a message whose event was redacted.
+//! Removing a message whose event was redacted or can no longer be read.
 
-use super::{Group, Message, Origin};
+use super::{ConsumerId, Group, Message, Origin};
 
 impl Group {
+    /// True if a message waits for a consumer, so that it is neither in flight nor being parked.
+    pub fn is_waiting(&self, place: Origin) -> bool {
+        self.waiting.contains_key(&place) || self.diverted.contains_key(&place)
+    }
+
+    /// Returns the consumer at which a message is in flight.
+    pub fn in_flight_at(&self, place: Origin) -> Option<ConsumerId> {
+        self.in_flight.get(&place).map(|flight| flight.consumer)
+    }
+
     /// Removes a message in whatever state it is, and treats it as done. It is not delivered or parked
     /// again, and a later ack or nack for it is ignored. Does nothing if the group does not hold it.
     pub fn discard(&mut self, place: Origin) {

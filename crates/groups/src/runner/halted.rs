@@ -64,7 +64,7 @@ pub(super) async fn respond(
                     });
                 }
             }
-            Some(Request::Leave(_) | Request::Answer { .. }) => {}
+            Some(Request::Leave(_) | Request::Answer { .. } | Request::Discard { .. }) => {}
         }
     }
 }

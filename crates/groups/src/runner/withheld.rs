@@ -13,7 +13,6 @@ use std::collections::HashSet;
 use annals_core::StreamName;
 use annals_core::group::{ConsumerId, Origin, WITHHELD_MAX};
 use annals_log::{Caller, Failure, blocking};
-use annals_reading::{RecordedEvent, shows, view};
 
 use super::permissions::RECHECK_INTERVAL;
 use super::{Completion, Runner};
@@ -110,27 +109,5 @@ impl Runner {
             tracing::warn!(group = %self.definition.name, events, "parked events that no consumer has permission to read");
             self.next_search = Some(now);
         }
-    }
-
-    /// Removes the target of a link if it was deleted after it was loaded. The consumer then
-    /// receives only the link, as a reader would.
-    pub(super) fn drop_deleted_target(&mut self, place: Origin) -> Result<(), Failure> {
-        let Some(loaded) = self.loaded.get_mut(&place) else {
-            return Ok(());
-        };
-        let (Some(_), Some(RecordedEvent::Written(target))) =
-            (&loaded.event.link, &loaded.event.event)
-        else {
-            return Ok(());
-        };
-        let stream = view(
-            self.log.store(),
-            &target.stream_name(),
-            self.log.store().now(),
-        )?;
-        if !shows(&stream, target) {
-            loaded.event.event = None;
-        }
-        Ok(())
     }
 }

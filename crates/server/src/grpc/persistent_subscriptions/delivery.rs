@@ -132,21 +132,19 @@ pub(super) struct DeliveryPermissions {
 impl DeliveryPermissions {
     /// Returns the message for a delivery according to the consumer's current permissions. Returns
     /// `None` if it may not see the event; the group then reassigns it to another consumer.
-    /// Also returns `None` if the event was redacted.
+    /// Also returns `None` if the event is gone; the group then discards the message.
     async fn of(&self, mut delivery: Delivery, ids: Ids) -> Result<Option<ReadResp>, Failure> {
         if !self.may_see(&mut delivery.event).await? {
             return Ok(None);
         }
 
-        // The message may have waited for a slow consumer while its event was redacted.
+        // The event may have been deleted, truncated or redacted since the group loaded it.
+        let place = delivery.place;
         let store = self.context.log.store();
-        if delivery.may_be_redacted(store) {
-            let store = store.clone();
-            let delivery = delivery.clone();
-            if blocking(move || delivery.is_redacted(&store)).await? {
-                return Ok(None);
-            }
-        }
+        let Some(delivery) = delivery.checked(store, &self.name).await? else {
+            self.group.discard(self.consumer, place).await;
+            return Ok(None);
+        };
         message(&delivery, ids).map(Some)
     }
 
@@ -348,7 +346,8 @@ mod tests {
         let delivery = Delivery {
             event,
             retries: 2,
-            last_redaction: None,
+            place: annals_core::group::Origin::Source(4),
+            read_at: annals_groups::RemovalMark::default(),
         };
         let message = message(&delivery, Ids::Text).expect("it fits");
         let Some(Content::Event(ReadEvent {

@@ -166,6 +166,53 @@ async fn a_live_group_reports_its_waiting_events() {
         .expect("three events wait");
 }
 
+/// Needs a node, because the runner and the consumer's request handler each do a part.
+#[tokio::test]
+async fn a_group_skips_the_loaded_events_of_a_deleted_stream() {
+    let (_node, channel) = serving().await;
+    let name = fresh("deleted");
+    create(&channel, &name, settings()).await;
+    let until_waiting = async |count: i64| {
+        let waits = async {
+            while info(&channel, &name).await.live_buffer_count != count {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        let waited = tokio::time::timeout(PATIENCE, waits).await;
+        waited.expect("this many events wait");
+    };
+
+    // The events are discarded even without a consumer.
+    must_append(&channel, &name, &events(20)).await;
+    until_waiting(20).await;
+    delete(&channel, &name).await.expect("deleted");
+    until_waiting(0).await;
+
+    // A consumer with one slot gets the first event after the deletion.
+    must_append(&channel, &name, &events(20)).await;
+    until_waiting(20).await;
+    delete(&channel, &name).await.expect("deleted");
+    must_append(&channel, &name, &events(1)).await;
+    let options = p::read_req::Options {
+        stream_option: identifier(&name).map(p::read_req::options::StreamOption::StreamIdentifier),
+        group_name: "g".to_owned(),
+        buffer_size: 1,
+        ..Default::default()
+    };
+    let join = p::ReadReq {
+        content: Some(p::read_req::Content::Options(options)),
+    };
+    let joined = groups(&channel).read(stream::iter([join])).await;
+    let mut responses = joined.expect("joined").into_inner();
+    responses.message().await.expect("confirmed");
+    let response = tokio::time::timeout(PATIENCE, responses.message()).await;
+    let response = response.expect("delivered").expect("no error");
+    let Some(p::read_resp::Content::Event(first)) = response.expect("not the end").content else {
+        panic!("not an event")
+    };
+    assert_eq!(first.event.expect("an event").stream_revision, 40);
+}
+
 /// Applications enable these when they start.
 #[tokio::test]
 async fn the_standard_projections_are_enabled_and_others_are_not_there() {
