@@ -131,14 +131,31 @@ pub fn may_consume(log: &Log, caller: &Caller, group: &GroupName) -> Result<bool
     Ok(consumer_verdict(log.store(), &principal, group)?.is_allowed)
 }
 
-/// Returns the subset of `streams` that neither a connected consumer nor any enabled account or
-/// external identity that may consume from the group has permission to read. Blocking.
+/// Returns the subset of `streams` that no connected consumer has permission to read. Blocking.
+pub(crate) fn unreadable_for_connected(
+    log: &Log,
+    connected: &[Caller],
+    streams: HashSet<StreamName>,
+) -> Result<HashSet<StreamName>, Failure> {
+    let mut unreadable = HashSet::new();
+    'streams: for stream in streams {
+        for caller in connected {
+            if log.has_permission(caller, Permission::Read, &stream)? {
+                continue 'streams;
+            }
+        }
+        unreadable.insert(stream);
+    }
+    Ok(unreadable)
+}
+
+/// Returns the subset of `streams` that no enabled account or external identity that may consume from the
+/// group has permission to read. Blocking.
 ///
-/// Administrators may read everything, so they count only if they are connected or on the group's list.
-pub(crate) fn unreadable_for_group(
+/// Administrators may read everything, so they count only if they are on the group's list.
+pub(crate) fn unreadable_for_absent(
     log: &Log,
     group: &GroupName,
-    connected: &[Caller],
     streams: HashSet<StreamName>,
 ) -> Result<HashSet<StreamName>, Failure> {
     let store = log.store();
@@ -171,14 +188,9 @@ pub(crate) fn unreadable_for_group(
         }
     }
 
-    // Keep the streams that none of them, and no connected consumer, may read.
+    // Keep the streams that none of them may read.
     let mut unreadable = HashSet::new();
     'streams: for stream in streams {
-        for caller in connected {
-            if log.has_permission(caller, Permission::Read, &stream)? {
-                continue 'streams;
-            }
-        }
         for principal in &consumers {
             if permits(store, principal, Permission::Read, &stream)? {
                 continue 'streams;

@@ -148,6 +148,8 @@ struct Runner {
     permissions_as_of: Position,
     /// The time since which events have been withheld without being offered again.
     withheld_since: Option<Duration>,
+    /// The time at which withheld events first filled the group.
+    blocked_since: Option<Duration>,
     /// The earliest time of the next search for events that no consumer may read. `None` during a
     /// search.
     next_search: Option<Duration>,
@@ -283,6 +285,7 @@ impl Runner {
             consumers: Consumers::new(settings.extra_statistics),
             permissions_as_of: Position::START,
             withheld_since: None,
+            blocked_since: None,
             next_search: Some(Duration::ZERO),
             sweeping: false,
             swept_at: RemovalMark::default(),

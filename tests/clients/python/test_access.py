@@ -270,7 +270,7 @@ def test_what_a_consumer_may_not_read_waits_for_another_and_holds_up_nothing(cli
     assert client.get_subscription_info(group, source).parked_message_count == 0
 
 
-def group_behind_private_events(client, writer, count, strategy, *consumers):
+def group_behind_private_events(client, writer, count, strategy, *consumers, timeout=30):
     """Makes a group whose source has `count` events that only `writer` may read, and then a public one."""
     category, group = f"py{uuid.uuid4().hex}", uuid.uuid4().hex
     private, source = f"{category}-private", f"$ce-{category}"
@@ -279,7 +279,9 @@ def group_behind_private_events(client, writer, count, strategy, *consumers):
     for done in range(0, count, 1000):
         writer.append_to_stream(private, current_version=StreamState.ANY, events=events(min(1000, count - done)))
     client.append_to_stream(f"{category}-public", current_version=StreamState.ANY, events=events(1, "Public"))
-    client.create_subscription_to_stream(group, source, from_end=False, resolve_links=True, consumer_strategy=strategy)
+    client.create_subscription_to_stream(
+        group, source, from_end=False, resolve_links=True, consumer_strategy=strategy, message_timeout=timeout
+    )
     allow_consumers(client, source, group, *[consumer.account.login for consumer in consumers])
     return group, source, private
 
@@ -299,6 +301,13 @@ def test_a_full_group_parks_nothing_that_an_absent_consumer_may_read(client, ann
         info = client.get_subscription_info(group, source)
     assert "WaitingForPermission" in info.status
     assert info.parked_message_count == 0
+
+
+def test_a_full_group_waits_only_one_timeout_for_an_absent_consumer(client, ann, bob):
+    group, source, _ = group_behind_private_events(client, ann, 12_000, "RoundRobin", ann, bob, timeout=1)
+    with bob.read_subscription_to_stream(group, source, timeout=40) as consumer:
+        assert next(consumer).type == "Public"
+    assert client.get_subscription_info(group, source).parked_message_count > 0
 
 
 def test_an_event_that_is_deleted_while_it_is_withheld_is_not_delivered(client, ann, bob):

@@ -5,8 +5,9 @@
 //!
 //! # Invariants
 //! - Nothing is parked here while the group has room.
-//! - An event is not parked here if a connected consumer may read it, or an account that is a consumer of
-//!   the group and is not connected.
+//! - An event is not parked here if a connected consumer may read it.
+//! - A full group waits for an absent consumer that may read an event, but only for the message timeout.
+//!   The stranger can choose who may read its events, or link to the events of others.
 
 use std::collections::HashSet;
 
@@ -16,17 +17,22 @@ use annals_log::{Caller, Failure, blocking};
 
 use super::permissions::RECHECK_INTERVAL;
 use super::{Completion, Runner};
-use crate::permission::{required_stream, unreadable_for_group};
+use crate::permission::{required_stream, unreadable_for_absent, unreadable_for_connected};
 
 /// The maximum number of events that are parked after one search.
 const PARK_BATCH_MAX: usize = 1_000;
 
-const REASON: &str =
-    "No consumer of the group may read this event, and too many such events were waiting.";
+const REASON: &str = "No connected consumer of the group may read this event, and too many such events were waiting.";
 
 impl Runner {
     /// Starts a search for streams that no consumer may read, if withheld events have stopped the group.
     pub(super) fn search_unreadable(&mut self) {
+        // The wait starts again only when the group is back within its ordinary limits. Otherwise each
+        // further batch of such events would stall it for another timeout.
+        if self.group.withheld() == 0 && self.has_room() {
+            self.blocked_since = None;
+        }
+
         let now = self.now();
         let is_due = self.next_search.is_some_and(|next| now >= next);
         if !is_due || self.group.withheld() == 0 || self.has_room() || !self.parking.is_empty() {
@@ -39,6 +45,8 @@ impl Runner {
             return;
         }
 
+        let blocked_for = now.saturating_sub(*self.blocked_since.get_or_insert(now));
+        let waits_for_absent = blocked_for < self.definition.settings.message_timeout;
         let streams: HashSet<StreamName> = self
             .loaded
             .values()
@@ -54,9 +62,15 @@ impl Runner {
         let name = self.definition.name.clone();
         let next_consumer = self.consumers.next();
         self.next_search = None;
+        let search = move || -> Result<HashSet<StreamName>, Failure> {
+            let unreadable = unreadable_for_connected(&log, &connected, streams)?;
+            if waits_for_absent {
+                return unreadable_for_absent(&log, &name, unreadable);
+            }
+            Ok(unreadable)
+        };
         self.run_in_background(async move {
-            let result =
-                blocking(move || unreadable_for_group(&log, &name, &connected, streams)).await;
+            let result = blocking(search).await;
             Completion::Unreadable {
                 next_consumer,
                 result,
@@ -106,7 +120,7 @@ impl Runner {
             }
         }
         if events > 0 {
-            tracing::warn!(group = %self.definition.name, events, "parked events that no consumer has permission to read");
+            tracing::warn!(group = %self.definition.name, events, "parked events that no connected consumer has permission to read");
             self.next_search = Some(now);
         }
     }

@@ -869,8 +869,8 @@ fn projections(config: &Config) -> Vec<Limit> {
             ),
             None,
             "`groups/runner`",
-            "the oldest are parked (dead-lettered) if no consumer of the group may read them; \
-             otherwise later events wait",
+            "the oldest are parked (dead-lettered) if no connected consumer may read them; \
+             the group waits one message timeout for an absent consumer that may",
         ),
     ]
 }
