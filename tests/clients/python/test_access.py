@@ -238,11 +238,18 @@ def test_reading_a_source_is_not_enough_to_consume_or_to_see_a_group(client, ann
             bob.get_subscription_info(group, source)
         assert group not in [listed.group_name for listed in bob.list_subscriptions()]
         with pytest.raises(AccessDeniedError):
+            bob.list_subscriptions_to_stream(source)
+        with pytest.raises(AccessDeniedError):
             allow_consumers(bob, source, group, bob.account.login)
 
         allow_consumers(client, source, group, "sales")
         with ann.read_subscription_to_stream(group, source) as consumer:
             assert next(consumer).stream_name == stream
+        assert [listed.group_name for listed in ann.list_subscriptions_to_stream(source)] == [group]
+
+    # The denial does not reveal whether a source has groups.
+    with pytest.raises(AccessDeniedError):
+        bob.list_subscriptions_to_stream(f"$ce-{category}other")
 
 
 @pytest.mark.parametrize("strategy", ["RoundRobin", "DispatchToSingle", "Pinned"])

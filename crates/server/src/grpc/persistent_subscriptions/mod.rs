@@ -478,7 +478,12 @@ impl PersistentSubscriptions for Service {
                 }
             }
             if subscriptions.is_empty() && let Some(source) = source {
-                return Err(Failure::GroupNotFound(GroupName { source, group: String::new() }));
+                // Clients show "not found" as an empty list, which would mislead a caller who sees no
+                // groups of this source. The empty name has no list of consumers, so the denial does
+                // not depend on which groups exist.
+                let any_group = GroupName { source, group: String::new() };
+                self.permit_statistics(&caller, &any_group)?;
+                return Err(Failure::GroupNotFound(any_group));
             }
             Ok(ListResp { subscriptions })
         })
