@@ -49,7 +49,7 @@ pub struct NewGroup {
     pub message_timeout: std::time::Duration,
     /// The maximum number of concurrent consumers; 0 means no limit.
     pub max_consumers: u32,
-    /// Only deliver events of streams with one of these prefixes. Applies only to `$all`.
+    /// Only deliver events of streams with one of these prefixes. Rejected unless the source is `$all`.
     pub stream_prefixes: Vec<String>,
 }
 
@@ -77,6 +77,10 @@ impl Groups {
     /// # Errors
     /// The group already exists, or its settings are invalid.
     pub async fn create(&self, group: &Group, new: &NewGroup) -> Result<(), Error> {
+        if group.source != ALL && !new.stream_prefixes.is_empty() {
+            let why = "stream prefixes apply only to groups on $all";
+            return Err(tonic::Status::invalid_argument(why).into());
+        }
         let message = CreateReq {
             options: Some(definition(group, new)),
         };

@@ -109,6 +109,22 @@ impl Definition {
             ..requested
         }
     }
+
+    /// Returns a warning for each setting that was changed and may have no effect. `before` is the definition
+    /// that this one replaces. Official clients send these settings, so they cannot be rejected.
+    pub(crate) fn warnings(&self, before: Option<&Definition>) -> Vec<&'static str> {
+        let mut warnings = Vec::new();
+        let previous = before.map_or_else(Settings::default, |before| before.settings);
+        if self.settings.live_buffer != previous.live_buffer {
+            warnings.push(
+                "live_buffer_size has no effect; history_buffer_size limits all waiting events",
+            );
+        }
+        if before.is_some_and(|before| before.after != self.after) {
+            warnings.push("a new start has no effect once the group has a checkpoint; to move the group, delete it and create it again");
+        }
+        warnings
+    }
 }
 
 #[cfg(test)]
@@ -141,6 +157,19 @@ impl Definition {
 mod tests {
     use super::*;
     use crate::definition_log::{Change, Definitions};
+
+    #[test]
+    fn a_change_that_may_have_no_effect_is_warned_about() {
+        let before = Definition::example("orders", "g");
+        assert!(before.warnings(None).is_empty());
+        assert!(before.warnings(Some(&before)).is_empty());
+
+        let mut changed = before.clone();
+        changed.settings.live_buffer += 1;
+        changed.after = None;
+        assert_eq!(changed.warnings(None).len(), 1);
+        assert_eq!(changed.warnings(Some(&before)).len(), 2);
+    }
 
     fn definition(source: &str, group: &str) -> Definition {
         Definition::example(source, group)

@@ -138,6 +138,7 @@ impl Leading {
         journal::discard_leftovers(&self.log, &definition).await?;
 
         // Commit the definition before the group is served.
+        log_warnings(&definition, None);
         let change = stored.defining(definition.clone());
         let leading = self.clone();
         let caller = caller.clone();
@@ -165,6 +166,7 @@ impl Leading {
             return Err(Failure::GroupNotFound(name.clone()));
         };
         let definition = update(current);
+        log_warnings(&definition, Some(current));
 
         let change = stored.defining(definition.clone());
         let leading = self.clone();
@@ -307,6 +309,13 @@ fn start_runners(
         handles.insert(definition.name.clone(), handle);
     }
     handles
+}
+
+/// Logs the settings that may have no effect. The protocol cannot return a warning.
+fn log_warnings(definition: &Definition, before: Option<&Definition>) {
+    for warning in definition.warnings(before) {
+        tracing::warn!(group = %definition.name, "{warning}");
+    }
 }
 
 #[cfg(test)]

@@ -344,11 +344,15 @@ fn selection(name: &GroupName, filter: FilterOptions) -> Result<Selection, Failu
         Some(Filter::EventType(expression)) => (false, expression),
         None => return Err(missing("filter")),
     };
-    let has_regex = !regex.is_empty();
-    let prefixes = if has_regex { Vec::new() } else { prefix };
+    if !regex.is_empty() && !prefix.is_empty() {
+        return Err(failed(
+            name,
+            "a filter has either a regex or prefixes, not both",
+        ));
+    }
     let selection = Selection {
         by_stream,
-        prefixes,
+        prefixes: prefix,
         regex,
     };
     // A filter that cannot be compiled later would stop the group.
@@ -633,6 +637,23 @@ mod tests {
                 other => panic!("{why}: {other:?}"),
             }
         }
+    }
+
+    #[test]
+    fn a_filter_with_a_regex_and_prefixes_is_rejected() {
+        let name = named(all(), "g".to_owned()).expect("a name");
+        let filter = |regex: &str| FilterOptions {
+            filter: Some(Filter::EventType(Expression {
+                regex: regex.to_owned(),
+                prefix: vec!["Order".to_owned()],
+            })),
+            ..FilterOptions::default()
+        };
+        assert!(selection(&name, filter("")).is_ok());
+        assert!(matches!(
+            selection(&name, filter("^Shop")),
+            Err(Failure::GroupFailed { .. })
+        ));
     }
 
     #[test]
