@@ -122,6 +122,7 @@ def test_no_entry_point_omits_an_unreadable_match_unless_it_is_asked_to(site):
     for arguments in [
         ["all", "read", "--query", json.dumps(query)],
         ["all", "tail", "--query", json.dumps(query), "--from=0", "--limit=5"],
+        ["all", "tail", "--tag", TAG, "--from=0", "--limit=5"],
         ["stream", "read", index],
         ["stream", "read", index, "--since=2020-01"],
     ]:
@@ -130,6 +131,13 @@ def test_no_entry_point_omits_an_unreadable_match_unless_it_is_asked_to(site):
 
     page = site.request("/api/query", json.dumps(query | {"skipUnreadable": True}))
     assert site.names(positions_in_page(page)) == "abcde"
-    for arguments in [["read"], ["tail", "--from=0", "--limit=5"]]:
-        events = site.command("all", *arguments, "--tag", TAG)
-        assert site.names(event["position"] for event in events) == "abcde", arguments
+    events = site.command("all", "read", "--tag", TAG)
+    assert site.names(event["position"] for event in events) == "abcde"
+
+
+def test_a_scan_by_a_tag_warns_about_unreadable_events(site):
+    assert b"may not read" in site.nodes.run("all", "read", "--tag", TAG, user=READER).stderr
+    assert site.nodes.request("/api/events", None, user=READER, tag=TAG).headers["annals-unreadable"] == "true"
+    statement = f"SELECT position FROM events WHERE '{TAG}' = ANY (tags)"
+    [warning] = json.loads(site.request("/api/sql", json.dumps({"statement": statement})))["warnings"]
+    assert "may not read" in warning

@@ -34,6 +34,10 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_secs(2))
     .with_max_times(9);
 
+/// The warning for a user whose scan has a page with `omits_unreadable`.
+pub const UNREADABLE_WARNING: &str =
+    "the result is incomplete: events with these tags are in streams that you may not read";
+
 /// The columns that [`events`] needs.
 pub const EVENT_FIELDS: [Field; 10] = [
     Field::Position,

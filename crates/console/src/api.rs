@@ -206,6 +206,7 @@ async fn respond_with_page(
 ) -> Result<Response> {
     let as_of = page.as_of;
     let first_missing = page.first_missing.unwrap_or(0);
+    let omits_unreadable = page.omits_unreadable;
     let sizes = page
         .events
         .iter()
@@ -223,7 +224,11 @@ async fn respond_with_page(
         });
         rendered.await
     };
-    let response = (json_headers(as_of), console.budget.hold(client, body)?).into_response();
+    let mut response = (json_headers(as_of), console.budget.hold(client, body)?).into_response();
+    if omits_unreadable {
+        let value = HeaderValue::from_static("true");
+        response.headers_mut().insert("annals-unreadable", value);
+    }
     Ok(mark_incomplete(response, first_missing))
 }
 

@@ -69,6 +69,7 @@ impl ScanSelection {
         let first_through = scanning.through();
         let mut bytes = 0;
         while let Some(rows) = scanning.next().await? {
+            page.omits_unreadable |= rows.omits_unreadable;
             for mut event in scan::events(&rows)? {
                 if page.events.len() == limit || bytes > PAGE_BYTES {
                     page.next = Some(event.position);

@@ -95,6 +95,8 @@ pub(crate) struct EventPage {
     pub(crate) as_of: u64,
     /// For a point-in-time read or a range, the position of the first event that has been removed since.
     pub(crate) first_missing: Option<u64>,
+    /// True if a scan by tags has omitted an event that the caller may not read.
+    pub(crate) omits_unreadable: bool,
 }
 
 impl EventSelection {

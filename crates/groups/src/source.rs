@@ -298,16 +298,7 @@ fn reading_source(
     let start = after.map_or(Start::Beginning, |after| {
         Start::At(Revision::saturating(after))
     });
-    let mut source = annals_reading::Source::named(name, start);
-    if let annals_reading::Source::Tag {
-        fails_if_unreadable,
-        ..
-    } = &mut source
-    {
-        // A group cannot pass an event at which it fails, so any writer could block it with a tag.
-        *fails_if_unreadable = false;
-    }
-    Ok(source)
+    Ok(annals_reading::Source::named(name, start))
 }
 
 /// Returns the filter of a group on the whole log.

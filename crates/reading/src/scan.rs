@@ -87,6 +87,8 @@ struct Progress {
     stubs: u64,
     last_examined: Option<Position>,
     last_row: Option<Position>,
+    /// See [`Scan::omits_unreadable`].
+    omits_unreadable: bool,
 }
 
 impl Scan {
@@ -177,6 +179,14 @@ impl Scan {
         self.progress.stubs
     }
 
+    /// True if it has passed a match that the reader may not read, and the reader may know that.
+    ///
+    /// The permission on a tag reveals the positions and types of its events, and nothing else. So this is false
+    /// for a scan with other conditions than tags and types: it would reveal whether the event meets them.
+    pub fn omits_unreadable(&self) -> bool {
+        self.progress.omits_unreadable
+    }
+
     /// True if it has reached the end of its range, or its limit.
     pub fn is_done(&self) -> bool {
         self.reports_end() || self.progress.rows_left == 0
@@ -245,6 +255,13 @@ impl Scan {
             self.shortcut.refresh(store, scope, examined, remaining)?;
         }
 
+        let mut reports_unreadable = false;
+        if scope.is_limited()
+            && let Some(query) = self.conditions.as_tag_query()
+        {
+            reports_unreadable = scope.may_query(store, &query)?;
+        }
+
         let options = ReadOptions {
             resolve_links: false,
             scope: scope.clone(),
@@ -253,6 +270,7 @@ impl Scan {
             conditions: &self.conditions,
             category_rule: self.category_rule,
             visibility: Visibility::new(store, scope, self.conditions.hidden, &self.shortcut),
+            reports_unreadable,
             progress: &mut self.progress,
             bytes: 0,
             rows,
@@ -282,6 +300,8 @@ struct Matching<'a, R> {
     conditions: &'a Conditions,
     category_rule: CategoryRule,
     visibility: Visibility<'a>,
+    /// True if the reader may know about matches that it may not read.
+    reports_unreadable: bool,
     progress: &'a mut Progress,
     /// The bytes of the examined records. They bound the step even if no record is a row.
     bytes: usize,
@@ -328,12 +348,15 @@ impl<R: Rows> Sink for Matching<'_, R> {
             }
             RecordedEvent::Entry(_) => unreachable!("a scan reads events, not index entries"),
         };
-        if self.conditions.matches(record, self.category_rule) && self.visibility.shows(record)? {
+        let is_match = self.conditions.matches(record, self.category_rule);
+        if is_match && self.visibility.shows(record)? {
             if !self.rows.push(record) {
                 return Err(Stop::Full);
             }
             self.progress.rows_left -= 1;
             self.progress.last_row = Some(record.position());
+        } else if is_match && self.reports_unreadable && !self.progress.omits_unreadable {
+            self.progress.omits_unreadable = self.visibility.withholds(record)?;
         }
         self.count_examined(record);
         Ok(())

@@ -42,6 +42,23 @@ impl ReadScope {
         }
     }
 
+    /// True if a query may be read now, which reveals the positions of all its matches. Blocking.
+    pub(crate) fn may_query(
+        &self,
+        store: &Store,
+        query: &annals_core::query::Query,
+    ) -> Result<bool, Error> {
+        let Some(principal) = &self.0 else {
+            return Ok(true);
+        };
+        for (index, grant) in query.permissions() {
+            if !index_verdict(store, principal, &index, grant)?.is_allowed {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
     /// True if the application streams that have no ACL and match no rule may be read now. Blocking.
     pub(crate) fn includes_streams_with_defaults(
         &self,

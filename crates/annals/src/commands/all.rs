@@ -253,9 +253,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             limit,
         } => {
             let from = subscription_cursor(from);
+            // `--type` selects from what the caller may read, as it does for `all read`. A subscription
+            // cannot warn about an unreadable event with a tag, so it fails, like one to `$tag-X`.
+            let skip_unreadable = matching.query.is_none() && matching.tags.is_empty();
             let flags = event_query::of_flags(matching.types, matching.tags);
-            // `--type` and `--tag` select from what the caller may read, as they do for `all read`.
-            let skip_unreadable = matching.query.is_none();
             let subscription = match (matching.query.or(flags), since) {
                 (matching @ Some(_), since) => {
                     let query = Query {
@@ -326,7 +327,12 @@ async fn print_scan(
     };
     let mut scanning = client.events().scan(&query).await?;
     events.ensure_csv_header()?;
+    let mut has_warned = false;
     while let Some(page) = scanning.next().await? {
+        if page.omits_unreadable && !has_warned {
+            eprintln!("warning: {}", scan::UNREADABLE_WARNING);
+            has_warned = true;
+        }
         for event in scan::events(&page)? {
             events.print(&Resolved {
                 event: Some(event),

@@ -91,6 +91,7 @@ async fn results(context: &RequestContext) -> Result<Markup> {
     Ok(html! {
         (range.describe())
         @if let Some(plan) = explained.plan() { (describe_plan(plan)) }
+        @if page.omits_unreadable { p.quiet { "Events with these tags are omitted, because you may not read their streams." } }
         (listing.render(context))
     })
 }

@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use annals_core::EventType;
 use annals_core::conventions::CategoryRule;
+use annals_core::query::{Query, QueryItem};
+use annals_core::tag::Tag;
 use annals_store::Record;
 
 /// The conditions that a row must meet. An empty set is no condition.
@@ -50,6 +53,31 @@ impl Default for Conditions {
 }
 
 impl Conditions {
+    /// Returns the query with the same matches, if there are tags and no other conditions but types.
+    pub(super) fn as_tag_query(&self) -> Option<Query> {
+        if self.tags.is_empty() {
+            return None;
+        }
+        let tags_and_types = Conditions {
+            tags: self.tags.clone(),
+            types: self.types.clone(),
+            ..Conditions::default()
+        };
+        if *self != tags_and_types {
+            return None;
+        }
+
+        // An invalid name matches nothing.
+        let mut item = QueryItem::default();
+        for tag in &self.tags {
+            item.tags.push(Tag::new(tag.clone()).ok()?);
+        }
+        for name in &self.types {
+            item.types.push(EventType::new(name.clone()).ok()?);
+        }
+        Query::new(vec![item]).ok()
+    }
+
     /// True if a record meets all conditions. Its visibility is not checked.
     pub(super) fn matches(&self, record: &Record, rule: CategoryRule) -> bool {
         let stream = record.stream();

@@ -173,6 +173,15 @@ impl<'a> Visibility<'a> {
         Ok(self.includes_hidden || (is_within_view && shows(view, record)))
     }
 
+    /// True if the caller may not read the record's stream, and those who may would get the record. Blocking.
+    pub(super) fn withholds(&self, record: &Record) -> Result<bool, Error> {
+        let stream = record.stream_name();
+        if self.scope.includes(self.store, &stream)? {
+            return Ok(false);
+        }
+        Ok(shows(&view(self.store, &stream, self.now)?, record))
+    }
+
     fn readable_view(&self, stream: &StreamName) -> Result<Option<StreamView>, Error> {
         // A read of the name of an index returns the index, whatever is stored under that name.
         if query::is_index(stream) || !self.scope.includes(self.store, stream)? {

@@ -478,6 +478,54 @@ fn the_plan_has_the_shortest_lists_that_contain_all_matching_events() {
 }
 
 #[test]
+fn only_a_reader_of_a_tag_learns_that_its_scan_omits_an_unreadable_event() {
+    let (store, _directory) = started_store();
+    let for_bob = r#"{"$acl":{"$r":"bob"}}"#;
+    write(&store, "$$secret", "", for_bob);
+    write(&store, "$$$tag-closed", "", for_bob);
+    write(&store, "secret", r#"{"$tags":["a","closed"]}"#, "{}");
+    write(&store, "public", r#"{"$tags":["a","b","closed"]}"#, "{}");
+
+    let scope = scope_of_ann();
+    let omits = |tag: &str, stream_prefix: &str| {
+        let conditions = Conditions {
+            tags: set_of(&[tag]),
+            stream_prefix: stream_prefix.to_owned(),
+            ..Conditions::default()
+        };
+        let range = whole_range(&store);
+        let plan = Plan::shortest(&store, &scope, &conditions, range).expect("planned");
+        let scan = Scan::new(
+            &store,
+            conditions,
+            range,
+            plan,
+            Direction::Forward,
+            u64::MAX,
+        );
+        let mut scan = scan.expect("begun");
+        let mut found = Found {
+            positions: Vec::new(),
+            rows_max: usize::MAX,
+        };
+        while !scan.is_done() {
+            scan.read(&store, &scope, ANY_STEP, &mut found)
+                .expect("read");
+        }
+        scan.omits_unreadable()
+    };
+
+    assert!(omits("a", ""));
+    assert!(!omits("b", ""));
+    assert!(!omits("closed", ""));
+    assert!(!omits("a", "sec"), "it would reveal the name of the stream");
+
+    // An event that nobody would get is not missing.
+    write(&store, "$$secret", "", r#"{"$acl":{"$r":"bob"},"$tb":1}"#);
+    assert!(!omits("a", ""));
+}
+
+#[test]
 fn the_plan_reads_the_rarest_tag_unless_another_list_is_shorter() {
     let (store, _directory) = started_store();
     for (stream, event_type, count) in [("a-1", "T", 200), ("b-1", "U", 3), ("c-1", "V", 100)] {

@@ -1,8 +1,11 @@
 //! The tables `events` and `system_events`, over `Events.Scan`.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use annals_client::scan::{Field, HeldRows, Revisions, ScanPage, ScanQuery, Values};
+use annals_client::scan::{
+    Field, HeldRows, Revisions, ScanPage, ScanQuery, UNREADABLE_WARNING, Values,
+};
 use annals_client::{Direction as ReadDirection, Place};
 use arrow::array::ArrayRef;
 use futures::{StreamExt, stream};
@@ -309,12 +312,19 @@ impl EventScan {
                 HeldRows::events(&query, scanning.after(), scanning.until(), snapshot.latest);
             snapshot.reads.add(rows);
         }
-        let pages = stream::try_unfold((scanning, indexes), |(mut scanning, indexes)| async move {
+        let state = (scanning, indexes, Arc::clone(&snapshot.warnings));
+        let pages = stream::try_unfold(state, |(mut scanning, indexes, warnings)| async move {
             let Some(page) = scanning.next().await? else {
                 return Ok::<_, Error>(None);
             };
+            if page.omits_unreadable {
+                warnings.add(UNREADABLE_WARNING.to_owned());
+            }
             let arrays = indexes.iter().map(|index| column(&page, *index)).collect();
-            Ok(Some(((page.rows as usize, arrays), (scanning, indexes))))
+            Ok(Some((
+                (page.rows as usize, arrays),
+                (scanning, indexes, warnings),
+            )))
         });
         Ok(pages.boxed())
     }

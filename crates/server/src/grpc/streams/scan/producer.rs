@@ -79,6 +79,7 @@ impl Producer {
             through: self.scan.through().get(),
             done: self.scan.is_done(),
             examined,
+            omits_unreadable: self.scan.omits_unreadable(),
             ..ScanPage::default()
         }
     }
