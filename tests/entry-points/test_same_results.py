@@ -54,6 +54,7 @@ ROWS = [
     (Read(follow=True, start=0), "a"),
     (Read(follow=True, since="{c}"), "d"),
     (Read(follow=True, since="2024-02"), "e"),
+    (Read(follow=True, since=str(BEYOND)), REJECTED),
     (Read(follow=True, since="9000-01-01T00:00:00Z"), REJECTED),
     # Limits.
     (Read(limit=0), ""),

@@ -37,8 +37,8 @@ const AS_OF: &str = "annals-as-of";
 const NODE: &str = "annals-node";
 const TERM: &str = "annals-term";
 
-/// The consistency that a read requires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The consistency that a read requires. By default, the local state suffices.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Freshness {
     /// Only the leader may respond.
     requires_leader: bool,

@@ -6,7 +6,7 @@ import threading
 import time
 
 import pytest
-from kurrentdbclient.exceptions import StreamIsDeletedError
+from kurrentdbclient.exceptions import KurrentDBClientError, StreamIsDeletedError
 from support import (
     ANY,
     MAX_REVISION,
@@ -203,13 +203,10 @@ def test_all_from_the_end_delivers_only_what_is_new(client):
         assert not set(old) & set(ids(subscriber.events))
 
 
-def test_all_from_beyond_the_end_is_silent_until_the_log_gets_there(client):
+def test_all_from_beyond_the_end_is_rejected_with_the_likely_causes(client):
     end = client.get_commit_position(filter_exclude=())
-    with subscribed(client.subscribe_to_all(commit_position=end + 1_000_000, include_caught_up=True)) as subscriber:
-        subscriber.wait_caught_up()
-        append(client, fresh(), 3)
-        time.sleep(QUIET_S)
-        assert not subscriber.ended and subscriber.events == []
+    with pytest.raises(KurrentDBClientError, match="beyond the end of the log.*restore"):
+        client.subscribe_to_all(commit_position=end + 1_000_000)
 
 
 def test_all_shows_a_tombstone_and_goes_on(client, here):

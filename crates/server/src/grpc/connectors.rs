@@ -8,6 +8,7 @@ mod owners;
 use std::sync::Arc;
 
 use annals_connectors::{Connectors, Entries};
+use annals_core::Position;
 use annals_core::system_streams::connectors::{ConnectorEntry, ConnectorInfo, ParkedEvents};
 use annals_log::{Caller, Failure};
 use annals_proto::annals::v1;
@@ -17,6 +18,7 @@ use tonic::{Request, Response, Status};
 
 use self::owners::Owners;
 use super::persistent_subscriptions;
+use super::streams::span;
 use crate::consistency::reject_v1;
 use crate::context::Context;
 
@@ -80,6 +82,13 @@ impl Service {
         (message, owners)
     }
 
+    /// Checks that the log has the position after which a connector is to start.
+    async fn check_start(&self, after: u64) -> Result<(), Failure> {
+        let checkpoint = Position::new(after);
+        let tail = span::tail_covering(&self.context, checkpoint).await?;
+        span::check_checkpoint(checkpoint, tail)
+    }
+
     async fn list_connectors(
         &self,
         request: Request<v1::ListConnectorsRequest>,
@@ -123,6 +132,7 @@ impl Service {
         let connectors = Connectors::open(&self.context.log, &caller).await?;
         match change {
             Change::Apply(apply) => {
+                self.check_start(apply.after).await?;
                 let new = ConnectorEntry {
                     definition: apply.definition,
                     kind: apply.kind,
@@ -143,7 +153,10 @@ impl Service {
                 connectors.report_deletion(name).await?;
             }
             Change::Paused(paused) => connectors.set_paused(name, paused).await?,
-            Change::Reset(reset) => connectors.reset(name, reset.after, reset.truncate).await?,
+            Change::Reset(reset) => {
+                self.check_start(reset.after).await?;
+                connectors.reset(name, reset.after, reset.truncate).await?;
+            }
             Change::ReplayBefore(before) => connectors.replay(name, before).await?,
             Change::ReplayEvent(origin) => connectors.replay_event(name, &origin).await?,
             Change::SkipEvent(origin) => connectors.skip_event(name, &origin).await?,

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use annals_core::group::{GroupName, Settings, Strategy};
-use annals_core::{EventId, PointInTime, Position, Revision};
+use annals_core::tag::Tag;
+use annals_core::{EventId, PointInTime, Position, Revision, StreamName};
 use annals_groups::{Definition, Selection};
 use annals_log::{Failure, blocking};
 use annals_proto::event_store::client::persistent_subscriptions::create_req::all_options::FilterOptions;
@@ -47,6 +48,22 @@ enum Start {
     End,
 }
 
+impl Start {
+    /// Returns the position of the log after which the group starts, if the request names one.
+    fn checkpoint(&self, name: &GroupName) -> Result<Option<Position>, Failure> {
+        // The revisions of a tag are positions.
+        let source = StreamName::new(name.source.clone())?;
+        let is_numbered_by_position = name.is_all() || Tag::of_stream(&source).is_some();
+        Ok(match self {
+            Start::At(at) if is_numbered_by_position => at.checked_sub(1).map(Position::new),
+            Start::After(PointInTime::Position(position)) => Some(*position),
+            Start::Beginning | Start::At(_) | Start::After(PointInTime::Time(_)) | Start::End => {
+                None
+            }
+        })
+    }
+}
+
 impl RequestedGroup {
     /// Resolves the start and returns the definition. "The end" becomes the current end of the
     /// source, and a point in time becomes the last revision or position before it.
@@ -57,13 +74,16 @@ impl RequestedGroup {
             selection,
             settings,
         } = self;
+        if let Some(checkpoint) = start.checkpoint(&name)? {
+            let tail = span::tail_covering(context, checkpoint).await?;
+            span::check_checkpoint(checkpoint, tail)
+                .map_err(|failure| failed(&name, failure.message()))?;
+        }
+
         let store = context.log.store().clone();
         let (after, from_end) = match start {
             Start::Beginning => (None, false),
             Start::At(at) => (at.checked_sub(1), false),
-            Start::After(PointInTime::Position(position)) if position > store.tail() => {
-                return Err(failed(&name, "the start is beyond the end of the log"));
-            }
             Start::After(moment) => {
                 moment
                     .check_start(SystemTime::now().into())
@@ -82,9 +102,6 @@ impl RequestedGroup {
                 (after, true)
             }
         };
-        if name.is_all() && after.is_some_and(|after| after > context.log.store().tail().get()) {
-            return Err(failed(&name, "the start is beyond the end of the log"));
-        }
         Ok(Definition {
             name,
             incarnation: uuid::Uuid::new_v4(),
@@ -546,6 +563,20 @@ mod tests {
         Some(StreamIdentifier {
             stream_name: name.as_bytes().to_vec().into(),
         })
+    }
+
+    #[test]
+    fn the_start_of_a_group_on_the_log_or_on_a_tag_is_a_checkpoint() {
+        let checkpoint = |source: &str| {
+            let name = GroupName {
+                source: source.to_owned(),
+                group: "g".to_owned(),
+            };
+            Start::At(7).checkpoint(&name).expect("a valid name")
+        };
+        assert_eq!(checkpoint("$all"), Some(Position::new(6)));
+        assert_eq!(checkpoint("$tag-a"), Some(Position::new(6)));
+        assert_eq!(checkpoint("order-1"), None);
     }
 
     fn settings() -> create_req::Settings {

@@ -15,7 +15,7 @@ use super::pages::Opened;
 use super::query::{Amount, Query};
 use super::read_memory::ReadMemory;
 use super::redaction_watch::RedactionWatch;
-use super::span::partial_append;
+use super::span::{check_checkpoint, partial_append};
 use super::{read, subscribe};
 use crate::consistency::{self, Freshness, Stamp};
 use crate::context::Context;
@@ -128,10 +128,14 @@ async fn open<T>(
     let memory = ReadMemory::open(context, &caller).await?;
     let mut query = parse(request.into_inner(), context.log.read_scope(&caller)?)?;
     // Wait for the required consistency, then check permissions against that state.
-    let wanted = wanted.covering(query.span.needs());
+    let checkpoint = query.checkpoint();
+    let wanted = wanted.covering(query.span.needs()).covering(checkpoint);
     let guarded = subscribe::Guarded::of(&query.source);
     let stamp = wanted.reach(context).await?;
     guarded.permit(&context.log, &caller)?;
+    if let Some(checkpoint) = checkpoint {
+        check_checkpoint(checkpoint, stamp.as_of)?;
+    }
     // Resolve the bounds of the read to positions.
     let mut span = Span::default();
     let mut caveats = Caveats::default();
@@ -148,7 +152,7 @@ async fn open<T>(
         let wanted = query.span;
         let is_counted = matches!(query.amount, Amount::Count { .. });
         if !is_counted {
-            wanted.check_start(&query.source, store.tail())?;
+            wanted.check_start_time()?;
         }
         let settle = move || {
             let span = wanted.settle(&store)?;

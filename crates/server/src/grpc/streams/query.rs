@@ -6,7 +6,7 @@
 use annals_core::filter::{Filter, Subject};
 use annals_core::system_streams::names;
 use annals_core::tag::Tag;
-use annals_core::{Period, Position, Revision, StreamName, snapshot};
+use annals_core::{Period, PointInTime, Position, Revision, StreamName, snapshot};
 use annals_log::Failure;
 use annals_proto::event_store::client::streams::ReadReq;
 use annals_proto::event_store::client::streams::read_req::Options;
@@ -104,6 +104,36 @@ impl Query {
             ids,
             compatibility,
         })
+    }
+
+    /// Returns the position of the log after which a subscription starts, if the request names one.
+    pub(super) fn checkpoint(&self) -> Option<Position> {
+        if self.amount != Amount::Subscription {
+            return None;
+        }
+        // The revisions of a tag are positions. Those of streams and other indexes may be in the future.
+        let is_tag = matches!(self.source, Source::Tag { .. });
+        match self.span.after {
+            Some(RequestedPlace::Moment(PointInTime::Position(position))) => return Some(position),
+            Some(RequestedPlace::Revision(revision)) if is_tag => {
+                return Some(Position::new(revision));
+            }
+            Some(RequestedPlace::Moment(PointInTime::Time(_)) | RequestedPlace::Revision(_))
+            | None => {}
+        }
+        match &self.source {
+            Source::All { start, .. }
+            | Source::Query { start, .. }
+            | Source::Merged { start, .. } => match start {
+                Start::At(position) => Some(*position),
+                Start::Beginning | Start::End => None,
+            },
+            Source::Tag { start, .. } => match start {
+                Start::At(revision) => Some(Position::new(revision.get())),
+                Start::Beginning | Start::End => None,
+            },
+            Source::Stream { .. } | Source::Loaded { .. } | Source::Index { .. } => None,
+        }
     }
 }
 

@@ -7,7 +7,7 @@
 //! |---|---|---|
 //! | as a bound | selects nothing, or everything | selects nothing, or everything |
 //! | as the point in time of a read | is rejected | is the end of the log |
-//! | as the start of a subscription | [`RequestedSpan::check_start`] | is rejected |
+//! | as the start of a subscription | is rejected ([`check_checkpoint`]) | is rejected |
 //!
 //! The caller first waits for [`RequestedSpan::needs`], so "the end" does not depend on the node.
 
@@ -17,8 +17,11 @@ use annals_core::decide::own_id;
 use annals_core::{Cut, PointInTime, Position};
 use annals_log::Failure;
 use annals_proto::ErrorCode;
-use annals_reading::{Bound, Source, Span};
+use annals_reading::{Bound, Span};
 use annals_store::{Located, Store};
+
+use crate::consistency::Freshness;
+use crate::context::Context;
 
 /// Higher bounds are reduced to this one, which no log reaches, so that adding to them cannot overflow.
 const BOUND_MAX: u64 = i64::MAX.unsigned_abs();
@@ -91,31 +94,51 @@ impl RequestedSpan {
         })
     }
 
-    /// Checks that a subscription to a source can start after the lower bound.
-    ///
-    /// A source that is numbered by position skips events until it passes its start, as the protocol
-    /// requires for `$all`. In all other cases the start is converted at once, so a start beyond the end
-    /// of the log would deliver events from before it.
+    /// Checks that a subscription does not start at a time in the future. It would deliver events from
+    /// before that time.
     ///
     /// # Errors
-    /// [`Failure::Invalid`]: the log has not reached the start.
-    pub(super) fn check_start(&self, source: &Source, tail: Position) -> Result<(), Failure> {
+    /// [`Failure::Invalid`].
+    pub(super) fn check_start_time(&self) -> Result<(), Failure> {
         let Some(RequestedPlace::Moment(start)) = self.after else {
             return Ok(());
         };
         start
             .check_start(SystemTime::now().into())
-            .map_err(|error| Failure::invalid("after", error.to_string()))?;
-        match source {
-            Source::Stream { .. } | Source::Loaded { .. } | Source::Index { .. } => {
-                check_reached(start, tail, "after")
-            }
-            Source::Tag { .. }
-            | Source::Query { .. }
-            | Source::All { .. }
-            | Source::Merged { .. } => Ok(()),
-        }
+            .map_err(|error| Failure::invalid("after", error.to_string()))
     }
+}
+
+/// Rejects a subscriber, group or connector that would start after a position beyond the end of the log.
+/// It would receive nothing until the log gets there, and never the events in between.
+///
+/// `tail` must cover the checkpoint ([`tail_covering`]), or a follower that lags would reject a valid one.
+///
+/// # Errors
+/// [`Failure::Invalid`], with the likely causes.
+pub(crate) fn check_checkpoint(checkpoint: Position, tail: Position) -> Result<(), Failure> {
+    if checkpoint <= tail {
+        return Ok(());
+    }
+    let why = format!(
+        "cannot start after position {checkpoint}, which is beyond the end of the log at position {tail}. \
+         The checkpoint is probably from another cluster, such as the source of an import, or from before \
+         a restore. Start from the beginning, or after the position that the last processed event has here"
+    );
+    Err(Failure::invalid("after", why))
+}
+
+/// Returns the end of the log, which is before a position only if the cluster does not have that position.
+/// Needs a read barrier only if this node does not have it.
+///
+/// # Errors
+/// As [`Freshness::reach`].
+pub(crate) async fn tail_covering(
+    context: &Context,
+    position: Position,
+) -> Result<Position, Failure> {
+    let wanted = Freshness::default().covering(Some(position));
+    Ok(wanted.reach(context).await?.as_of)
 }
 
 /// Checks the bounds of a counted read against the boundaries of atomic writes. Returns the first
@@ -214,8 +237,7 @@ pub(crate) fn check_reached(
 
 #[cfg(test)]
 mod tests {
-    use annals_core::{StreamName, Timestamp};
-    use annals_reading::Start;
+    use annals_core::Timestamp;
 
     use super::*;
 
@@ -242,20 +264,22 @@ mod tests {
     }
 
     #[test]
-    fn only_a_subscription_by_position_can_start_beyond_the_end() {
-        let stream = Source::named(StreamName::new("a").expect("valid"), Start::Beginning);
-        let log = Source::All {
-            start: Start::Beginning,
-            selection: None,
-        };
-        let can_start =
-            |start, source: &Source| after(start).check_start(source, Position::new(5)).is_ok();
-        assert!(can_start(position(5), &stream));
-        assert!(!can_start(position(6), &stream));
-        assert!(can_start(position(6), &log));
+    fn a_checkpoint_beyond_the_end_is_rejected_with_the_likely_causes() {
+        let tail = Position::new(5);
+        assert_eq!(check_checkpoint(tail, tail), Ok(()));
 
+        let failure = check_checkpoint(tail.next(), tail).expect_err("beyond the end");
+        let message = failure.message();
+        for part in ["position 6", "position 5", "import", "restore"] {
+            assert!(message.contains(part), "{message}");
+        }
+    }
+
+    #[test]
+    fn a_subscription_cannot_start_at_a_time_in_the_future() {
+        let can_start = |time| after(PointInTime::Time(time)).check_start_time().is_ok();
         let now = Timestamp::from(SystemTime::now());
-        assert!(can_start(PointInTime::Time(now), &log));
-        assert!(!can_start(PointInTime::Time(now.plus_seconds(3_600)), &log));
+        assert!(can_start(now));
+        assert!(!can_start(now.plus_seconds(3_600)));
     }
 }

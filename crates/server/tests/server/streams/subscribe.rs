@@ -168,6 +168,35 @@ async fn only_a_subscriber_that_asks_is_notified_that_it_fell_behind() {
 }
 
 #[tokio::test]
+async fn a_subscription_cannot_start_beyond_the_end_of_the_log() {
+    const BEYOND: u64 = 53_123_456;
+    let (_node, channel) = serving().await;
+    let last = must_append(&channel, &fresh("checkpoint"), &events(1)).await;
+    let sources = |position: u64| {
+        [
+            options(of_all(at(position))),
+            filtered(
+                options(of_all(at(position))),
+                by_prefix("$idx-ce-checkpoint"),
+            ),
+            from_revision("$tag-a", position),
+            forwards(&format!("$at-{position}@$all")),
+        ]
+    };
+
+    for source in sources(last) {
+        Subscription::open(&channel, source).await;
+    }
+    for source in sources(BEYOND) {
+        let status = open(&channel, subscribing(source))
+            .await
+            .expect_err("beyond the end");
+        assert_eq!(status.code(), Code::InvalidArgument, "{status}");
+        assert!(status.message().contains("restore"), "{status}");
+    }
+}
+
+#[tokio::test]
 async fn a_missing_stream_is_waited_for() {
     let (_node, channel) = serving().await;
     let stream = fresh("awaited");
