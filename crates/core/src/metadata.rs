@@ -1,7 +1,8 @@
 //! A stream's metadata.
 //!
 //! The latest event of a stream's metastream is its entire metadata: nothing is merged. Invalid
-//! JSON and numbers below 1 are treated as absent (docs/reference/protocol.md#stream-metadata).
+//! JSON and numbers below 1 are treated as absent (docs/reference/protocol.md#stream-metadata). Only an
+//! import can store them, because [`check`] rejects them in an append.
 
 use std::sync::{Arc, LazyLock};
 
@@ -9,8 +10,13 @@ use annals_json::{for_each_field, last_value};
 use bytes::Bytes;
 use memchr::memmem::Finder;
 
-use crate::Revision;
 use crate::access::Acl;
+use crate::system_streams::Retention;
+use crate::{Revision, StreamName};
+
+/// The key for the HTTP caching of KurrentDB's Atom feeds. It is accepted, because the official clients have a
+/// setting for it, but has no effect.
+pub const CACHE_CONTROL: &str = "$cacheControl";
 
 /// The keys of the metadata that Annals itself acts on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,6 +82,86 @@ impl Metadata {
     /// True if this metadata soft-deletes the stream.
     pub fn hides_everything(&self) -> bool {
         self.truncate_before == Some(Revision::TOMBSTONE)
+    }
+}
+
+/// The reason why a part of a stream's metadata would have no effect.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Ineffective {
+    /// No key can be read.
+    #[error("the metadata of a stream must be a JSON object")]
+    NotAnObject,
+    /// A key of retention has another type, or is out of range.
+    #[error(
+        "{key} must be an integer from {min} to 2^63 - 1, without quotes; omit it to set no limit"
+    )]
+    Value {
+        /// The key.
+        key: String,
+        /// Its lowest valid value.
+        min: i64,
+    },
+    /// A key of retention is set on a stream that stores no events.
+    #[error(
+        "{key} would have no effect on {stream}, which is computed from other streams; set it on those"
+    )]
+    Computed {
+        /// The key.
+        key: String,
+        /// The name of the computed stream.
+        stream: String,
+    },
+    /// A key starts with `$` and has no meaning. Holds at most its first 50 characters.
+    #[error(
+        "unknown key `{0}` in the metadata of a stream: keys that start with $ are reserved, and Annals \
+         supports $maxCount, $maxAge, $tb and $acl"
+    )]
+    UnknownKey(String),
+}
+
+/// Checks that every reserved key in new metadata for `stream` has its effect. [`Acl::check_metadata`] checks the
+/// content of `$acl`.
+///
+/// # Errors
+/// [`Ineffective`] for the first key that would be ignored.
+pub fn check(stream: &StreamName, json: &[u8]) -> Result<(), Ineffective> {
+    // An event without data clears the metadata.
+    if json.is_empty() {
+        return Ok(());
+    }
+    let mut result = Ok(());
+    let parsed = for_each_field(json, |key, value| {
+        if result.is_ok() {
+            result = check_field(stream, key, value);
+        }
+    });
+    parsed.map_err(|_| Ineffective::NotAnObject)?;
+    result
+}
+
+fn check_field(stream: &StreamName, key: &str, value: &str) -> Result<(), Ineffective> {
+    let min: i64 = match key {
+        "$maxCount" | "$maxAge" => 1,
+        "$tb" => 0,
+        "$acl" | CACHE_CONTROL => return Ok(()),
+        _ if key.starts_with('$') => {
+            return Err(Ineffective::UnknownKey(key.chars().take(50).collect()));
+        }
+        _ => return Ok(()),
+    };
+
+    // Serializers write null for a setting that is not set.
+    if value == "null" {
+        return Ok(());
+    }
+    let key = key.to_owned();
+    if Retention::of(stream.as_str()) == Retention::Derived {
+        let stream = stream.to_string();
+        return Err(Ineffective::Computed { key, stream });
+    }
+    match value.parse::<i64>() {
+        Ok(number) if number >= min => Ok(()),
+        Ok(_) | Err(_) => Err(Ineffective::Value { key, min }),
     }
 }
 
@@ -233,6 +319,56 @@ mod tests {
         ] {
             assert_eq!(Metadata::parse(json.as_bytes()), absent, "{json}");
         }
+    }
+
+    fn checked(stream: &str, json: &str) -> Result<(), Ineffective> {
+        let stream = StreamName::new(stream.to_owned()).expect("a valid name");
+        check(&stream, json.as_bytes())
+    }
+
+    #[test]
+    fn metadata_that_would_be_ignored_is_rejected() {
+        for json in ["no", "[]", r#"{"$maxCount":5,}"#] {
+            assert_eq!(checked("a", json), Err(Ineffective::NotAnObject), "{json}");
+        }
+        for json in [
+            r#"{"$maxCount":"5"}"#,
+            r#"{"$maxCount":0}"#,
+            r#"{"\u0024maxAge":1.5}"#,
+            r#"{"$tb":-1,"own":1}"#,
+            r#"{"$tb":9223372036854775808}"#,
+        ] {
+            assert!(
+                matches!(checked("a", json), Err(Ineffective::Value { .. })),
+                "{json}"
+            );
+        }
+        for key in ["$maxcount", "$truncateBefore", "$tmp"] {
+            let unknown = Ineffective::UnknownKey(key.to_owned());
+            assert_eq!(checked("a", &format!(r#"{{"{key}":5}}"#)), Err(unknown));
+        }
+        for json in [
+            "",
+            r#"{"$maxCount": 1, "$maxAge": null, "$tb": 0, "$cacheControl": 15, "own": {"$x": "5"}}"#,
+            r#"{"$tb":9223372036854775807}"#,
+        ] {
+            assert_eq!(checked("a", json), Ok(()), "{json}");
+        }
+    }
+
+    #[test]
+    fn a_computed_stream_can_have_an_acl_but_no_retention() {
+        for stream in ["$all", "$ce-k", "$et-T", "$bc-1", "$tag-a", "$streams"] {
+            for key in ["$maxCount", "$maxAge", "$tb"] {
+                let result = checked(stream, &format!(r#"{{"{key}":5}}"#));
+                assert!(
+                    matches!(result, Err(Ineffective::Computed { .. })),
+                    "{key} on {stream}"
+                );
+            }
+            assert_eq!(checked(stream, r#"{"$acl":{"$r":"ann"},"own":1}"#), Ok(()));
+        }
+        assert_eq!(checked("$audit", r#"{"$maxAge":5}"#), Ok(()));
     }
 
     #[test]

@@ -6,7 +6,7 @@ import json
 import time
 
 import pytest
-from kurrentdbclient.exceptions import NotFoundError, WrongCurrentVersionError
+from kurrentdbclient.exceptions import KurrentDBClientError, NotFoundError, WrongCurrentVersionError
 from support import (
     ANY,
     MAX_REVISION,
@@ -14,6 +14,7 @@ from support import (
     event,
     events,
     fresh,
+    fresh_word,
     make_live,
     make_soft_deleted,
     positions,
@@ -132,12 +133,25 @@ def test_max_age_hides_older_events(client):
 
 @pytest.mark.parametrize(
     "nonsense",
-    [b"not json", b"[1]", b'{"$maxCount": 0}', b'{"$maxCount": -3}', b'{"$maxCount": "two"}', b'{"$tb": 0}'],
+    [b"not json", b"[1]", b'{"$maxCount": 0}', b'{"$maxCount": -3}', b'{"$maxCount": "two"}', b'{"$maxcount": 2}'],
 )
-def test_nonsense_in_metadata_hides_nothing(client, nonsense):
+def test_metadata_that_would_be_ignored_is_rejected(client, nonsense):
     stream = make_live(client, 4)
-    client.append_event(f"$${stream}", event=event("$metadata", nonsense), current_version=ANY)
+    with pytest.raises(KurrentDBClientError, match="must be|unknown key"):
+        client.append_event(f"$${stream}", event=event("$metadata", nonsense), current_version=ANY)
+    assert client.get_stream_metadata(stream) == ({}, NO_STREAM)
+
+
+def test_truncating_before_the_first_revision_hides_nothing(client):
+    stream = make_live(client, 4)
+    client.set_stream_metadata(stream, metadata={"$tb": 0})
     assert len(client.get_stream(stream)) == 4
+
+
+@pytest.mark.parametrize("key", ["$maxCount", "$maxAge", "$tb"])
+def test_retention_on_an_index_is_rejected(admin, key):
+    with pytest.raises(KurrentDBClientError, match="no effect"):
+        admin.set_stream_metadata(f"$ce-{fresh_word()}", metadata={key: 1})
 
 
 def test_all_shows_what_is_truncated(client, here):

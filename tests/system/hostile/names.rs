@@ -119,7 +119,7 @@ fn of_the_system(victim: &Victim) {
     }
     // The metadata of a stream, of metadata, and of no stream.
     for (name, statuses) in [
-        ("$$canary-2", &[OK][..]),
+        ("$$canary-2", &[INVALID_ARGUMENT][..]),
         ("$$$$a", &[OK, INVALID_ARGUMENT, PERMISSION_DENIED]),
     ] {
         append(
@@ -132,6 +132,10 @@ fn of_the_system(victim: &Victim) {
     }
     let nested = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
     append("$$canary-2", Uuid::new_v4(), nested.as_bytes())
+        .answer(victim.port)
+        .is(&[INVALID_ARGUMENT]);
+    let stored = format!(r#"{{"$acl":7,"own":{nested}}}"#);
+    append("$$canary-2", Uuid::new_v4(), stored.as_bytes())
         .answer(victim.port)
         .is(&[OK]);
     append("$$", Uuid::new_v4(), b"{}").answer(victim.port);

@@ -425,6 +425,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 )?;
             }
             let result = client.set_metadata(&stream, expect, json).await?;
+            if metadata.contains_key("$cacheControl") {
+                eprintln!("warning: $cacheControl is stored, but has no effect in Annals");
+            }
             print_written(
                 &stream,
                 "metadata set",

@@ -1,14 +1,16 @@
 //! Validation of the events that the server itself interprets: default permissions, policies, naming
-//! conventions, ACLs and snapshots.
+//! conventions, the metadata of streams, and snapshots.
 //!
 //! An event that the server could not use later is rejected now, so that it is not silently ignored.
+
+use std::sync::Once;
 
 use annals_core::access::policies::STREAM as POLICIES;
 use annals_core::access::{Defaults, SETTINGS};
 use annals_core::conventions::STREAM as CONVENTIONS;
 use annals_core::system_streams::metadata_keys::THROUGH;
 use annals_core::{
-    Acl, Append, Command, Event, Housekeeping, Permission, Revision, StreamName, snapshot,
+    Acl, Append, Command, Event, Housekeeping, Permission, Revision, StreamName, metadata, snapshot,
 };
 use annals_reading::verdict;
 
@@ -58,6 +60,7 @@ pub(super) async fn check(
                     groups::check_retention(stream, event)?;
                     groups::check_truncation(log, author, stream, event)?;
                     Box::pin(policies::check_metadata(log, author, stream, event, wait)).await?;
+                    check_metadata_keys(author, stream, event)?;
                 }
             }
             // Rare, and boxed so that it does not enlarge the future of every append.
@@ -102,6 +105,31 @@ fn check_settings(stream: &StreamName, event: &Event) -> Result<(), Failure> {
     }
     Defaults::check(event.data())
         .map_err(|why| Failure::invalid("data", format!("{SETTINGS}: {why}")))
+}
+
+/// Rejects a caller's metadata if a part of it would be ignored. Components are exempt, because they keep
+/// the keys that they find, also those from an import.
+fn check_metadata_keys(
+    author: Author<'_>,
+    metastream: &StreamName,
+    event: &Event,
+) -> Result<(), Failure> {
+    let (Author::Caller(_), Some(stream)) = (author, metastream.described()) else {
+        return Ok(());
+    };
+    metadata::check(&stream, event.data())
+        .map_err(|why| Failure::invalid("data", why.to_string()))?;
+
+    // A response has no field for a warning. It is logged only once, because any account can cause it.
+    static WARNING: Once = Once::new();
+    if metadata::has_key(event.data(), metadata::CACHE_CONTROL) {
+        WARNING.call_once(|| {
+            tracing::warn!(
+                "a client has set $cacheControl on a stream, which has no effect in Annals"
+            );
+        });
+    }
+    Ok(())
 }
 
 /// Rejects snapshots that could never be used, because they do not state the last revision that they
