@@ -115,7 +115,9 @@ impl Filter {
     /// [`Invalid`] when it is too long or cannot be compiled.
     pub fn regex(subject: Subject, expression: &str) -> Result<Self, Invalid> {
         check_length(expression)?;
-        Self::compiled(subject, &dotnet::translate(expression))
+        let translated =
+            dotnet::translate(expression).map_err(|why| Invalid::Regex(why.to_string()))?;
+        Self::compiled(subject, &translated)
     }
 
     fn compiled(subject: Subject, expression: &str) -> Result<Self, Invalid> {
