@@ -22,14 +22,18 @@ def tagged(stream: str, tags, data=None) -> NewRecord:
     return NewRecord(stream_name=stream, type="StudentEnrolled", data=json.dumps(data).encode(), metadata=metadata)
 
 
-def read_tag(client, tag: str) -> tuple[list, StreamStateCheck]:
-    """Returns the data of the events with a tag, and the check that there is no newer one."""
+def read_tag(client, tag: str, until: int | None = None) -> tuple[list, StreamStateCheck]:
+    """Returns the data of the events with a tag, and the check that there is no newer one.
+
+    `until` is the revision that a failed check has reported.
+    """
     index = f"$tag-{tag}"
     try:
-        found = client.get_stream(index, resolve_links=True)
+        found = client.get_stream(index if until is None else f"$at-..{until}@{index}", resolve_links=True)
     except NotFoundError:
-        return [], StreamStateCheck(index, NO_STREAM)
-    return [json.loads(each.data) for each in found], StreamStateCheck(index, found[-1].link.stream_position)
+        found = ()
+    last_seen = found[-1].link.stream_position if found else NO_STREAM
+    return [json.loads(each.data) for each in found], StreamStateCheck(index, last_seen if until is None else until)
 
 
 @dataclass
@@ -96,6 +100,37 @@ def test_only_decisions_with_a_common_tag_conflict(client, school):
     # A retry gets the first reply, although its checks fail by now.
     assert client.append_records(*first).commit_position == position
     assert len(client.get_stream(school.stream)) == 2
+
+
+@pytest.mark.parametrize("removal", ["delete", "tombstone", "truncate"])
+@pytest.mark.parametrize("earlier", [[], ["kept"]], ids=["only", "newest"])
+def test_a_conflict_with_a_hidden_event_reports_a_revision_that_passes(client, removal, earlier):
+    tag = fresh_word()
+    for data in earlier:
+        client.append_records(tagged(fresh(), [tag], data))
+    removed = fresh()
+    position = client.append_records(tagged(removed, [tag], "removed")).commit_position
+    if removal == "delete":
+        client.delete_stream(removed, current_version=ANY)
+    elif removal == "tombstone":
+        client.tombstone_stream(removed, current_version=ANY)
+    else:
+        client.set_stream_metadata(removed, metadata={"$tb": 1})
+
+    # The last revision that a read shows does not pass.
+    seen, check = read_tag(client, tag)
+    assert seen == earlier
+    with pytest.raises(ConsistencyChecksFailedError) as conflict:
+        client.append_records(tagged(fresh(), [tag], "new"), check)
+    reported = conflict.value.failures[0].stream_state_failure.actual_state
+    assert reported == position
+
+    # The reported one does, but only until another event has the tag.
+    seen, check = read_tag(client, tag, until=reported)
+    assert seen == earlier
+    client.append_records(tagged(fresh(), [tag], "new"), check)
+    with pytest.raises(ConsistencyChecksFailedError):
+        client.append_records(tagged(fresh(), [tag], "late"), check)
 
 
 def test_both_protocols_tag_alike_and_readers_get_a_list(client):
