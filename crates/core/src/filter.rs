@@ -76,6 +76,9 @@ pub enum Invalid {
     /// Neither an expression nor a prefix.
     #[error("a filter needs a regular expression or at least one prefix")]
     Empty,
+    /// Both an expression and prefixes.
+    #[error("a filter has either a regular expression or prefixes, not both")]
+    Both,
 }
 
 /// The backtracking engine exceeded its step limit on an event.
@@ -89,6 +92,20 @@ pub struct TooCostly {
 }
 
 impl Filter {
+    /// Creates a filter from the two fields of the protocol, of which exactly one is not empty.
+    ///
+    /// # Errors
+    /// [`Invalid::Both`], or as [`Filter::prefixes`] and [`Filter::regex`].
+    pub fn new(subject: Subject, expression: &str, prefixes: Vec<String>) -> Result<Self, Invalid> {
+        if expression.is_empty() {
+            Self::prefixes(subject, prefixes)
+        } else if prefixes.is_empty() {
+            Self::regex(subject, expression)
+        } else {
+            Err(Invalid::Both)
+        }
+    }
+
     /// Creates a filter that matches any of these prefixes, byte for byte.
     ///
     /// # Errors
@@ -282,6 +299,12 @@ mod tests {
             long,
             Err(Invalid::PrefixesTooLong { bytes: 80_000 })
         ));
+    }
+
+    #[test]
+    fn prefixes_beside_an_expression_are_rejected() {
+        let filter = Filter::new(Subject::Stream, "^a", vec!["b".into()]);
+        assert!(matches!(filter, Err(Invalid::Both)));
     }
 
     #[test]

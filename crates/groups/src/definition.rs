@@ -41,7 +41,7 @@ pub struct Selection {
     /// Matches names that start with one of these prefixes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub prefixes: Vec<String>,
-    /// Matches names against this regular expression, in .NET's dialect. If set, `prefixes` is ignored.
+    /// Matches names against this regular expression, in .NET's dialect. If set, `prefixes` is empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub regex: String,
 }

@@ -308,11 +308,7 @@ pub fn selected(selection: &Selection) -> Result<SelectedBy, Failure> {
     } else {
         Subject::EventType
     };
-    let filter = if selection.regex.is_empty() {
-        Filter::prefixes(subject, selection.prefixes.clone())?
-    } else {
-        Filter::regex(subject, &selection.regex)?
-    };
+    let filter = Filter::new(subject, &selection.regex, selection.prefixes.clone())?;
     Ok(SelectedBy::Filter(filter))
 }
 

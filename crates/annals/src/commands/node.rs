@@ -246,11 +246,16 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             } else {
                 Mode::Normal
             };
+            let default_delay = if stopping {
+                stop_hook::DELAY
+            } else {
+                Duration::ZERO
+            };
             let options = DrainOptions {
                 mode,
                 timeout,
                 lease,
-                delay: delay.unwrap_or(stop_hook::DELAY),
+                delay: delay.unwrap_or(default_delay),
             };
             if stopping {
                 return stop_hook::run(&local, options, format).await;

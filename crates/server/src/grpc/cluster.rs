@@ -127,6 +127,9 @@ impl Cluster for Service {
 
     async fn promote(&self, request: Request<NodeRequest>) -> Result<Response<NodeReply>, Status> {
         let caller = self.operator(&request, "cluster:promote").await?;
+        if request.get_ref().force {
+            return Err(Status::invalid_argument("a promotion cannot be forced"));
+        }
         let node = named(request.into_inner())?;
         self.administer(
             &caller,

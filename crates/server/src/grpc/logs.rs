@@ -46,7 +46,7 @@ impl Logs for Service {
         } = request.into_inner();
         let logs = &self.context.logs;
         let changed = match (directives.trim(), reset) {
-            ("", false) if for_seconds > 0 => {
+            ("", _) if for_seconds > 0 => {
                 return Err(Status::invalid_argument("a duration requires a log level"));
             }
             ("", false) => return Ok(Response::new(self.to_proto(logs.level()))),

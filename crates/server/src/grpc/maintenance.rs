@@ -278,6 +278,11 @@ fn wait_limits(request: &DrainRequest) -> Result<WaitLimits, Status> {
             "the drain timeout and delay must be at most {max} s"
         )));
     }
+    if !delay.is_zero() && matches!(request.mode(), Mode::Normal | Mode::Force) {
+        return Err(Status::invalid_argument(
+            "a delay requires the mode STOPPING or REMOVAL",
+        ));
+    }
     let lease_seconds = match request.lease_seconds {
         0 => maintenance::LEASE_SECONDS,
         seconds if seconds <= SECONDS_MAX => seconds,
@@ -317,5 +322,19 @@ mod tests {
         );
         assert!(asked(3_601, 0).is_err());
         assert!(asked(0, SECONDS_MAX + 1).is_err());
+    }
+
+    #[test]
+    fn only_a_mode_that_waits_accepts_a_delay() {
+        let accepts = |mode: Mode| {
+            let request = DrainRequest {
+                mode: mode.into(),
+                delay_seconds: 2,
+                ..DrainRequest::default()
+            };
+            wait_limits(&request).is_ok()
+        };
+        assert!(accepts(Mode::Stopping) && accepts(Mode::Removal));
+        assert!(!accepts(Mode::Normal) && !accepts(Mode::Force));
     }
 }

@@ -62,13 +62,23 @@ impl Service {
 
 #[tonic::async_trait]
 impl Operations for Service {
-    /// Ignores the number of threads and the first chunk, which belong to KurrentDB: a scavenge
-    /// here is one pass over the log, and its pace is a setting.
+    /// Ignores the number of threads, because the pace of a scavenge is a setting. Rejects a first chunk,
+    /// because the scavenge would remove events that the caller meant to leave out.
     async fn start_scavenge(
         &self,
         request: Request<StartScavengeReq>,
     ) -> Result<Response<ScavengeResp>, Status> {
         let caller = self.operator(&request, "operations:startScavenge").await?;
+        if request
+            .into_inner()
+            .options
+            .unwrap_or_default()
+            .start_from_chunk
+            != 0
+        {
+            let why = "start_from_chunk must be 0: the log has no chunks, and a scavenge covers all of it";
+            return Err(Status::invalid_argument(why));
+        }
         let id = Uuid::new_v4();
         let started = scavenge::start(&self.context, &caller, id).await;
         let answer = started.map_err(|failure| reject_v1(&self.context, &failure))?;

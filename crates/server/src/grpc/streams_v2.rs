@@ -172,6 +172,13 @@ impl Service {
             }
             let target = draft.target(stream.clone(), expected, Role::Write)?;
             for (at, record) in request.records.into_iter().enumerate() {
+                let named = record.stream.as_deref().unwrap_or_default();
+                if !named.is_empty() && named != stream.as_str() {
+                    let why = format!(
+                        "a record in the request for stream '{stream}' names another stream"
+                    );
+                    return Err(Failure::invalid(format!("records[{at}].stream"), why));
+                }
                 let (event, size) = event(&stream, record, &format!("records[{at}]"))?;
                 draft.of.push(target);
                 events.push(&self.context, &stream, event, size).await?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use annals_core::group::{GroupName, Settings, Strategy};
+use annals_core::system_streams::names;
 use annals_core::tag::Tag;
 use annals_core::{EventId, PointInTime, Position, Revision, StreamName};
 use annals_groups::{Definition, Selection};
@@ -367,6 +368,16 @@ fn selection(name: &GroupName, filter: FilterOptions) -> Result<Selection, Failu
             "a filter has either a regex or prefixes, not both",
         ));
     }
+    // In a read, such a prefix selects an index. Here it would match no event.
+    if by_stream
+        && prefix
+            .iter()
+            .any(|prefix| prefix.starts_with(names::INDEX_FILTER))
+    {
+        let why = "the filter of a group cannot name an index: create the group on the stream of the index, \
+                   such as $ce-order";
+        return Err(failed(name, why));
+    }
     let selection = Selection {
         by_stream,
         prefixes: prefix,
@@ -577,6 +588,28 @@ mod tests {
         assert_eq!(checkpoint("$all"), Some(Position::new(6)));
         assert_eq!(checkpoint("$tag-a"), Some(Position::new(6)));
         assert_eq!(checkpoint("order-1"), None);
+    }
+
+    #[test]
+    fn a_filter_with_a_prefix_that_would_be_ignored_is_rejected() {
+        let name = GroupName {
+            source: ALL.to_owned(),
+            group: "g".to_owned(),
+        };
+        let is_valid = |regex: &str, prefix: &str| {
+            let expression = Expression {
+                regex: regex.to_owned(),
+                prefix: vec![prefix.to_owned()],
+            };
+            let options = FilterOptions {
+                filter: Some(Filter::StreamIdentifier(expression)),
+                ..FilterOptions::default()
+            };
+            selection(&name, options).is_ok()
+        };
+        assert!(is_valid("", "order-"));
+        assert!(!is_valid("^cart-", "order-"));
+        assert!(!is_valid("", "$idx-ce-order"));
     }
 
     fn settings() -> create_req::Settings {

@@ -342,12 +342,7 @@ pub(crate) fn selection(options: FilterOptions, amount: Amount) -> Result<Select
 }
 
 fn filter(subject: Subject, expression: Expression) -> Result<Filter, Failure> {
-    // A regular expression takes precedence over prefixes, unless it is empty.
-    if expression.regex.is_empty() {
-        Ok(Filter::prefixes(subject, expression.prefix)?)
-    } else {
-        Ok(Filter::regex(subject, &expression.regex)?)
-    }
+    Ok(Filter::new(subject, &expression.regex, expression.prefix)?)
 }
 
 /// Returns the secondary index that an expression names. It does if its single prefix starts with

@@ -257,6 +257,23 @@ async fn an_invalid_session_is_rejected_with_the_reason() {
 }
 
 #[tokio::test]
+async fn a_record_of_a_session_cannot_name_another_stream() {
+    let (_node, channel) = serving().await;
+    let stream = fresh("session");
+    let naming = |named: &str| v2::AppendRequest {
+        records: vec![record(named)],
+        ..request(&stream, 0, None)
+    };
+    let status = session(&channel, vec![naming("other-1")])
+        .await
+        .expect_err("two streams");
+    assert_eq!(status.code(), Code::InvalidArgument, "{status}");
+    session(&channel, vec![naming(&stream)])
+        .await
+        .expect("the same stream");
+}
+
+#[tokio::test]
 async fn records_are_rejected_with_every_violation() {
     let (_node, channel) = serving().await;
     let [written, live, missing, dead] = ["written", "live", "missing", "dead"].map(fresh);
