@@ -386,6 +386,9 @@
       if (ON_ERROR[source.on_error] === "isolate") throw new Error(`onError: "isolate" ${needs}`);
       if (source.engines > 1) throw new Error(`More than one engine ${needs}`);
     }
+    if (!source.produces_results && (source.result_stream !== undefined || source.every_result)) {
+      throw new Error("outputTo(), resultStreamName and $everyResult have no effect without outputState()");
+    }
     source.event_types = [...handlers.keys()];
     source.folds =
       handlers.size > 0 || createdHandlers.length > 0 || anyHandler !== undefined || source.handles_deletions;
@@ -580,7 +583,10 @@
       const stream = expectStream(streamId);
       send(stream, "$@", false, expectName(linkedStreamId, "linkedStreamId"), metadata, options);
     },
-    copyTo() {},
+    // KurrentDB defines it as a function that does nothing.
+    copyTo() {
+      throw new Error("copyTo is not supported: use linkTo, or emit(stream, event.eventType, event.data)");
+    },
   };
 
   function log(...values) {

@@ -287,7 +287,6 @@ def test_an_empty_script_creates_a_faulted_projection(p, client, script):
             {"was": "1970-01-01T00:00:00.000Z"},
         ),
         35: ("A: () => ({a: undefined, b: NaN, c: 1n})", ["0"], {"b": None, "c": "1"}),
-        50: ("A: (s, e) => ({is: typeof copyTo('x', e)})", ["0"], {"is": "undefined"}),
     },
 )
 def test_a_state_is_what_handlers_make_also_over_restarts(p, handlers, bodies, state):
@@ -413,6 +412,12 @@ def test_38_39_a_script_chooses_partitions(p):
     assert [p.state(key) for key in ("a", "42", "1.5", "null", "true", "")] == [{"n": 1}] * 3 + [{}] * 3
     p.append("A", data="null")
     assert f"C:{p.position}/" in p.fault()
+
+
+def test_50_copy_to_is_an_error(p):
+    p.append("A")
+    p.emitting("copyTo('<OUT>', e)")
+    assert "copyTo is not supported" in p.fault()
 
 
 def test_40_56_what_is_emitted_is_in_the_order_of_its_causes(p):

@@ -55,6 +55,17 @@ fn option_names_are_case_insensitive() {
 }
 
 #[test]
+fn settings_for_results_are_rejected_without_results() {
+    for script in [
+        "fromAll().when({ A() {} }).outputTo('r')",
+        "options({ resultStreamName: 'r' }); fromAll().when({ A() {} })",
+        "options({ $everyResult: true }); fromAll().when({ A() {} })",
+    ] {
+        assert!(rejection(script).contains("outputState()"), "{script}");
+    }
+}
+
+#[test]
 fn contradictions_are_rejected() {
     for (script, text) in [
         ("log('x')", "None of streams and categories are included"),

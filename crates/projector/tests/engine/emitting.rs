@@ -184,12 +184,10 @@ fn links_name_events_and_streams() {
 }
 
 #[test]
-fn copy_to_does_nothing() {
-    let mut caller =
-        Caller::new("fromAll().when({ A: (s, e) => [copyTo('out', e) === undefined] })");
-    let folded = caller.fold(&[event("s", "A", "{}")]);
-    assert!(folded.outcomes[0].emitted.is_empty());
-    assert_eq!(caller.state(""), "[true]");
+fn copy_to_fails_the_event() {
+    let mut caller = Caller::new("fromAll().when({ A: (s, e) => copyTo('out', e) })");
+    let failure = caller.failure(event("s", "A", "{}"));
+    assert!(failure.contains("copyTo is not supported"), "{failure}");
 }
 
 #[test]
