@@ -513,12 +513,23 @@ fn a_script_with_an_error_is_rejected_and_shown() {
     counting.counts(2);
 }
 
+/// Data for which [`COUNT`] throws, because `by` cannot be converted to a number.
+const NOT_ADDABLE: &str = r#"{"by":{"valueOf":0,"toString":0}}"#;
+
 #[test]
 fn a_projection_that_fails_goes_on_with_the_same_event() {
     let counting = Counting::begin();
     let node = &counting.node;
-    node.run(&["stream", "append", "s", "--type", "A", "--data", "null"])
-        .exits(0);
+    node.run(&[
+        "stream",
+        "append",
+        "s",
+        "--type",
+        "A",
+        "--data",
+        NOT_ADDABLE,
+    ])
+    .exits(0);
     eventually("it stands still", || {
         (counting.status()["status"] == "Faulted").then_some(())
     });
@@ -540,7 +551,8 @@ fn a_projection_that_fails_goes_on_with_the_same_event() {
     assert!(node.run(&["doctor"]).out.contains("ANN-3020"));
     let again = node.run(&["projection", "enable", "count"]).exits(1).err;
     assert!(again.contains("but it failed"), "{again}");
-    let patient = counting.script(&COUNT.replace("e.data.by", "e.data?.by ?? 10"));
+    let checked = "Number.isInteger(e.data.by) ? e.data.by : 10";
+    let patient = counting.script(&COUNT.replace("e.data.by", checked));
     node.run(&["projection", "edit", "count", "--file", &patient])
         .exits(0);
     counting.counts(16);
@@ -648,7 +660,7 @@ fn a_state_can_be_read_with_an_append_in_it() {
         json!({ "n": 29 })
     );
     // One that stands still says so, and does not let its reader wait.
-    let position = append("null", "A");
+    let position = append(NOT_ADDABLE, "A");
     let rejected = state(&position).exits(4);
     assert!(
         rejected.err.contains("is faulted before position"),

@@ -8,9 +8,10 @@
 //! - The decision follows from the kind of the failure, never from the text of an error.
 //! - The script is to blame for an error that it throws for an ordinary event.
 //! - A stream that the script names literally is the script's choice, so it is the script's fault if that stream
-//!   cannot be written. Other targets may come from the event. The same holds for a type or a tag.
+//!   cannot be written. Other targets may come from the event.
+//! - A forbidden type or tag is the script's fault, unless the event supplies all of it. A missing permission
+//!   usually affects every event, and rejecting them all would look like progress.
 
-use annals_core::system_streams::names;
 use annals_json::nesting_levels;
 use annals_projector::messages::{Event, Problem, ProblemKind, Source};
 
@@ -20,6 +21,9 @@ const ORDINARY_BYTES_MAX: usize = 16 * 1024;
 /// An event whose JSON is nested more deeply than this is blamed for an exception or an exceeded limit. A state may
 /// have twice as many levels.
 const ORDINARY_LEVELS_MAX: usize = 32;
+
+/// The number of prefixes of a stream name that are searched for in an event.
+const PREFIXES_MAX: usize = 8;
 
 /// The script functions whose first argument is the stream to write to.
 const EMITTERS: [&str; 3] = ["emit", "linkTo", "linkStreamTo"];
@@ -55,10 +59,12 @@ pub(crate) enum FailureKind {
     Thrown,
     /// A limit on time, memory or size was exceeded.
     Limit,
-    /// The event cannot be parsed, or leads to an invalid name or tag.
+    /// The event cannot be parsed, has no data for a script that reads it, or leads to an invalid name or tag.
     Input,
     /// This stream cannot be written. `None` if the script passed a value that is not a stream name.
     Target(Option<String>),
+    /// The owner may not emit events with this type or tag.
+    TypeOrTag(String),
 }
 
 impl EventFailure {
@@ -110,18 +116,17 @@ impl EventFailure {
             // Copying or serializing a deep value overflows the stack, which is an ordinary exception.
             FailureKind::Thrown => is_deeply_nested(event),
             FailureKind::Limit => is_large(event) || is_deeply_nested(event),
-            // The event has named a stream that the projection reads, for example as a reply address.
+            // The event has named a stream or a category that the projection reads, for example as a reply address.
             FailureKind::Loop(Some(stream)) => {
-                !is_literal_target(script, stream) && mentions(event, stream)
+                !is_literal_target(script, stream) && supplies_prefix(event, stream)
             }
             // An invalid name can come from the event only if the script computes some target.
             FailureKind::Target(None) => literal_targets(script).contains(&None),
             FailureKind::Target(Some(stream)) => {
                 let is_result_stream = source.result_stream.as_ref() == Some(stream);
-                !is_result_stream
-                    && !is_literal_target(script, stream)
-                    && !is_literal_index(script, event, stream)
+                !is_result_stream && !is_literal_target(script, stream)
             }
+            FailureKind::TypeOrTag(name) => mentions(event, name) && !has_literal(script, name),
         }
     }
 }
@@ -141,27 +146,35 @@ fn is_deeply_nested(event: &Event) -> bool {
     has_deep_data || is_deep(&event.metadata) || is_deep(link_metadata(event))
 }
 
-/// Returns true if an event's data or metadata contains the name of a stream as a JSON string.
-fn mentions(event: &Event, stream: &str) -> bool {
-    let quoted = serde_json::Value::from(stream).to_string();
-    let has_name = |bytes: &[u8]| String::from_utf8_lossy(bytes).contains(&quoted);
+/// Returns true if an event's data or metadata contains a name as a JSON string that is not a key.
+fn mentions(event: &Event, name: &str) -> bool {
+    let quoted = serde_json::Value::from(name).to_string();
+    let has_name = |bytes: &[u8]| {
+        let text = String::from_utf8_lossy(bytes);
+        let mut rests = text.split(quoted.as_str()).skip(1);
+        rests.any(|rest| !rest.trim_start().starts_with(':'))
+    };
     has_name(&event.data) || has_name(&event.metadata)
+}
+
+/// Returns true if an event contains the name of a stream, or its start up to a separator. The start decides the
+/// category. An event that supplies only the end, such as an id, has not chosen where the stream is read.
+fn supplies_prefix(event: &Event, stream: &str) -> bool {
+    let separators = stream.match_indices(|letter: char| !letter.is_alphanumeric());
+    let ends = separators.map(|(at, _)| at).filter(|at| *at > 0);
+    ends.take(PREFIXES_MAX)
+        .chain([stream.len()])
+        .any(|end| mentions(event, &stream[..end]))
 }
 
 fn is_literal_target(script: &str, stream: &str) -> bool {
     literal_targets(script).contains(&Some(stream))
 }
 
-/// Returns true if a stream is the index of a type or a tag that the script spells out, and the event does not.
-/// Writing such an index is the permission to emit events with that type or tag.
-fn is_literal_index(script: &str, event: &Event, stream: &str) -> bool {
-    let prefixes = [names::EVENT_TYPE, names::TAG];
-    let Some(name) = prefixes.iter().find_map(|of| stream.strip_prefix(of)) else {
-        return false;
-    };
+/// Returns true if a script contains a name in quotes.
+fn has_literal(script: &str, name: &str) -> bool {
     let is_quoted_with = |quote: &char| script.contains(&format!("{quote}{name}{quote}"));
-    let is_in_script = ['\'', '"', '`'].iter().any(is_quoted_with);
-    is_in_script && !mentions(event, name) && !mentions(event, stream)
+    ['\'', '"', '`'].iter().any(is_quoted_with)
 }
 
 /// Returns the target of each call to one of the [`EMITTERS`], or `None` for a target that is computed.
@@ -225,13 +238,15 @@ mod tests {
     }
 
     #[test]
-    fn the_script_is_to_blame_for_a_forbidden_type_or_tag_that_it_spells_out() {
-        let denied = |index: &str| FailureKind::Target(Some(index.to_owned()));
-        assert!(!blames_event(denied("$et-T"), "{}"));
-        assert!(!blames_event(denied("$tag-T"), "{}"));
-        assert!(blames_event(denied("$et-Computed"), "{}"));
-        assert!(blames_event(denied("$et-T"), r#"{"kind":"T"}"#));
-        assert!(blames_event(denied("$et-T"), r#"{"replyTo":"$et-T"}"#));
+    fn an_event_is_to_blame_only_for_a_forbidden_type_or_tag_that_it_supplies() {
+        let denied = |name: &str| FailureKind::TypeOrTag(name.to_owned());
+        assert!(blames_event(denied("Paid"), r#"{"kind":"Paid"}"#));
+        assert!(!blames_event(denied("Computed"), "{}"));
+        assert!(!blames_event(denied("course:7"), r#"{"course":"7"}"#));
+        assert!(!blames_event(denied("T"), r#"{"kind":"T"}"#));
+
+        let index_as_target = FailureKind::Target(Some("$et-T".to_owned()));
+        assert!(blames_event(index_as_target, "{}"));
     }
 
     #[test]
@@ -265,6 +280,8 @@ mod tests {
             loop_through("inbox"),
             r#"{"replyTo":"inbox"}"#
         ));
+        assert!(blames_event(loop_through("a_b-1"), r#"{"category":"a_b"}"#));
+        assert!(!blames_event(loop_through("order-7"), r#"{"order" : "7"}"#));
         assert!(!blames_event(
             loop_through("inbox"),
             r#"{"replyTo":"inbox-2"}"#

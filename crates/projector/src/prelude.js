@@ -491,7 +491,10 @@
       eventId: current.eventId,
       isJson: current.isJson,
       get data() {
-        return parsed.data === UNREAD ? (parsed.data = parseInput(parsed.bodyRaw)) : parsed.data;
+        if (parsed.data === UNREAD) parsed.data = parseInput(parsed.bodyRaw);
+        // Even `event.data.total` throws for such an event, so it is to blame if this call fails.
+        if (parsed.data === null || parsed.data === undefined) host.inputFailed();
+        return parsed.data;
       },
       get body() {
         return this.data;

@@ -489,7 +489,7 @@ fn host_functions<'js>(ctx: &Ctx<'js>, host: &Rc<ScriptHost>) -> rquickjs::Resul
     };
     functions.set("log", Function::new(ctx.clone(), log)?)?;
 
-    // The prelude calls one of these before it throws, to classify the error.
+    // The prelude calls one of these to classify the error with which the current call may end.
     for (name, kind) in [
         ("inputFailed", ProblemKind::Input),
         ("targetFailed", ProblemKind::Target),

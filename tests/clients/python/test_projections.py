@@ -410,7 +410,8 @@ def test_38_39_a_script_chooses_partitions(p):
         p.append("A", data='{"k":%s}' % key)
     p.create("fromStream('<S>').partitionBy(e => e.data.k)" + COUNTING)
     assert [p.state(key) for key in ("a", "42", "1.5", "null", "true", "")] == [{"n": 1}] * 3 + [{}] * 3
-    p.append("A", data="null")
+    p.update("fromStream('<S>').partitionBy(e => e.data.k.missing)" + COUNTING)
+    p.append("A")
     assert f"C:{p.position}/" in p.fault()
 
 

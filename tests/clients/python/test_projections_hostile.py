@@ -333,6 +333,8 @@ def test_a_client_cannot_forge_the_lineage_of_an_event(p):
         "nested-beyond-a-state": {"data": '{"keep": %s}' % ("[" * 100 + "]" * 100)},
         "nested-beyond-the-parser": {"data": "[" * 200_000 + "]" * 200_000},
         "too-many-items": {"data": json.dumps({"items": [0] * 10_001})},
+        "data-is-null": {"data": "null"},
+        "data-is-binary": {"content_type": BINARY},
         "metadata-is-no-json": {"metadata": b"no"},
         "long-partition": {"data": json.dumps({"key": "x" * 513})},
         "long-result-stream": {"data": json.dumps({"key": "x" * 512})},

@@ -10,6 +10,7 @@ use annals_core::erasure::Rejection;
 use annals_core::projection::{
     Answer, Change, Checkpoint, Ending, Generation, Projection, Reason, Step,
 };
+use annals_core::system_streams::names;
 use annals_core::{Command, Housekeeping, Outcome, Permission, Principal};
 use annals_log::{Author, Component, Failure, LEADERLESS_MAX};
 use annals_raft::{Route, WaitLimits};
@@ -279,6 +280,18 @@ fn classify_rejection(generation: u32, failure: Failure) -> Result<EventFailure,
                     format!("it links to the stream {stream}, which its owner may not read");
                 return Ok(EventFailure::new(FailureKind::Input, reason));
             }
+            // The permission to write an index is the permission to use its type or tag.
+            for (prefix, what) in [(names::EVENT_TYPE, "type"), (names::TAG, "tag")] {
+                if let Some(name) = stream.strip_prefix(prefix) {
+                    let reason = format!(
+                        "its owner may not write to the stream {stream}, so it cannot emit this {what}"
+                    );
+                    return Ok(EventFailure::new(
+                        FailureKind::TypeOrTag(name.to_owned()),
+                        reason,
+                    ));
+                }
+            }
             let reason = if operation == Permission::Delete.operation() {
                 format!("its owner needs $d or $mw to truncate the stream {stream} after a reset")
             } else {
@@ -360,6 +373,20 @@ mod tests {
         assert_eq!(kind_when_denied(Permission::Read), FailureKind::Input);
         assert_eq!(kind_when_denied(Permission::Write), target);
         assert_eq!(kind_when_denied(Permission::Delete), target);
+    }
+
+    #[test]
+    fn a_denied_index_is_a_forbidden_type_or_tag() {
+        for index in ["$et-Paid", "$tag-Paid"] {
+            let denied = Failure::AccessDenied {
+                operation: Permission::Write.operation(),
+                stream: index.to_owned(),
+                who: None,
+                reason: None,
+            };
+            let failure = classify_rejection(1, denied).expect("an event failure");
+            assert_eq!(failure.kind, FailureKind::TypeOrTag("Paid".to_owned()));
+        }
     }
 
     #[test]
