@@ -30,7 +30,7 @@ pub(crate) fn data_for_script(record: &Record) -> Bytes {
     Acl::remove_from(record.data_slice()).map_or_else(|| record.data(), Bytes::from)
 }
 
-/// True if a script may receive the target of a link. The owner's own permission is checked before. Blocking.
+/// True if a script may receive the target of a link, which precedes the link. The owner's own permission is checked before. Blocking.
 ///
 /// # Errors
 /// The store cannot be read.
@@ -47,10 +47,10 @@ pub(crate) fn may_follow(store: &Store, link: &Record, target: &Record) -> Resul
 
 /// True if the author of a link is known to have had access to this very event.
 fn was_checked(link: &Record, target: &Record) -> bool {
-    // A link can also lead through an index, or to an event that did not exist yet.
+    // A link can also lead through an index.
     let is_direct =
         link_target(link.data_slice()).is_some_and(|(_, named)| named.as_str() == target.stream());
-    if !is_direct || target.position() > link.position() {
+    if !is_direct {
         return false;
     }
 

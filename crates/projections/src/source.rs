@@ -27,7 +27,7 @@ use annals_reading::{
     Cursor, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent, Sink, Start, Wakeup,
     index_verdict, is_erased, link_target, permits, shows, view,
 };
-use annals_store::{Author, IndexName, PageLimit, Record, Store, StreamView};
+use annals_store::{Author, Direction, IndexName, PageLimit, Record, Store, StreamView};
 
 use crate::disclosure::{data_for_script, is_off_limits, may_follow};
 
@@ -66,11 +66,11 @@ pub(crate) struct SourcePage {
     /// True if the end of the read was reached.
     pub(crate) at_end: bool,
     /// The first event for the script that was omitted: it is truncated, deleted, expired or scavenged, or it
-    /// is a link to such an event, or a link that may not be followed. Erased events do not
+    /// is a link to such an event or to a later one, or a link that may not be followed. Erased events do not
     /// count. It may be after `through`.
     pub(crate) first_missing: Option<Position>,
-    /// The last event that was skipped, but that a later read might deliver: the target of a link can
-    /// appear, and permissions and retention can change. It may be after `through`.
+    /// The last event that was skipped, but that a later read might deliver: permissions and retention
+    /// can change. It may be after `through`.
     pub(crate) last_revocable_skip: Option<Position>,
 }
 
@@ -447,25 +447,60 @@ impl Collector<'_> {
         }
     }
 
-    /// Returns true for a link whose target no longer exists. Returns false if the target was written after
-    /// the link, never existed or was erased, or if the owner may not read it.
-    fn has_lost_target(&self, resolved: &ResolvedEvent<&Record>) -> Result<bool, Failure> {
-        let (None, Some(RecordedEvent::Written(link))) = (&resolved.event, &resolved.link) else {
-            return Ok(false);
-        };
+    /// Returns true if a link that is not followed counts as missing: its target is gone, or did not exist when the
+    /// link was written. Returns false if an earlier target was erased, or if the owner may not read the stream that it names.
+    fn lacks_target(&self, link: &Record) -> Result<bool, Failure> {
         let Some((revision, stream)) = link_target(link.data_slice()) else {
             return Ok(false);
         };
-        if is_off_limits(&stream)
-            || !self.filter.would_select(link)
-            || !self.scope.includes(self.store, &stream)?
-        {
+        if is_off_limits(&stream) || !self.filter.would_select(link) {
+            return Ok(false);
+        }
+
+        // An entry that the owner may not read is missing too. Otherwise a link would reveal the length of an index.
+        if let Some(index) = IndexName::parse(&stream) {
+            let one = PageLimit {
+                records: 1,
+                bytes: 1,
+            };
+            let entries = self
+                .store
+                .read_index(&index, revision.get(), Direction::Forward, one)?;
+            let entry = entries
+                .into_iter()
+                .find(|entry| entry.revision == revision.get());
+            return self.lacks_entry(link, entry.map(|entry| entry.record));
+        }
+        if Tag::of_stream(&stream).is_some() {
+            let entry = self.store.stored_record(Position::new(revision.get()))?;
+            return self.lacks_entry(link, entry);
+        }
+
+        if !self.scope.includes(self.store, &stream)? {
             return Ok(false);
         }
         let Some(target) = self.store.stored_record_at(&stream, revision)? else {
-            return Ok(false);
+            return Ok(true);
         };
-        Ok(target.position() < link.position() && !is_erased(self.store, &target)?)
+        Ok(target.position() > link.position() || !is_erased(self.store, &target)?)
+    }
+
+    /// As [`Collector::lacks_target`], for a link to an entry of an index. `entry` is its record or its stub.
+    fn lacks_entry(&self, link: &Record, entry: Option<Record>) -> Result<bool, Failure> {
+        // The entry may itself be a link.
+        let mut target = entry;
+        if let Some(inner) = &target
+            && inner.event_type() == EventType::LINK
+            && let Some((revision, stream)) = link_target(inner.data_slice())
+        {
+            target = self.store.stored_record_at(&stream, revision)?;
+        }
+        let Some(target) = target else {
+            return Ok(true);
+        };
+        Ok(target.position() > link.position()
+            || !self.scope.includes(self.store, &target.stream_name())?
+            || !is_erased(self.store, &target)?)
     }
 
     /// Returns true if a record is still visible in its stream. Indexes also list truncated and expired
@@ -507,13 +542,19 @@ impl Sink for Collector<'_> {
             return Ok(());
         }
 
-        // Apply the script's selection.
-        let Some(chosen) = self.filter.choose(event) else {
-            if self.has_lost_target(event)? {
-                self.record_missing(event.original().position());
-            } else if event.link.is_some() && target.is_none() {
+        // A later target may or may not exist when the link is read, so it is treated as if it never did.
+        let has_later_target = target.is_some_and(|target| target.position() > original.position());
+        if event.link.is_some() && (target.is_none() || has_later_target) {
+            if self.lacks_target(original)? {
+                self.record_missing(original.position());
+            } else {
                 self.record_revocable_skip(original.position());
             }
+            return Ok(());
+        }
+
+        // Apply the script's selection.
+        let Some(chosen) = self.filter.choose(event) else {
             return Ok(());
         };
 
@@ -856,6 +897,30 @@ mod tests {
         erase(&store, Subject::stream(stream, tombstone));
         assert_eq!(first_missing(&store, "a-1"), [None, None]);
         assert_eq!(first_missing(&store, "links"), [None, None]);
+    }
+
+    #[test]
+    fn a_link_to_a_later_event_is_missing_whenever_it_is_read() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = Store::open(directory.path(), Options::default()).expect("a new store");
+        append(&store, "a-links", EventType::LINK, "0@b-1");
+        assert_eq!(first_missing(&store, "a-links"), [Some(1), Some(1)]);
+        append(&store, "b-1", "T", "{}");
+        assert_eq!(first_missing(&store, "a-links"), [Some(1), Some(1)]);
+    }
+
+    #[test]
+    fn a_skipped_link_through_an_index_is_missing_unless_its_target_is_erased() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = Store::open(directory.path(), Options::default()).expect("a new store");
+        append(&store, "early", EventType::LINK, "0@$ce-b");
+        assert_eq!(first_missing(&store, "early")[1], Some(1));
+        append(&store, "b-1", "T", "{}");
+        assert_eq!(first_missing(&store, "early")[1], Some(1));
+
+        append(&store, "late", EventType::LINK, "0@$ce-b");
+        redact(&store, &[2]);
+        assert_eq!(first_missing(&store, "late")[1], None);
     }
 
     #[test]

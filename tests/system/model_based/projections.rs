@@ -126,6 +126,16 @@ impl Projection {
             Projection::Everything => ("", event),
             Projection::Invoices | Projection::Carts | Projection::Lists => return None,
         };
+        // A link to a later event is not followed.
+        let index_of = |wanted: &Event| {
+            model
+                .log
+                .iter()
+                .position(|other| std::ptr::eq(other, wanted))
+        };
+        if event.draft.event_type == LINK && index_of(selected) > index_of(event) {
+            return None;
+        }
         (selected.draft.event_type == "Added").then_some((partition, selected))
     }
 

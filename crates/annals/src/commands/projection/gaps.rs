@@ -51,8 +51,13 @@ async fn warn_for_list(
         return Ok(true);
     }
     while let Some(item) = reading.next().await? {
+        // A link to a later event is skipped, like one without a target.
         if let Item::Event(resolved) = item
-            && let (None, Some(link)) = (&resolved.event, &resolved.link)
+            && let Some(link) = &resolved.link
+            && resolved
+                .event
+                .as_ref()
+                .is_none_or(|target| target.position > link.position)
         {
             warn_incomplete(link.position);
             return Ok(true);

@@ -149,7 +149,7 @@ async fn with_written_link(client: &Client, mut event: Event) -> Result<Option<E
     Ok(Some(event))
 }
 
-/// Converts an event as it was read. Returns `None` for a link whose target no longer exists.
+/// Converts an event as it was read. Returns `None` for a link whose target no longer exists, or was written after it.
 fn event(resolved: Resolved) -> Option<Event> {
     let link_author = resolved.written_link().map(|link| link.created_by.clone());
     let Resolved { event, link } = resolved;
@@ -163,6 +163,9 @@ fn event(resolved: Resolved) -> Option<Event> {
         return None;
     }
     let original = link.as_ref().unwrap_or(&event);
+    if event.position > original.position {
+        return None;
+    }
     let created = original
         .created
         .duration_since(UNIX_EPOCH)
@@ -274,6 +277,7 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
     let mut earlier: HashMap<String, Event> = HashMap::new();
     let mut events = Vec::new();
     let mut has_unnamed_link = false;
+    let mut first_skipped_link = None;
     for (number, line) in (1..).zip(text.lines()) {
         if line.trim().is_empty() {
             continue;
@@ -299,9 +303,11 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
         }
         earlier.insert(address(&event), event.clone());
         let rule = conventions.category();
-        if (is_link_in_read_index || is_read(source, rule, &event))
-            && let Some(resolved) = resolve(source, rule, event, &earlier)
-        {
+        if is_link_in_read_index || is_read(source, rule, &event) {
+            let Some(resolved) = resolve(source, rule, event, &earlier) else {
+                first_skipped_link = first_skipped_link.or(Some(number));
+                continue;
+            };
             if lacks_cause && resolved.link.is_some() {
                 return Err(Failure::usage(format!(
                     "line {number}: a projection has written this link, and the line lacks the link's metadata, \
@@ -315,6 +321,12 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
         }
     }
 
+    if let Some(number) = first_skipped_link {
+        eprintln!(
+            "warning: the history is incomplete: links are skipped unless the file has their target before them, \
+             the first on line {number}"
+        );
+    }
     if has_unnamed_link {
         eprintln!(
             "warning: the file has links that were read through an index, and does not name their streams. \
@@ -353,6 +365,9 @@ fn resolve(
     }
 
     let target = earlier.get(std::str::from_utf8(&original.data).ok()?)?;
+    if target.position > original.position {
+        return None;
+    }
     Some(Event {
         position: original.position,
         created_ticks: original.created_ticks,
@@ -502,6 +517,12 @@ mod tests {
     #[test]
     fn the_stream_of_a_link_decides_whether_it_is_read() {
         let link = json!({ "stream": "other-1", "position": 12 });
+        assert!(selected_through(&link).expect("a valid line").is_empty());
+    }
+
+    #[test]
+    fn a_resolved_link_to_a_later_event_is_skipped() {
+        let link = json!({ "stream": "account-eve", "position": 9 });
         assert!(selected_through(&link).expect("a valid line").is_empty());
     }
 
