@@ -57,6 +57,11 @@ pub trait Heads {
     ) -> Result<Option<(Revision, Position)>, Self::Error>;
     /// Returns the data of the stream's latest event. Empty if the stream has no events.
     fn newest_data(&self, stream: &StreamName) -> Result<Bytes, Self::Error>;
+    /// Returns the data of the event at a revision, or of its stub. The default has none, so the definitions of
+    /// projections are never restated.
+    fn data_at(&self, _stream: &StreamName, _revision: Revision) -> Result<Bytes, Self::Error> {
+        Ok(Bytes::new())
+    }
     /// The highest node id that was ever allocated.
     fn last_node(&self) -> u64;
     /// The creation time of the command's events.

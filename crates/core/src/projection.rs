@@ -38,6 +38,7 @@ mod fault;
 pub mod inline;
 mod name;
 mod outline;
+mod published;
 mod registry;
 mod replay;
 pub mod schema;
@@ -58,6 +59,7 @@ pub use self::name::{
     ALL, InvalidName, InvalidPartition, Name, PARTITION_BYTES_MAX, Partition, REGISTRY, STREAMS,
 };
 pub use self::outline::{Outline, is_definition};
+pub use self::published::{expand_restatement, is_restatement, restated_revision, with_status};
 pub use self::registry::{
     Checkpoint, Digest, Generation, Id, Mode, PROJECTIONS_MAX, Projection, REASON_BYTES_MAX,
     Reason, Rebuild, Registry, RunStatus,

@@ -3,7 +3,7 @@
 use std::num::NonZero;
 
 use annals_core::Revision;
-use annals_core::projection::{Inline, Name, Outline};
+use annals_core::projection::{Inline, Name, Outline, with_status};
 use annals_log::Failure;
 use annals_projector::messages::Source;
 use annals_store::Store;
@@ -22,7 +22,7 @@ pub const SCRIPT_BYTES_MAX: usize = 1024 * 1024;
 pub const SOURCE_BYTES_MAX: usize = 64 * 1024;
 
 /// The definition of a projection. `query`, `mode`, `emit_enabled` and `track_emitted_streams` are stored as in
-/// KurrentDB, whose deployment tool reads them.
+/// KurrentDB, whose deployment tool reads them. [`Definition::encode`] adds the other keys that it reads.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Definition {
@@ -60,14 +60,28 @@ pub struct Definition {
     /// clock of the log is held ([`annals_core::clock`]).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved_at: Option<u64>,
+    /// The metadata of its event, as a JSON object. It describes one request, so it is not loaded.
+    #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
+    pub properties: Option<String>,
 }
 
 impl Definition {
     /// Returns the JSON that is stored as the data of the event.
     pub fn encode(&self) -> Bytes {
-        serde_json::to_vec(self)
-            .expect("a definition is serializable")
-            .into()
+        #[derive(Serialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Stored<'a> {
+            handler_type: &'static str,
+            engine_version: u8,
+            #[serde(flatten)]
+            definition: &'a Definition,
+        }
+        let stored = Stored {
+            handler_type: "JS",
+            engine_version: 1,
+            definition: self,
+        };
+        with_status(&serde_json::to_vec(&stored).expect("a definition is serializable"))
     }
 
     /// Reads a definition that the registry names. Blocking.

@@ -798,6 +798,12 @@ impl Cursor {
         match &self.list {
             List::Index { name, .. } => return page.entry(name, number, record),
             List::Matching(matching) => return matching.show(page, record),
+            List::Stream { name, .. } if S::TAKES_SCRIPTS && name.is_system() => {
+                let expanded = page.store.expand_restatement(record).map_err(Error::from)?;
+                if let Some(expanded) = expanded {
+                    return page.event(&expanded).map(|()| true);
+                }
+            }
             List::Stream { .. } | List::All { by: None, .. } | List::Union(_) => {}
             List::Merged {
                 parts,

@@ -52,7 +52,10 @@ pub fn properties_as_json(properties: &Bytes, event_type: &str, content: Content
 }
 
 /// Converts a value by the JSON mapping of protobuf.
-fn as_json(value: Value) -> Result<serde_json::Value, &'static str> {
+///
+/// # Errors
+/// The reason why the value has no JSON form.
+pub fn as_json(value: Value) -> Result<serde_json::Value, &'static str> {
     /// From here on, doubles do not represent every integer.
     const INTEGERS: f64 = 9_007_199_254_740_992.0;
     Ok(match value.kind {

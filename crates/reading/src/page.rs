@@ -35,6 +35,10 @@ pub trait Sink {
     /// the revisions have no holes. Clients need that to know the revision that an append must expect.
     const TAKES_PLACEHOLDERS: bool = false;
 
+    /// True if a read of `$projections-NAME` gives it the script with each change of the status, as KurrentDB
+    /// does. A sink that stores what it receives must not set this: a redaction would miss its copy.
+    const TAKES_SCRIPTS: bool = false;
+
     /// Takes the next event.
     ///
     /// # Errors

@@ -462,8 +462,12 @@ impl Heads for LogHeads<'_, '_> {
         let Some(last) = self.effects.borrow_mut().head(stream)?.last else {
             return Ok(Bytes::new());
         };
+        self.data_at(stream, last)
+    }
+
+    fn data_at(&self, stream: &StreamName, revision: Revision) -> Result<Bytes, Error> {
         Ok(self
-            .record_at(stream, last)?
+            .record_at(stream, revision)?
             .map_or_else(Bytes::new, |record| record.data()))
     }
 

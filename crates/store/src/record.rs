@@ -285,6 +285,31 @@ impl Record {
         Record(out.split().freeze())
     }
 
+    /// Returns the same event of a system stream with other data, for a reader. It must not be stored.
+    pub(crate) fn with_data(&self, data: Bytes) -> Record {
+        let event_type = annals_core::EventType::new(self.event_type().to_owned())
+            .expect("a stored type is valid");
+        let placed = Placed {
+            stream: self.stream_name(),
+            revision: self.revision(),
+            position: self.position(),
+            event: annals_core::Event::new(
+                self.id(),
+                event_type,
+                self.content(),
+                self.properties(),
+                self.metadata(),
+                data,
+            ),
+        };
+        let origin = Origin {
+            created_by: self.created_by().map(std::borrow::Cow::Borrowed),
+            seed: None,
+        };
+        let mut out = BytesMut::new();
+        Record::encode_with_origin(&placed, self.created(), self.marks(), &origin, &mut out)
+    }
+
     /// The stub that stays when it is reclaimed; the record itself if it is a stub already.
     /// `correlation` is the correlation id of its index entry. `through` is given for a snapshot.
     pub(crate) fn stub(&self, correlation: Option<&str>, through: Option<Revision>) -> Record {

@@ -613,6 +613,25 @@ impl Store {
             .filter(|record| !record.is_reclaimed()))
     }
 
+    /// Returns the restatement of a projection's definition together with that definition. `None` for any other
+    /// event, and if the definition is reclaimed or redacted.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn expand_restatement(&self, record: &Record) -> Result<Option<Record>, Error> {
+        if !record.is_definition() {
+            return Ok(None);
+        }
+        let Some(revision) = projection::restated_revision(record.data_slice()) else {
+            return Ok(None);
+        };
+        let Some(definition) = self.record_at(&record.stream_name(), revision)? else {
+            return Ok(None);
+        };
+        let data = projection::expand_restatement(record.data_slice(), definition.data_slice());
+        Ok(data.map(|data| record.with_data(data)))
+    }
+
     /// As [`Store::record_at`], but returns the stub of an event that is reclaimed.
     ///
     /// # Errors

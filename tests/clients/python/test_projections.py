@@ -645,6 +645,15 @@ def test_a_definition_has_the_fields_that_deployment_tools_read(p):
     assert definition["mode"] == "Continuous"
     assert definition["emitEnabled"] is True
     assert definition["trackEmittedStreams"] is True
+    assert (definition["engineVersion"], definition["enabled"], definition["deleted"]) == (1, True, False)
+
+    def latest():
+        return json.loads(p.client.get_stream(f"$projections-{p.name}")[-1].data)
+
+    p.client.disable_projection(p.name)
+    eventually(latest, {**definition, "restates": 0, "enabled": False})
+    p.client.delete_projection(p.name)
+    eventually(latest, {**definition, "restates": 0, "enabled": False, "deleted": True})
 
 
 def test_a_script_cannot_loop_through_deleting_and_recreating_a_stream(p):

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::published::{self, Status};
 use super::{
     ALL, Answer, Charge, Effects, FailedPartition, Folded, Generation, Id, Mode, Name,
     PROJECTIONS_MAX, Partition, Projection, REGISTRY, Reason, Rebuild, RunStatus, Schema, charge,
@@ -246,13 +247,9 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
                 vec![violation(0, stream, Expected::Any, State::Tombstoned)],
             )));
         }
-        let event = own_event(
-            &stream,
-            place.next_position(),
-            UPDATED,
-            Content::Json,
-            definition.clone(),
-        );
+        let existing = registry.named(name.as_str());
+        let status = existing.map_or(Status::Enabled, |existing| Status::of(existing));
+        let event = published::definition(&stream, place.next_position(), definition, status);
         defined = place.event(&stream, event)?;
     }
 
@@ -315,6 +312,10 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
         let name = next.name.as_bytes().clone();
         write(&mut place, heads, ALL, DELETED, name)?;
     }
+    if let Some(status) = before.and_then(|before| status_to_restate(before, &next, change)) {
+        // The expiry of scripts looks for this event directly before that of the registry.
+        restate(&mut place, heads, &next, status)?;
+    }
     if !change.is_for_erasure() {
         let event_type = if is_deleted { DELETED } else { CHANGED };
         // These events are permanent, and a script's error can quote an event that is erased later.
@@ -348,6 +349,41 @@ pub(crate) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Deci
         projections: Some(Box::new(effects)),
         ..Decision::of(outcome)
     })
+}
+
+/// Returns the new status if the latest event of `$projections-NAME` no longer describes the projection.
+fn status_to_restate(before: &Projection, next: &Projection, change: &Change) -> Option<Status> {
+    if matches!(change, Change::Delete { .. }) {
+        return Some(Status::Deleted);
+    }
+    // The script of a rebuild is written before it is live, and may never become so.
+    let concerns_rebuild = matches!(change, Change::Rebuild { .. } | Change::Switch { .. });
+    let status = Status::of(next);
+    if concerns_rebuild || status != Status::of(before) {
+        Some(status)
+    } else {
+        None
+    }
+}
+
+/// Records this status for the live definition of a projection.
+fn restate<H: Heads>(
+    place: &mut Placing<'_, H>,
+    heads: &H,
+    projection: &Projection,
+    status: Status,
+) -> Result<(), H::Error> {
+    let stream = projection.name.definitions();
+    if heads.head(&stream)?.tombstoned {
+        return Ok(());
+    }
+    let revision = projection.definition;
+    let json = heads.data_at(&stream, revision)?;
+    let position = place.next_position();
+    if let Some(event) = published::restatement(&stream, position, &json, revision, status) {
+        place.event(&stream, event)?;
+    }
+    Ok(())
 }
 
 fn created(id: Id, name: Name, definition: Revision, mode: Mode, emits: bool) -> Projection {

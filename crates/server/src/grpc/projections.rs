@@ -35,6 +35,7 @@ use annals_proto::event_store::client::projections::{
     ResetReq, ResetResp, ResultReq, ResultResp, StateReq, StateResp, StatisticsReq, StatisticsResp,
     UpdateReq, UpdateResp, create_req, update_req,
 };
+use annals_reading::metadata::as_json;
 use futures::{Stream, stream};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
@@ -45,6 +46,9 @@ use self::statistics::{BUILT_IN, mode_name, statistics};
 use crate::consistency::reject_v1;
 use crate::context::{Context, Shared};
 use crate::deadline;
+
+/// The maximum size of the `properties` of a request, as JSON.
+const PROPERTIES_BYTES_MAX: usize = 4 * 1024;
 
 /// The service.
 pub(crate) fn service(context: Arc<Context>) -> SendsEncoded<ProjectionsServer<Service>> {
@@ -128,6 +132,31 @@ fn name(name: String) -> Result<Name, Failure> {
     Name::new(name).map_err(|error| Failure::invalid("name", error.to_string()))
 }
 
+/// Returns the `properties` of a request as the metadata of an event. Deployment tools record there who has
+/// deployed what.
+fn properties_json(
+    properties: impl IntoIterator<Item = (String, prost_types::Value)>,
+) -> Result<Option<String>, Failure> {
+    let invalid = |why: String| Failure::invalid("properties", why);
+    let mut object = serde_json::Map::new();
+    for (key, value) in properties {
+        if key.starts_with('$') {
+            return Err(invalid("keys that start with $ are reserved".to_owned()));
+        }
+        let value = as_json(value).map_err(|why| invalid(why.to_owned()))?;
+        object.insert(key, value);
+    }
+    if object.is_empty() {
+        return Ok(None);
+    }
+    let json = serde_json::Value::Object(object).to_string();
+    if json.len() > PROPERTIES_BYTES_MAX {
+        let why = format!("the properties may have at most {PROPERTIES_BYTES_MAX} bytes as JSON");
+        return Err(invalid(why));
+    }
+    Ok(Some(json))
+}
+
 async fn create(context: &Shared, caller: &Caller, request: CreateReq) -> Result<Change, Failure> {
     create_as(context, caller, request, None).await
 }
@@ -167,6 +196,7 @@ async fn create_as(
         mode: mode_name(mode).to_owned(),
         track_emitted_streams,
         run_as: owner.clone(),
+        properties: properties_json(options.properties)?,
         ..Definition::default()
     };
     let definition = changes::check(projections, name.as_str(), definition, emits).await?;
@@ -205,6 +235,7 @@ async fn update_as(
     };
     let (before, definition) = changes::current(&context.projections, name.as_str()).await?;
     let mut definition = changes::with_script(definition, query);
+    definition.properties = properties_json(options.properties)?;
     if let Some(account) = run_as
         && definition.run_as.as_ref() != Some(&account)
     {

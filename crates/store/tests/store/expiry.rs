@@ -1,6 +1,6 @@
 //! The retention of system streams, which needs no scavenge.
 
-use annals_core::projection::{Change, Mode, Name, owner_in};
+use annals_core::projection::{Change, Mode, Name, owner_in, with_status};
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position,
     Properties, Proposal, Revision, StreamName, Timestamp,
@@ -380,4 +380,145 @@ fn a_deleted_projection_leaves_only_outlines_and_results_after_the_grace_period(
     assert!(stub.encoded().len() < 300);
     assert_eq!(Record::from_slice(stub.encoded()), Ok(stub.clone()));
     assert_eq!(leader.events_in("$projections-p-result"), 1);
+}
+
+/// Returns a definition as a node encodes it.
+fn published(query: &str) -> Bytes {
+    let json = format!(r#"{{"query":"{query}","runAs":"ann","properties":"{{\"tool\":\"t\"}}"}}"#);
+    with_status(json.as_bytes())
+}
+
+/// Returns the latest event of the projection's stream, or its stub.
+fn latest_published(leader: &Leader) -> Record {
+    let stream = projection().definitions();
+    let head = leader.store.head(&stream).expect("readable");
+    let last = head.last.expect("the stream exists");
+    let record = leader.store.stored_record_at(&stream, last);
+    record.expect("readable").expect("an event")
+}
+
+fn create_published(leader: &mut Leader) {
+    leader.apply(Housekeeping::ChangeProjection(Change::Create {
+        name: projection(),
+        mode: Mode::Continuous,
+        emits: false,
+        definition: published("first"),
+    }));
+}
+
+#[test]
+fn the_latest_event_of_a_projection_has_its_live_script_and_its_status() {
+    let mut leader = Leader::new();
+    create_published(&mut leader);
+    assert_eq!(
+        latest_published(&leader).metadata_slice(),
+        br#"{"tool":"t"}"#
+    );
+
+    let name = projection;
+    let disable = || Change::Disable {
+        name: name(),
+        abort: false,
+    };
+    let update = Change::Update {
+        name: name(),
+        definition: published("second"),
+        emits: None,
+    };
+    let rebuild = Change::Rebuild {
+        name: name(),
+        definition: published("third"),
+    };
+    let switch = Change::Switch {
+        name: name(),
+        version: 4,
+    };
+    for (change, enabled, deleted, query) in [
+        (disable(), false, false, "first"),
+        (update, false, false, "second"),
+        (Change::Enable { name: name() }, true, false, "second"),
+        (rebuild, true, false, "second"),
+        (switch, true, false, "third"),
+        (disable(), false, false, "third"),
+        (Change::Delete { name: name() }, false, true, "third"),
+    ] {
+        leader.apply(Housekeeping::ChangeProjection(change));
+        let stored = latest_published(&leader);
+        let expanded = leader.store.expand_restatement(&stored).expect("readable");
+        let record = expanded.unwrap_or(stored);
+        let json = record.data_slice();
+        assert_eq!(annals_json::field::<bool>(json, "enabled"), Some(enabled));
+        assert_eq!(annals_json::field::<bool>(json, "deleted"), Some(deleted));
+        assert_eq!(
+            annals_json::field::<String>(json, "query").as_deref(),
+            Some(query)
+        );
+    }
+}
+
+#[test]
+fn a_restatement_expires_with_the_next_one_and_displaces_no_script() {
+    let mut leader = Leader::new();
+    create_published(&mut leader);
+    leader.apply(Housekeeping::ChangeProjection(Change::Update {
+        name: projection(),
+        definition: published("second"),
+        emits: None,
+    }));
+    for _ in 0..15 {
+        leader.apply(Housekeeping::ChangeProjection(Change::Disable {
+            name: projection(),
+            abort: false,
+        }));
+        let enable = Change::Enable { name: projection() };
+        leader.apply(Housekeeping::ChangeProjection(enable));
+    }
+    leader.expire();
+    assert_eq!(leader.scripts(), [0, 1, 31]);
+
+    leader.delete_projection();
+    leader.expire();
+    assert!(leader.scripts().is_empty());
+    let stub = latest_published(&leader);
+    assert_eq!(owner_in(stub.data_slice()).as_deref(), Some("ann"));
+}
+
+#[test]
+fn a_change_of_the_status_stores_no_copy_of_the_script() {
+    let mut leader = Leader::new();
+    create_published(&mut leader);
+    let definition = latest_published(&leader);
+    leader.apply(Housekeeping::ChangeProjection(Change::Disable {
+        name: projection(),
+        abort: false,
+    }));
+    let restatement = latest_published(&leader);
+    assert_eq!(
+        restatement.data_slice(),
+        br#"{"enabled":false,"deleted":false,"restates":0,"runAs":"ann"}"#
+    );
+
+    // Readers no longer receive the script once its only event is redacted.
+    leader.apply(Housekeeping::ChangeProjection(Change::Update {
+        name: projection(),
+        definition: published("second"),
+        emits: None,
+    }));
+    let expand = |leader: &Leader| {
+        leader
+            .store
+            .expand_restatement(&restatement)
+            .expect("readable")
+    };
+    assert!(expand(&leader).is_some());
+    let request = annals_core::erasure::Request {
+        id: uuid::Uuid::from_u128(1),
+        subject: annals_core::erasure::Subject::events(vec![definition.position()]),
+        reason: "a test".to_owned(),
+        rebuild: false,
+        emitted: false,
+        actor: annals_core::erasure::Actor::Cluster,
+    };
+    leader.apply(annals_core::erasure::Change::Start(request));
+    assert_eq!(expand(&leader), None);
 }

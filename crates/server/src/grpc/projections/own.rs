@@ -3,7 +3,7 @@
 use std::num::NonZero;
 
 use annals_core::Position;
-use annals_core::projection::{Change, Mode, Partition, Reason, View};
+use annals_core::projection::{Change, Mode, Partition, Reason, View, is_restatement};
 use annals_log::{Caller, Failure, blocking};
 use annals_projections::changes;
 use annals_projections::permissions::{self, ChangeKind, Visibility};
@@ -534,14 +534,17 @@ async fn read_versions(context: &Shared, name: &str) -> Result<VersionsReply, Fa
     let projection = named(&context.projections, name)?;
     blocking(move || {
         let stream = store.view(&projection.name.definitions(), store.now())?;
+        // Changes of the status are small, and must not displace the scripts.
         let limit = PageLimit {
-            records: VERSIONS_MAX,
+            records: 100 * VERSIONS_MAX,
             bytes: PAGE_BYTES,
         };
         let newest = stream.head.last.unwrap_or(projection.definition);
         let mut records = store
             .read_stream(&stream, newest, Direction::Backward, limit)?
             .records;
+        records.retain(|record| !is_restatement(record.data_slice()));
+        records.truncate(VERSIONS_MAX);
         if !records
             .iter()
             .any(|record| record.revision() == projection.definition)

@@ -186,6 +186,8 @@ impl Sink for Answers {
 
     const TAKES_PLACEHOLDERS: bool = true;
 
+    const TAKES_SCRIPTS: bool = true;
+
     fn event(&mut self, resolved: &ResolvedEvent<&Record>) -> Result<(), Failure> {
         let bytes = resolved.event.as_ref().map_or(0, RecordedEvent::bytes)
             + resolved.link.as_ref().map_or(0, RecordedEvent::bytes);
