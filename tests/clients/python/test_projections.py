@@ -853,9 +853,22 @@ def test_79_80_tracked_streams_are_deleted_with_it(p, client, tracks):
     assert p.state() == {"n": 1}
 
 
+def test_85_stream_by_category_is_stopped_and_says_why(client):
+    statistics = client.get_projection_statistics("$stream_by_category")
+    assert statistics.status == "Stopped" and "not supported" in statistics.state_reason
+    with rejected("not supported"):
+        client.enable_projection("$stream_by_category")
+
+
+def test_a_statistic_that_is_not_measured_is_not_zero(p):
+    p.create(COUNT)
+    statistics = p.statistics()
+    assert (statistics.partitions_cached, statistics.buffered_events) == (-1, -1)
+
+
 def test_85_the_standard_projections_run_and_stay(p, client):
     running = {told.name: told.status for told in client.list_continuous_projection_statistics()}
-    for standard in ("$by_category", "$by_event_type", "$by_correlation_id", "$streams", "$stream_by_category"):
+    for standard in ("$by_category", "$by_event_type", "$by_correlation_id", "$streams"):
         assert running[standard] == "Running"
         client.enable_projection(standard)
         for call in (client.disable_projection, client.reset_projection, client.delete_projection):

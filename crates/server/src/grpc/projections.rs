@@ -3,7 +3,8 @@
 //! Any node serves requests. A change is decided by the log; views and the registry exist on every
 //! node. The system projections (`$by_category` and the others) are built-in indexes: they are
 //! listed as running and cannot be stopped. Applications that enable them at startup therefore work
-//! unchanged. Two of them can be updated ([`built_in`]).
+//! unchanged. Two of them can be updated ([`built_in`]). `$stream_by_category` has no index, so it is
+//! listed as stopped and cannot be enabled.
 
 pub(crate) mod awaited;
 mod built_in;
@@ -42,7 +43,9 @@ use uuid::Uuid;
 
 use self::encoded::SendsEncoded;
 use self::states::{AT_LEAST, ViewPart};
-use self::statistics::{BUILT_IN, mode_name, statistics};
+use self::statistics::{
+    BUILT_IN, NO_STREAM_BY_CATEGORY, STREAM_BY_CATEGORY, mode_name, statistics,
+};
 use crate::consistency::reject_v1;
 use crate::context::{Context, Shared};
 use crate::deadline;
@@ -112,6 +115,11 @@ impl Service {
 }
 
 fn name(name: String) -> Result<Name, Failure> {
+    if name == STREAM_BY_CATEGORY {
+        return Err(Failure::ProjectionRejected(
+            NO_STREAM_BY_CATEGORY.to_owned(),
+        ));
+    }
     if BUILT_IN.contains(&&*name) {
         return Err(Failure::ProjectionRejected(format!(
             "{name} is built in: its streams are indexes, which are always available and cannot be \
@@ -130,6 +138,23 @@ fn name(name: String) -> Result<Name, Failure> {
         ));
     }
     Name::new(name).map_err(|error| Failure::invalid("name", error.to_string()))
+}
+
+/// Rejects the options of a new projection that would have no effect.
+fn check_options(engine_version: i32, emits: bool, tracks_streams: bool) -> Result<(), Failure> {
+    // The second engine of KurrentDB writes other streams, and does not transform states.
+    if !matches!(engine_version, 0 | 1) {
+        let why = format!(
+            "engine version {engine_version} is not supported: set engine_version = 1 in the request or in \
+             gaffer.toml, and check the script's results with `annals projection test`"
+        );
+        return Err(Failure::invalid("engine_version", why));
+    }
+    if tracks_streams && !emits {
+        let why = "emitted streams can be tracked only if emitting is enabled";
+        return Err(Failure::invalid("track_emitted_streams", why));
+    }
+    Ok(())
 }
 
 /// Returns the `properties` of a request as the metadata of an event. Deployment tools record there who has
@@ -185,6 +210,7 @@ async fn create_as(
         })) => (name, Mode::Continuous, emit_enabled, track_emitted_streams),
         None => return Err(Failure::invalid("mode", "mode is missing")),
     };
+    check_options(options.engine_version, emits, track_emitted_streams)?;
     let name = name(requested_name)?;
     let projections = &context.projections;
     let owner = delegation::choose_owner(projections, caller, run_as).await?;
@@ -339,7 +365,7 @@ impl Projections for Service {
 
     async fn enable(&self, request: Request<EnableReq>) -> Result<Response<EnableResp>, Status> {
         let options = request.get_ref().options.clone().unwrap_or_default();
-        if BUILT_IN.contains(&&*options.name) {
+        if BUILT_IN.contains(&&*options.name) && options.name != STREAM_BY_CATEGORY {
             let caller = self.0.deployer(&request, "projections:enable").await;
             caller.map_err(|failure| reject_v1(&self.0, &failure))?;
             return Ok(Response::new(EnableResp {}));
@@ -449,5 +475,31 @@ impl Projections for Service {
         let caller = self.0.operator(&request, "projections:restart").await;
         caller.map_err(|failure| reject_v1(&self.0, &failure))?;
         Ok(Response::new(Empty {}))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost_types::value::Kind;
+
+    use super::*;
+
+    #[test]
+    fn options_without_effect_are_rejected() {
+        assert!(check_options(0, false, false).is_ok());
+        assert!(check_options(1, true, true).is_ok());
+        assert!(check_options(2, false, false).is_err());
+        assert!(check_options(1, false, true).is_err());
+    }
+
+    #[test]
+    fn properties_are_limited_and_have_no_reserved_keys() {
+        let json = |key: &str, length: usize| {
+            let kind = Some(Kind::StringValue("x".repeat(length)));
+            properties_json([(key.to_owned(), prost_types::Value { kind })]).ok()
+        };
+        assert_eq!(json("tool", 1), Some(Some(r#"{"tool":"x"}"#.to_owned())));
+        assert_eq!(json("$tags", 1), None);
+        assert_eq!(json("tool", PROPERTIES_BYTES_MAX), None);
     }
 }

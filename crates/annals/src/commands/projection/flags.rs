@@ -43,7 +43,7 @@ Examples:
         #[arg(long, conflicts_with = "one_time")]
         emit: bool,
         /// Track the streams that it emits to, for `delete --emitted-streams`.
-        #[arg(long, conflicts_with = "one_time")]
+        #[arg(long, conflicts_with = "one_time", requires = "emit")]
         track_emitted_streams: bool,
         /// Process the current log once and stop. The server chooses a name, which is printed.
         #[arg(long)]

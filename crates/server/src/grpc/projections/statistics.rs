@@ -21,11 +21,18 @@ use crate::context::{Context, Shared};
 
 pub(super) const BY_CATEGORY: &str = "$by_category";
 pub(super) const BY_CORRELATION_ID: &str = "$by_correlation_id";
+pub(super) const STREAM_BY_CATEGORY: &str = "$stream_by_category";
 
-/// The projections that indexes replace: `$ce-…`, `$et-…`, `$bc-…` and `$streams`.
+/// The reason why [`STREAM_BY_CATEGORY`] is stopped.
+pub(super) const NO_STREAM_BY_CATEGORY: &str = "$stream_by_category is not supported, so there are no $category-… streams. Read $ce-… or $streams instead.";
+
+/// The value of a statistic that this node does not measure. KurrentDB uses it for an unknown progress.
+const NOT_MEASURED: i32 = -1;
+
+/// KurrentDB's system projections. Indexes replace all but [`STREAM_BY_CATEGORY`].
 pub(super) const BUILT_IN: [&str; 5] = [
     names::STREAMS,
-    "$stream_by_category",
+    STREAM_BY_CATEGORY,
     BY_CATEGORY,
     "$by_event_type",
     BY_CORRELATION_ID,
@@ -168,6 +175,11 @@ fn details_of(
     } else {
         percent(through, tail)
     };
+    // Only the node that runs a projection has its counters.
+    let engine_ms = match context.projections.stats(projection.id) {
+        Some(stats) => (stats.engine_micros.get() / 1_000).cast_signed(),
+        None => i64::from(NOT_MEASURED),
+    };
     Ok(statistics_resp::Details {
         name: projection.name.to_string(),
         effective_name: projection.name.to_string(),
@@ -180,7 +192,14 @@ fn details_of(
         last_checkpoint: place(checkpoint),
         progress,
         events_processed_after_restart: projection.live.events.cast_signed(),
-        ..statistics_resp::Details::default()
+        core_processing_time: engine_ms,
+        reads_in_progress: NOT_MEASURED,
+        writes_in_progress: NOT_MEASURED,
+        partitions_cached: NOT_MEASURED,
+        buffered_events: i64::from(NOT_MEASURED),
+        write_pending_events_before_checkpoint: NOT_MEASURED,
+        write_pending_events_after_checkpoint: NOT_MEASURED,
+        checkpoint_status: String::new(),
     })
 }
 
@@ -280,15 +299,27 @@ fn reason(context: &Context, projection: &Projection) -> String {
 
 fn of_built_in(context: &Context, name: &str) -> statistics_resp::Details {
     let tail = place(context.log.store().tail());
-    statistics_resp::Details {
+    let details = statistics_resp::Details {
         name: name.to_owned(),
         effective_name: name.to_owned(),
         mode: "Continuous".to_owned(),
+        ..statistics_resp::Details::default()
+    };
+    if name == STREAM_BY_CATEGORY {
+        return statistics_resp::Details {
+            status: "Stopped".to_owned(),
+            state_reason: NO_STREAM_BY_CATEGORY.to_owned(),
+            position: place(Position::START),
+            last_checkpoint: place(Position::START),
+            ..details
+        };
+    }
+    statistics_resp::Details {
         status: "Running".to_owned(),
         position: tail.clone(),
         last_checkpoint: tail,
         progress: 100.0,
-        ..statistics_resp::Details::default()
+        ..details
     }
 }
 
