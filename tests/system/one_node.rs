@@ -336,6 +336,11 @@ fn http_answers_as_scripts_and_probes_expect() {
         (&json!("26.1.0"), &json!("leader"))
     );
     assert_eq!(info["features"]["projections"], true);
+    let created = http(port, "POST", "/projections/continuous?name=p", &[]).expect("answers");
+    assert!(
+        created.status == 404 && created.body.contains("annals projection create"),
+        "{created:?}"
+    );
 
     let gossip = get(port, "/gossip").json();
     let members = gossip["members"].as_array().expect("a list");

@@ -470,6 +470,14 @@ async fn unknown(mut request: Request) -> Response {
     if calls::is_grpc(request.headers()) {
         return calls::unimplemented(request.uri().path());
     }
+    // KurrentDB's samples create projections here. The console has pages with the same prefix.
+    if request.method() == Method::POST && request.uri().path() == "/projections/continuous" {
+        return problem(
+            StatusCode::NOT_FOUND,
+            "projections cannot be managed over HTTP: use `annals projection create NAME --file FILE`, \
+             or the gRPC methods of an official client",
+        );
+    }
     let needs_watch = crate::web::needs_hang_up_watch(&request);
     let extensions = request.extensions_mut();
     if let Some((app, peer)) = extensions
