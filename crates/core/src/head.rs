@@ -22,8 +22,8 @@ pub struct Head {
     /// The number of events that the stream had when it was last erased as a whole. They count as erased
     /// from the request on, although its job redacts them later. No rule reads this.
     pub erased_before: u64,
-    /// True if the stream may have a redacted stub between whole events. Unlike the two fields above, this
-    /// also covers the placeholders of an import.
+    /// True if the stream may have a stub between whole events. Unlike the two fields above, this
+    /// also covers the placeholders and the stubs of an import.
     pub has_erasure: bool,
 }
 

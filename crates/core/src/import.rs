@@ -12,6 +12,9 @@
 //! original timestamp is clamped between that of the latest event and that of the command
 //! ([`Decision::created`]). An import can require that no timestamp changes
 //! ([`Import::keeps_times`]). The server's own events do not prevent that ([`crate::clock`]).
+//!
+//! An event of the type [`SCAVENGED_EVENT_TYPE`] takes the revision of an event that the source lacks.
+//! It is stored as a stub, as if a scavenge had reclaimed it, and its time never conflicts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +27,8 @@ use crate::event::{Content, Event, EventId, EventType, InvalidType, Properties};
 use crate::head::State;
 use crate::limits::EVENT_BYTES_MAX;
 use crate::outcome::{Appended, Outcome};
-use crate::system_streams::ERASED_EVENT_TYPE;
+use crate::scavenge::keeps_data;
+use crate::system_streams::{ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE, is_permanent};
 use crate::{Expected, Position, Revision, StreamName, Timestamp, stream_name};
 
 /// The maximum number of events in one command. With the byte limit, it bounds the work of one
@@ -103,6 +107,12 @@ pub enum InvalidCandidate {
          system streams"
     )]
     ReservedType,
+    /// It has the type of a stub, but content that a stub loses, or its stream never has stubs.
+    #[error(
+        "the type $scavenged is reserved for stubs, which have the data {{}} and no metadata, and are not in \
+         permanent streams"
+    )]
+    InvalidStub,
     /// Its id is the nil UUID.
     #[error("an event id must not be the nil UUID")]
     NilId,
@@ -137,6 +147,12 @@ impl Candidate {
             && (stream.is_system() || data != "{}" || !metadata.is_empty())
         {
             return Err(InvalidCandidate::ReservedType);
+        }
+        if event_type.as_str() == SCAVENGED_EVENT_TYPE {
+            let loses_data = data != "{}" && !keeps_data(&stream);
+            if loses_data || !metadata.is_empty() || is_permanent(stream.as_str()) {
+                return Err(InvalidCandidate::InvalidStub);
+            }
         }
         let id = EventId::new(id).ok_or(InvalidCandidate::NilId)?;
         let event = Event::new(id, event_type, content, Properties::Opaque, metadata, data);
@@ -248,7 +264,8 @@ fn time_conflict<H: Heads>(
     }
     for (placed, own) in events.iter().zip(times.iter().copied()) {
         let assigned = own.max(newest).min(heads.time());
-        if assigned != own && own != NO_TIME {
+        let is_stub = placed.event.event_type().as_str() == SCAVENGED_EVENT_TYPE;
+        if assigned != own && own != NO_TIME && !is_stub {
             return Ok(Some(TimeConflict {
                 stream: placed.stream.clone(),
                 own,

@@ -26,6 +26,9 @@ pub struct Registers {
     pub conventions: Option<InForce>,
     /// The number of events that [`crate::Housekeeping::Expire`] has reclaimed.
     pub expired: Option<u64>,
+    /// The position of the latest stub that an import has written to an application's stream for a
+    /// missing event. It is derived from events.
+    pub imported_stub: Option<Position>,
     /// The maintenance lease, as it was last granted.
     pub lease: Option<Lease>,
     /// The position of the latest event in `$redactions`. It is derived from events, like
@@ -43,6 +46,7 @@ pub struct Registers {
 
 const CONVENTIONS: &str = "conventions";
 const EXPIRED: &str = "expired";
+const IMPORTED_STUB: &str = "imported stub";
 const LEASE: &str = "lease";
 const POLICIES: &str = "policies";
 const REDACTION: &str = "redaction";
@@ -56,10 +60,18 @@ impl Registers {
         self.scavenge.filter(|last| !last.id.is_nil())
     }
 
+    /// The position up to which events of applications may be missing, because of a scavenge, a
+    /// redaction or an import. `None` if none can be missing.
+    pub fn missing_through(&self) -> Option<Position> {
+        let scavenged = self.scavenge.map(|last| last.point);
+        scavenged.max(self.last_redaction).max(self.imported_stub)
+    }
+
     /// The names of all registers.
-    pub const NAMES: [&str; 7] = [
+    pub const NAMES: [&str; 8] = [
         CONVENTIONS,
         EXPIRED,
+        IMPORTED_STUB,
         LEASE,
         POLICIES,
         REDACTION,
@@ -85,6 +97,7 @@ impl Registers {
         Registers {
             conventions: changes.conventions.or(self.conventions),
             expired: changes.expired.or(self.expired),
+            imported_stub: changes.imported_stub.or(self.imported_stub),
             lease: changes.lease.or(self.lease),
             last_redaction: changes.last_redaction.or(self.last_redaction),
             policies: changes.policies.or(self.policies),
@@ -114,9 +127,13 @@ impl Registers {
         let expired = self
             .expired
             .map(|events| written(|out| out.put_u64_le(events)));
+        let imported_stub = self
+            .imported_stub
+            .map(|position| written(|out| out.put_u64_le(position.get())));
         let values = [
             (CONVENTIONS, conventions),
             (EXPIRED, expired),
+            (IMPORTED_STUB, imported_stub),
             (LEASE, lease),
             (POLICIES, policies),
             (REDACTION, redaction),
@@ -136,6 +153,7 @@ impl Registers {
         match name {
             CONVENTIONS => self.conventions = Some(InForce::decode(value)?),
             EXPIRED => self.expired = Some(decode_number(value)?),
+            IMPORTED_STUB => self.imported_stub = Some(decode_position(value)?),
             LEASE => self.lease = Some(Lease::decode(value)?),
             POLICIES => self.policies = Some(decode_position(value)?),
             REDACTION => self.last_redaction = Some(decode_position(value)?),
@@ -208,6 +226,7 @@ mod tests {
                 category: CategoryRule::new("/", "last").expect("a valid rule"),
             }),
             expired: Some(16),
+            imported_stub: Some(Position::new(17)),
             lease: Some(Lease {
                 node: 1,
                 boot: Uuid::from_u128(2),

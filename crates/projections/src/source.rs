@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use annals_core::access::Grant;
 use annals_core::conventions::CategoryRule;
-use annals_core::system_streams::names;
+use annals_core::system_streams::{SCAVENGED_EVENT_TYPE, names};
 use annals_core::tag::Tag;
 use annals_core::{EventType, Permission, Position, Principal, Revision, StreamName};
 use annals_log::Failure;
@@ -77,6 +77,19 @@ pub(crate) struct SourcePage {
 /// Returns the name of the whole log.
 fn all_stream() -> StreamName {
     StreamName::new(names::ALL).expect("our own names are valid")
+}
+
+/// Adds the index of imported stubs to the indexes of event types. The type of their events is unknown, so no
+/// other index would show that they are missing.
+fn with_imported_stubs(source: &Source, lists: &[StreamName]) -> Vec<StreamName> {
+    let mut lists = lists.to_vec();
+    if source.all && lists.iter().all(StreamName::is_virtual) {
+        let stubs = IndexName::EventType(SCAVENGED_EVENT_TYPE.to_owned()).name();
+        if !lists.contains(&stubs) {
+            lists.push(stubs);
+        }
+    }
+    lists
 }
 
 fn stream_names(names: Vec<String>) -> Result<Vec<StreamName>, Failure> {
@@ -263,8 +276,11 @@ impl SourceFilter {
             .select(self.category_rule, stream, event_type, stream)
         {
             Selection::Selected => true,
-            // The type of a link's target is unknown, so the script may have a handler for it.
-            Selection::NoHandler => event_type == EventType::LINK && self.resolves_links(),
+            // The type of a link's target is unknown, and so is that of an event that an import lacked. The
+            // script may have a handler for it.
+            Selection::NoHandler => {
+                record.fills_gap() || (event_type == EventType::LINK && self.resolves_links())
+            }
             Selection::Excluded | Selection::OtherCategory => false,
         }
     }
@@ -620,7 +636,7 @@ impl SourceReader {
         };
         let source = match &filter.lists {
             Some(lists) => annals_reading::Source::Merged {
-                lists: lists.clone(),
+                lists: with_imported_stubs(&filter.source, lists),
                 with_deletions: filter.source.handles_deletions,
                 start,
             },
@@ -808,6 +824,44 @@ mod tests {
             .expect("read");
         assert!(page.at_end && page.events.is_empty());
         assert_eq!(page.first_missing, Some(Position::new(151)));
+    }
+
+    #[test]
+    fn an_imported_stub_is_missing_whatever_types_the_script_handles() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = Store::open(directory.path(), Options::default()).expect("a new store");
+        let stub = annals_core::Imported {
+            stream: StreamName::new("a-1").expect("a name"),
+            revision: None,
+            created: Timestamp::default(),
+            event: new_event(1, SCAVENGED_EVENT_TYPE),
+        };
+        let import = annals_core::Import {
+            events: vec![stub],
+            keeps_times: true,
+        };
+        apply(&store, Command::Import(import));
+
+        for (all, categories) in [(true, Vec::new()), (false, vec!["a".to_owned()])] {
+            let source = Source {
+                all,
+                categories,
+                event_types: vec!["Handled".to_owned()],
+                ..Source::default()
+            };
+            let filter =
+                SourceFilter::of(source, false, CategoryRule::DEFAULT).expect("a valid source");
+            let mut reader =
+                SourceReader::open(&store, Arc::new(filter), Position::START).expect("opened");
+            let limit = PageLimit {
+                records: 20,
+                bytes: 1 << 20,
+            };
+            let page = reader
+                .read(&store, Principal::open(), store.tail(), limit)
+                .expect("read");
+            assert_eq!(page.first_missing, Some(Position::new(1)), "all: {all}");
+        }
     }
 
     fn erase(store: &Store, subject: Subject) {

@@ -12,10 +12,10 @@ use annals_core::projection::{
     Generation, KeyChange, Partition, Projection, RESULT_NUMBER, ResultEvent, Schema, Step,
     emitted_id,
 };
-use annals_core::system_streams::ERASED_EVENT_TYPE;
 use annals_core::system_streams::metadata_keys::{
     COMMIT_POSITION, COMPUTED_LINK_MEMBER, PREPARE_POSITION, VERSION,
 };
+use annals_core::system_streams::{ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE};
 use annals_core::{Content, Event, EventId, EventType, Position, Properties, StreamName};
 use annals_projector::causation_metadata;
 use annals_projector::messages::{self, Change, Emitted, Folded, Handling, Source};
@@ -301,8 +301,9 @@ fn validated(id: EventId, emitted: Emitted) -> Result<(StreamName, Event), Event
         emitted.data,
     );
     // The admission gate checks both too, but cannot determine which event of a batch is to blame.
-    if event.event_type().as_str() == ERASED_EVENT_TYPE {
-        let reason = format!("it emits an event of the reserved type {ERASED_EVENT_TYPE}");
+    let event_type = event.event_type().as_str();
+    if [ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE].contains(&event_type) {
+        let reason = format!("it emits an event of the reserved type {event_type}");
         return Err(EventFailure::new(FailureKind::Input, reason));
     }
     check_reserved_keys(&stream, &event).map_err(|problem| {
@@ -543,6 +544,7 @@ mod tests {
         };
         assert!(check_emitted(&emitted("erased")).is_ok());
         assert!(check_emitted(&emitted(ERASED_EVENT_TYPE)).is_err());
+        assert!(check_emitted(&emitted(SCAVENGED_EVENT_TYPE)).is_err());
     }
 
     #[test]

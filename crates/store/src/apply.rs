@@ -292,6 +292,8 @@ impl Writer {
                     && record.revision() != Revision::TOMBSTONE;
                 if is_placeholder {
                     effects.add(record.to_redacted_stub(), placed.stream)?;
+                } else if record.fills_gap() {
+                    effects.add(record.to_stub(), placed.stream)?;
                 } else {
                     effects.fold_inline(&record)?;
                     effects.add(record, placed.stream)?;

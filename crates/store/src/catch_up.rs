@@ -469,6 +469,7 @@ impl CatchUp {
             && found.newest_time == expected.newest_time
             && found.next_list == expected.next_list
             && found.registers.last_redaction == expected.registers.last_redaction
+            && found.registers.imported_stub == expected.registers.imported_stub
             && found.registers.conventions == expected.registers.conventions
             && found.registers.policies == expected.registers.policies
             && found.registers.raised_version == expected.registers.raised_version;

@@ -384,6 +384,8 @@ impl<'s> Effects<'s> {
         self.add_to_stream(&record, &stream)?;
         if stream.is_system() {
             self.apply_system_event(&record, &stream)?;
+        } else if record.fills_gap() {
+            self.totals.registers.imported_stub = Some(position);
         }
         self.add_to_indexes(&record, &stream)?;
         self.add_to_tags(&record);
@@ -451,7 +453,7 @@ impl<'s> Effects<'s> {
             );
             slot.head.last = Some(revision);
         }
-        slot.head.has_erasure |= record.is_redacted();
+        slot.head.has_erasure |= record.is_redacted() || record.fills_gap();
         Run::extend(&mut slot.runs, revision.get(), record.position());
         Ok(())
     }

@@ -54,6 +54,7 @@ use annals_core::erasure::Redacted;
 use annals_core::origin::Origin;
 use annals_core::projection::{self, Outline};
 use annals_core::scavenge::{Facts, keeps_data};
+use annals_core::system_streams::SCAVENGED_EVENT_TYPE;
 use annals_core::tag::{self, TagList};
 use annals_core::{
     Content, EventId, Metadata, Position, Properties, Revision, StreamName, Timestamp, event,
@@ -380,6 +381,15 @@ impl Record {
     /// True if this is the stub of an event that was redacted, before or after a scavenge.
     pub fn is_redacted(&self) -> bool {
         self.0[1] & REDACTED != 0
+    }
+
+    /// True if an import wrote this in place of an event that its source lacks. The type of that event
+    /// is unknown.
+    #[inline]
+    pub fn fills_gap(&self) -> bool {
+        self.0[1] & IMPORTED != 0
+            && self.event_type_slice() == SCAVENGED_EVENT_TYPE.as_bytes()
+            && self.revision() != Revision::TOMBSTONE
     }
 
     /// The name of the authenticated author ([`Origin::created_by`]). `None` if there was none, and

@@ -36,6 +36,9 @@ pub const CONNECTOR_WORKERS: &str = "$connectors";
 /// The type of the placeholder that a read of an application's stream returns for a redacted event.
 pub const ERASED_EVENT_TYPE: &str = "$erased";
 
+/// The type of the stub that an import writes for an event that its source lacks. No read returns it.
+pub const SCAVENGED_EVENT_TYPE: &str = "$scavenged";
+
 /// The prefix that turns the name of a stream into the name of its metadata stream.
 const METADATA: &str = "$$";
 

@@ -537,11 +537,8 @@ fn can_attach<H: Heads>(heads: &H, checkpoint: Position) -> bool {
     heads.projections().inline().len() < inline::PROJECTIONS_MAX
         && heads.tail().get() - checkpoint.get() <= inline::ATTACH_EVENTS_MAX
         && registers
-            .scavenge
-            .is_none_or(|scavenge| scavenge.point <= checkpoint)
-        && registers
-            .last_redaction
-            .is_none_or(|redaction| redaction <= checkpoint)
+            .missing_through()
+            .is_none_or(|missing| missing <= checkpoint)
 }
 
 /// Places the events as an append without any expectation would. The error is the rejection: a

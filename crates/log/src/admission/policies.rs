@@ -4,7 +4,7 @@
 
 use annals_core::access::policies::{Applicable, EVENT_TYPE, Policies, STREAM};
 use annals_core::access::{ADMINS, Defaults, EVERYBODY};
-use annals_core::system_streams::names;
+use annals_core::system_streams::{SCAVENGED_EVENT_TYPE, names};
 use annals_core::{Acl, Event, Metadata, Permission, StreamName};
 
 use super::author::Author;
@@ -15,7 +15,8 @@ use crate::handle::Log;
 
 /// Validates an event of `$policies`.
 pub(super) async fn check_document(event: &Event) -> Result<(), Failure> {
-    if event.event_type().as_str() != EVENT_TYPE {
+    // Only an import may write a stub. It keeps its document, which is therefore checked too.
+    if ![EVENT_TYPE, SCAVENGED_EVENT_TYPE].contains(&event.event_type().as_str()) {
         let why = format!("an event in {STREAM} must have the type {EVENT_TYPE}");
         return Err(Failure::invalid("type", why));
     }

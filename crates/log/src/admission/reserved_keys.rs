@@ -1,7 +1,7 @@
 //! Enforces the table of reserved metadata keys ([`annals_core::system_streams::metadata_keys`]), and
 //! reserves the type of placeholders.
 
-use annals_core::system_streams::ERASED_EVENT_TYPE;
+use annals_core::system_streams::{ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE};
 use annals_core::{Command, Event, StreamName};
 use annals_store::check_reserved_keys;
 
@@ -40,6 +40,13 @@ fn check_event(number: usize, stream: &StreamName, event: &Event) -> Result<(), 
         let why = format!(
             "event {number} of the append: the type {ERASED_EVENT_TYPE} is reserved for the placeholders of \
              redacted events"
+        );
+        return Err(Failure::invalid("type", why));
+    }
+    // An export of such an event could not be imported.
+    if event.event_type().as_str() == SCAVENGED_EVENT_TYPE {
+        let why = format!(
+            "event {number} of the append: the type {SCAVENGED_EVENT_TYPE} is reserved for the stubs of an import"
         );
         return Err(Failure::invalid("type", why));
     }

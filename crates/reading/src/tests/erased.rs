@@ -174,6 +174,33 @@ fn an_imported_placeholder_is_a_redacted_event() {
 }
 
 #[test]
+fn an_imported_stub_takes_a_revision_and_the_time_of_the_event_before_it() {
+    let (store, _directory) = store(&["a-1"]);
+    let (stream_name, event) = candidate(77, "$scavenged", "{}").check().expect("valid");
+    let imported = Imported {
+        stream: stream_name.clone(),
+        revision: Revision::new(1),
+        created: Timestamp::default(),
+        event,
+    };
+    let import = Import {
+        events: vec![imported],
+        keeps_times: true,
+    };
+    next(&store, Command::Import(import));
+
+    let head = store.head(&stream_name).expect("a head");
+    assert_eq!(head.last, Revision::new(1));
+    assert_eq!(positions(counted(&store, stream("a-1")), &store), [1]);
+    assert_eq!(store.registers().missing_through(), Some(Position::new(2)));
+    let created = |position| store.created(Position::new(position)).expect("readable");
+    assert_eq!(created(2), created(1));
+
+    let with_content = candidate(78, "$scavenged", "[1]").check();
+    assert_eq!(with_content.err(), Some(InvalidCandidate::InvalidStub));
+}
+
+#[test]
 fn a_system_stream_has_no_placeholders() {
     let (store, _directory) = store(&["$mine", "$mine"]);
     redact(&store, &[2]);

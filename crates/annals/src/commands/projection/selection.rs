@@ -10,7 +10,7 @@ use annals_backup::line;
 use annals_client::conventions::{CategoryRule, Conventions};
 use annals_client::system_streams::metadata_keys::ORIGINAL_STREAM;
 use annals_client::system_streams::{
-    ERASED_EVENT_TYPE, StreamKind, is_hidden_from_projections, kind_of, names,
+    ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE, StreamKind, is_hidden_from_projections, kind_of, names,
 };
 use annals_client::{
     Client, Cursor, Direction, Error, Item, Place, Query, ReadOptions, Recorded, Resolved,
@@ -214,7 +214,8 @@ fn indexed_stream(entry: &Recorded, target: &Recorded) -> String {
 /// Returns the event as the script receives it, or `None` if the script does not receive it.
 fn choose(source: &Source, conventions: &Conventions, event: Event) -> Option<Event> {
     let rule = conventions.category();
-    if is_hidden_from_projections(&event.stream) || event.r#type == ERASED_EVENT_TYPE {
+    let is_absent = event.r#type == ERASED_EVENT_TYPE || event.r#type == SCAVENGED_EVENT_TYPE;
+    if is_hidden_from_projections(&event.stream) || is_absent {
         return None;
     }
     if source.handles_deletions

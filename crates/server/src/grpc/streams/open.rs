@@ -200,10 +200,8 @@ async fn open<T>(
     Ok((stamp, opened, caveats, memory))
 }
 
-/// Returns the position up to which scavenges or redactions may have removed events; none if there
-/// was neither.
+/// Returns the position up to which scavenges, redactions or imports may have left events out; none if
+/// there was none of them.
 pub(crate) fn scavenged(context: &Context) -> Option<Position> {
-    let registers = context.log.store().registers();
-    let scavenged = registers.scavenge.map(|last| last.point);
-    scavenged.max(registers.last_redaction)
+    context.log.store().registers().missing_through()
 }
