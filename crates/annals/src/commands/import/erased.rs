@@ -142,9 +142,14 @@ impl ErasedFilter {
             annals_json::from_str::<String>(&json).ok()
         };
         let stream = string_field("stream");
-        let id = string_field("id");
+        let mut id = string_field("id");
 
-        let parsed_id = id.as_deref().and_then(|id| Uuid::parse_str(id).ok());
+        let mut parsed_id = id.as_deref().and_then(|id| Uuid::parse_str(id).ok());
+        if parsed_id.is_none() {
+            // A line that was cut or has several ids can still be that of an erased event.
+            parsed_id = erased_id_in(&line, &self.ids);
+            id = parsed_id.map(|id| id.to_string()).or(id);
+        }
         let is_erased = parsed_id.is_some_and(|id| self.ids.contains(&id));
         let is_stale_snapshot = stream
             .as_deref()
@@ -184,4 +189,34 @@ impl ErasedFilter {
 
 fn contains(ids: &IdsByStream, stream: &str, id: Uuid) -> bool {
     ids.get(stream).is_some_and(|ids| ids.contains(&id))
+}
+
+/// Returns the first of the erased ids that occurs anywhere in a line.
+fn erased_id_in(line: &[u8], erased: &HashSet<Uuid>) -> Option<Uuid> {
+    line.windows(uuid::fmt::Hyphenated::LENGTH)
+        .filter_map(|window| Uuid::try_parse_ascii(window).ok())
+        .find(|id| erased.contains(id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_that_is_no_json_is_not_copied_if_it_has_an_erased_id() {
+        let erased = Uuid::from_u128(7);
+        let filter = ErasedFilter {
+            erased: Arc::default(),
+            ids: Arc::new(HashSet::from([erased])),
+            placing: Placing::Next,
+            allows_erased_ids: false,
+            counts: Arc::default(),
+        };
+        let copy = |id: Uuid| {
+            let line = format!(r#"eam":"a","id":"{id}","data":"secret"}}"#);
+            String::from_utf8(filter.without_erased_content(line.into_bytes())).expect("UTF-8")
+        };
+        assert!(!copy(erased).contains("secret"));
+        assert!(copy(Uuid::from_u128(8)).contains("secret"));
+    }
 }
