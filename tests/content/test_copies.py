@@ -39,7 +39,7 @@ def test_an_export(export, written):
 
 def test_an_import_of_the_export(export, target, written):
     skipped = target.directory / "skipped.ndjson"
-    options = ["--skip-rejected", skipped, "--allow-new-times", "--allow-incomplete"]
+    options = ["--skip-rejected", skipped, "--allow-new-times"]
     target.annals("import", "--file", export, *options)
 
     with Annals(target.url()) as client:

@@ -651,8 +651,8 @@ fn an_import_keeps_the_revisions_of_redacted_events_and_reports_holds() {
         let import = [&["import", "--system"], &origin[..]].concat();
         let imported = target.run(&import).exits(0);
         assert!(imported.err.contains("case-9"), "{imported:#?}");
+        assert!(imported.err.contains(lost_tags), "{imported:#?}");
         if origin[0] == "--from" {
-            assert!(imported.err.contains(lost_tags), "{imported:#?}");
             let export = ["export", "--prefix", "user-", "--to", &by_prefix];
             target.run(&export).exits(0);
         }

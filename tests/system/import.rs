@@ -232,14 +232,6 @@ fn events_that_no_cluster_can_import_are_named_renamed_or_skipped() {
         "-o",
         "json",
     ];
-    let leaves_gap = node.run(&skipping).exits(4);
-    assert!(
-        leaves_gap
-            .err
-            .contains("stream \"a\" is missing revisions 1 to 1"),
-        "{leaves_gap:#?}"
-    );
-    let skipping = [&skipping[..], &["--allow-incomplete"]].concat();
     let ran = node.run(&skipping).exits(4);
     let told = ran.json();
     assert_eq!(
@@ -247,6 +239,7 @@ fn events_that_no_cluster_can_import_are_named_renamed_or_skipped() {
         (&json!(3), &json!(3), &json!(true)),
         "{told}"
     );
+    assert_eq!(told["stubs"], 8, "for revision 1 of a, and 0 to 6 of links");
     for reason in [
         "line 2: ",
         "line 3: stream \"a\": an event type must be",
@@ -283,7 +276,7 @@ fn events_that_no_cluster_can_import_are_named_renamed_or_skipped() {
 }
 
 #[test]
-fn links_that_lead_elsewhere_after_an_import_are_counted() {
+fn a_link_leads_to_the_same_event_if_standard_input_lacks_earlier_ones() {
     let old = Running::dev(1, &[]);
     let new = Running::dev(1, &[]);
     let line = "{\"type\":\"T\",\"data\":{}}\n".repeat(5);
@@ -312,7 +305,6 @@ fn links_that_lead_elsewhere_after_an_import_are_counted() {
         .collect();
     let arguments = [
         "import",
-        "--allow-incomplete",
         "--file",
         "-",
         "-o",
@@ -322,10 +314,13 @@ fn links_that_lead_elsewhere_after_an_import_are_counted() {
     ];
     let told = report(run_with_input(&arguments, &left));
     assert_eq!(
-        (&told["events"], &told["movedLinks"]),
-        (&json!(10), &json!(1)),
+        (&told["events"], &told["stubs"], &told["movedLinks"]),
+        (&json!(10), &json!(2), &json!(0)),
         "{told}"
     );
+    let cut = new.run(&["stream", "read", "cut", "-o", "json"]).exits(0);
+    let revisions = Vec::from_iter(cut.lines().iter().map(|event| event["revision"].clone()));
+    assert_eq!(revisions, [2, 3, 4]);
 }
 
 #[test]
@@ -381,9 +376,9 @@ fn an_import_goes_on_when_the_node_that_takes_it_is_restarted() {
 }
 
 #[test]
-fn a_truncation_is_translated_when_events_are_imported_with_append() {
+fn a_new_stream_keeps_its_revisions_when_it_is_imported_with_append() {
     let node = Running::dev(1, &[]);
-    // An export after a scavenge: revisions 0 and 1 are gone, and revision 2 gets revision 0 here.
+    // An export after a scavenge: revisions 0 and 1 are gone.
     let lines = [
         json!({ "stream": "a", "revision": 2, "id": uuid::Uuid::new_v4(), "type": "T", "data": {} }),
         json!({ "stream": "$$a", "revision": 0, "id": uuid::Uuid::new_v4(), "type": "$metadata", "data": { "$tb": 2 } }),
@@ -393,23 +388,13 @@ fn a_truncation_is_translated_when_events_are_imported_with_append() {
     std::fs::write(&file, format!("{}\n{}\n", lines[0], lines[1])).expect("written");
 
     let imported = node
-        .run(&[
-            "import",
-            "--append",
-            "--allow-incomplete",
-            "--file",
-            text(&file),
-        ])
+        .run(&["import", "--append", "--file", text(&file)])
         .exits(0);
     assert!(
-        imported.err.contains("such as \"a\", are missing events"),
+        imported.err.contains("2 stubs for missing events"),
         "{imported:#?}"
     );
-    assert_eq!(
-        node.run(&["stream", "read", "a", "-o", "json"])
-            .exits(0)
-            .lines()
-            .len(),
-        1
-    );
+    let read = node.run(&["stream", "read", "a", "-o", "json"]).exits(0);
+    let revisions = Vec::from_iter(read.lines().iter().map(|event| event["revision"].clone()));
+    assert_eq!(revisions, [2]);
 }

@@ -103,8 +103,7 @@ fn the_exports_of_an_unsupported_program_are_imported() {
             &[],
         );
         let file = kept.path(file);
-        // The log was scavenged.
-        let mut import = vec!["import", "--allow-incomplete", "--file", &file];
+        let mut import = vec!["import", "--file", &file];
         if has_accounts {
             import.push("--system");
         }

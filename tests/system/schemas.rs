@@ -645,18 +645,12 @@ fn moved(commands: &mut Commands, server: &str, directory: &Path) {
     commands.at(
         &other.url(),
         "import",
-        &[
-            "--allow-incomplete",
-            "--file",
-            text(&lines),
-            "--state",
-            text(&state),
-        ],
+        &["--file", text(&lines), "--state", text(&state)],
     );
     commands.at(
         &other.url(),
         "import",
-        &["--allow-incomplete", "--file", text(&lines), "--no-verify"],
+        &["--file", text(&lines), "--no-verify"],
     );
 }
 

@@ -11,7 +11,7 @@ use annals_core::system_streams::metadata_keys::PROPERTIES_ERROR;
 use annals_core::{Content, EventType, StreamName, snapshot};
 
 use crate::error::Error;
-use crate::history::snapshot_parts;
+use crate::history::{TOMBSTONE, snapshot_parts};
 use crate::line::PortableEvent;
 
 /// The maximum number of characters of a name in an error message.
@@ -108,6 +108,15 @@ fn check(event: &PortableEvent) -> Result<(), String> {
         data: event.data.clone(),
     };
     candidate.check().map_err(|error| error.to_string())?;
+
+    // The revision of a tombstone would ask for a stub in place of every other one.
+    let has_revision = event.revision.is_some_and(|revision| revision < TOMBSTONE);
+    if event.revision.is_some() && !has_revision && !event.is_tombstone() {
+        return Err("its revision is out of bounds".to_owned());
+    }
+    if event.is_stub() && (!has_revision || event.stream.starts_with('$')) {
+        return Err("a stub needs a revision, and must not be in a system stream".to_owned());
+    }
     match properties_error(&event.metadata) {
         Some(why) => Err(format!("the source could not return its metadata: {why}")),
         None => Ok(()),

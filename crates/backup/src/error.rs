@@ -4,6 +4,7 @@ use annals_core::Position;
 use annals_store::{ChainHash, Corruption};
 
 use crate::manifest::FORMAT;
+use crate::stubs::Stubs;
 
 /// An error of a backup, a restore or an import.
 #[derive(Debug, thiserror::Error)]
@@ -22,11 +23,17 @@ pub enum Error {
     /// An argument or other input is invalid, such as a place, a time or an id.
     #[error("{0}")]
     Invalid(String),
-    /// The source of an import lacks events. The string names the stream and the missing events.
+    /// The stubs for the events that the source of an import lacks could fill a disk.
     #[error(
-        "{0}. The cluster would have no record that its history is incomplete; use --allow-incomplete to import anyway"
+        "keeping the revisions takes at least {stubs}. Stubs may take {mib_max} MiB, which is half of the usable disk \
+         space; add disk space, omit the stream, or remove `revision` from its lines and `$tb` from its metadata"
     )]
-    Incomplete(String),
+    TooManyStubs {
+        /// The stubs up to the gap that exceeds the limit.
+        stubs: Stubs,
+        /// The limit.
+        mib_max: u64,
+    },
     /// An import adds to this stream, which is soft-deleted in the target and stays so.
     #[error(
         "stream {0:?} is deleted in this cluster, and an import does not recreate it, so its events would be hidden. \

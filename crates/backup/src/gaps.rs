@@ -1,8 +1,6 @@
 //! Finds the events that the source of an import lacks, because they were reclaimed or left out.
 //!
-//! An import numbers each stream without gaps. The new cluster therefore cannot detect that events
-//! are missing, and a projection over them would look complete. So a gap is an error unless the
-//! user has accepted incomplete history.
+//! The import writes a [stub](crate::stubs) for each, so that the other events keep their revisions.
 //!
 //! Events that are only hidden in the source are not gaps. They are imported with the metadata that
 //! hides them.
@@ -13,28 +11,24 @@
 //! detects both before anything is written.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
 
 use annals_client::{Client, Place, Query};
 use annals_core::Metadata;
+use annals_core::system_streams::is_permanent;
 use uuid::Uuid;
 
 use crate::error::Error;
 use crate::history::{TOMBSTONE, snapshot_parts};
-use crate::import::{Incoming, Placing};
+use crate::import::Placing;
 use crate::line::PortableEvent;
 use crate::overlap::{Overlap, OverlapCheck};
-
-/// For each `$tb` that is beyond the events before it, by its line or position in the source: the
-/// revision with which its stream continues. `None` if that event has no revision. There is no
-/// entry if the stream does not continue. The revision is raised by the size of later gaps below
-/// the `$tb`, so that its distance from the `$tb` counts events.
-pub type Continuations = HashMap<u64, Option<u64>>;
+use crate::stubs::{self, Stubs};
 
 /// Follows the revisions of every stream of a source. It needs some tens of bytes for each stream.
 pub struct GapFinder<'a> {
     target: &'a Client,
     placing: Placing,
-    allows_gaps: bool,
     /// True if the streams of the target can have events from elsewhere than this source.
     expects_other_events: bool,
     overlap: OverlapCheck,
@@ -44,14 +38,15 @@ pub struct GapFinder<'a> {
     streams: HashMap<String, SourceStream>,
     /// True if the source is only being checked, and will be read again.
     is_preview: bool,
-    /// The continuations that an earlier pass over the source has found. `None` if there was no
-    /// such pass.
-    previewed: Option<Continuations>,
-    continuations: Continuations,
+    /// True if an earlier pass over the source has checked it against the target.
+    was_previewed: bool,
     /// With [`Placing::Next`], the first revision in the source of each stream that starts after
-    /// revision 0.
+    /// revision 0, unless stubs separate it from earlier events of the target.
     late_starts: HashMap<String, u64>,
-    incomplete: BTreeSet<String>,
+    stubs: Stubs,
+    /// The disk space that the stubs may take, once that was looked up.
+    stub_bytes_max: Option<u64>,
+    unknown_ends: BTreeSet<String>,
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +57,7 @@ struct SourceStream {
     first_id: Option<Uuid>,
     /// The number of events that it had in the target, if that was looked up.
     events_in_target: Option<u64>,
-    /// True if it was deleted, or had metadata that can have hidden events.
+    /// True if it had metadata that can have hidden events.
     had_retention: bool,
     /// True if the source has metadata for it.
     has_metadata: bool,
@@ -70,38 +65,36 @@ struct SourceStream {
     has_truncation: bool,
     /// True if the source has its tombstone.
     has_tombstone: bool,
-    /// Each `$tb` beyond `next`, with its place in the source.
-    open_truncations: Vec<(u64, u64)>,
-    /// Those that hide the event after them, so that they can span a later gap.
-    spanning_truncations: Vec<(u64, u64)>,
+    /// The number of events that can still be appended before the `$maxCount` of the target hides an
+    /// unrelated event. `None` if it cannot hide one.
+    appendable: Option<u64>,
 }
 
 impl<'a> GapFinder<'a> {
-    /// Returns a finder that has seen no event. With `allows_gaps` it only collects the incomplete
-    /// streams.
-    pub fn new(target: &'a Client, overlap: Overlap, allows_gaps: bool) -> Self {
+    /// Returns a finder that has seen no event.
+    pub fn new(target: &'a Client, overlap: Overlap) -> Self {
         GapFinder {
             target,
             placing: overlap.placing,
-            allows_gaps,
             expects_other_events: overlap.appends,
             overlap: OverlapCheck::new(target, overlap),
             target_tail: None,
             streams: HashMap::new(),
             is_preview: false,
-            previewed: None,
-            continuations: Continuations::new(),
+            was_previewed: false,
             late_starts: HashMap::new(),
-            incomplete: BTreeSet::new(),
+            stubs: Stubs::default(),
+            stub_bytes_max: None,
+            unknown_ends: BTreeSet::new(),
         }
     }
 
     /// As [`GapFinder::new`], for a pass that imports nothing. Call [`GapFinder::restart`] after
     /// it.
-    pub fn for_preview(target: &'a Client, overlap: Overlap, allows_gaps: bool) -> Self {
+    pub fn for_preview(target: &'a Client, overlap: Overlap) -> Self {
         GapFinder {
             is_preview: true,
-            ..GapFinder::new(target, overlap, allows_gaps)
+            ..GapFinder::new(target, overlap)
         }
     }
 
@@ -109,10 +102,12 @@ impl<'a> GapFinder<'a> {
     /// ahead.
     #[must_use]
     pub fn restart(self) -> Self {
-        let fresh = GapFinder::new(self.target, self.overlap.into_overlap(), self.allows_gaps);
+        let fresh = GapFinder::new(self.target, self.overlap.into_overlap());
         GapFinder {
-            previewed: Some(self.continuations),
+            was_previewed: true,
             late_starts: self.late_starts,
+            // The import itself reduces the free space.
+            stub_bytes_max: self.stub_bytes_max,
             ..fresh
         }
     }
@@ -124,21 +119,31 @@ impl<'a> GapFinder<'a> {
         self.expects_other_events && acts_on_stream && !self.overlap.is_repeat(event)
     }
 
-    /// Returns the application streams that lack events, or may lack them, in alphabetical order.
-    pub fn incomplete_streams(&self) -> &BTreeSet<String> {
-        &self.incomplete
+    /// Returns the stubs that the events so far need.
+    pub fn stubs(&self) -> &Stubs {
+        &self.stubs
     }
 
-    /// Examines the next event of the source. Call it before the event is sent.
+    /// Returns the application streams that may have had events, but of which the source has neither an
+    /// event nor the last revision, in alphabetical order. [`GapFinder::finish`] finds them.
+    pub fn unknown_ends(&self) -> &BTreeSet<String> {
+        &self.unknown_ends
+    }
+
+    /// Examines the next event of the source, and returns the revisions that need stubs before it. Call
+    /// it before the event is sent. The revisions for a stub include its own.
     ///
     /// # Errors
-    /// [`Error::Incomplete`] if events before it are missing and gaps are not allowed,
-    /// [`Error::Overlap`], or the target fails.
-    pub async fn observe(&mut self, incoming: &Incoming) -> Result<(), Error> {
-        let event = &incoming.event;
+    /// [`Error::TooManyStubs`], [`Error::Overlap`], [`Error::Invalid`] if the event cannot keep its revision or
+    /// would hide other events, or the target fails.
+    pub async fn observe(&mut self, event: &PortableEvent) -> Result<Range<u64>, Error> {
+        if event.is_stub() {
+            return self.observe_stub(event).await;
+        }
+
         self.overlap.check_continuation(event).await?;
         if let Some(subject) = subject_of(event) {
-            if self.previewed.is_none() {
+            if !self.was_previewed {
                 let is_in_source = self.stream(subject).first_id.is_some();
                 self.overlap
                     .check_subject(subject, is_in_source, event)
@@ -149,15 +154,12 @@ impl<'a> GapFinder<'a> {
             }
         }
 
-        if let Some(described) = event.stream.strip_prefix("$$") {
-            self.observe_metadata(described, incoming);
-            return Ok(());
-        }
         if event.is_tombstone() {
-            let stream = self.stream(&event.stream);
-            stream.had_retention = true;
-            stream.has_tombstone = true;
-            return Ok(());
+            self.stream(&event.stream).has_tombstone = true;
+            return Ok(0..0);
+        }
+        if let Some(described) = event.stream.strip_prefix("$$") {
+            self.observe_metadata(described, event);
         }
         if let Some((_, covered)) = snapshot_parts(&event.stream) {
             self.look_up(covered).await?;
@@ -165,74 +167,117 @@ impl<'a> GapFinder<'a> {
         if event.revision > Some(0) {
             self.look_up(&event.stream).await?;
         }
+        self.check_max_count(event).await?;
 
-        let stream = self.stream(&event.stream);
-        let expected = stream.next;
+        // A first import would give a repeated or reordered line another revision.
+        let expected = self.stream(&event.stream).next;
         let revision = event.revision.unwrap_or(expected);
+        if revision < expected && self.placing == Placing::FromTheBeginning {
+            return Err(Error::Invalid(format!(
+                "stream {:?}: revision {revision} comes after revision {}, so it cannot be kept; remove repeated \
+                 lines, or remove `revision` from the lines of the stream",
+                event.stream,
+                expected - 1
+            )));
+        }
+        let missing = self.missing_before(revision, event).await?;
+
+        // Advance the stream.
+        let stream = self.stream(&event.stream);
         stream.next = revision.saturating_add(1);
         let is_first = stream.first_id.is_none();
         stream.first_id.get_or_insert(event.id);
-        let truncations = std::mem::take(&mut stream.open_truncations);
-
-        if is_first && self.placing == Placing::Next && event.revision > Some(0) {
+        let is_adjacent = missing.is_empty() || stream.events_in_target == Some(0);
+        if is_first && is_adjacent && self.placing == Placing::Next && event.revision > Some(0) {
             self.late_starts.insert(event.stream.clone(), revision);
         }
-        if revision > expected {
-            self.discount_gap(&event.stream, expected, revision);
+        Ok(missing)
+    }
+
+    /// Examines a stub of the source. It has no effect if its stream has reached its revision.
+    async fn observe_stub(&mut self, stub: &PortableEvent) -> Result<Range<u64>, Error> {
+        self.look_up(&stub.stream).await?;
+        let end = stub.revision.map_or(0, |last| last.saturating_add(1));
+        let missing = self.missing_before(end, stub).await?;
+        if !missing.is_empty() {
+            self.overlap.check_continuation(stub).await?;
+            self.stream(&stub.stream).next = end;
+        }
+        Ok(missing)
+    }
+
+    /// Returns and counts the revisions below `end` that neither the source nor the target has in the
+    /// stream of an event.
+    async fn missing_before(
+        &mut self,
+        end: u64,
+        event: &PortableEvent,
+    ) -> Result<Range<u64>, Error> {
+        let stream = self.stream(&event.stream);
+        let next = stream.next;
+        // The cluster reads every event of a permanent stream.
+        if end <= next || is_permanent(&event.stream) {
+            return Ok(0..0);
         }
 
-        // Without a preview, a `$tb` before this event was translated as if all events below it
-        // were gone.
-        let is_only_pass = !self.is_preview && self.previewed.is_none();
-        let has_guessed = self.allows_gaps && is_only_pass && is_of_application(&event.stream);
-        for (before, place) in truncations {
-            if has_guessed && revision < before {
-                return Err(Error::Invalid(format!(
-                    "stream {:?}: revision {revision} comes after the $tb that hides it; import from a file, which \
-                     can be read twice",
-                    event.stream
-                )));
-            }
-            self.continuations.insert(place, event.revision);
-            if revision < before {
-                self.stream(&event.stream)
-                    .spanning_truncations
-                    .push((before, place));
+        // An earlier run may have imported events that the source has lost since.
+        let looked_up = stream.events_in_target;
+        let in_target = match looked_up {
+            Some(events) => events,
+            None => self.events_before(&event.stream).await?,
+        };
+        let missing = next.max(in_target)..end;
+        if missing.is_empty() {
+            return Ok(0..0);
+        }
+
+        let bytes_max = match self.stub_bytes_max {
+            Some(bytes) => bytes,
+            None => stubs::bytes_max(self.target).await?,
+        };
+        self.stub_bytes_max = Some(bytes_max);
+        self.stubs.add(&missing, event, bytes_max)?;
+        Ok(missing)
+    }
+
+    /// Fails if an event would push an unrelated one out of the `$maxCount` that its stream has in the target.
+    async fn check_max_count(&mut self, event: &PortableEvent) -> Result<(), Error> {
+        let name = &event.stream;
+        if !self.expects_other_events || self.was_previewed || !is_of_application(name) {
+            return Ok(());
+        }
+
+        // A source that continues or repeats the stream is the same history, and has hidden the same events.
+        if self.stream(name).first_id.is_none() {
+            let in_target = self.events_before(name).await?;
+            let first = event.revision.unwrap_or(0);
+            if first < in_target {
+                let max_count = self.metadata_in_target(name).await?.max_count;
+                if let Some(max_count) = max_count
+                    && self.id_in_target(name, first).await? != Some(event.id)
+                {
+                    self.stream(name).appendable = Some(max_count.saturating_sub(in_target));
+                }
             }
         }
 
-        if revision > expected {
-            self.report(
-                &event.stream,
-                &format!("is missing revisions {expected} to {}", revision - 1),
-            )?;
+        let stream = self.stream(name);
+        if stream.appendable == Some(0) {
+            return Err(Error::Invalid(format!(
+                "stream {name:?} has a $maxCount in this cluster, so the imported events would hide those that it \
+                 had before; import it under another name with --rename, or raise the limit with `annals stream \
+                 meta set`"
+            )));
         }
+        stream.appendable = stream.appendable.map(|events| events - 1);
         Ok(())
     }
 
-    /// Leaves the missing revisions `start..end` of a stream out of the events that each earlier
-    /// `$tb` hides.
-    fn discount_gap(&mut self, name: &str, start: u64, end: u64) {
-        let mut truncations = std::mem::take(&mut self.stream(name).spanning_truncations);
-        for (before, place) in &truncations {
-            let missing = end.min(*before).saturating_sub(start);
-            if let Some(Some(continuation)) = self.continuations.get_mut(place) {
-                *continuation = continuation.saturating_add(missing);
-            }
-        }
-        truncations.retain(|(before, _)| *before > end);
-        self.stream(name).spanning_truncations = truncations;
-    }
-
     /// As in the server, every event of a metadata stream counts, whatever its type.
-    fn observe_metadata(&mut self, described: &str, incoming: &Incoming) {
-        let event = &incoming.event;
-        let before = truncation(event);
-
+    fn observe_metadata(&mut self, described: &str, event: &PortableEvent) {
         // Earlier metadata that are not in the source may have had any retention.
-        let is_first_seen = !self.streams.contains_key(&event.stream);
-        let lacks_earlier_metadata = is_first_seen && event.revision > Some(0);
-        self.stream(&event.stream);
+        let is_first = self.stream(&event.stream).first_id.is_none();
+        let lacks_earlier_metadata = is_first && event.revision > Some(0);
 
         let metadata = Metadata::parse(&event.data);
         let stream = self.stream(described);
@@ -241,11 +286,6 @@ impl<'a> GapFinder<'a> {
         stream.had_retention |= lacks_earlier_metadata
             || metadata.truncate_before.is_some()
             || metadata.max_age_seconds.is_some();
-        if let Some(before) = before
-            && before > stream.next
-        {
-            stream.open_truncations.push((before, incoming.place));
-        }
     }
 
     async fn metadata_in_target(&self, name: &str) -> Result<Metadata, Error> {
@@ -260,23 +300,21 @@ impl<'a> GapFinder<'a> {
     /// Finds the streams of which no event is left. Call it at the end of the source.
     ///
     /// # Errors
-    /// As [`GapFinder::observe`], or as [`GapFinder::check_target`].
+    /// As [`GapFinder::check_target`].
     pub async fn finish(&mut self) -> Result<(), Error> {
         self.check_target().await?;
 
         let mut suspects = Vec::new();
         for (name, stream) in &self.streams {
-            if stream.had_retention && stream.next == 0 && is_of_application(name) {
+            // No event can follow a tombstone, so the revision before it does not matter.
+            let is_empty = stream.next == 0 && !stream.has_tombstone;
+            if stream.had_retention && is_empty && is_of_application(name) {
                 suspects.push(name.clone());
             }
         }
-        suspects.sort_unstable();
         for name in suspects {
             if self.events_before(&name).await? == 0 {
-                self.report(
-                    &name,
-                    "has no events, and was deleted or has metadata that can have removed them",
-                )?;
+                self.unknown_ends.insert(name);
             }
         }
         Ok(())
@@ -287,7 +325,7 @@ impl<'a> GapFinder<'a> {
     /// # Errors
     /// [`Error::Deleted`], [`Error::Truncation`], or the target fails.
     pub async fn check_target(&mut self) -> Result<(), Error> {
-        if self.placing == Placing::Next && self.previewed.is_none() {
+        if self.placing == Placing::Next && !self.was_previewed {
             self.reject_deleted_streams().await?;
         }
         // The import itself checks each `$tb` before it sends it.
@@ -378,21 +416,6 @@ impl<'a> GapFinder<'a> {
         self.expects_other_events && first_here > 0 && !is_continued
     }
 
-    /// For a `$tb` that is beyond the events before it, returns the number of later events that it
-    /// hides. `None` if no event is missing before those, so that the distance is the same as in
-    /// the source.
-    pub(crate) fn hidden_later(&self, stream: &str, place: u64, before: u64) -> Option<u64> {
-        let continuation = self
-            .previewed
-            .as_ref()
-            .and_then(|previewed| previewed.get(&place));
-        match continuation {
-            Some(revision) => revision.map(|revision| before.saturating_sub(revision)),
-            None if self.allows_gaps || !is_of_application(stream) => Some(0),
-            None => None,
-        }
-    }
-
     fn stream(&mut self, name: &str) -> &mut SourceStream {
         self.streams.entry(name.to_owned()).or_default()
     }
@@ -432,22 +455,6 @@ impl<'a> GapFinder<'a> {
             .filter(|revision| *revision < TOMBSTONE)
             .map_or(0, |revision| revision + 1))
     }
-
-    fn report(&mut self, stream: &str, finding: &str) -> Result<(), Error> {
-        if !is_of_application(stream) {
-            return Ok(());
-        }
-        if !self.allows_gaps {
-            return Err(Error::Incomplete(format!("stream {stream:?} {finding}")));
-        }
-        self.incomplete.insert(stream.to_owned());
-        Ok(())
-    }
-}
-
-/// Returns the `$tb` of a metadata event, unless it is that of a deletion, which names no revision.
-pub(crate) fn truncation(event: &PortableEvent) -> Option<u64> {
-    truncation_or_deletion(event).filter(|before| *before < TOMBSTONE)
 }
 
 /// Returns the `$tb` of a metadata event, including that of a deletion.

@@ -1,20 +1,24 @@
 //! The events of a server, in the order of its log, read through the public protocol:
 //! from Annals as from any server that speaks it.
 
-use std::collections::{HashMap, HashSet};
-use std::time::{Duration, Instant};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use annals_client::{
-    Client, Cursor, Direction, Filter, Item, ReadOptions, Reading, Recorded, Source,
+    Client, Cursor, Direction, Filter, Item, Place, Query, ReadOptions, Reading, Recorded, Source,
 };
 use annals_core::conventions::{self, Conventions};
 use annals_core::erasure::{Holds, Redacted};
-use annals_core::system_streams::{StreamKind, SystemStream, Writers, kind_of, names};
+use annals_core::system_streams::{
+    SCAVENGED_EVENT_TYPE, StreamKind, SystemStream, Writers, kind_of, names,
+};
 use annals_core::{EventId, Position, Timestamp, metadata, snapshot};
+use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::erasures::Unrestored;
 use crate::error::Error;
+use crate::stubs;
 
 /// The number of consecutive attempts without an event before the read fails.
 const ATTEMPTS: u32 = 8;
@@ -124,6 +128,8 @@ pub struct Reader {
     failures: u32,
     /// True once an event was received.
     has_begun: bool,
+    /// True if the server is asked only for stream metadata.
+    reads_only_metadata: bool,
 }
 
 impl Reader {
@@ -137,6 +143,7 @@ impl Reader {
             reading: None,
             failures: 0,
             has_begun: false,
+            reads_only_metadata: false,
         }
     }
 
@@ -186,9 +193,14 @@ impl Reader {
                     self.conventions = self.client.conventions().await?.conventions;
                 }
                 let from = self.after.map_or(Cursor::Start, Cursor::At);
+                let filter = if self.reads_only_metadata {
+                    Some(Filter::StreamPrefix(vec!["$$".to_owned()]))
+                } else {
+                    self.selection.filter()
+                };
                 let source = Source::All {
                     from,
-                    filter: self.selection.filter(),
+                    filter,
                     resolve_links: false,
                 };
                 let options = ReadOptions {
@@ -211,6 +223,101 @@ impl Reader {
                 None => return Ok(None),
             }
         }
+    }
+}
+
+/// Returns a stub with the last revision of each selected stream whose last event a scavenge has removed. No
+/// event in the log shows where such a stream continues. The stubs have neither position nor time.
+///
+/// It examines the streams that have metadata after the position `after` and up to `until`. The result is empty
+/// for KurrentDB, whose scavenge keeps the last event of a stream.
+///
+/// # Errors
+/// The server cannot be reached.
+pub async fn scavenged_ends(
+    client: &Client,
+    selection: &EventSelection,
+    after: Option<u64>,
+    until: u64,
+) -> Result<Vec<Recorded>, Error> {
+    // Only Annals servers support this request.
+    let scavenged = match client.events().locate(Place::Position(0), None).await {
+        Ok(located) => located.scavenged.unwrap_or(0),
+        Err(error) if error.is_retryable() => return Err(error.into()),
+        Err(_) => 0,
+    };
+    let through = scavenged.min(until);
+    if through <= after.unwrap_or(0) {
+        return Ok(Vec::new());
+    }
+
+    // Only a stream with metadata can lose its last event.
+    let mut reader = Reader::new(client.clone(), selection.clone(), after);
+    reader.reads_only_metadata = true;
+    let mut streams = BTreeSet::new();
+    while let Some(event) = reader.next().await? {
+        if let Some(described) = event.stream.strip_prefix("$$")
+            && event.position <= until
+            && !described.starts_with('$')
+            && selection.includes(described)
+        {
+            streams.insert(described.to_owned());
+        }
+    }
+
+    let mut ends = Vec::new();
+    for stream in streams {
+        let revision = match scavenged_end(client, &stream, through).await {
+            Ok(Some(revision)) => revision,
+            Ok(None)
+            | Err(annals_client::Error::StreamDeleted(_) | annals_client::Error::AccessDenied(_)) =>
+            {
+                continue;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        ends.push(Recorded {
+            id: stubs::id_of(&stream, revision),
+            stream,
+            revision,
+            position: 0,
+            event_type: SCAVENGED_EVENT_TYPE.to_owned(),
+            created: UNIX_EPOCH,
+            created_by: None,
+            content_type: annals_client::event::JSON.to_owned(),
+            metadata: Bytes::new(),
+            data: Bytes::from_static(b"{}"),
+        });
+    }
+    Ok(ends)
+}
+
+/// Returns the last revision that a stream had at a position, if no event from that one on is left.
+async fn scavenged_end(
+    client: &Client,
+    stream: &str,
+    through: u64,
+) -> Result<Option<u64>, annals_client::Error> {
+    let events = client.events();
+    let located = events
+        .locate(Place::Position(through), Some(stream))
+        .await?;
+    let Some(last) = located.revision.filter(|last| *last < TOMBSTONE) else {
+        return Ok(None);
+    };
+
+    let query = Query {
+        stream: Some(stream.to_owned()),
+        direction: Direction::Backwards,
+        limit: Some(1),
+        hidden: true,
+        ..Query::default()
+    };
+    let read = async { events.read(&query).await?.collect().await };
+    match read.await {
+        Ok(left) if left.iter().any(|event| event.revision >= last) => Ok(None),
+        Ok(_) | Err(annals_client::Error::StreamNotFound(_)) => Ok(Some(last)),
+        Err(error) => Err(error),
     }
 }
 

@@ -4,9 +4,9 @@
 //! cluster applies them in order. If the connection is lost, all unacknowledged batches are sent
 //! again, and nothing is written twice (`annals_core::import`).
 //!
-//! In a first import, each event specifies its revision, counted from 0 in every stream, so the
-//! whole import can be repeated from the start. An import that is resumed, or that appends to
-//! existing streams, lets the cluster assign revisions.
+//! In a first import, each event specifies its revision, so the whole import can be repeated from
+//! the start. An import that is resumed, or that appends to existing streams, lets the cluster assign
+//! revisions. In both cases, [stubs](crate::stubs) take the revisions of events that the source lacks.
 //!
 //! For verification, one rolling hash covers the events that were sent, in the order of their
 //! acknowledgements. Another covers what the cluster returns for the same streams afterwards.
@@ -16,19 +16,19 @@ use std::time::{Duration, Instant};
 
 use annals_client::{Client, Recorded};
 use annals_core::import::NO_TIME;
+use annals_core::snapshot;
 use annals_core::system_streams::metadata_keys::{THROUGH, THROUGH_IN_SOURCE};
 use annals_core::tag::{TagError, TagList};
-use annals_core::{Revision, metadata, snapshot};
 use annals_proto::annals::v1::{ImportAnswer, ImportBatch, import_batch};
 use serde_json::value::RawValue;
 use tokio::sync::mpsc;
 
 use crate::admission::link_target;
 use crate::error::Error;
-use crate::gaps::{GapFinder, subject_of, truncation, truncation_or_deletion};
+use crate::gaps::{GapFinder, subject_of, truncation_or_deletion};
 use crate::history::{EventSelection, Reader, TOMBSTONE, snapshot_parts};
 use crate::line::{PortableEvent, Rolling};
-use crate::moved::Moved;
+use crate::stubs::Upcoming;
 
 /// The maximum size of a batch, in events and in bytes.
 const BATCH_EVENTS: usize = 500;
@@ -51,9 +51,13 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub struct Incoming {
     /// The event.
     pub event: PortableEvent,
-    /// Its position or line in the source.
+    /// Its position or line in the source. 0 for a stub, after which no import can be resumed.
     pub place: u64,
 }
+
+/// For each stream whose events have other revisions in the target than in the source: the revision of
+/// its latest event in the target minus that in the source. This results from appending to other events.
+pub type Moved = HashMap<String, i64>;
 
 /// The revisions that events get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +82,8 @@ pub struct Report {
     /// The number of links that now point to another event or to none, because the revisions of
     /// their target stream have changed.
     pub moved_links: u64,
+    /// The number of stubs that were sent for missing events. They do not count as events.
+    pub stubs: u64,
     /// The number of placeholders among the events. The log omits them, so verification does not read them back.
     pub placeholders: u64,
     /// The time that it took, without the comparison.
@@ -118,15 +124,6 @@ struct StreamProgress {
     ended: bool,
 }
 
-/// Links among the events that are imported.
-#[derive(Debug, Default)]
-struct Links {
-    /// The number of links whose target has a different revision after the import.
-    moved: u64,
-    /// Those to streams of which nothing has come yet, by stream.
-    early: HashMap<String, u64>,
-}
-
 /// The imported events whose `$tags` is not indexed completely. An append would reject them, but an
 /// import keeps history as it was.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -153,15 +150,19 @@ pub struct Import<'a> {
     allows_new_times: bool,
     gaps: GapFinder<'a>,
     streams: HashMap<String, StreamProgress>,
-    /// Streams whose events have different revisions in the target than in the source.
-    moved: HashMap<String, Moved>,
-    links: Links,
+    moved: Moved,
+    /// The number of links to each stream, if the cluster assigns the revisions.
+    links: HashMap<String, u64>,
+    /// The latest event of the source and the stubs before it, as far as they are not in a batch yet.
+    upcoming: Upcoming,
     /// An event that [needs revisions](Import::needs_revisions), and waits until the cluster has assigned
     /// revisions to all events before it.
     awaits_revisions: Option<Incoming>,
     unusable_snapshots: u64,
     /// The number of acknowledged events that are placeholders.
     placeholders: u64,
+    /// The number of acknowledged stubs.
+    stubs: u64,
     invalid_tags: Option<InvalidTags>,
     /// The error that ended the source early, if one did.
     stopped: Option<Error>,
@@ -176,12 +177,7 @@ pub struct Import<'a> {
 impl<'a> Import<'a> {
     /// An import without events yet. `moved` comes from an earlier part of the same import. `gaps`
     /// must be for the same client and placing, and must not have seen an event.
-    pub fn new(
-        client: &'a Client,
-        placing: Placing,
-        moved: HashMap<String, Moved>,
-        gaps: GapFinder<'a>,
-    ) -> Self {
+    pub fn new(client: &'a Client, placing: Placing, moved: Moved, gaps: GapFinder<'a>) -> Self {
         Import {
             client,
             placing,
@@ -189,10 +185,12 @@ impl<'a> Import<'a> {
             gaps,
             streams: HashMap::new(),
             moved,
-            links: Links::default(),
+            links: HashMap::new(),
+            upcoming: Upcoming::default(),
             awaits_revisions: None,
             unusable_snapshots: 0,
             placeholders: 0,
+            stubs: 0,
             invalid_tags: None,
             stopped: None,
             sent: Rolling::new(false),
@@ -216,7 +214,7 @@ impl<'a> Import<'a> {
     }
 
     /// Returns the streams whose revisions have changed. Pass them to [`Import::new`] to resume.
-    pub fn moved(&self) -> &HashMap<String, Moved> {
+    pub fn moved(&self) -> &Moved {
         &self.moved
     }
 
@@ -233,10 +231,14 @@ impl<'a> Import<'a> {
         self.invalid_tags.as_ref()
     }
 
-    /// Returns the application streams that lack events in the source. They have no gaps here, so
-    /// the cluster cannot detect that their history is incomplete.
-    pub fn incomplete_streams(&self) -> &BTreeSet<String> {
-        self.gaps.incomplete_streams()
+    /// See [`GapFinder::unknown_ends`].
+    pub fn unknown_ends(&self) -> &BTreeSet<String> {
+        self.gaps.unknown_ends()
+    }
+
+    /// Returns true if a stub or a placeholder was imported in place of an event.
+    pub fn lacks_events(&self) -> bool {
+        self.stubs > 0 || self.placeholders > 0
     }
 
     /// Imports the incoming events. `on_progress` is called whenever events are durable, with the total
@@ -257,12 +259,12 @@ impl<'a> Import<'a> {
         let mut is_done = false;
         let mut failures = 0;
         while !is_done || !pending.is_empty() {
-            let answered = self.events;
+            let answered = self.events + self.stubs;
             let failed = self
                 .run_once(&mut incoming, &mut pending, &mut is_done, &mut on_progress)
                 .await;
             let Err(error) = failed else { continue };
-            failures = if self.events > answered {
+            failures = if self.events + self.stubs > answered {
                 1
             } else {
                 failures + 1
@@ -293,6 +295,7 @@ impl<'a> Import<'a> {
             repeated_some: self.repeated_some,
             position: self.position,
             moved_links: self.moved_links(),
+            stubs: self.stubs,
             placeholders: self.placeholders,
             took,
             sent: self.sent,
@@ -322,6 +325,22 @@ impl<'a> Import<'a> {
         let mut gathered: Vec<Incoming> = Vec::new();
         let mut bytes = 0;
         while !*is_done || !pending.is_empty() || !gathered.is_empty() {
+            // Gather the latest event of the source, and the stubs before it, as far as a batch has room.
+            while self.awaits_revisions.is_none()
+                && gathered.len() < BATCH_EVENTS
+                && bytes < BATCH_BYTES
+            {
+                let Some(next) = self.upcoming.next() else {
+                    break;
+                };
+                if self.needs_revisions(&next.event) {
+                    self.awaits_revisions = Some(next);
+                } else {
+                    bytes += next.event.size();
+                    gathered.push(next);
+                }
+            }
+
             // Once all earlier events are acknowledged, release the event that was waiting for
             // their revisions.
             if gathered.is_empty() && pending.is_empty() {
@@ -341,9 +360,10 @@ impl<'a> Import<'a> {
             let is_waiting = self.awaits_revisions.is_some();
             let is_full = gathered.len() >= BATCH_EVENTS || bytes >= BATCH_BYTES;
             let has_room = pending.len() < WINDOW;
+            let is_in_gap = !self.upcoming.is_used_up();
             if has_room
                 && !gathered.is_empty()
-                && (is_full || is_waiting || *is_done || incoming.is_empty())
+                && (is_full || is_waiting || is_in_gap || *is_done || incoming.is_empty())
             {
                 let batch = self.batch(std::mem::take(&mut gathered));
                 bytes = 0;
@@ -352,7 +372,9 @@ impl<'a> Import<'a> {
                 continue;
             }
 
-            // Otherwise wait for a response or for the next event of the source.
+            // Otherwise wait for a response or for the next event of the source. That must not replace
+            // what is left of a gap.
+            let can_take_event = !is_full && !is_waiting && !*is_done && !is_in_gap;
             tokio::select! {
                 answer = answers.next(), if !pending.is_empty() => {
                     let answered = match answer {
@@ -361,6 +383,7 @@ impl<'a> Import<'a> {
                         Err(error) => Err(error.into()),
                     };
                     match answered {
+                        Ok(0) => {}
                         Ok(place) => on_progress(self, self.events, place)?,
                         Err(error) => {
                             // Queue the gathered events, so that the next connection sends them.
@@ -372,18 +395,12 @@ impl<'a> Import<'a> {
                         }
                     }
                 }
-                next = incoming.recv(), if !is_full && !is_waiting && !*is_done => match self.examine(next).await {
-                    Some(Err(error)) => {
-                        self.stopped = Some(error);
-                        *is_done = true;
-                    }
-                    Some(Ok(next)) if self.needs_revisions(&next.event) => {
-                        self.awaits_revisions = Some(next);
-                    }
-                    Some(Ok(next)) => {
-                        bytes += next.event.size();
-                        gathered.push(next);
-                        if incoming.is_empty() && pending.is_empty() && gathered.len() < BATCH_EVENTS {
+                next = incoming.recv(), if can_take_event => match next {
+                    Some(next) => {
+                        if let Err(error) = self.examine(next).await {
+                            self.stopped = Some(error);
+                            *is_done = true;
+                        } else if incoming.is_empty() && pending.is_empty() {
                             tokio::time::sleep(LINGER).await;
                         }
                     }
@@ -394,18 +411,15 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
-    /// Passes the next item of the source on, or replaces it with the error about a gap before it.
-    async fn examine(
-        &mut self,
-        next: Option<Result<Incoming, Error>>,
-    ) -> Option<Result<Incoming, Error>> {
-        match next? {
-            Ok(incoming) => Some(self.gaps.observe(&incoming).await.map(|()| incoming)),
-            Err(error) => Some(Err(error)),
-        }
+    /// Makes the next item of the source the upcoming event, after stubs for the events that it lacks.
+    async fn examine(&mut self, next: Result<Incoming, Error>) -> Result<(), Error> {
+        let next = next?;
+        let missing = self.gaps.observe(&next.event).await?;
+        self.upcoming = Upcoming::new(missing, next);
+        Ok(())
     }
 
-    /// Returns true if an event can be translated or checked only when the cluster has assigned revisions
+    /// Returns true if an event can be checked only when the cluster has assigned revisions
     /// to the events before it.
     fn needs_revisions(&self, event: &PortableEvent) -> bool {
         let depends_on_them = names_a_revision(event) || self.gaps.may_act_on_other_events(event);
@@ -416,10 +430,8 @@ impl<'a> Import<'a> {
     /// earlier events must have been acknowledged.
     fn hides_other_events(&self, event: &PortableEvent) -> Option<Error> {
         let described = subject_of(event)?;
-        let has_moved_up = match (truncation_or_deletion(event), self.moved.get(described)) {
-            (Some(in_source), Some(moved)) => moved.first_from(in_source) > in_source,
-            _ => false,
-        };
+        let names_other_event =
+            truncation_or_deletion(event).is_some() && self.moved.contains_key(described);
         let first_here = match self
             .streams
             .get(described)
@@ -428,7 +440,7 @@ impl<'a> Import<'a> {
             Some((first, _)) => first,
             None => self.next_here(described),
         };
-        if has_moved_up || self.gaps.follows_unrelated_events(described, first_here) {
+        if names_other_event || self.gaps.follows_unrelated_events(described, first_here) {
             return Some(Error::Truncation(described.to_owned()));
         }
         None
@@ -442,9 +454,8 @@ impl<'a> Import<'a> {
             events: Vec::with_capacity(events.len()),
             allow_new_times: self.allows_new_times,
         };
-        for Incoming { event, place } in &mut events {
-            self.translate(event, *place);
-            self.translate_snapshot(event);
+        for Incoming { event, .. } in &mut events {
+            self.disable_unfitting_snapshot(event);
             self.note_invalid_tags(event);
             let is_tombstone = event.is_tombstone();
             let known = self.streams.entry(event.stream.clone()).or_default();
@@ -456,9 +467,6 @@ impl<'a> Import<'a> {
             };
             if !is_tombstone {
                 known.next += 1;
-            }
-            if let (Some(in_target), Some(in_source)) = (counted, event.revision) {
-                note(&mut self.moved, &event.stream, in_source, in_target);
             }
             batch.events.push(import_batch::Event {
                 stream: event.stream.clone(),
@@ -473,33 +481,6 @@ impl<'a> Import<'a> {
             });
         }
         Pending { batch, events }
-    }
-
-    /// Translates the revision in metadata that truncates a stream: it is that of the source.
-    fn translate(&self, event: &mut PortableEvent, place: u64) {
-        let Some(in_source) = truncation(event) else {
-            return;
-        };
-        let Some(described) = event.stream.strip_prefix("$$") else {
-            return;
-        };
-        let mut in_target = self
-            .moved
-            .get(described)
-            .map_or(in_source, |moved| moved.first_from(in_source));
-
-        // Beyond the events so far, the revisions below `$tb` may be a gap, which later events will
-        // fill here.
-        let next = self.next_here(described);
-        if in_target > next
-            && let Some(hidden) = self.gaps.hidden_later(described, place, in_source)
-        {
-            in_target = next.saturating_add(hidden);
-        }
-        if in_target < in_source {
-            let in_target = Revision::new(in_target).expect("it is below a valid revision");
-            event.data = metadata::with_truncate_before(&event.data, in_target);
-        }
     }
 
     /// Returns the revision that the next event of a stream gets. With [`Placing::Next`], all
@@ -531,81 +512,64 @@ impl<'a> Import<'a> {
         invalid.events += 1;
     }
 
-    /// Translates the `$through` of a snapshot, which is a revision of the source. If the snapshot
-    /// does not fit its stream here, the key is renamed, so that the snapshot is kept but never
-    /// used.
-    fn translate_snapshot(&mut self, event: &mut PortableEvent) {
+    /// Renames the `$through` of a snapshot that does not fit its stream here, so that the snapshot is
+    /// kept but never used.
+    fn disable_unfitting_snapshot(&mut self, event: &mut PortableEvent) {
         let Some((_, covered)) = snapshot_parts(&event.stream) else {
             return;
         };
-        let Some(in_source) = snapshot::through(&event.metadata).map(|through| through.get())
-        else {
+        let Some(through) = snapshot::through(&event.metadata) else {
             return;
         };
-        let in_target = self.through_here(covered, in_source);
-        if in_target == Some(in_source) {
+
+        // If the stream had other events before, the snapshot lacks them.
+        let progress = self.streams.get(covered);
+        let bounds = progress.and_then(|progress| progress.bounds);
+        let first_here = bounds.map_or(0, |(first, _)| first);
+        let fits = progress.is_some()
+            && !self.moved.contains_key(covered)
+            && !self.gaps.follows_unrelated_events(covered, first_here)
+            && through.get() < self.next_here(covered);
+        if fits {
             return;
         }
+
         let Ok(mut fields) =
             annals_json::from_slice::<BTreeMap<String, &RawValue>>(&event.metadata)
         else {
             return;
         };
-        fields.remove(THROUGH);
-        let key = if in_target.is_some() {
-            THROUGH
-        } else {
-            THROUGH_IN_SOURCE
-        };
-        let revision = serde_json::value::to_raw_value(&in_target.unwrap_or(in_source))
-            .expect("a number is JSON");
-        fields.insert(key.to_owned(), &revision);
+        if let Some(revision) = fields.remove(THROUGH) {
+            fields.insert(THROUGH_IN_SOURCE.to_owned(), revision);
+        }
         let metadata = serde_json::to_vec(&fields).expect("parsed JSON can be written");
         event.metadata = metadata.into();
-        self.unusable_snapshots += u64::from(in_target.is_none());
+        self.unusable_snapshots += 1;
     }
 
-    /// Returns the revision here of the last event that a snapshot covers, if the snapshot fits.
-    fn through_here(&self, covered: &str, in_source: u64) -> Option<u64> {
-        let progress = self.streams.get(covered);
-        let in_target = match self.moved.get(covered) {
-            Some(moved) => moved.here(in_source)?,
-            None => progress.map(|_| in_source)?,
-        };
-        // A higher revision means that the stream had events before, which the snapshot lacks.
-        let fits = in_target <= in_source && in_target < self.next_here(covered);
-        fits.then_some(in_target)
-    }
-
-    /// Counts an event if it is a link to one that has another revision here.
-    fn follow(&mut self, event: &PortableEvent) {
-        let Some((revision, target)) = link_target(event) else {
-            return;
-        };
-        match self.moved.get(target) {
-            Some(moved) => self.links.moved += u64::from(!moved.keeps(revision)),
-            None if self
-                .streams
-                .get(target)
-                .is_some_and(|known| known.bounds.is_some()) => {}
-            None => *self.links.early.entry(target.to_owned()).or_default() += 1,
+    /// Records the revision that the cluster has assigned to an event, and the stream that it links to.
+    fn note_revision(&mut self, event: &PortableEvent, in_target: u64) {
+        if let Some(in_source) = event.revision
+            && in_source != in_target
+            && !event.is_tombstone()
+        {
+            let offset = in_target.wrapping_sub(in_source) as i64;
+            self.moved.insert(event.stream.clone(), offset);
+        }
+        if self.placing == Placing::Next
+            && let Some((_, target)) = link_target(event)
+        {
+            *self.links.entry(target.to_owned()).or_default() += 1;
         }
     }
 
     fn moved_links(&self) -> u64 {
-        // A link that came before the first event of its target stream pointed to an event that was
-        // gone. If the stream is renumbered, another event now has that revision.
-        let is_renumbered =
-            |stream: &String| self.moved.get(stream).is_some_and(|moved| !moved.keeps(0));
-        let early = self
-            .links
-            .early
-            .iter()
-            .filter(|(stream, _)| is_renumbered(stream));
-        self.links.moved + early.map(|(_, links)| links).sum::<u64>()
+        let to_moved = self.moved.keys().filter_map(|name| self.links.get(name));
+        to_moved.sum()
     }
 
-    /// Handles a response. Returns the place in the source of the last event that it acknowledges.
+    /// Handles a response. Returns the place in the source of the last event that it acknowledges, or 0
+    /// if it acknowledges only stubs.
     fn answered(
         &mut self,
         pending: &mut VecDeque<Pending>,
@@ -624,23 +588,24 @@ impl<'a> Import<'a> {
         let mut place = 0;
         for (Incoming { event, place: at }, revision) in front.events.iter().zip(&answer.revisions)
         {
+            if event.is_stub() {
+                self.stubs += 1;
+                continue;
+            }
             let known = self.streams.entry(event.stream.clone()).or_default();
             if event.is_tombstone() {
                 known.ended = true;
             } else {
                 let (first, last) = known.bounds.unwrap_or((*revision, *revision));
                 known.bounds = Some((first.min(*revision), last.max(*revision)));
-                if let Some(in_source) = event.revision {
-                    note(&mut self.moved, &event.stream, in_source, *revision);
-                }
             }
-            self.follow(event);
+            self.note_revision(event, *revision);
+            self.events += 1;
             self.placeholders += u64::from(event.is_placeholder());
             self.sent.add(event, *revision);
             self.sent_with_times.add(event, *revision);
             place = *at;
         }
-        self.events += front.events.len() as u64;
         self.position = self.position.max(answer.position);
         self.repeated_some |= answer.repeated_some;
         Ok(place)
@@ -693,22 +658,8 @@ impl<'a> Import<'a> {
     }
 }
 
-fn note(moved: &mut HashMap<String, Moved>, stream: &str, in_source: u64, in_target: u64) {
-    if in_source == TOMBSTONE {
-        return;
-    }
-    if let Some(known) = moved.get_mut(stream) {
-        known.note(in_source, in_target);
-    } else if in_source != in_target {
-        moved
-            .entry(stream.to_owned())
-            .or_default()
-            .note(in_source, in_target);
-    }
-}
-
 /// Returns true for a snapshot, and for metadata that truncates or deletes a stream. They refer to
-/// revisions of the source, which can be translated and checked only when the events before them
+/// revisions of the source, which can be checked only when the events before them
 /// have their revisions here.
 fn names_a_revision(event: &PortableEvent) -> bool {
     truncation_or_deletion(event).is_some() || snapshot_parts(&event.stream).is_some()
@@ -738,53 +689,34 @@ mod tests {
         let client =
             Client::from_connection_string("kurrentdb://127.0.0.1:1?tls=false").expect("valid");
         let overlap = crate::overlap::Overlap {
-            placing: Placing::FromTheBeginning,
-            appends: false,
+            placing: Placing::Next,
+            appends: true,
             foreign_through: 0,
-            moved: HashMap::new(),
+            moved: Moved::new(),
         };
-        let gaps = GapFinder::new(&client, overlap, true);
-        let mut import = Import::new(&client, Placing::FromTheBeginning, HashMap::new(), gaps);
-        let mut take_in = |events| {
-            let batch = import.batch(events);
-            let revisions = batch
-                .batch
-                .events
-                .iter()
-                .filter_map(|event| event.revision)
-                .collect();
-            let answer = ImportAnswer {
-                sequence: batch.batch.sequence,
-                revisions,
-                ..ImportAnswer::default()
-            };
-            import
-                .answered(&mut VecDeque::from([batch]), &answer)
-                .expect("an answer to this");
-            import.moved_links()
-        };
-        let links = vec![
-            event("links", 0, Some("3@cut")),
-            event("links", 1, Some("0@whole")),
-        ];
-        assert_eq!(take_in(links), 0, "nothing of these streams has come");
+        let gaps = GapFinder::new(&client, overlap);
+        let mut import = Import::new(&client, Placing::Next, Moved::new(), gaps);
+
+        // The stream `added` had five events before.
         let events = vec![
-            event("cut", 5, None),
-            event("cut", 6, None),
+            event("links", 0, Some("0@added")),
+            event("added", 0, None),
             event("whole", 0, None),
+            event("links", 1, Some("0@added")),
+            event("links", 2, Some("0@whole")),
+            event("links", 3, Some("0@left-out")),
+            event("links", 4, Some("x")),
         ];
-        assert_eq!(
-            take_in(events),
-            1,
-            "revision 3 of `cut` was gone, and will be another event"
-        );
-        let links = [
-            ("links", 2, "6@cut"),
-            ("links", 3, "0@whole"),
-            ("links", 4, "0@left-out"),
-            ("links", 5, "x"),
-        ];
-        let links = links.map(|(stream, revision, target)| event(stream, revision, Some(target)));
-        assert_eq!(take_in(links.into()), 2);
+        let batch = import.batch(events);
+        let answer = ImportAnswer {
+            sequence: batch.batch.sequence,
+            revisions: vec![0, 5, 0, 1, 2, 3, 4],
+            ..ImportAnswer::default()
+        };
+        import
+            .answered(&mut VecDeque::from([batch]), &answer)
+            .expect("an answer to this");
+        assert_eq!(import.moved(), &Moved::from([("added".to_owned(), 5)]));
+        assert_eq!(import.moved_links(), 2);
     }
 }

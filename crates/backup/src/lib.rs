@@ -13,7 +13,7 @@
 //! Reading order: [`manifest`], [`segment`], [`place`]; then the operations [`create`], [`verify`]
 //! and [`restore`], which applies later [`erasures`].
 //! Export and import of single events are in [`history`], [`line`], [`admission`],
-//! [`gaps`], [`overlap`] and [`import`].
+//! [`gaps`], [`stubs`], [`overlap`] and [`import`].
 #![forbid(unsafe_code)]
 
 pub mod access;
@@ -27,19 +27,18 @@ pub mod history;
 pub mod import;
 pub mod line;
 pub mod manifest;
-mod moved;
 pub mod overlap;
 pub mod place;
 pub mod restore;
 pub mod search;
 pub mod segment;
 mod states;
+pub mod stubs;
 pub mod verify;
 
 pub use annals_core::{Cut, Position, Timestamp, rfc3339};
 pub use error::Error;
 pub use manifest::{Kind, Manifest};
-pub use moved::Moved;
 pub use place::Place;
 
 /// The permissions of a new file that has events, before the umask applies. The group can read it, so that a

@@ -4,7 +4,7 @@
 //! `type`. It ignores `createdBy`, because the author of an imported event is the importer.
 
 use annals_client::event_json::EventInput;
-use annals_core::system_streams::ERASED_EVENT_TYPE;
+use annals_core::system_streams::{ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE};
 use annals_core::{Timestamp, rfc3339};
 use bytes::Bytes;
 use uuid::Uuid;
@@ -42,6 +42,12 @@ impl PortableEvent {
     /// True for the placeholder of a redacted event. An import stores it as a redacted stub.
     pub fn is_placeholder(&self) -> bool {
         self.event_type == ERASED_EVENT_TYPE && self.data == "{}" && self.metadata.is_empty()
+    }
+
+    /// True if it stands for a missing event ([`crate::stubs`]). In a source, it says that its stream has
+    /// reached its revision.
+    pub fn is_stub(&self) -> bool {
+        self.event_type == SCAVENGED_EVENT_TYPE
     }
 
     /// True if it permanently deletes its stream.

@@ -23,9 +23,8 @@ use uuid::Uuid;
 
 use crate::error::Error;
 use crate::history::{EventSelection, Reader, TOMBSTONE, snapshot_parts};
-use crate::import::Placing;
+use crate::import::{Moved, Placing};
 use crate::line::PortableEvent;
-use crate::moved::Moved;
 
 /// How a run of an import relates to the events that its target already has.
 #[derive(Clone, Debug)]
@@ -37,7 +36,7 @@ pub struct Overlap {
     /// The events of the target up to this position are not from an earlier run of this import.
     pub foreign_through: u64,
     /// The streams to whose events earlier runs have given other revisions.
-    pub moved: HashMap<String, Moved>,
+    pub moved: Moved,
 }
 
 /// Checks one pass over a source.
@@ -172,8 +171,8 @@ impl OverlapCheck {
         let Some(in_source) = event.revision else {
             return Ok(!is_older && self.is_imported(latest).await?);
         };
-        let moved = self.overlap.moved.get(&event.stream);
-        let in_target = moved.map_or(in_source, |moved| moved.first_from(in_source));
+        let offset = self.overlap.moved.get(&event.stream).copied().unwrap_or(0);
+        let in_target = in_source.saturating_add_signed(offset);
         let is_next = in_target == latest.revision + 1;
         if self.overlap.appends {
             return Ok(is_next);

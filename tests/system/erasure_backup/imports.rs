@@ -136,7 +136,7 @@ fn an_erased_event_that_is_newer_than_the_restored_backup_is_not_imported() {
         let restore = site.restore(name, flags);
         assert_eq!(restore.report()["applied"]["unrestoredEvents"], 1, "{name}");
         let node = restore.start();
-        let import = ["import", "--allow-incomplete", "--file", &source];
+        let import = ["import", "--file", &source];
         let stopped = node.run(&import).exits(2);
         assert!(stopped.err.contains("was erased"), "{name}: {stopped:#?}");
 

@@ -1,8 +1,9 @@
-//! An import rejects a source with missing events. If gaps are allowed, `$tb` still hides the same
-//! events.
+//! An import writes stubs for missing events, so that revisions, links and `$tb` keep their meaning. It does
+//! not act on events that the target has from elsewhere.
 
 use std::fs;
 
+use annals_client::{Expected, NewEvent, Query};
 use serde_json::{Value, json};
 
 use super::node::Node;
@@ -62,80 +63,127 @@ fn visible(node: &Node, stream: &str) -> Vec<u64> {
         .collect()
 }
 
+/// Returns the revision and id of each event that a stream shows, or of the event that it links to.
+async fn shown(node: &Node, stream: &str) -> Vec<(u64, uuid::Uuid)> {
+    let query = Query {
+        stream: Some(stream.to_owned()),
+        resolve_links: true,
+        ..Query::default()
+    };
+    let read = async { node.client.events().read(&query).await?.collect().await };
+    match read.await {
+        Ok(events) => Vec::from_iter(events.iter().map(|event| (event.revision, event.id))),
+        Err(annals_client::Error::StreamNotFound(_)) => Vec::new(),
+        Err(error) => panic!("cannot read {stream}: {error}"),
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn every_way_to_lose_events_needs_consent() {
+async fn a_scavenged_source_keeps_its_revisions_and_links() {
+    // Each stream has three events, and loses some of them in another way.
     let old = Node::start();
-    let new = Node::start();
-    let streams = ["truncated", "limited", "deleted", "tombstoned", "expired"];
+    let streams = ["truncated", "emptied", "limited", "deleted", "redacted"];
     for stream in streams {
         old.append(stream, &[1, 2, 3]).await;
-    }
-    old.run(&[
-        "stream",
-        "meta",
-        "set",
-        "truncated",
-        r#"{"$tb": 1}"#,
-        "--yes",
-    ])
-    .exits(0);
-    old.run(&[
-        "stream",
-        "meta",
-        "set",
-        "limited",
-        r#"{"$maxCount": 1}"#,
-        "--yes",
-    ])
-    .exits(0);
-    old.run(&[
-        "stream",
-        "meta",
-        "set",
-        "expired",
-        r#"{"$maxAge": 1}"#,
-        "--yes",
-    ])
-    .exits(0);
-    old.run(&["stream", "delete", "deleted", "--yes"]).exits(0);
-    old.run(&["stream", "tombstone", "tombstoned", "--yes"])
-        .exits(0);
-    crate::support::eventually("the events have expired", || {
-        old.read("expired").is_empty().then_some(())
-    });
-    old.run(&["scavenge", "start", "--wait"]).exits(0);
-
-    let source = old.running.admin_url();
-    for stream in streams {
-        for mode in [&[][..], &["--append"], &["--allow-new-times"]] {
-            let rejected = new
-                .run(&[&["import", "--from", &source, "--prefix", stream], mode].concat())
-                .exits(4);
-            assert!(
-                rejected.err.contains(stream) && rejected.err.contains("Nothing was written"),
-                "{rejected:#?}"
-            );
+        for revision in 0..3 {
+            let link = format!("{revision}@{stream}");
+            let link = NewEvent::new("$>", false, link);
+            let linked = old.client.append("links", Expected::Any, vec![link]).await;
+            linked.expect("appended");
         }
     }
-    assert_eq!(new.run(&["export"]).exits(0).out, "");
+    for (stream, json) in [
+        ("truncated", r#"{"owner": "ada"}"#),
+        ("truncated", r#"{"$tb": 1}"#),
+        ("emptied", r#"{"$tb": 3}"#),
+        ("limited", r#"{"$maxCount": 1}"#),
+        ("redacted", r#"{"$tb": 1}"#),
+    ] {
+        old.run(&["stream", "meta", "set", stream, json, "--yes"])
+            .exits(0);
+    }
+    old.run(&["stream", "delete", "deleted", "--yes"]).exits(0);
+    old.run(&["scavenge", "start", "--wait"]).exits(0);
+    old.run(&[
+        "event",
+        "redact",
+        "redacted@1",
+        "--reason",
+        "r",
+        "--yes",
+        "--wait",
+    ])
+    .exits(0);
 
-    let allowed = new
-        .run(&["import", "--from", &source, "--allow-incomplete"])
-        .exits(0);
-    assert!(
-        allowed.err.contains("5 of the imported streams"),
-        "{allowed:#?}"
-    );
+    let file = old.path("export");
+    old.run(&["export", "--to", &file]).exits(0);
+    let url = old.running.admin_url();
+    for source in [["--file", &file], ["--from", &url]] {
+        let new = Node::start();
+        let import = [&["import", "-o", "json"], &source[..]].concat();
+        let first = new.run(&import).exits(0);
+        assert!(first.err.contains("takes 11 stubs"), "{first:#?}");
+        assert_eq!(first.json()["stubs"], 11);
+
+        // A repeated import writes nothing.
+        let repeated = new.run(&import).exits(0).json();
+        assert_eq!(repeated["position"], first.json()["position"]);
+        assert_eq!(repeated["someWereThere"], true);
+
+        assert_eq!(shown(&new, "links").await, shown(&old, "links").await);
+        let metadata = new.client.metadata("truncated").await.expect("read");
+        assert_eq!(metadata.map(|(revision, _)| revision), Some(1));
+        for stream in streams {
+            assert_eq!(shown(&new, stream).await, shown(&old, stream).await);
+
+            // An application continues with the revision that it has saved.
+            let next = NewEvent::new("T", true, "{}".to_owned());
+            let appended = new.client.append(stream, Expected::Exactly(2), vec![next]);
+            appended.await.expect(stream);
+            let last = shown(&new, stream).await.pop();
+            assert_eq!(last.map(|(revision, _)| revision), Some(3), "{stream}");
+        }
+    }
 }
 
 #[test]
-fn a_stream_may_continue_where_it_ends_in_the_target() {
+fn stubs_that_would_fill_the_disk_are_not_written() {
+    let node = Node::start();
+    let source = [event("huge", 1_000_000_000_000_000), event("small", 0)];
+    for flags in [&[][..], &["--append"]] {
+        for ran in [
+            import(&node, &source, flags),
+            import_piped(&node, &source, flags),
+        ] {
+            let rejected = ran.exits(4);
+            let names_gap = rejected.err.contains("1000000000000000 stubs");
+            assert!(names_gap && rejected.err.contains("huge"), "{rejected:#?}");
+        }
+    }
+    assert_eq!(node.run(&["export"]).exits(0).out, "");
+
+    // A `$tb` alone needs no stubs. The source does not say whether the stream ever had events.
+    let imported = import(&node, &[truncation("huge", 1_000_000_000_000_000)], &[]).exits(0);
+    assert!(imported.err.contains("but no events"), "{imported:#?}");
+}
+
+#[test]
+fn a_stream_keeps_its_revisions_when_it_is_continued() {
     let node = Node::start();
     import(&node, &[event("a", 0), event("a", 1)], &[]).exits(0);
     import(&node, &[truncation("a", 1), event("a", 2)], &["--append"]).exits(0);
-    import(&node, &[event("a", 4)], &["--append"]).exits(4);
-    import_piped(&node, &[event("a", 3), event("a", 5)], &["--append"]).exits(4);
-    assert_eq!(visible(&node, "a"), [1, 2, 3]);
+    import(&node, &[event("a", 4)], &["--append"]).exits(0);
+    // This gap is longer than a batch.
+    import_piped(&node, &[event("a", 5), event("a", 1_200)], &["--append"]).exits(0);
+    assert_eq!(visible(&node, "a"), [1, 2, 4, 5, 1_200]);
+    for event in node.read("a") {
+        assert_eq!(event["revision"], event["data"]);
+    }
+
+    // A first import cannot keep the revision of a repeated line.
+    let line = event("b", 0);
+    let rejected = import(&node, &[line.clone(), line], &[]).exits(2);
+    assert!(rejected.err.contains("cannot be kept"), "{rejected:#?}");
 }
 
 #[test]
@@ -149,13 +197,7 @@ fn a_truncation_hides_the_same_events_wherever_the_gap_is() {
         (&[], &[8, 9, 10, 11]),
         (&[8, 9, 10], &[11]),
     ];
-    for (mode, flags) in [
-        &["--allow-incomplete"][..],
-        &["--allow-incomplete", "--append"],
-    ]
-    .into_iter()
-    .enumerate()
-    {
+    for (mode, flags) in [&[][..], &["--append"]].into_iter().enumerate() {
         for (case, (before, after)) in cases.into_iter().enumerate() {
             let stream = format!("s-{mode}-{case}");
             let mut events: Vec<Value> = before
@@ -169,22 +211,31 @@ fn a_truncation_hides_the_same_events_wherever_the_gap_is() {
         }
     }
 
-    // Without a gap, a `$tb` can precede the events that it hides.
-    import_piped(
-        &node,
-        &[truncation("early", 1), event("early", 0), event("early", 1)],
-        &[],
-    )
-    .exits(0);
-    assert_eq!(visible(&node, "early"), [1]);
+    // A `$tb` can precede the events that it hides, also on standard input.
+    let source = [
+        truncation("piped", 10),
+        event("piped", 9),
+        event("piped", 10),
+    ];
+    import_piped(&node, &source, &[]).exits(0);
+    assert_eq!(visible(&node, "piped"), [10]);
+}
 
-    // Standard input does not show in time whether a gap follows.
-    import_piped(
-        &node,
-        &[truncation("piped", 10), event("piped", 9)],
-        &["--allow-incomplete"],
-    )
-    .exits(2);
+#[test]
+fn appended_events_do_not_push_unrelated_ones_out_of_a_max_count() {
+    let node = Node::start();
+    let limit = metadata("a", 0, json!({ "$maxCount": 2 }));
+    import(&node, &[limit, event("a", 0), event("a", 1)], &[]).exits(0);
+
+    let unrelated = [event("a", 0)];
+    let rejected = import(&node, &unrelated, &["--append"]).exits(2);
+    assert!(rejected.err.contains("$maxCount"), "{rejected:#?}");
+    import_piped(&node, &unrelated, &["--append"]).exits(2);
+    assert_eq!(visible(&node, "a"), [0, 1]);
+
+    // The same history has hidden the same events in the source.
+    import(&node, &[event("a", 2)], &["--append"]).exits(0);
+    assert_eq!(visible(&node, "a"), [1, 2]);
 }
 
 #[test]
@@ -266,11 +317,14 @@ fn imported_metadata_and_tombstones_do_not_act_on_unrelated_events() {
 
     let retention = metadata("a", 0, json!({ "$maxCount": 1 }));
     let permissions = metadata("a", 0, json!({ "$acl": { "$r": "$all" } }));
-    for line in [retention, permissions, tombstone("a")] {
+    // The stubs before this one would have its limit too.
+    let after_gap = metadata("a", 3, json!({ "$maxCount": 1 }));
+    for line in [retention, permissions, after_gap, tombstone("a")] {
         let source = [line];
-        for (flag, exit_code) in [("--append", 2), ("--allow-incomplete", 4)] {
+        for (flag, exit_code) in [("--append", 2), ("--no-verify", 4)] {
             import(&node, &source, &[flag]).exits(exit_code);
             import_piped(&node, &source, &[flag]).exits(exit_code);
+            assert_eq!(visible(&node, "a"), [0, 1]);
         }
     }
     assert_eq!(node.run(&["export"]).exits(0).out, log);
@@ -389,13 +443,9 @@ fn a_truncation_is_rejected_unless_the_source_continues_the_stream() {
     ];
     for (case, (earlier, before, later)) in cases.into_iter().enumerate() {
         let stream = format!("s-{case}");
-        let existing = [100, 101, 102];
-        import(
-            &node,
-            &existing.map(|revision| event(&stream, revision)),
-            &["--allow-incomplete"],
-        )
-        .exits(0);
+        let existing = [0, 1, 2];
+        let unrelated = existing.map(|revision| event(&stream, revision));
+        import(&node, &unrelated, &[]).exits(0);
 
         let mut events: Vec<Value> = earlier
             .iter()
@@ -403,20 +453,20 @@ fn a_truncation_is_rejected_unless_the_source_continues_the_stream() {
             .collect();
         events.push(truncation(&stream, before));
         events.extend(later.iter().map(|revision| event(&stream, *revision)));
-        let flags = ["--append", "--allow-incomplete"];
+        let flags = ["--append"];
         let rejected = import(&node, &events, &flags).exits(2);
         assert!(rejected.err.contains("--rename"), "{rejected:#?}");
         assert_eq!(visible(&node, &stream), existing, "{stream}");
 
         // Standard input is imported up to the `$tb`.
         let state = node.path(&format!("state-{case}"));
-        let flags = ["--append", "--allow-incomplete", "--state", &state];
+        let flags = ["--append", "--state", &state];
         let rejected = import_piped(&node, &events, &flags).exits(2);
         assert!(rejected.err.contains("--rename"), "{rejected:#?}");
 
         // The state remembers `--append`.
         if !earlier.is_empty() {
-            let flags = ["--resume", "--allow-incomplete", "--state", &state];
+            let flags = ["--resume", "--state", &state];
             import_piped(&node, &events, &flags).exits(2);
         }
         assert_eq!(
@@ -435,7 +485,7 @@ fn a_truncation_does_not_count_the_revisions_of_later_gaps() {
         let stream = format!("s-{case}");
         let mut events = vec![truncation(&stream, before)];
         events.extend(revisions.iter().map(|revision| event(&stream, *revision)));
-        import(&node, &events, &["--allow-incomplete"]).exits(0);
+        import(&node, &events, &[]).exits(0);
         let expected: Vec<u64> = revisions
             .iter()
             .copied()

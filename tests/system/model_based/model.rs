@@ -8,7 +8,7 @@
 
 mod erasure;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -149,6 +149,13 @@ impl Model {
 
     pub(crate) fn is_soft_deleted(&self, stream: &str) -> bool {
         self.metadata(stream)["$tb"] == DELETED
+    }
+
+    /// True if that many unrelated events would push one of the stream's own out of its `$maxCount`.
+    pub(crate) fn would_exceed_max_count(&self, stream: &str, added: u64) -> bool {
+        let existing = self.next_revision(stream);
+        let max_count = self.metadata(stream)["$maxCount"].as_u64();
+        existing > 0 && max_count.is_some_and(|count| existing + added > count)
     }
 
     /// The first revision that `$tb` and `$maxCount` leave.
@@ -348,14 +355,12 @@ impl Model {
         }
     }
 
-    /// The result of an export and an import into an empty node. Scavenged events, projections, erasures
-    /// and holds stay behind, and redacted events become placeholders.
-    /// Revisions count from 0 again, and `$tb` and `$through` still mean the same events.
+    /// The result of an export and an import into an empty node. Projections, erasures and holds stay
+    /// behind. Redacted events become placeholders, and scavenged ones become stubs of an unknown type.
     pub(crate) fn exported_and_imported(&self) -> Model {
         let is_exported = |event: &&Event| {
             !event.is_reclaimed || (event.is_redacted && !event.stream.starts_with('$'))
         };
-        let exported = |stream| self.events(stream).filter(is_exported);
         let mut imported = Model::default();
         for event in self.log.iter().filter(is_exported) {
             let mut event = event.clone();
@@ -365,38 +370,41 @@ impl Model {
                 event.draft.data = json!({});
                 event.draft.metadata = json!({});
             }
-            let owner = self
-                .log
-                .iter()
-                .find(|other| other.stream == owner(&event.stream));
-            let revisions: Vec<u64> = owner
-                .into_iter()
-                .flat_map(|owner| exported(&owner.stream))
-                .map(|event| event.revision)
-                .collect();
-            if let Some(before) = event.draft.data["$tb"]
-                .as_u64()
-                .filter(|before| *before != DELETED)
+            if let Some(through) = event.through()
+                && through >= imported.next_revision(owner(&event.stream))
             {
-                event.draft.data["$tb"] = revisions
-                    .iter()
-                    .filter(|revision| **revision < before)
-                    .count()
-                    .into();
-            }
-            if let Some(through) = event.through() {
-                event.draft.metadata =
-                    match revisions.iter().position(|revision| *revision == through) {
-                        Some(through) => json!({ "$through": through }),
-                        None => json!({}),
-                    };
+                event.draft.metadata = json!({});
             }
             if event.revision != DELETED {
-                event.revision = imported.next_revision(&event.stream);
+                imported.fill_with_stubs(&event.stream, event.revision);
             }
             imported.log.push(event);
         }
+
+        // The export ends with the last revision of each stream that has lost its last event.
+        let names = self.log.iter().map(|event| event.stream.as_str());
+        for stream in BTreeSet::from_iter(names) {
+            if !stream.starts_with('$') && !self.is_tombstoned(stream) {
+                imported.fill_with_stubs(stream, self.next_revision(stream));
+            }
+        }
         imported
+    }
+
+    /// Adds stubs to a stream until it has `len` events. Each has the time of the event before it.
+    fn fill_with_stubs(&mut self, stream: &str, len: u64) {
+        for revision in self.next_revision(stream)..len {
+            let day = self.log.last().map_or(Some(0), |event| event.day);
+            self.log.push(Event {
+                stream: stream.to_owned(),
+                revision,
+                draft: Draft::new("$scavenged", json!({})),
+                day,
+                is_reclaimed: true,
+                is_redacted: false,
+                cause: None,
+            });
+        }
     }
 
     /// The result of restoring a backup of this model to the point at which the model was `earlier`.

@@ -27,7 +27,7 @@ use super::operations::{CARTS, Expect, NOTES, Operation};
 use super::projections::{Folded, Projection};
 use super::queries;
 use super::views::Links;
-use crate::support::{Account, CommandOutput, free_ports};
+use crate::support::{Account, CommandOutput, free_ports, url};
 
 /// The index that one subscription follows from step to step.
 pub(crate) const FOLLOWED_INDEX: &str = "$ce-cart";
@@ -405,15 +405,25 @@ impl World {
         if self.model.is_tombstoned(stream) || self.model.is_soft_deleted(stream) {
             return Ok(());
         }
+        let drafts = self.part(stream, 2, Expect::Any).events;
         let mut lines = String::new();
-        for draft in self.part(stream, 2, Expect::Any).events {
-            lines += &format!("{}\n", line(stream, &draft));
-            self.model.push(stream, draft);
+        for draft in &drafts {
+            lines += &format!("{}\n", line(stream, draft));
         }
         let file = self.new_path("events");
         fs::write(&file, lines)?;
-        self.node
-            .command(&["import", "--append", "--no-verify", "--file", text(&file)])?;
+        let import = ["import", "--append", "--no-verify", "--file", text(&file)];
+
+        if self.model.would_exceed_max_count(stream, 2) {
+            let server = Account::Administrator.sign_in(&url(self.node.port));
+            let ran = run(&[&import[..], &["--server", &server]].concat())?;
+            ensure!(ran.code == 2, "the import was not rejected: {ran:#?}");
+            return Ok(());
+        }
+        self.node.command(&import)?;
+        for draft in drafts {
+            self.model.push(stream, draft);
+        }
 
         let newest = ReadOptions {
             source: Source::All {
@@ -660,8 +670,7 @@ impl World {
         self.node.command(&["export", "--to", text(&file)])?;
         let data = self.new_path("imported");
         self.move_to(&data, free_ports(1)).await?;
-        self.node
-            .command(&["import", "--allow-incomplete", "--file", text(&file)])?;
+        self.node.command(&["import", "--file", text(&file)])?;
         self.model = self.model.exported_and_imported();
         self.steps.clear();
         self.inside_appends.clear();

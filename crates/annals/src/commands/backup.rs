@@ -690,7 +690,7 @@ impl From<Error> for Failure {
             | Error::Erasures(_)
             | Error::Deleted(_)
             | Error::Overlap(_)
-            | Error::Incomplete(_) => Code::Conflict,
+            | Error::TooManyStubs { .. } => Code::Conflict,
             Error::Cluster(error) => Code::of(error),
             Error::Place { .. } | Error::Restore(_) | Error::Cancelled => Code::Failed,
         };

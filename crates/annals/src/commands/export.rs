@@ -11,7 +11,7 @@ use annals_backup::line::{PortableEvent, Rolling};
 use annals_client::event_json::EventJson;
 use annals_client::printable;
 use annals_client::system_streams::{StreamKind, kind_of};
-use annals_client::{Client, Place};
+use annals_client::{Client, Place, Recorded};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -34,7 +34,8 @@ go to standard error.
 
 With --stream, --prefix or --correlation, only the events that match at least one of them are
 exported. Deleted, truncated and expired events are included until a scavenge removes them.
-An exported stream has a placeholder of the type $erased for each redacted event.
+An exported stream has a placeholder of the type $erased for each redacted event. If a scavenge
+has removed the last event of a stream, a final line of the type $scavenged has its revision.
 
 A new file is named FILE.partial until the export has succeeded. To resume an interrupted export
 or to extend a complete one, pass the position of the last line to --after-position; --to then
@@ -153,6 +154,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let end = last_position(&client).await.map(|last| last.min(until));
 
     // An export that is denied, or cannot reach a node, fails here and touches no file.
+    let mut ends = history::scavenged_ends(&client, &selection, after, until)
+        .await?
+        .into_iter();
     let mut reader = Reader::new(client.with_placeholders(), selection, after);
     let mut next = Ok(reader.next().await?);
 
@@ -184,10 +188,21 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let mut hash = Rolling::new(true);
     let mut events = 0_u64;
     let mut last = after.unwrap_or(0);
+    let mut is_at_end = false;
     let result: Result<(), annals_backup::Error> = loop {
         let event = match next {
             Ok(Some(event)) if event.position <= until => event,
-            Ok(Some(_) | None) => break Ok(()),
+            Ok(Some(_) | None) => {
+                is_at_end = true;
+                let Some(stub) = ends.next() else {
+                    break Ok(());
+                };
+                // The last line must have the position after which an export continues.
+                Recorded {
+                    position: last,
+                    ..stub
+                }
+            }
             Err(error) => break Err(error),
         };
         let position = event.position;
@@ -211,7 +226,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 events as f64 / seconds.max(0.001)
             )
         });
-        next = reader.next().await;
+        next = if is_at_end {
+            Ok(None)
+        } else {
+            reader.next().await
+        };
     };
     drop(progress);
 

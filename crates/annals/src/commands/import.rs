@@ -5,7 +5,6 @@ mod conventions;
 mod erased;
 mod later_erasures;
 
-use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -17,12 +16,12 @@ use std::time::{Duration, Instant, SystemTime};
 use annals_backup::admission::Renames;
 use annals_backup::gaps::GapFinder;
 use annals_backup::history::{self, EventSelection, Reader};
-use annals_backup::import::{Import, Incoming, Placing, Report};
+use annals_backup::import::{Import, Incoming, Moved, Placing, Report};
 use annals_backup::line::{self, LINE_BYTES_MAX, PortableEvent};
 use annals_backup::overlap::Overlap;
-use annals_backup::{Error, Moved, Timestamp, rfc3339};
+use annals_backup::{Error, Timestamp, rfc3339};
 use annals_client::event_json::EventJson;
-use annals_client::{Client, Place};
+use annals_client::{Client, Place, Recorded};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -59,28 +58,28 @@ const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 /// Flags of `annals import`.
 #[derive(clap::Args)]
 #[command(after_help = "\
-Streams, order, event ids, types, data, metadata and timestamps are preserved. Revisions start
-at 0 in every stream. Timestamps in a log never decrease, so import before applications write
-to the cluster. If a timestamp cannot be preserved, the import fails with exit code 4 unless
---allow-new-times is given.
+Streams, order, revisions, event ids, types, data, metadata and timestamps are preserved.
+Timestamps in a log never decrease, so import before applications write to the cluster. If a
+timestamp cannot be preserved, the import fails with exit code 4 unless --allow-new-times is
+given.
 
 Imports are idempotent: events that are already in the cluster are not written again, so you
 can rerun an import from the start. With --state, --resume continues where the import stopped.
 Afterwards the imported events are read back and compared with the source, one by one and by
 count and hash. The exit code is 4 if they differ or if events were skipped.
 
-If the source is missing events of a stream, for example after a scavenge, the import fails
-with exit code 4 unless --allow-incomplete is given.
+If the source is missing events of a stream, for example after a scavenge, the import writes a
+stub for each, and first prints their number. It fails with exit code 4 if they would take more
+than half of a node's usable disk space.
 
 An invalid event, such as one whose stream name is too long, stops the import after all earlier
 events have been written. The error names its line. Use --rename to rename a stream, or
 --skip-rejected to write such lines to a file unchanged and continue.
 
 System streams, whose names start with $, are omitted unless --system is given. Stream metadata
-is imported with its stream, and $tb is adjusted if the stream's revisions change. Erasures,
-legal holds, sessions, identity providers, revoked identities, and the records of backups and
-former nodes are never imported. Neither are events that were erased in the target, and the
-snapshots of their streams.
+is imported with its stream. Erasures, legal holds, sessions, identity providers, revoked
+identities, and the records of backups and former nodes are never imported. Neither are events
+that were erased in the target, and the snapshots of their streams.
 
 The naming conventions of the source are imported, unless those of the target were set.
 
@@ -122,11 +121,6 @@ pub(crate) struct Arguments {
     #[arg(long)]
     allow_new_times: bool,
 
-    /// Also import streams with missing events. The cluster cannot detect the gaps later, so
-    /// projections over these streams will not report incomplete history.
-    #[arg(long)]
-    allow_incomplete: bool,
-
     /// Also import events that have the id of an event that was erased in another stream. If they
     /// are the same events under another stream name, this brings erased content back.
     #[arg(long)]
@@ -164,7 +158,7 @@ struct SavedState {
     /// Number of events imported so far.
     events: u64,
     /// The value of [`Import::moved`].
-    moved: HashMap<String, Moved>,
+    moved: Moved,
     /// True if a part of the import ran with `--append`.
     #[serde(default)]
     appends: bool,
@@ -192,6 +186,8 @@ pub(crate) struct Imported {
     resumed: bool,
     /// Number of invalid events that were written to the --skip-rejected file.
     skipped: u64,
+    /// Number of stubs that take the revisions of events that the source lacks.
+    stubs: u64,
     /// Number of links that now point to a different event, or to none, because the revision of
     /// their target changed.
     moved_links: u64,
@@ -255,12 +251,15 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         moved: state.moved.clone(),
     };
     let mut gaps = if can_be_read_twice {
-        GapFinder::for_preview(&target, overlap, arguments.allow_incomplete)
+        GapFinder::for_preview(&target, overlap)
     } else {
-        GapFinder::new(&target, overlap, arguments.allow_incomplete)
+        GapFinder::new(&target, overlap)
     };
     if can_be_read_twice {
         preview(&arguments, state.after, &conventions, &erased, &mut gaps).await?;
+        if gaps.stubs().count > 0 {
+            eprintln!("keeping the revisions takes {}", gaps.stubs());
+        }
         gaps = gaps.restart();
     }
 
@@ -344,14 +343,15 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             invalid.events, invalid.stream, invalid.problem
         );
     }
-    if let Some(example) = import.incomplete_streams().first() {
+    if let Some(example) = import.unknown_ends().first() {
         eprintln!(
-            "warning: {} of the imported streams, such as {example:?}, are missing events. Projections over them compute \
-             from incomplete history, and cannot report that",
-            import.incomplete_streams().len()
+            "warning: {} of the imported streams, such as {example:?}, have retention or a deletion but no events. If \
+             they ever had events, their revisions start again at 0, a $tb hides their next events, and projections \
+             cannot report the loss",
+            import.unknown_ends().len()
         );
     }
-    if lacks_events {
+    if lacks_events || import.lacks_events() {
         warn_about_lost_tags();
     }
     if state_writer.state.events > before
@@ -437,11 +437,7 @@ async fn read_source(
             let holds = history::holds_in_force(&client).await.unwrap_or_default();
             *lock(&validator.holds) = holds;
             let after = Some(after).filter(|after| *after > 0);
-            tokio::spawn(send_history(
-                Reader::new(client.with_placeholders(), selection, after),
-                validator,
-                sender,
-            ));
+            tokio::spawn(send_history(client, selection, after, validator, sender));
         }
         (None, Some(file)) => {
             end = count_lines(file);
@@ -461,7 +457,7 @@ async fn read_source(
 /// that cannot be preserved.
 ///
 /// # Errors
-/// Events are missing or would be hidden, or a timestamp cannot be preserved (exit code 4). Or a
+/// Too many events are missing, events would be hidden, or a timestamp cannot be preserved (exit code 4). Or a
 /// `$tb` would apply to other events (exit code 2), or the source cannot be read.
 async fn preview(
     arguments: &Arguments,
@@ -490,11 +486,13 @@ async fn preview(
     let mut progress = Progress::new();
     let mut latest = Timestamp::default();
     let rejected = |error: Error| match error {
-        Error::Incomplete(_) | Error::Deleted(_) | Error::Overlap(_) => Failure::new(
+        Error::TooManyStubs { .. } | Error::Deleted(_) | Error::Overlap(_) => Failure::new(
             Code::Conflict,
             anyhow::anyhow!("{error}. Nothing was written"),
         ),
-        Error::Truncation(_) => Failure::usage(format!("{error}. Nothing was written")),
+        Error::Truncation(_) | Error::Invalid(_) => {
+            Failure::usage(format!("{error}. Nothing was written"))
+        }
         other => Failure::from(other),
     };
     while let Some(next) = incoming.recv().await {
@@ -512,11 +510,14 @@ async fn preview(
             }
             Err(error) => return Err(error.into()),
         };
+        gaps.observe(&next.event).await.map_err(rejected)?;
+        if next.event.is_stub() {
+            continue;
+        }
         let place = next.place;
         progress.report(place, end, |_| {
             format!("checked the source up to {unit} {place}")
         });
-        gaps.observe(&next).await.map_err(rejected)?;
         if !arguments.allow_new_times {
             latest = check_time(next.event.created, latest).map_err(|problem| {
                 let hint = "Nothing was written; accept new times with --allow-new-times";
@@ -753,34 +754,46 @@ fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Sends the events of a server after the position `after`, or up to the first error.
 async fn send_history(
-    mut reader: Reader,
+    client: Client,
+    selection: EventSelection,
+    after: Option<u64>,
     validator: EventValidator,
     sender: mpsc::Sender<Result<Incoming, Error>>,
 ) {
-    loop {
-        let next = match reader.next().await {
-            Ok(Some(event)) => {
-                let position = event.position;
-                let portable = PortableEvent::from(event.clone());
-                let line = || EventJson::new(&event).to_line().into_bytes();
-                match validator.validate(Ok(portable), &format!("position {position}"), line) {
-                    Ok(Some(event)) => Ok(Incoming {
-                        event,
-                        place: position,
-                    }),
-                    Ok(None) => continue,
-                    Err(error) => Err(error),
-                }
-            }
-            Ok(None) => return,
-            Err(error) => Err(error),
-        };
-        let failed = next.is_err();
-        if sender.send(next).await.is_err() || failed {
-            return;
+    let send = async {
+        let mut reader = Reader::new(client.with_placeholders(), selection.clone(), after);
+        while let Some(event) = reader.next().await? {
+            send_recorded(event, &validator, &sender).await?;
         }
+
+        // This starts at the beginning, because an earlier run may have ended before it got here.
+        for stub in history::scavenged_ends(&client, &selection, None, u64::MAX).await? {
+            send_recorded(stub, &validator, &sender).await?;
+        }
+        Ok::<(), Error>(())
+    };
+    if let Err(error) = send.await {
+        // The import may have ended already.
+        let _ = sender.send(Err(error)).await;
     }
+}
+
+/// Validates an event of a server, and sends it unless it is skipped.
+async fn send_recorded(
+    recorded: Recorded,
+    validator: &EventValidator,
+    sender: &mpsc::Sender<Result<Incoming, Error>>,
+) -> Result<(), Error> {
+    let place = recorded.position;
+    let portable = PortableEvent::from(recorded.clone());
+    let line = || EventJson::new(&recorded).to_line().into_bytes();
+    let Some(event) = validator.validate(Ok(portable), &format!("position {place}"), line)? else {
+        return Ok(());
+    };
+    let sent = sender.send(Ok(Incoming { event, place })).await;
+    sent.map_err(|_| Error::Cancelled)
 }
 
 /// Sends the events of all lines after line `after`. Blocks.
@@ -890,6 +903,7 @@ fn print_report(report: &Report, resumed: bool, skipped: u64, format: Format) ->
             some_were_there: report.repeated_some,
             resumed,
             skipped,
+            stubs: report.stubs,
             moved_links: report.moved_links,
             seconds,
             events_per_second: rate.round(),
@@ -911,6 +925,9 @@ fn print_report(report: &Report, resumed: bool, skipped: u64, format: Format) ->
     ))?;
     if skipped > 0 {
         output::line(&format!("skipped  {skipped}"))?;
+    }
+    if report.stubs > 0 {
+        output::line(&format!("stubs    {} for missing events", report.stubs))?;
     }
     if report.moved_links > 0 {
         output::line(&format!(
