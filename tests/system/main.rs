@@ -30,6 +30,7 @@ mod groups;
 mod history;
 mod hostile;
 mod import;
+mod import_dry_run;
 mod lifecycle;
 mod maintenance;
 mod model_based;

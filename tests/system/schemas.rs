@@ -642,6 +642,9 @@ fn moved(commands: &mut Commands, server: &str, directory: &Path) {
     );
     commands.at(server, "export", &["--to", text(&lines)]);
     let other = Running::dev(1, &[]);
+    let from = other.admin_url();
+    let checked = other.run_as_admin(&["import", "--dry-run", "--from", &from, "-o", "json"]);
+    commands.check("import", checked);
     commands.at(
         &other.url(),
         "import",

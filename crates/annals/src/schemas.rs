@@ -171,7 +171,7 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<backup::Verified>("backup verify", Shape::Once, "backup-verified"),
     of::<backup::Restored>("backup restore", Shape::Once, "backup-restored"),
     of::<export::Exported>("export", Shape::StandardError, "export"),
-    of::<import::Imported>("import", Shape::Once, "import"),
+    of::<import::ImportOutput>("import", Shape::Once, "import"),
     Printed {
         command: "bench append",
         how: Shape::Once,

@@ -142,7 +142,7 @@ pub(crate) fn link_target(event: &PortableEvent) -> Option<(u64, &str)> {
 }
 
 /// Quotes a name for an error message, and truncates a long one.
-fn shown(name: &str) -> String {
+pub(crate) fn shown(name: &str) -> String {
     match name.char_indices().nth(SHOWN_CHARS_MAX) {
         Some((end, _)) => format!("{:?}… ({} bytes)", &name[..end], name.len()),
         None => format!("{name:?}"),

@@ -14,11 +14,13 @@
 //! and [`restore`], which applies later [`erasures`].
 //! Export and import of single events are in [`history`], [`line`], [`admission`],
 //! [`gaps`], [`stubs`], [`overlap`] and [`import`].
+//! [`compatibility`] checks a KurrentDB cluster before it is imported.
 #![forbid(unsafe_code)]
 
 pub mod access;
 pub mod admission;
 mod boundary;
+pub mod compatibility;
 pub mod create;
 pub mod erasures;
 mod error;

@@ -2,6 +2,7 @@
 
 mod authors;
 mod conventions;
+mod dry_run;
 mod erased;
 mod later_erasures;
 
@@ -83,7 +84,13 @@ that were erased in the target, and the snapshots of their streams.
 
 The naming conventions of the source are imported, unless those of the target were set.
 
+With --dry-run, nothing is written. The command reads the events, ACLs, accounts, consumer groups
+and scripts of a KurrentDB cluster, and reports what Annals will reject, deny or treat
+differently. It then checks the source as an import does before it writes. The exit code is 4 if
+something is rejected or denied, or could not be checked.
+
 Examples:
+  annals import --from 'kurrentdb://admin:changeit@old:2113?tls=false' --dry-run
   annals import --file events.ndjson
   annals import --from 'kurrentdb://admin:changeit@old:2113?tls=false' --state import.json
   annals import --file events.ndjson --rename old-name=new-name --skip-rejected rejected.ndjson")]
@@ -146,6 +153,11 @@ pub(crate) struct Arguments {
     /// Do not compare source and target afterwards.
     #[arg(long)]
     no_verify: bool,
+
+    /// Write nothing. Report what Annals will reject, deny or treat differently than the source
+    /// server.
+    #[arg(long, conflicts_with_all = ["file", "state", "resume", "no_verify"])]
+    dry_run: bool,
 }
 
 /// Progress of an import, as stored in the `--state` file.
@@ -168,6 +180,15 @@ struct SavedState {
     /// True if the import has found some of its events in the target, so that they may precede `target_start`.
     #[serde(default)]
     has_repeated: bool,
+}
+
+/// The result of the import, or that of `--dry-run`.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+#[allow(dead_code, reason = "it describes what the command prints")]
+pub(crate) enum ImportOutput {
+    Imported(Imported),
+    Checked(dry_run::SourceCheck),
 }
 
 /// Result of an import.
@@ -225,6 +246,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             ));
         }
     };
+    let findings = if arguments.dry_run {
+        Some(dry_run::check(&arguments, &target).await?)
+    } else {
+        None
+    };
     let state = load_state(&arguments, &source)?;
     let resumed = state.after > 0;
     let can_be_read_twice = arguments.file.as_deref().is_none_or(Path::is_file);
@@ -261,6 +287,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             eprintln!("keeping the revisions takes {}", gaps.stubs());
         }
         gaps = gaps.restart();
+    }
+
+    // Nothing has been written so far.
+    if let Some(findings) = &findings {
+        return dry_run::conclude(findings);
     }
 
     let lacks_events = match &arguments.from {

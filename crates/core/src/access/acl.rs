@@ -130,8 +130,11 @@ impl Acl {
         acl
     }
 
-    /// Rejects JSON that [`Acl::parse`] would not read completely. The error names the unread part.
-    fn check(json: &str) -> Result<(), String> {
+    /// Rejects JSON that [`Acl::parse`] would not read completely.
+    ///
+    /// # Errors
+    /// The string names the unread part.
+    pub fn check(json: &str) -> Result<(), String> {
         if json.len() > Self::BYTES_MAX {
             return Err(format!("an ACL must not exceed {} bytes", Self::BYTES_MAX));
         }
