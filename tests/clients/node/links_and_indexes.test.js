@@ -6,6 +6,7 @@ const { before, describe, test } = require("node:test");
 const { BACKWARDS, END, NO_STREAM, STREAMS_STREAM, StreamNotFoundError } = require("@kurrent/kurrentdb-client");
 const {
   ANY,
+  adminUrl,
   connect,
   event,
   events,
@@ -58,7 +59,8 @@ test("a link whose target is gone has a link and no event", async () => {
   await client.setStreamMetadata(cut, { truncateBefore: 2 });
   const links = fresh();
   const written = [link(0, deleted), link(0, dead), link(1, cut), link(9, live), link(0, fresh()), link(1, live)];
-  await client.appendToStream(links, written, { streamState: NO_STREAM });
+  // Only an administrator may link to events that do not exist.
+  await connect(adminUrl).appendToStream(links, written, { streamState: NO_STREAM });
   const resolved = await read(client, links, { resolveLinkTos: true });
   assert.deepEqual(
     resolved.map((e) => e.link.id),

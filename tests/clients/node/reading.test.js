@@ -242,7 +242,7 @@ test("metadata is kept with acl and custom keys, and replaced as a whole", async
     maxCount: 10,
     maxAge: 3600,
     cacheControl: 15,
-    acl: { readRoles: ["$all"], writeRoles: ["admin", "ops"] },
+    acl: { readRoles: ["$all"], writeRoles: ["admin", "ops"], metaWriteRoles: ["$all"] },
     größe: { nested: [1, "zwei"] },
   };
   await client.setStreamMetadata(stream, metadata, { expectedRevision: NO_STREAM });

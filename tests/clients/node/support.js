@@ -32,6 +32,9 @@ if (!url) {
   process.exit(2);
 }
 
+/** For what no application may do. */
+const adminUrl = process.env.ADMIN_URL || url;
+
 /** A client that lives as long as the test file. */
 function connect(to = url) {
   const client = KurrentDBClient.connectionString(to);
@@ -250,6 +253,7 @@ module.exports = {
   MAX_REVISION,
   MESSAGE_MAX,
   Subscriber,
+  adminUrl,
   clusterHosts,
   clusterUrl,
   collect,

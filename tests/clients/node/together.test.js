@@ -5,7 +5,7 @@ const assert = require("node:assert/strict");
 const { execFileSync } = require("node:child_process");
 const { randomUUID } = require("node:crypto");
 const { test } = require("node:test");
-const { connect, fresh, makeLive, read, url } = require("./support");
+const { adminUrl, connect, fresh, makeLive, read, url } = require("./support");
 
 const binary = process.env.ANNALS_USERS && process.env.ANNALS_BINARY;
 const skip = binary ? false : "this server has no accounts";
@@ -14,7 +14,7 @@ const client = connect();
 /** The connection string of an account that nobody has used yet. */
 function account() {
   const [login, password] = [fresh(), randomUUID()];
-  execFileSync(binary, ["user", "create", login, "--password-stdin", "--server", url], { input: password });
+  execFileSync(binary, ["user", "create", login, "--password-stdin", "--server", adminUrl], { input: password });
   return url.replace(/\/\/[^@]*@/, `//${login}:${password}@`);
 }
 

@@ -59,14 +59,15 @@ def test_a_link_to_a_stream_whose_name_holds_an_at_sign_resolves(client):
     assert (resolved.stream_name, resolved.stream_position) == (target, 0)
 
 
-def test_links_to_what_is_gone_are_not_resolved_and_break_nothing(client):
+def test_links_to_what_is_gone_are_not_resolved_and_break_nothing(client, admin):
     # This client drops an event without a target; the Node and Rust suites look closer.
     live, deleted, dead, cut = (make_live(client, 3) for _ in range(4))
     client.delete_stream(deleted, current_version=ANY)
     client.tombstone_stream(dead, current_version=ANY)
     client.set_stream_metadata(cut, metadata={"$tb": 2})
     links = fresh()
-    client.append_events(
+    # Only an administrator may link to events that do not exist.
+    admin.append_events(
         links,
         events=[
             link(0, deleted),

@@ -182,6 +182,6 @@ def test_a_name_that_names_nothing_is_rejected(client, reserved):
         client.append_events(reserved, events=events(1), current_version=ANY)
 
 
-def test_the_list_of_accounts_can_be_read_also_where_there_are_none(client):
+def test_the_list_of_accounts_can_be_read_also_where_there_are_none(admin):
     # Official test suites wait for it before they begin.
-    list(client.get_stream("$users"))
+    list(admin.get_stream("$users"))

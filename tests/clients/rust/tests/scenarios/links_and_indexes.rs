@@ -86,7 +86,9 @@ async fn a_link_whose_target_is_gone_has_a_link_and_no_event() {
         link(0, &fresh()),
         link(1, &live),
     ];
-    append(&client, &links, StreamState::NoStream, &written)
+    // Only an administrator may link to events that do not exist.
+    let admin = connect_to(&admin_url());
+    append(&admin, &links, StreamState::NoStream, &written)
         .await
         .expect("links");
     let resolved = read_resolved(&client, &links).await.expect("read");

@@ -41,6 +41,7 @@ async fn metadata_is_kept_with_acl_and_custom_keys_and_replaced_as_a_whole() {
         .add_read_roles("$all")
         .add_write_roles("ops")
         .add_write_roles("admin")
+        .add_meta_write_roles("$all")
         .build();
     let rich = StreamMetadataBuilder::new()
         .max_count(10)

@@ -39,7 +39,7 @@ async fn types_in(stream: &str) -> Vec<String> {
     let options = ReadStreamOptions::default()
         .position(StreamPosition::Start)
         .resolve_link_tos();
-    let mut read = connect()
+    let mut read = connect_to(&admin_url())
         .read_stream(stream, &options)
         .await
         .expect("it reads");

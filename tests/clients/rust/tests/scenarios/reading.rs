@@ -167,11 +167,10 @@ async fn an_event_comes_back_as_it_was_written() {
         (&raw[..], &[0u8, 255][..])
     );
     assert!(first.metadata.contains_key("created"));
-    let has_accounts = std::env::var_os("ANNALS_USERS").is_some();
-    assert_eq!(
-        first.metadata.get("created-by").map(String::as_str),
-        has_accounts.then_some("admin")
-    );
+    let url = url();
+    let credentials = url.split_once('@').map(|(credentials, _)| credentials);
+    let login = credentials.and_then(|text| text.strip_prefix("kurrentdb://")?.split(':').next());
+    assert_eq!(first.metadata.get("created-by").map(String::as_str), login);
     assert_eq!(stored[0].commit_position, Some(first.position.commit));
 }
 

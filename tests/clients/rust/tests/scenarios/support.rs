@@ -38,6 +38,11 @@ pub fn url() -> String {
         .expect("set ANNALS_URL, for example kurrentdb://127.0.0.1:2113?tls=false")
 }
 
+/// Returns the connection string for what no application may do.
+pub fn admin_url() -> String {
+    std::env::var("ADMIN_URL").unwrap_or_else(|_| url())
+}
+
 pub fn connect_to(url: &str) -> Client {
     Client::new(url.parse().expect("a connection string")).expect("a client")
 }

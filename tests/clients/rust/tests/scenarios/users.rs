@@ -10,7 +10,7 @@ use kurrentdb::{
 use crate::support::*;
 
 fn operator() -> operations::Client {
-    operations::Client::new(url().parse().expect("a connection string")).expect("a client")
+    operations::Client::new(admin_url().parse().expect("a connection string")).expect("a client")
 }
 
 /// Returns the connection string of the server with other credentials.
@@ -143,7 +143,7 @@ async fn a_list_of_permissions_holds_for_every_call() {
         .build();
     let metadata = StreamMetadataBuilder::new().acl(Acl::Stream(acl)).build();
     let options = AppendToStreamOptions::default();
-    connect()
+    connect_to(&admin_url())
         .set_stream_metadata(stream.as_str(), &options, &metadata)
         .await
         .expect("an administrator may");
