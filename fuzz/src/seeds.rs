@@ -112,6 +112,7 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
     let on_behalf = |principal| Proposal {
         principal,
         seed: None,
+        audit: None,
         command: delete.clone(),
     };
     let external = Proof::External {
@@ -121,6 +122,7 @@ fn of_the_log() -> Vec<(&'static str, Vec<u8>)> {
     let salted = Proposal {
         principal: Principal::vouched("$node"),
         seed: Some(SaltSeed([7; 16])),
+        audit: None,
         command: append,
     };
     let proposals = [

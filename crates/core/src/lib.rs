@@ -64,7 +64,7 @@ pub use moment::{Cut, Period, PointInTime};
 pub use outcome::{Actual, Appended, Outcome, Rejection, UnexpectedOutcome, Violation};
 pub use position::Position;
 pub use projection::Projection;
-pub use proposal::{Batch, Proposal};
+pub use proposal::{AuditEntries, Batch, Proposal};
 pub use registers::Registers;
 pub use revision::Revision;
 pub use scavenge::{Reclaim, Scavenge};

@@ -7,20 +7,25 @@
 //! to the leader, so an event's bytes are copied but never encoded twice.
 //!
 //! ```text
-//! flags      u8     bit 0: the command is housekeeping; bit 1: a seed follows
+//! flags      u8     bit 0: the command is housekeeping; bit 1: a seed follows; bit 2: audit entries follow
 //! seed       16 B
+//! audit      u32    and then that many events
 //! proof      u8     and then its revisions, and the name and the groups that it does not imply
 //! command
 //! ```
 
 use std::sync::Arc;
 
+use annals_system_streams::names;
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::command::{put_bytes, put_len};
+use crate::command::{put_bytes, put_event, put_len, read_event};
 use crate::origin::SaltSeed;
 use crate::wire::{DecodeError, Input};
-use crate::{Command, Principal, Proof, Revision, Timestamp};
+use crate::{
+    Append, Command, Event, Expected, Outcome, Principal, Proof, Revision, StreamName, Timestamp,
+};
+use crate::{erasure, projection};
 
 /// A command, and on whose behalf it is applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,9 +34,17 @@ pub struct Proposal {
     pub principal: Arc<Principal>,
     /// The seed of the salts, if the events are salted.
     pub seed: Option<SaltSeed>,
+    /// The entries that `apply` appends to the audit trail if the command takes effect. They are in the same
+    /// entry of the Raft log, so no crash can leave the command without them. They are boxed because most
+    /// proposals have none.
+    pub audit: Option<Box<AuditEntries>>,
     /// The command.
     pub command: Command,
 }
+
+/// The audit entries of a command. There is at least one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuditEntries(Vec<Event>);
 
 /// Proposals that are replicated together, in order, with the leader's time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +61,10 @@ const BATCH_VERSION: u8 = 2;
 /// The flags of a proposal.
 const HOUSEKEEPING: u8 = 0b01;
 const SALTED: u8 = 0b10;
+const AUDITED: u8 = 0b100;
+
+/// The length of an encoded event without its type, metadata and data, in bytes.
+const EVENT_HEADER_BYTES: usize = 33;
 
 /// The tags of the proofs.
 const ANONYMOUS: u8 = 0;
@@ -98,8 +115,24 @@ impl Proposal {
         Proposal {
             principal: Principal::node(),
             seed: None,
+            audit: None,
             command,
         }
+    }
+
+    /// Returns the append of the audit entries, which `apply` decides directly after a command with this outcome.
+    /// `None` if there are no entries, or if the command had no effect.
+    pub fn audit_append(&self, outcome: &Outcome) -> Option<Proposal> {
+        let entries = self.audit.as_ref()?;
+        if !may_have_effect(&self.command, outcome) {
+            return None;
+        }
+        let stream = StreamName::new(names::AUDIT).expect("our own names are valid");
+        let append = Append::single(stream, Expected::Any, entries.0.clone());
+        Some(Proposal {
+            seed: self.seed,
+            ..Proposal::of_node(Command::Append(append))
+        })
     }
 
     /// Returns [`Command::is_housekeeping`] for an encoded proposal, without decoding it.
@@ -113,12 +146,19 @@ impl Proposal {
     pub fn encode(&self) -> Bytes {
         // With the exact capacity, freezing the buffer needs no second allocation.
         let seed_len = self.seed.map_or(0, |seed| seed.0.len());
-        let envelope_len = 1 + seed_len + principal_len(&self.principal);
+        let audit_len = match &self.audit {
+            Some(entries) => entries.encoded_len(),
+            None => 0,
+        };
+        let envelope_len = 1 + seed_len + audit_len + principal_len(&self.principal);
         let mut out = BytesMut::with_capacity(envelope_len + self.command.encoded_len());
 
         out.extend_from_slice(&[self.flags()]);
         if let Some(seed) = &self.seed {
             out.put_slice(&seed.0);
+        }
+        if let Some(entries) = &self.audit {
+            entries.put(&mut out);
         }
         put_principal(&mut out, &self.principal);
         self.command.put(&mut out);
@@ -136,9 +176,14 @@ impl Proposal {
         if flags & SALTED != 0 {
             seed = Some(SaltSeed(input.uuid()?.into_bytes()));
         }
+        let mut audit = None;
+        if flags & AUDITED != 0 {
+            audit = AuditEntries::read(&mut input)?;
+        }
         let proposal = Proposal {
             principal: read_principal(&mut input)?,
             seed,
+            audit,
             command: Command::read(&mut input)?,
         };
         input.end()?;
@@ -157,7 +202,66 @@ impl Proposal {
         if self.seed.is_some() {
             flags |= SALTED;
         }
+        if self.audit.is_some() {
+            flags |= AUDITED;
+        }
         flags
+    }
+}
+
+impl AuditEntries {
+    /// Returns the value of [`Proposal::audit`] for these events: `None` if there are none.
+    pub fn of(events: Vec<Event>) -> Option<Box<AuditEntries>> {
+        if events.is_empty() {
+            return None;
+        }
+        Some(Box::new(AuditEntries(events)))
+    }
+
+    /// Returns the length of the encoding, in bytes.
+    #[cold]
+    fn encoded_len(&self) -> usize {
+        let lengths = self.0.iter().map(|event| EVENT_HEADER_BYTES + event.size());
+        4 + lengths.sum::<usize>()
+    }
+
+    #[cold]
+    fn put(&self, out: &mut BytesMut) {
+        put_len(out, self.0.len());
+        for event in &self.0 {
+            put_event(out, event);
+        }
+    }
+
+    #[cold]
+    fn read(input: &mut Input) -> Result<Option<Box<AuditEntries>>, DecodeError> {
+        let count = input.count(EVENT_HEADER_BYTES)?;
+        let mut events = Vec::with_capacity(count);
+        for _ in 0..count {
+            events.push(read_event(input)?);
+        }
+        Ok(AuditEntries::of(events))
+    }
+}
+
+/// Returns false for a rejection, and for the retry of an append whose first attempt was applied.
+fn may_have_effect(command: &Command, outcome: &Outcome) -> bool {
+    match outcome {
+        // An import counts as repeated if it finds one of its events, although it writes the others.
+        Outcome::Appended(appended) => !appended.repeated || matches!(command, Command::Import(_)),
+        Outcome::Scavenge(_)
+        | Outcome::Projection(projection::Answer::Changed(_))
+        | Outcome::Erasure(erasure::Answer::Applied(_))
+        | Outcome::Node(_)
+        | Outcome::Lease(_)
+        | Outcome::ClusterVersion(_) => true,
+        Outcome::Rejected(_)
+        | Outcome::Projection(_)
+        | Outcome::Erasure(erasure::Answer::Rejected(_))
+        | Outcome::Denied(_)
+        | Outcome::Unsatisfied(_)
+        | Outcome::Conventions(_)
+        | Outcome::TimeConflict(_) => false,
     }
 }
 

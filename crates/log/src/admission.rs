@@ -14,7 +14,7 @@
 //!   checked the permissions, the caller has to retry instead.
 //! - The author of the events is derived from the caller ([`origin`]).
 //! - Event ids that another writer has used do not make an append look applied ([`retries`]).
-//! - The audit trail is derived from the admitted command ([`auditing`]).
+//! - The audit trail is derived from the admitted command, and committed with it ([`auditing`]).
 //!
 //! Membership, the maintenance lease and the cluster version belong to `annals_raft`, which proposes their
 //! commands itself.
@@ -47,7 +47,6 @@ use annals_core::query::Unsatisfied;
 use annals_core::{Command, Outcome, Principal, Proposal};
 use annals_raft::{Route, Ticket, WaitLimits};
 
-use self::auditing::PendingAudit;
 pub use self::author::{Author, Component};
 pub use self::erasers::{Eraser, actor_of};
 pub use self::erasure::check_request as check_erasure_request;
@@ -139,15 +138,15 @@ impl Log {
         loop {
             let admitted = self.admit(author, &command, wait).await?;
             conditions::advance(self, author, &mut command, wait).await?;
-            let audit = PendingAudit::prepare(self, author, &command, wait).await?;
+            let audit = auditing::entries(self.store(), author, &command).await;
 
             let proposal = Proposal {
                 principal: admitted.principal,
-                seed: origin::seed_for(self, &command),
+                seed: origin::seed_for(self, &command, audit.is_some()),
+                audit,
                 command,
             };
             let result = self.replicate(&proposal, route, wait).await;
-            audit.finish(&result);
             command = proposal.command;
 
             match result? {

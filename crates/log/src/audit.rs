@@ -2,14 +2,14 @@
 //! has the user, the action, its object, the client's address and the decision. It never contains
 //! payloads or secrets.
 //!
-//! One task per node collects entries and appends them in order. A failed append is retried with
-//! the same event ids.
+//! The entries of a command are committed with it (`admission/auditing`), and those for new and changed accounts
+//! are in the same append as the account (`annals_access::register`). One task per node collects all other entries
+//! and appends them in order. A failed append is retried with the same event ids.
 //!
 //! - Denials cannot fill the log. Beyond the limits in `denials`, they are counted in summaries.
-//! - Entries for commands are never omitted: the admission gate reserves capacity for them first.
+//! - An allowed action waits for its entry before it responds, but only briefly: operators must be able to act
+//!   without a quorum.
 //! - Entries that are still in memory are lost if the process crashes.
-//! - Entries for new and changed accounts bypass this task. They are in the same append as the
-//!   account (`annals_access::register`).
 
 mod denials;
 
@@ -20,12 +20,10 @@ use std::time::{Duration, Instant, SystemTime};
 use annals_core::{
     Append, Command, Content, Event, EventId, EventType, Expected, Properties, StreamName,
 };
-use annals_quota::table::AUDIT_ENTRIES;
-use annals_quota::{Guard, Key, Pool};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::denials::{Denials, PERIOD, Summary};
@@ -35,7 +33,7 @@ use crate::caller::Caller;
 const AUDIT: &str = annals_core::system_streams::names::AUDIT;
 const AUDIT_TYPE: &str = "$audited";
 
-/// The maximum number of entries in memory. Commands can reserve half of it ([`AUDIT_ENTRIES`]).
+/// The maximum number of entries in memory.
 const QUEUED_MAX: usize = 10_000;
 /// The maximum number of events in one append.
 const BATCH_MAX: usize = 500;
@@ -55,28 +53,7 @@ pub enum Decision {
     Denied,
     /// The action was requested. A denial has a separate entry.
     Requested,
-    /// The action was allowed, but its outcome is unknown: the request was cancelled or timed out.
-    Unknown,
 }
-
-/// An operation and its object, such as `streams:delete` on `order-1`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Action {
-    name: &'static str,
-    on: String,
-}
-
-impl Action {
-    pub(crate) fn new(name: &'static str, on: impl Into<String>) -> Action {
-        Action {
-            name,
-            on: on.into(),
-        }
-    }
-}
-
-/// Capacity in the queue for the entries of one command.
-pub(crate) struct Reservation(Guard);
 
 impl Decision {
     fn as_str(self) -> &'static str {
@@ -84,7 +61,6 @@ impl Decision {
             Decision::Allowed => "allowed",
             Decision::Denied => "denied",
             Decision::Requested => "requested",
-            Decision::Unknown => "unknown",
         }
     }
 }
@@ -94,8 +70,8 @@ impl Decision {
 pub struct Audit {
     queue: Mutex<Queue>,
     wake: Notify,
-    /// The entries that commands can reserve.
-    capacity: Pool,
+    /// The number of entries that have been committed.
+    committed: watch::Sender<u64>,
 }
 
 impl Default for Audit {
@@ -103,7 +79,7 @@ impl Default for Audit {
         Audit {
             queue: Mutex::default(),
             wake: Notify::new(),
-            capacity: Pool::new(&AUDIT_ENTRIES),
+            committed: watch::Sender::new(0),
         }
     }
 }
@@ -111,8 +87,8 @@ impl Default for Audit {
 #[derive(Default)]
 struct Queue {
     events: VecDeque<Event>,
-    /// The reservations of the entries in `events`. They are released when the queue is empty.
-    reserved: Vec<Guard>,
+    /// The number of entries that have left `events`.
+    taken: u64,
     /// The number of entries that did not fit into `events`, and have not been reported yet.
     omitted: u64,
     denials: Denials,
@@ -146,9 +122,8 @@ impl Audit {
         }
     }
 
-    /// Records an action that only operators may take. The entry is omitted if the queue is full. For
-    /// other actions, use [`crate::Log::audit_action`].
-    pub fn administered(&self, caller: &Caller, action: &str, on: &str, decision: Decision) {
+    /// Records an action of an operator. The entry is omitted if the queue is full.
+    pub(crate) fn administered(&self, caller: &Caller, action: &str, on: &str, decision: Decision) {
         if !caller.is_audited() {
             return;
         }
@@ -158,29 +133,15 @@ impl Audit {
         self.wake.notify_one();
     }
 
-    /// Waits until the share of a caller has capacity for this many entries, or is unused.
-    pub(crate) async fn reserve(&self, caller: &Caller, entries: usize) -> Reservation {
-        let key = Key::account(caller.name());
-        Reservation(self.capacity.take(&key, entries).await)
-    }
-
-    /// Records the actions of one command.
-    pub(crate) fn record(
-        &self,
-        caller: &Caller,
-        actions: &[Action],
-        decision: Decision,
-        reservation: Reservation,
-    ) {
-        let events: Vec<Event> = actions
-            .iter()
-            .map(|action| event(caller, action.name, &action.on, decision, ""))
-            .collect();
-        let mut queue = self.queue.lock();
-        queue.events.extend(events);
-        queue.reserved.push(reservation.0);
-        drop(queue);
-        self.wake.notify_one();
+    /// Waits until the entries that are in memory now have been committed.
+    pub(crate) async fn written(&self) {
+        let needed = {
+            let queue = self.queue.lock();
+            queue.taken + queue.events.len() as u64
+        };
+        let mut committed = self.committed.subscribe();
+        // The sender outlives this call.
+        let _ = committed.wait_for(|count| *count >= needed).await;
     }
 
     /// Writes queued entries until the process stops. `commit` proposes a command with a deadline.
@@ -240,6 +201,8 @@ impl Audit {
                 tracing::debug!(?error, "cannot write to the audit stream; retrying");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
+            self.committed
+                .send_modify(|count| *count += events.len() as u64);
         }
     }
 }
@@ -281,11 +244,8 @@ impl Queue {
             ));
         }
         let count = self.events.len().min(BATCH_MAX);
-        let taken = self.events.drain(..count).collect();
-        if self.events.is_empty() {
-            self.reserved.clear();
-        }
-        taken
+        self.taken += count as u64;
+        self.events.drain(..count).collect()
     }
 }
 
@@ -356,20 +316,23 @@ mod tests {
     use super::*;
     use crate::caller::Identity;
 
+    fn ann() -> Caller {
+        Caller::Known(Arc::new(Identity {
+            name: "ann".to_owned(),
+            address: Some(([192, 0, 2, 7], 1234).into()),
+            proved: None,
+            session: None,
+            kind: crate::IdentityKind::Account,
+            expires: None,
+        }))
+    }
+
     #[test]
     fn repeated_denials_are_counted_in_one_summary_for_each_period() {
         let audit = Audit::default();
         let start = Instant::now();
         let mut events = audit.queue.lock().take(start);
-        let address = Some(([192, 0, 2, 7], 1234).into());
-        let caller = Caller::Known(Arc::new(Identity {
-            name: "ann".to_owned(),
-            address,
-            proved: None,
-            session: None,
-            kind: crate::IdentityKind::Account,
-            expires: None,
-        }));
+        let caller = ann();
         for _ in 0..3_000 {
             audit.denied(
                 &caller,
@@ -401,24 +364,21 @@ mod tests {
     }
 
     #[test]
-    fn a_command_waits_for_capacity_in_a_full_queue_and_loses_no_entry() {
+    fn an_action_waits_until_its_entry_is_committed() {
         use futures::FutureExt;
 
         let audit = Audit::default();
-        let actions = vec![Action::new("streams:delete", "order-1"); QUEUED_MAX / 2];
-        let reservation = audit
-            .reserve(&Caller::Node, actions.len())
-            .now_or_never()
-            .expect("the queue is empty");
-        audit.record(&Caller::Node, &actions, Decision::Allowed, reservation);
-        assert!(audit.reserve(&Caller::Node, 1).now_or_never().is_none());
+        let stopping = CancellationToken::new();
+        audit.administered(&ann(), "backup:read", "", Decision::Allowed);
+        assert!(audit.written().now_or_never().is_none());
 
-        let mut written = 0;
-        while let events @ [_, ..] = audit.queue.lock().take(Instant::now()).as_slice() {
-            written += events.len();
-        }
-        assert_eq!(written, actions.len());
-        assert!(audit.reserve(&Caller::Node, 1).now_or_never().is_some());
+        // It is not enough that the entry has left the queue.
+        let commit = |_: Command, _: Instant| {
+            assert!(audit.written().now_or_never().is_none());
+            std::future::ready(Ok::<(), ()>(()))
+        };
+        assert!(audit.write_all(&commit, &stopping).now_or_never().is_some());
+        assert!(audit.written().now_or_never().is_some());
     }
 
     #[test]

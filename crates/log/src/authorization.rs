@@ -4,6 +4,7 @@
 //! ([`Log::propose`]).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use annals_core::access::{ADMINS, Grant, OPS, asked};
 use annals_core::query::Query;
@@ -162,13 +163,31 @@ impl Log {
         }
     }
 
-    /// Audits an action that is not a command, and that ordinary accounts may take. Their entries are
+    /// Audits an action that is not a command, and that only operators may take. It waits for the entry to be
+    /// committed, but only for a second, because operators must be able to act without a quorum.
+    pub async fn audit_operation(&self, caller: &Caller, action: &str, on: &str) {
+        self.audit
+            .administered(caller, action, on, Decision::Allowed);
+        self.await_audit(caller).await;
+    }
+
+    /// As [`Log::audit_operation`], for an action that ordinary accounts may take. Their entries are
     /// limited like denials, so that they cannot fill the audit trail.
-    pub fn audit_action(&self, caller: &Caller, action: &str, on: &str, decision: Decision) {
+    pub async fn audit_action(&self, caller: &Caller, action: &str, on: &str, decision: Decision) {
         if self.is_operator(caller).unwrap_or(false) {
             self.audit.administered(caller, action, on, decision);
         } else {
             self.audit.attempted(caller, action, on, decision, "");
+        }
+        self.await_audit(caller).await;
+    }
+
+    async fn await_audit(&self, caller: &Caller) {
+        const WAIT_MAX: Duration = Duration::from_secs(1);
+        if caller.is_audited() {
+            // An entry that is not committed in time stays in the queue.
+            let written = self.unless_cut_off(self.audit.written());
+            let _ = tokio::time::timeout(WAIT_MAX, written).await;
         }
     }
 

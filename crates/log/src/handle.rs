@@ -48,7 +48,7 @@ pub struct Log {
 impl Log {
     /// Creates the handle for an open node. `stopping` is cancelled when the process is about to stop.
     ///
-    /// The caller must run [`Log::write_audit_trail`]. Otherwise audited commands eventually block.
+    /// The caller must run [`Log::write_audit_trail`]. Otherwise denials are not recorded.
     /// It must also run [`Log::follow_halts`].
     pub fn new(
         node: Node,
@@ -160,7 +160,7 @@ impl Log {
         self.settings.request_timeout
     }
 
-    /// Returns the audit trail, for operations that are not commands. The gate audits commands itself.
+    /// Returns the audit trail, for denials. The gate audits commands, and [`Log::audit_action`] other actions.
     pub fn audit(&self) -> &Audit {
         &self.audit
     }

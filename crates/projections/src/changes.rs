@@ -10,7 +10,6 @@ use annals_core::projection::{
     Reason, Step, inline,
 };
 use annals_core::{Command, Expected, Housekeeping, Outcome, Position, Revision, Timestamp};
-use annals_log::audit::Decision;
 use annals_log::{Author, Caller, Component, Deadline, Failure, IdentityKind, blocking};
 use annals_projector::EMPTY_SCRIPT;
 use annals_projector::messages::{Define, OnError, Source};
@@ -369,12 +368,10 @@ pub async fn retry(
         }
         if skips_in_partitions {
             // The command looks like any retry, so the admission gate cannot audit it as a skip.
-            projections.log.audit().administered(
-                caller,
-                "projections:skip",
-                projection.name.as_str(),
-                Decision::Allowed,
-            );
+            projections
+                .log
+                .audit_operation(caller, "projections:skip", projection.name.as_str())
+                .await;
         }
         return Ok(positions);
     }

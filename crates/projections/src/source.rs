@@ -741,6 +741,7 @@ mod tests {
         let proposal = Proposal {
             principal: Principal::open(),
             seed: None,
+            audit: None,
             command,
         };
         let batch = Batch {

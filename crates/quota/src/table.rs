@@ -143,15 +143,6 @@ rows! {
         options: &[],
         then: "the session is valid on this node only, for an hour. The sign-in of an external identity fails",
     }
-    AUDIT_ENTRIES {
-        name: "audit_entries",
-        bounds: "audit entries of writes that are not in the log yet",
-        unit: Unit::Count,
-        per: "account",
-        size: size(5_000, 2_500),
-        options: &[],
-        then: "waits for the write timeout; then UNAVAILABLE `Server Is Too Busy`",
-    }
     INCOMING_MESSAGES {
         name: "incoming_messages",
         bounds: "memory for messages above 64 KiB that are being received or decoded",

@@ -116,6 +116,7 @@ fn proposal(command: Command) -> Proposal {
     Proposal {
         principal: Principal::open(),
         seed: None,
+        audit: None,
         command,
     }
 }

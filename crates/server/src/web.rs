@@ -171,7 +171,8 @@ pub async fn audit(
     if let Ok(caller) = caller_of(context, headers, peer).await {
         context
             .log
-            .audit_action(&caller, action, on, Decision::Requested);
+            .audit_action(&caller, action, on, Decision::Requested)
+            .await;
     }
 }
 

@@ -98,6 +98,7 @@ fn fill(directory: &Path, events: u64) -> Result<(), Box<dyn Error>> {
             proposals: vec![Proposal {
                 principal: Principal::open(),
                 seed: None,
+                audit: None,
                 command: Command::Append(append),
             }],
         };

@@ -169,6 +169,7 @@ fn proposal(random: &mut Random, bytes: u64, events: u64, streams: u64) -> Propo
     Proposal {
         principal: Principal::open(),
         seed: None,
+        audit: None,
         command: Command::Append(Append::single(stream, Expected::Any, events.collect())),
     }
 }

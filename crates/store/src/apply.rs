@@ -23,7 +23,7 @@ use annals_core::scavenge::Facts;
 use annals_core::system_streams::ERASED_EVENT_TYPE;
 use annals_core::tag::{Tag, TagList};
 use annals_core::{
-    Batch, Command, EventId, Head, Housekeeping, Outcome, Position, Registers, Revision,
+    Batch, Command, EventId, Head, Housekeeping, Outcome, Position, Proposal, Registers, Revision,
     StreamName, Timestamp, clock,
 };
 use bytes::{Bytes, BytesMut};
@@ -105,7 +105,11 @@ impl Writer {
         if !self.is_next(state, &mark)? {
             return Ok(Some(Vec::new()));
         }
-        let is_small = matches!(&batch.proposals[..], [only] if !may_take_long(&only.command));
+        // Audit entries are a second command.
+        let is_small = matches!(
+            &batch.proposals[..],
+            [only] if only.audit.is_none() && !may_take_long(&only.command)
+        );
         if !is_small || state.is_something_due() {
             return Ok(None);
         }
@@ -204,104 +208,136 @@ impl Writer {
         let commands = batch.proposals.iter().map(|proposal| &proposal.command);
         self.remembered.prefetch(commands.flat_map(appended));
         for proposal in &batch.proposals {
-            let command = &proposal.command;
-            // Later commands must detect retries of events that earlier commands in this entry
-            // wrote.
-            self.remember(effects.added_after(self.remembered.tail()));
-            let known = LogHeads {
-                prefetched: read_ahead(state, command)?,
-                effects: RefCell::new(effects),
-                remembered: &self.remembered,
-                holds: &self.holds,
-                policies: &self.policies,
-                created,
-                examined: RefCell::default(),
-            };
-            let decision = decide(&known, proposal)?;
-            resent::notice(&known, command, &decision.outcome, &mut self.resent)?;
-            let examined = known.examined.into_inner();
-            if let Outcome::Node(id) = decision.outcome {
-                effects.take_node(id);
+            let outcome = self.decide_one(state, effects, proposal, created)?;
+            if proposal.audit.is_some() {
+                self.decide_audit(state, effects, proposal, &outcome, created)?;
             }
-            // Reclaim first, because the reclaimed events precede the events that report the
-            // scavenge.
-            for record in &examined {
-                if decision.reclaimed.binary_search(&record.position()).is_ok() {
-                    effects.reclaim(record);
-                }
-            }
-
-            // Apply the changes to registers and projections.
-            let registers = effects.registers();
-            effects.set_registers(registers.with(decision.registers));
-            if let Some(projections) = decision.projections {
-                effects.fold(*projections)?;
-            }
-
-            let author = author_of(command);
-            let origin = Origin::of(proposal, || effects.projections());
-            let mut is_clock_held =
-                clock::may_stay_held(command, &decision.events) && effects.is_clock_held()?;
-
-            // Timestamp each event and write its record.
-            let mut original_times = decision.created.into_iter();
-            let mut remaining = decision.events.len();
-            for placed in decision.events {
-                remaining -= 1;
-                let created = match original_times.next() {
-                    Some(original) => {
-                        // An imported event that gets the current time releases the clock.
-                        is_clock_held &= original < created;
-                        original.max(effects.newest_time()).min(created)
-                    }
-                    None if is_clock_held => effects.newest_time(),
-                    None => created,
-                };
-                // The batches of an import are cut at arbitrary places, so each event is a write of its own.
-                let write = if remaining > 0 && author != Author::Import {
-                    WriteMark::Continues
-                } else {
-                    WriteMark::Ends
-                };
-                let marks = Marks {
-                    write,
-                    is_clock_held,
-                    author,
-                };
-                // The arena would keep the allocation of a large record after the record is dropped.
-                let memory = if Record::encoded_len(&placed) > ARENA_BYTES {
-                    &mut BytesMut::new()
-                } else {
-                    &mut self.arena
-                };
-                let tags = if placed.stream.is_system() {
-                    TagList::default()
-                } else {
-                    tags::tags_of(&placed.event)
-                };
-                let key = self
-                    .conventions
-                    .correlation_key_for(effects, &placed.event)?;
-                let record = Record::encode_with_fields(
-                    &placed, created, marks, &origin, &tags, key, memory,
-                );
-
-                // An imported placeholder stands for an event that its source has redacted.
-                let is_placeholder = author == Author::Import
-                    && record.event_type() == ERASED_EVENT_TYPE
-                    && record.revision() != Revision::TOMBSTONE;
-                if is_placeholder {
-                    effects.add(record.to_redacted_stub(), placed.stream)?;
-                } else if record.fills_gap() {
-                    effects.add(record.to_stub(), placed.stream)?;
-                } else {
-                    effects.fold_inline(&record)?;
-                    effects.add(record, placed.stream)?;
-                }
-            }
-            outcomes.push(decision.outcome);
+            outcomes.push(outcome);
         }
         Ok(outcomes)
+    }
+
+    /// Appends the audit entries of a command with this outcome. That cannot be rejected, because `$audit` is
+    /// never tombstoned.
+    #[cold]
+    fn decide_audit(
+        &mut self,
+        state: &State,
+        effects: &mut Effects<'_>,
+        proposal: &Proposal,
+        outcome: &Outcome,
+        created: Timestamp,
+    ) -> Result<(), Error> {
+        if let Some(append) = proposal.audit_append(outcome) {
+            self.decide_one(state, effects, &append, created)?;
+        }
+        Ok(())
+    }
+
+    /// Decides one command, and adds what it writes to the effects.
+    #[inline(always)]
+    fn decide_one(
+        &mut self,
+        state: &State,
+        effects: &mut Effects<'_>,
+        proposal: &Proposal,
+        created: Timestamp,
+    ) -> Result<Outcome, Error> {
+        let command = &proposal.command;
+        // Later commands must detect retries of events that earlier commands in this entry
+        // wrote.
+        self.remember(effects.added_after(self.remembered.tail()));
+        let known = LogHeads {
+            prefetched: read_ahead(state, command)?,
+            effects: RefCell::new(effects),
+            remembered: &self.remembered,
+            holds: &self.holds,
+            policies: &self.policies,
+            created,
+            examined: RefCell::default(),
+        };
+        let decision = decide(&known, proposal)?;
+        resent::notice(&known, command, &decision.outcome, &mut self.resent)?;
+        let examined = known.examined.into_inner();
+        if let Outcome::Node(id) = decision.outcome {
+            effects.take_node(id);
+        }
+        // Reclaim first, because the reclaimed events precede the events that report the
+        // scavenge.
+        for record in &examined {
+            if decision.reclaimed.binary_search(&record.position()).is_ok() {
+                effects.reclaim(record);
+            }
+        }
+
+        // Apply the changes to registers and projections.
+        let registers = effects.registers();
+        effects.set_registers(registers.with(decision.registers));
+        if let Some(projections) = decision.projections {
+            effects.fold(*projections)?;
+        }
+
+        let author = author_of(command);
+        let origin = Origin::of(proposal, || effects.projections());
+        let mut is_clock_held =
+            clock::may_stay_held(command, &decision.events) && effects.is_clock_held()?;
+
+        // Timestamp each event and write its record.
+        let mut original_times = decision.created.into_iter();
+        let mut remaining = decision.events.len();
+        for placed in decision.events {
+            remaining -= 1;
+            let created = match original_times.next() {
+                Some(original) => {
+                    // An imported event that gets the current time releases the clock.
+                    is_clock_held &= original < created;
+                    original.max(effects.newest_time()).min(created)
+                }
+                None if is_clock_held => effects.newest_time(),
+                None => created,
+            };
+            // The batches of an import are cut at arbitrary places, so each event is a write of its own.
+            let write = if remaining > 0 && author != Author::Import {
+                WriteMark::Continues
+            } else {
+                WriteMark::Ends
+            };
+            let marks = Marks {
+                write,
+                is_clock_held,
+                author,
+            };
+            // The arena would keep the allocation of a large record after the record is dropped.
+            let memory = if Record::encoded_len(&placed) > ARENA_BYTES {
+                &mut BytesMut::new()
+            } else {
+                &mut self.arena
+            };
+            let tags = if placed.stream.is_system() {
+                TagList::default()
+            } else {
+                tags::tags_of(&placed.event)
+            };
+            let key = self
+                .conventions
+                .correlation_key_for(effects, &placed.event)?;
+            let record =
+                Record::encode_with_fields(&placed, created, marks, &origin, &tags, key, memory);
+
+            // An imported placeholder stands for an event that its source has redacted.
+            let is_placeholder = author == Author::Import
+                && record.event_type() == ERASED_EVENT_TYPE
+                && record.revision() != Revision::TOMBSTONE;
+            if is_placeholder {
+                effects.add(record.to_redacted_stub(), placed.stream)?;
+            } else if record.fills_gap() {
+                effects.add(record.to_stub(), placed.stream)?;
+            } else {
+                effects.fold_inline(&record)?;
+                effects.add(record, placed.stream)?;
+            }
+        }
+        Ok(decision.outcome)
     }
 }
 

@@ -326,6 +326,7 @@ impl Recorder<'_> {
         let proposal = Proposal {
             principal: Principal::vouched(author.unwrap_or_default()),
             seed: None,
+            audit: None,
             command: Command::from(change),
         };
         match self.state.apply(proposal)? {

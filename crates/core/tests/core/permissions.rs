@@ -123,6 +123,7 @@ impl Log {
         let proposal = Proposal {
             principal: Arc::new(ann),
             seed: None,
+            audit: None,
             command: Command::Append(append),
         };
         let Ok(decision) = decide(self, &proposal);
@@ -316,6 +317,7 @@ fn a_command_that_a_node_vouches_for_needs_no_permission_but_a_current_account()
         let proposal = Proposal {
             principal: Principal::vouched_for(&ann),
             seed: None,
+            audit: None,
             command: Command::Append(append("$erasure-confirmations", &[""])),
         };
         let replicated = Proposal::decode(proposal.encode()).expect("it is valid");

@@ -320,6 +320,7 @@ fn for_ann(command: Command) -> Proposal {
     Proposal {
         principal: Arc::new(ann),
         seed: None,
+        audit: None,
         command,
     }
 }

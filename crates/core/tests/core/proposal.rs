@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use annals_core::origin::SaltSeed;
 use annals_core::{
-    Batch, Command, DecodeError, Expected, Housekeeping, Principal, Proof, Proposal, Revision,
-    StreamName, Timestamp,
+    Appended, AuditEntries, Batch, Command, Content, DecodeError, Event, EventId, EventType,
+    Expected, Housekeeping, Import, Outcome, Position, Principal, Proof, Properties, Proposal,
+    Revision, StreamName, Timestamp,
 };
+use bytes::Bytes;
 
 fn ann(proof: Proof) -> Arc<Principal> {
     Arc::new(Principal {
@@ -23,7 +25,18 @@ fn delete() -> Command {
     }
 }
 
-/// Returns each kind of principal with and without a seed, for a client's command and for housekeeping.
+fn audit_entry() -> Event {
+    Event::new(
+        EventId::new(uuid::Uuid::from_u128(1)).expect("not nil"),
+        EventType::new("$audited").expect("a type"),
+        Content::Json,
+        Properties::Opaque,
+        Bytes::new(),
+        Bytes::from_static(b"{}"),
+    )
+}
+
+/// Returns each kind of principal with and without a seed and audit entries, for a client's command and for housekeeping.
 fn proposals() -> Vec<Proposal> {
     let external = |revocation| Proof::External {
         providers: Revision::saturating(4),
@@ -44,11 +57,14 @@ fn proposals() -> Vec<Proposal> {
     for principal in principals {
         for command in [delete(), housekeeping.clone()] {
             for seed in [None, Some(SaltSeed([7; 16]))] {
-                proposals.push(Proposal {
-                    principal: Arc::clone(&principal),
-                    seed,
-                    command: command.clone(),
-                });
+                for audit in [None, AuditEntries::of(vec![audit_entry()])] {
+                    proposals.push(Proposal {
+                        principal: Arc::clone(&principal),
+                        seed,
+                        audit,
+                        command: command.clone(),
+                    });
+                }
             }
         }
     }
@@ -78,6 +94,7 @@ fn a_local_token_has_no_name_and_no_permission_in_the_log() {
     let proposal = Proposal {
         principal: ann(Proof::LocalToken),
         seed: None,
+        audit: None,
         command: delete(),
     };
     let decoded = Proposal::decode(proposal.encode()).expect("valid");
@@ -114,4 +131,26 @@ fn a_batch_of_another_format_is_rejected() {
     encoded[0] = 1;
     let expected = DecodeError::Version { found: 1, known: 2 };
     assert_eq!(Batch::decode(encoded.into()), Err(expected));
+}
+
+#[test]
+fn an_import_that_finds_some_of_its_events_still_has_its_audit_entries() {
+    let repeated = Outcome::Appended(Appended {
+        position: Position::new(1),
+        revisions: Vec::new(),
+        repeated: true,
+    });
+    let audit_append = |command: Command| {
+        let proposal = Proposal {
+            audit: AuditEntries::of(vec![audit_entry()]),
+            ..Proposal::of_node(command)
+        };
+        proposal.audit_append(&repeated)
+    };
+    let import = Import {
+        events: Vec::new(),
+        keeps_times: false,
+    };
+    assert!(audit_append(Command::Import(import)).is_some());
+    assert!(audit_append(delete()).is_none());
 }

@@ -2,114 +2,51 @@
 //!
 //! - Every deletion, every change of metadata, and every append to a stream that the table of system
 //!   streams marks as audited has an entry, whichever protocol it came through.
-//! - A caller cannot avoid the entry by disconnecting. If the outcome is unknown, the entry records
-//!   that.
-//! - No entry is dropped for lack of memory: the command waits for capacity in the queue.
+//! - The entries are part of the proposal, and `apply` writes them if the command takes effect. So neither a
+//!   disconnect nor a crash can separate them from it.
 
 use annals_core::access::ACCOUNT_PREFIX;
 use annals_core::erasure;
-use annals_core::projection::{Answer, Change};
+use annals_core::projection::Change;
 use annals_core::system_streams::{StreamKind, SystemStream, names};
-use annals_core::{Append, Command, Expected, Housekeeping, Outcome, Permission, Role, StreamName};
+use annals_core::{
+    Append, AuditEntries, Command, Expected, Housekeeping, Permission, Role, StreamName,
+};
 use annals_store::Store;
 
 use super::author::{Author, Component};
-use super::wait::Wait;
-use crate::audit::{Action, Audit, Decision, Reservation};
+use crate::audit::{self, Decision};
 use crate::blocking::blocking;
-use crate::caller::Caller;
-use crate::failure::Failure;
-use crate::handle::Log;
 use crate::resumable;
 
-/// The entries of a command that is being proposed. If this is dropped before [`PendingAudit::finish`],
-/// they are recorded with [`Decision::Unknown`].
-pub(super) struct PendingAudit<'a>(Option<Box<AuditEntries<'a>>>);
-
-struct AuditEntries<'a> {
-    audit: &'a Audit,
-    caller: &'a Caller,
-    actions: Vec<Action>,
-    reservation: Reservation,
+/// An operation and its object, such as `streams:delete` on `order-1`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Action {
+    name: &'static str,
+    on: String,
 }
 
-impl<'a> PendingAudit<'a> {
-    /// Derives the entries of an admitted command, and reserves capacity for them in the queue.
-    ///
-    /// # Errors
-    /// [`Failure::Overloaded`]: the queue was still full at the deadline.
-    pub(super) async fn prepare(
-        log: &'a Log,
-        author: Author<'a>,
-        command: &Command,
-        wait: Wait<'_>,
-    ) -> Result<PendingAudit<'a>, Failure> {
-        let Some(caller) = author.caller().filter(|caller| caller.is_audited()) else {
-            return Ok(PendingAudit(None));
-        };
-        let actions = actions_of(log.store(), author, command).await;
-        if actions.is_empty() {
-            return Ok(PendingAudit(None));
-        }
-        let audit = &log.audit;
-        let deadline = wait.limits.outcome.into();
-        let reserving = audit.reserve(caller, actions.len());
-        let reserved = tokio::time::timeout_at(deadline, reserving).await;
-        let reservation = reserved.map_err(|_elapsed| Failure::Overloaded)?;
-        Ok(PendingAudit(Some(Box::new(AuditEntries {
-            audit,
-            caller,
-            actions,
-            reservation,
-        }))))
-    }
-
-    /// Records the entries, unless the command certainly had no effect. A denial has its own entry.
-    pub(super) fn finish(mut self, result: &Result<Outcome, Failure>) {
-        let decision = match result {
-            Ok(
-                Outcome::Appended(_)
-                | Outcome::Scavenge(_)
-                | Outcome::Projection(Answer::Changed(_))
-                | Outcome::Erasure(erasure::Answer::Applied(_))
-                | Outcome::Node(_)
-                | Outcome::Lease(_)
-                | Outcome::ClusterVersion(_),
-            ) => Decision::Allowed,
-            Err(failure) if failure.may_have_applied() => Decision::Unknown,
-            Ok(
-                Outcome::Rejected(_)
-                | Outcome::Projection(_)
-                | Outcome::Erasure(erasure::Answer::Rejected(_))
-                | Outcome::Denied(_)
-                | Outcome::Unsatisfied(_)
-                | Outcome::Conventions(_)
-                | Outcome::TimeConflict(_),
-            )
-            | Err(_) => {
-                self.0 = None;
-                return;
-            }
-        };
-        self.record(decision);
-    }
-
-    fn record(&mut self, decision: Decision) {
-        if let Some(entries) = self.0.take() {
-            entries.audit.record(
-                entries.caller,
-                &entries.actions,
-                decision,
-                entries.reservation,
-            );
+impl Action {
+    fn new(name: &'static str, on: impl Into<String>) -> Action {
+        Action {
+            name,
+            on: on.into(),
         }
     }
 }
 
-impl Drop for PendingAudit<'_> {
-    fn drop(&mut self) {
-        self.record(Decision::Unknown);
+/// Returns the entries of an admitted command. Most appends have none.
+pub(super) async fn entries(
+    store: &Store,
+    author: Author<'_>,
+    command: &Command,
+) -> Option<Box<AuditEntries>> {
+    let caller = author.caller().filter(|caller| caller.is_audited())?;
+    let mut entries = Vec::new();
+    for Action { name, on } in actions_of(store, author, command).await {
+        entries.push(audit::event(caller, name, &on, Decision::Allowed, ""));
     }
+    AuditEntries::of(entries)
 }
 
 async fn actions_of(store: &Store, author: Author<'_>, command: &Command) -> Vec<Action> {

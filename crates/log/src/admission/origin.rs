@@ -18,15 +18,18 @@ pub(super) fn vouched(author: Author<'_>) -> Arc<Principal> {
     Principal::vouched(author.caller().map_or("", |caller| caller.name()))
 }
 
-/// Draws the seed of the salts, if this node salts events and the command has content.
-pub(super) fn seed_for(log: &Log, command: &Command) -> Option<SaltSeed> {
+/// Draws the seed of the salts, if this node salts events and the command has content or audit entries.
+pub(super) fn seed_for(log: &Log, command: &Command, is_audited: bool) -> Option<SaltSeed> {
     if !log.settings.salts_events {
         return None;
     }
-    match command {
-        Command::Append(_) | Command::Import(_) | Command::Project(_) => {
-            Some(SaltSeed(Uuid::new_v4().into_bytes()))
-        }
-        Command::Delete { .. } | Command::Tombstone { .. } | Command::Housekeeping(_) => None,
+    let has_content = match command {
+        Command::Append(_) | Command::Import(_) | Command::Project(_) => true,
+        Command::Delete { .. } | Command::Tombstone { .. } | Command::Housekeeping(_) => false,
+    };
+    if has_content || is_audited {
+        Some(SaltSeed(Uuid::new_v4().into_bytes()))
+    } else {
+        None
     }
 }

@@ -24,8 +24,8 @@ use crate::status::Disk;
 /// with all permissions or all connectors. Larger appends are rejected without being decoded.
 const FREEING_COMMAND_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The bytes that each event and each stream of a command costs in addition: its record, its head and its
-/// audit entry.
+/// The bytes that each event and each stream of a command costs in addition: its record, its head and the
+/// record of its audit entry.
 const OVERHEAD_BYTES: u64 = 1024;
 
 /// The free space is divided by this for the share of an administrator or of the cluster.

@@ -10,7 +10,6 @@ use annals_background::{Kind, Permit, Task};
 use annals_core::head::State;
 use annals_core::scavenge::Phase;
 use annals_core::{Head, Position, Scavenge, StreamName, Timestamp};
-use annals_log::audit::Decision;
 use annals_log::{Caller, Failure, blocking};
 use annals_proto::annals::v1::cluster_server::{Cluster, ClusterServer};
 use annals_proto::annals::v1::{
@@ -359,8 +358,8 @@ impl Service {
         if done.is_ok() {
             self.context
                 .log
-                .audit()
-                .administered(caller, operation, on, Decision::Allowed);
+                .audit_operation(caller, operation, on)
+                .await;
         }
         match done {
             Ok(node) => Ok(Response::new(NodeReply { node })),

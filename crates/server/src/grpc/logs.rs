@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_core::Timestamp;
-use annals_log::audit::Decision;
 use annals_log::{Caller, Failure};
 use annals_proto::annals::v1::logs_server::{Logs, LogsServer};
 use annals_proto::annals::v1::{
@@ -62,12 +61,10 @@ impl Logs for Service {
             ),
         };
         let level = changed.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        self.context.log.audit().administered(
-            &caller,
-            "node:logLevel",
-            &level.directives,
-            Decision::Allowed,
-        );
+        self.context
+            .log
+            .audit_operation(&caller, "node:logLevel", &level.directives)
+            .await;
         tracing::info!(
             level = level.directives,
             for_seconds,

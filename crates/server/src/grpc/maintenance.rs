@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use annals_core::lease::SECONDS_MAX;
 use annals_core::{Lease, Timestamp};
-use annals_log::audit::Decision;
 use annals_log::resumable::{Halt, Work, WorkKind};
 use annals_log::{Caller, Failure};
 use annals_proto::annals::v1::drain_request::Mode;
@@ -88,12 +87,10 @@ impl Maintenance for Service {
             Mode::Force => "force",
             Mode::Removal => "removal",
         };
-        self.context.log.audit().administered(
-            &caller,
-            "node:drain",
-            audited_mode,
-            Decision::Allowed,
-        );
+        self.context
+            .log
+            .audit_operation(&caller, "node:drain", audited_mode)
+            .await;
         let (steps, progress) = mpsc::channel(STEPS);
         let (ended, end) = oneshot::channel();
         let context = self.context.clone();
@@ -143,8 +140,8 @@ impl Maintenance for Service {
         })?;
         self.context
             .log
-            .audit()
-            .administered(&caller, "node:resume", "", Decision::Allowed);
+            .audit_operation(&caller, "node:resume", "")
+            .await;
         Ok(Response::new(ResumeReply {
             node: self.context.node.status().node,
             was_drained,

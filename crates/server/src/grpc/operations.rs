@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_log::Caller;
-use annals_log::audit::Decision;
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::operations::operations_server::{
     Operations, OperationsServer,
@@ -52,11 +51,11 @@ impl Service {
         caller.map_err(|failure| reject_v1(&self.context, &failure))
     }
 
-    fn note(&self, caller: &Caller, operation: &'static str, on: &str) {
+    async fn note(&self, caller: &Caller, operation: &'static str, on: &str) {
         self.context
             .log
-            .audit()
-            .administered(caller, operation, on, Decision::Allowed);
+            .audit_operation(caller, operation, on)
+            .await;
     }
 }
 
@@ -119,7 +118,8 @@ impl Operations for Service {
             &caller,
             "operations:shutdown",
             &self.context.config.own_address(),
-        );
+        )
+        .await;
         tracing::info!("shutdown requested by a client");
         self.context.shutdown_asked.cancel();
         Ok(Response::new(Empty {}))
@@ -147,7 +147,8 @@ impl Operations for Service {
                 &caller,
                 "operations:resignNode",
                 &self.context.config.own_address(),
-            );
+            )
+            .await;
         }
         Ok(Response::new(Empty {}))
     }
@@ -162,7 +163,8 @@ impl Operations for Service {
             .await?;
         let priority = request.into_inner().priority;
         self.context.node.set_priority(priority);
-        self.note(&caller, "operations:setNodePriority", &priority.to_string());
+        self.note(&caller, "operations:setNodePriority", &priority.to_string())
+            .await;
         Ok(Response::new(Empty {}))
     }
 

@@ -73,6 +73,7 @@ fn authored(command: Command) -> Proposal {
     Proposal {
         principal: Principal::vouched(AUTHOR),
         seed: None,
+        audit: None,
         command,
     }
 }

@@ -137,6 +137,7 @@ fn scenario() -> Vec<Batch> {
     let salted = Proposal {
         principal: Principal::vouched("ann"),
         seed: Some(SaltSeed([7; 16])),
+        audit: None,
         command: append("c-1", vec![tagged]),
     };
     let imported = |id| Imported {
@@ -319,6 +320,7 @@ fn the_origin_has_its_golden_bytes_in_records_and_proposals() {
         let proposal = Proposal {
             principal: Principal::vouched(author),
             seed,
+            audit: None,
             command: Command::Tombstone {
                 stream: placed.stream.clone(),
                 expected: Expected::Any,

@@ -1,10 +1,14 @@
 //! The principal of a proposal decides whether it is permitted, and who the author is. It changes
-//! nothing else.
+//! nothing else. The audit entries of a proposal are applied with its command.
 
 use std::sync::Arc;
 
-use annals_core::{Batch, Command, Denied, Outcome, Principal, Proposal, Timestamp};
+use annals_core::{
+    Append, AuditEntries, Batch, Command, Content, Denied, Event, EventId, EventType, Expected,
+    Outcome, Principal, Properties, Proposal, StreamName, Timestamp,
+};
 use annals_store::{Author, Direction, Record, Store};
+use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -38,6 +42,7 @@ fn run(principal: &Arc<Principal>, entries: &[(u64, Vec<Command>)]) -> Run {
         let propose = |command: &Command| Proposal {
             principal: Arc::clone(principal),
             seed: None,
+            audit: None,
             command: command.clone(),
         };
         let batch = Batch {
@@ -89,6 +94,62 @@ proptest! {
         };
         prop_assert_eq!(derived(&open.store), derived(&admin.store));
     }
+}
+
+#[test]
+fn audit_entries_are_applied_in_the_entry_of_their_command_and_only_if_it_has_an_effect() {
+    let event = |id: u128| {
+        Event::new(
+            EventId::new(uuid::Uuid::from_u128(id)).expect("not nil"),
+            EventType::new("T").expect("a type"),
+            Content::Json,
+            Properties::Opaque,
+            Bytes::new(),
+            Bytes::from_static(b"{}"),
+        )
+    };
+    let audited = |stream: &'static str, id: u128, entry_id: u128| {
+        let stream = StreamName::new(stream).expect("a name");
+        let append = Append::single(stream, Expected::NoStream, vec![event(id)]);
+        Proposal {
+            principal: administrator(),
+            seed: None,
+            audit: AuditEntries::of(vec![event(entry_id)]),
+            command: Command::Append(append),
+        }
+    };
+    let batch = |proposals: Vec<Proposal>| Batch {
+        stamped: Timestamp::from_ticks(1),
+        proposals,
+    };
+    let data = tempfile::tempdir().expect("a temporary directory");
+    let store = Store::open(data.path(), small()).expect("opens");
+    store.apply(mark(1), Some(first_entry())).expect("applied");
+    let first = store.tail().next();
+
+    // A write, its retry, a conflict, and another write.
+    let proposals = vec![
+        audited("$$a-1", 9_001, 9_101),
+        audited("$$a-1", 9_001, 9_102),
+        audited("$$a-1", 9_002, 9_103),
+        audited("$$a-2", 9_003, 9_104),
+    ];
+    let outcomes = store.apply(mark(2), Some(batch(proposals)));
+    assert_eq!(outcomes.expect("applied").len(), 4);
+
+    let records = store.read_all(first, Direction::Forward, EVERYTHING);
+    let records = records.expect("readable");
+    let written: Vec<(&str, u128)> = records
+        .iter()
+        .map(|record| (record.stream(), record.id().uuid().as_u128()))
+        .collect();
+    let expected = [
+        ("$$a-1", 9_001),
+        ("$audit", 9_101),
+        ("$$a-2", 9_003),
+        ("$audit", 9_104),
+    ];
+    assert_eq!(written, expected);
 }
 
 #[test]

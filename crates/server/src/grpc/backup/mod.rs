@@ -9,7 +9,6 @@ use std::time::Instant;
 
 use annals_core::backup::Completed;
 use annals_core::{Outcome, UnexpectedOutcome};
-use annals_log::audit::Decision;
 use annals_log::{Author, Caller, Component, Failure};
 use annals_proto::annals::v1::backup_server::{Backup, BackupServer};
 use annals_proto::annals::v1::{ImportBatch, RecordsRequest, ReportReply, ReportRequest};
@@ -54,8 +53,8 @@ impl Backup for Service {
         let wanted = records::resolve_range(&self.context, request.into_inner()).await?;
         self.context
             .log
-            .audit()
-            .administered(&caller, "backup:read", "", Decision::Allowed);
+            .audit_operation(&caller, "backup:read", "")
+            .await;
         Ok(Response::new(records::send(
             self.context.clone(),
             wanted,
@@ -130,8 +129,8 @@ impl Backup for Service {
         let permit = permit(&self.context.pools.imports, &caller)?;
         self.context
             .log
-            .audit()
-            .administered(&caller, "backup:import", "", Decision::Allowed);
+            .audit_operation(&caller, "backup:import", "")
+            .await;
         Ok(Response::new(import::start_import(
             self.context.clone(),
             caller,

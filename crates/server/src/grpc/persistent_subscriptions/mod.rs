@@ -77,10 +77,11 @@ impl Service {
     }
 
     /// Records an administrative operation in the audit stream.
-    fn audit_operation(&self, caller: &Caller, operation: &str, name: &GroupName) {
+    async fn audit_operation(&self, caller: &Caller, operation: &str, name: &GroupName) {
         self.context
             .log
-            .audit_action(caller, operation, &name.to_string(), Decision::Allowed);
+            .audit_action(caller, operation, &name.to_string(), Decision::Allowed)
+            .await;
     }
 
     fn reject(&self, failure: &Failure) -> Status {
@@ -349,7 +350,7 @@ impl PersistentSubscriptions for Service {
             let definition = requested.resolve(&self.context).await?;
             let name = definition.name.clone();
             leading.create(&caller, definition).await?;
-            self.audit_operation(&caller, "subscriptions:create", &name);
+            self.audit_operation(&caller, "subscriptions:create", &name).await;
             Ok(CreateResp {})
         })
     }
@@ -363,7 +364,7 @@ impl PersistentSubscriptions for Service {
             let definition = requested.resolve(&self.context).await?;
             let name = definition.name.clone();
             leading.update(&caller, &name, |before| before.updated(definition)).await?;
-            self.audit_operation(&caller, "subscriptions:update", &name);
+            self.audit_operation(&caller, "subscriptions:update", &name).await;
             Ok(UpdateResp {})
         })
     }
@@ -373,7 +374,7 @@ impl PersistentSubscriptions for Service {
             let name = parse::delete(request.into_inner())?;
             self.permit_manager(&caller, "subscriptions:delete", &name)?;
             leading.delete(&caller, &name).await?;
-            self.audit_operation(&caller, "subscriptions:delete", &name);
+            self.audit_operation(&caller, "subscriptions:delete", &name).await;
             Ok(DeleteResp {})
         })
     }
@@ -445,7 +446,7 @@ impl PersistentSubscriptions for Service {
             let (name, before) = parse::replay(request.into_inner())?;
             self.permit_manager(&caller, "subscriptions:replayParked", &name)?;
             leading.group(&name)?.replay(before).await?;
-            self.audit_operation(&caller, "subscriptions:replayParked", &name);
+            self.audit_operation(&caller, "subscriptions:replayParked", &name).await;
             Ok(ReplayParkedResp {})
         })
     }
@@ -458,7 +459,7 @@ impl PersistentSubscriptions for Service {
             let (name, before) = parse::truncate(request.into_inner())?;
             self.permit_manager(&caller, "subscriptions:truncateParked", &name)?;
             leading.group(&name)?.truncate(before).await?;
-            self.audit_operation(&caller, "subscriptions:truncateParked", &name);
+            self.audit_operation(&caller, "subscriptions:truncateParked", &name).await;
             Ok(TruncateParkedResp {})
         })
     }
@@ -493,7 +494,7 @@ impl PersistentSubscriptions for Service {
         on_leader!(self, request, restart_subsystem, leading, caller => {
             self.context.log.permit_operator(&caller, "subscriptions:restart")?;
             leading.restart().await;
-            self.context.log.audit().administered(&caller, "subscriptions:restart", "", Decision::Allowed);
+            self.context.log.audit_operation(&caller, "subscriptions:restart", "").await;
             Ok(Empty {})
         })
     }

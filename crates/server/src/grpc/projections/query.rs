@@ -110,7 +110,8 @@ pub(super) async fn query(
     // A query writes nothing, so the admission gate does not see it. It can read the whole log.
     context
         .log
-        .audit_action(&caller, OPERATION, &audited_name, Decision::Allowed);
+        .audit_action(&caller, OPERATION, &audited_name, Decision::Allowed)
+        .await;
     // Run the query in a task of its own, which streams the replies.
     let (replies, receiver) = mpsc::channel(1);
     let context = context.clone();

@@ -1031,6 +1031,7 @@ pub(crate) fn any_proposal() -> impl Strategy<Value = Proposal> {
     (principal, seed, any_command()).prop_map(|(principal, seed, command)| Proposal {
         principal,
         seed,
+        audit: None,
         command,
     })
 }
@@ -1051,6 +1052,7 @@ pub(crate) fn proposal(command: Command) -> Proposal {
     Proposal {
         principal: Principal::open(),
         seed: None,
+        audit: None,
         command,
     }
 }
