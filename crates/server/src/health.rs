@@ -9,8 +9,8 @@
 //! Readiness is only advice for load balancers. A node without contact still serves local reads and
 //! its peers.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use annals_access::Access;
@@ -20,11 +20,6 @@ use annals_raft::{Contact, Phase, Status};
 
 /// The process is considered hung after this long without progress.
 const TICK_AGE_MAX: Duration = Duration::from_secs(30);
-
-/// How long readiness waits for a new cluster to record its version. That fails if a member is down. If the
-/// founder crashed before it, only the first append records the version. The cluster must become ready quickly
-/// in these cases too.
-const VERSION_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The interval at which [`Health::tick`] has to be called.
 pub(crate) const TICK: Duration = Duration::from_millis(500);
@@ -41,8 +36,6 @@ pub struct Health {
     access: Arc<Access>,
     /// Reports whether a new cluster has raised its version.
     log: Arc<Log>,
-    /// The time at which readiness first waited for that.
-    awaits_version_since: OnceLock<Instant>,
 }
 
 /// A condition of readiness.
@@ -68,7 +61,6 @@ impl Health {
             withdrawn: AtomicBool::new(false),
             access,
             log,
-            awaits_version_since: OnceLock::new(),
         }
     }
 
@@ -131,7 +123,7 @@ impl Health {
             draining = Some("this node is about to be removed from its cluster".to_owned());
         }
         let recovered = match status.phase {
-            Phase::Ready if self.awaits_version(status) => {
+            Phase::Ready if self.log.store().tail() == Position::START => {
                 Some("the new cluster has not raised its version yet".to_owned())
             }
             Phase::Ready => None,
@@ -168,20 +160,6 @@ impl Health {
                 counts: false,
             },
         ]
-    }
-
-    /// Returns true while a new cluster is expected to record its version in the first event. It needs all
-    /// members for that.
-    fn awaits_version(&self, status: &Status) -> bool {
-        if self.log.store().tail() > Position::START {
-            return false;
-        }
-        // The time of the first election does not count.
-        if status.leader.is_none() && self.awaits_version_since.get().is_none() {
-            return true;
-        }
-        let since = self.awaits_version_since.get_or_init(Instant::now);
-        since.elapsed() < VERSION_WAIT_MAX
     }
 
     fn now(&self) -> u64 {

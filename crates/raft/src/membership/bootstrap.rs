@@ -14,6 +14,8 @@
 //!    before it responds.
 //! 4. Initialize the log with all of them as voters.
 //!
+//! Whichever node then leads writes the first event ([`record_version`]), so that does not depend on the coordinator.
+//!
 //! Every step is idempotent, so bootstrap resumes after a crash at any point. A coordinator that is
 //! wiped after it adopted others does not start over, because they already belong to a cluster.
 //!
@@ -29,7 +31,7 @@ use annals_core::cluster_version::ClusterVersion;
 use annals_proto::annals::internal::v1 as pb;
 use uuid::Uuid;
 
-use crate::membership::admin::AdminRequest;
+use crate::leadership::task::{LeaderTask, Leadership};
 use crate::membership::bootstrap_list::joined;
 use crate::node::Node;
 use crate::types::NodeInfo;
@@ -37,7 +39,7 @@ use crate::types::NodeInfo;
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a new cluster may take to elect a leader and raise its cluster version.
+/// The time limit of one attempt to record the version of a new cluster.
 const RAISE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The result of one attempt.
@@ -150,31 +152,34 @@ pub(crate) async fn attempt(node: &Node, list: &[String]) -> Attempt {
     match node.initialize(members).await {
         Ok(()) => {
             tracing::info!(%cluster, members = list.len(), "the cluster is formed");
-            raise_initial_cluster_version(node).await;
             Attempt::Done
         }
         Err(why) => Attempt::Wait(why),
     }
 }
 
-/// Records the latest version in a new cluster, which has no earlier release to roll back to. If this
-/// fails, the first append tries again.
-async fn raise_initial_cluster_version(node: &Node) {
-    match node
-        .administer(
-            AdminRequest::RaiseClusterVersion,
-            Instant::now() + RAISE_TIMEOUT,
-        )
-        .await
-    {
-        Ok(version) => tracing::info!(
-            version,
-            "the cluster starts with the latest cluster version that all members support"
-        ),
-        Err(error) => {
-            tracing::warn!(%error, "the new cluster does not have the latest cluster version yet")
+/// Writes the first event of a new cluster, which records its version, until the node stops.
+pub(crate) async fn record_version(node: Node) {
+    let task = LeaderTask {
+        name: "cluster version",
+        stop: node.stopping().clone(),
+        drained: None,
+    };
+    let record = |leadership: Leadership| {
+        let node = node.clone();
+        async move {
+            let Some(running) = node.running() else {
+                return Ok(());
+            };
+            if !running.is_log_empty() {
+                return Ok(());
+            }
+            let recording = running.record_version(Instant::now() + RAISE_TIMEOUT);
+            let result = leadership.stop.run_until_cancelled(recording).await;
+            result.unwrap_or(Ok(()))
         }
-    }
+    };
+    task.run(node.watch_status(), record).await;
 }
 
 /// Checks that these nodes, the coordinator first, may form a cluster together.

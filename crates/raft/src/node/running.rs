@@ -181,9 +181,7 @@ impl Running {
         given_up: impl Future<Output = ()>,
     ) -> Result<Outcome, AppendError> {
         if !self.version_settled.initialized() {
-            let settling = self
-                .version_settled
-                .get_or_try_init(|| self.settle_version(deadline));
+            let settling = self.record_version(deadline);
             let settled = tokio::time::timeout_at(deadline.into(), settling).await;
 
             // If the log has an event, the failure does not matter: the proposer checks the leadership.
@@ -193,7 +191,7 @@ impl Running {
                     Ok(Err(BarrierError::NoLeader | BarrierError::NotLeader { .. })) => {
                         AppendError::NotLeader { leader: None }
                     }
-                    Ok(Ok(_) | Err(BarrierError::TimedOut)) | Err(_) => {
+                    Ok(Ok(()) | Err(BarrierError::TimedOut)) | Err(_) => {
                         AppendError::NotReady("the cluster has not recorded its version yet".into())
                     }
                 });
@@ -205,7 +203,15 @@ impl Running {
             .await
     }
 
-    fn is_log_empty(&self) -> bool {
+    /// Runs [`Running::settle_version`] until it has succeeded once. Concurrent calls take turns.
+    pub(crate) async fn record_version(&self, deadline: Instant) -> Result<(), BarrierError> {
+        let settle = || self.settle_version(deadline);
+        self.version_settled.get_or_try_init(settle).await?;
+        Ok(())
+    }
+
+    /// Returns true if this node has applied no event.
+    pub(crate) fn is_log_empty(&self) -> bool {
         self.machine.store().cluster_versions().is_log_empty
     }
 
@@ -235,7 +241,7 @@ impl Running {
             }
             Err(AdminError::NoLeader) => return Err(BarrierError::NoLeader),
             Err(AdminError::ShuttingDown) => return Err(BarrierError::ShuttingDown),
-            // The next command tries again.
+            // The leader task or the next command tries again.
             Err(_) if self.is_log_empty() => return Err(BarrierError::TimedOut),
             Err(error) => {
                 tracing::warn!(%error, "the cluster starts with an earlier cluster version; to raise it, run `annals cluster \

@@ -16,6 +16,7 @@ use crate::leadership::leader_loss;
 use crate::log::retention;
 use crate::membership::admin::NetworkPeers;
 use crate::membership::announce::{self, Announcement};
+use crate::membership::bootstrap;
 use crate::membership::identity::Identity;
 use crate::membership::lineage::Lineage;
 use crate::network::acks::AckTracker;
@@ -136,6 +137,7 @@ impl Node {
             watch_removal(self.clone(), removed.subscribe()),
         ));
         tasks.spawn(until(stop.clone(), watch_outdated(self.clone())));
+        tasks.spawn(bootstrap::record_version(self.clone()));
         tasks.spawn(until(stop.clone(), leader_loss::run(self.clone(), broken)));
         tasks.spawn(until(
             stop,
@@ -336,6 +338,33 @@ mod tests {
         let retried = node.adopt(cluster, 2, ADDRESS, &[]).await;
         retried.expect("the retry succeeds");
         assert!(node.running().is_some(), "the node participates");
+        node.shutdown().await;
+    }
+
+    #[tokio::test]
+    async fn the_leader_records_the_version_if_the_founder_gets_no_further_than_the_membership() {
+        const ADDRESS: &str = "127.0.0.1:1";
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut config = Config::new(directory.path(), ADDRESS);
+        config.disk_reserve_bytes = 0;
+        let newest = config.store.newest_cluster_version;
+        let node = Node::open(config).await.expect("the node opens");
+
+        // Take the steps of a founder that is killed once it has initialized the log.
+        let adopted = node.adopt(Uuid::new_v4(), 1, ADDRESS, &[]).await;
+        let member = crate::types::NodeInfo {
+            address: ADDRESS.to_owned(),
+            incarnation: *adopted.expect("the node is adopted").as_bytes(),
+            ..Default::default()
+        };
+        let initialized = node.initialize([(1, member)].into()).await;
+        initialized.expect("the log is initialized");
+
+        let mut registers = node.store().watch_registers();
+        let raised = registers.wait_for(|registers| registers.raised_version == Some(newest));
+        let timeout = Duration::from_secs(20);
+        let is_recorded = matches!(tokio::time::timeout(timeout, raised).await, Ok(Ok(_)));
+        assert!(is_recorded, "the version is recorded without an append");
         node.shutdown().await;
     }
 }

@@ -329,7 +329,7 @@ impl Cluster {
                 .running()
                 .all(|server| server.status().phase == Phase::Ready)
         });
-        // A node is ready before the founder has recorded the version.
+        // A node is ready before the leader has recorded the version.
         let newest = cluster.config(0).store.newest_cluster_version;
         eventually("every node has the latest cluster version", || {
             cluster
