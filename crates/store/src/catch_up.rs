@@ -32,7 +32,7 @@ use crate::directory::Failed;
 use crate::effects::Effects;
 use crate::error::{Error, OpenError};
 use crate::keys::{Column, Key};
-use crate::record::{Corruption, Record};
+use crate::record::{Author, Corruption, Record};
 use crate::state::State;
 use crate::store::{Inner, Mark, Store};
 use crate::views::{self, StoredViews};
@@ -221,6 +221,7 @@ impl CatchUp {
                 record.id(),
                 record.event_type(),
                 record.data_slice(),
+                record.marks().author == Author::Projection,
             );
             // System streams expire without a scavenge, so their stubs are no sign of one.
             if record.is_reclaimed()

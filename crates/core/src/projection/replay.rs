@@ -36,7 +36,7 @@ struct Replayed {
 }
 
 impl RegistryReplay {
-    /// Records the next event.
+    /// Records the next event. `is_projected` is true if a step of a projection has written it.
     pub fn event(
         &mut self,
         stream: &str,
@@ -44,6 +44,7 @@ impl RegistryReplay {
         id: EventId,
         event_type: &str,
         data: &[u8],
+        is_projected: bool,
     ) {
         self.end = position;
         // The cluster and projections write version 8 UUIDs, which clients rarely use.
@@ -63,6 +64,11 @@ impl RegistryReplay {
                     changed_at: position,
                 });
             }
+            return;
+        }
+
+        // Any writer can compute the id of an emitted event, and could otherwise silence the projection.
+        if !is_projected {
             return;
         }
         for Replayed { projection, .. } in &mut self.projections {

@@ -765,8 +765,22 @@ impl Both {
                 event.id(),
                 event.event_type().as_str(),
                 event.data(),
+                true,
             );
         }
+
+        // An application appends events with ids that claim that each projection has emitted for the whole log.
+        let mut end = self
+            .log
+            .events
+            .last()
+            .map_or(Position::START, |placed| placed.position);
+        for projection in replay.registry().iter() {
+            let forged = emitted_id(projection.id, projection.epoch, end, 0);
+            end = end.next();
+            replay.event("order-1", end, forged, "Forged", b"{}", false);
+        }
+
         let restored = replay.registry();
         assert_eq!(
             (restored.len(), restored.last_id()),
