@@ -322,10 +322,20 @@ async fn within_timeout<T>(work: impl Future<Output = Result<T, Error>>) -> Resu
     result.unwrap_or(Err(Error::Timeout))
 }
 
-/// Returns a login name in lower case, with ASCII in the place of full-width characters. A directory
-/// ignores both differences, and both result from typing with the wrong keyboard mode.
+/// Returns a login name in lower case, with ASCII in the place of full-width characters and ligatures. A directory
+/// ignores these differences, which result from the wrong keyboard mode or from copying typeset text.
 fn plain_spelling(login: &str) -> String {
     const FULL_WIDTH_OFFSET: u32 = 0xfee0;
+    const LIGATURES: [(char, &str); 8] = [
+        ('\u{133}', "ij"),
+        ('\u{fb00}', "ff"),
+        ('\u{fb01}', "fi"),
+        ('\u{fb02}', "fl"),
+        ('\u{fb03}', "ffi"),
+        ('\u{fb04}', "ffl"),
+        ('\u{fb05}', "st"),
+        ('\u{fb06}', "st"),
+    ];
     let narrow = |character: char| match character {
         '\u{ff01}'..='\u{ff5e}' => {
             char::from_u32(u32::from(character) - FULL_WIDTH_OFFSET).unwrap_or(character)
@@ -333,7 +343,11 @@ fn plain_spelling(login: &str) -> String {
         _ => character,
     };
     let narrowed: String = login.chars().map(narrow).collect();
-    narrowed.to_lowercase()
+    let mut plain = narrowed.to_lowercase();
+    for (ligature, letters) in LIGATURES {
+        plain = plain.replace(ligature, letters);
+    }
+    plain
 }
 
 /// Returns false for a secret that is valid elsewhere. A mistyped login name must not reveal it to the
@@ -353,6 +367,14 @@ mod tests {
             assert_eq!(plain_spelling(login), "ops-1");
         }
         assert_eq!(plain_spelling("\u{ff01}\u{ff5e}é"), "!~é");
+    }
+
+    #[test]
+    fn the_plain_spelling_has_no_ligatures() {
+        assert_eq!(
+            plain_spelling("O\u{fb03}ce-\u{fb01}nance"),
+            "office-finance"
+        );
     }
 
     #[test]
