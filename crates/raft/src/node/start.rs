@@ -66,6 +66,16 @@ impl Node {
             .membership()
             .clone();
         check_address(config, identity.node, &membership)?;
+        if let Some(member) = membership.get_node(&identity.node)
+            && !config.name.is_empty()
+            && config.name != member.name
+        {
+            tracing::warn!(
+                configured = %config.name,
+                "node_name has no effect: a member keeps the name with which it joined, and a restored or \
+                 recovered node is named after its host"
+            );
+        }
         self.address_book()
             .set_members(identity.cluster, &membership);
         let announcement = Announcement {
