@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::failure::Failure;
+use crate::ignored::arguments::command_of;
 use crate::output::{self, Output};
 
 /// The commands that print rows.
@@ -32,15 +33,10 @@ const COMMANDS: [&str; 15] = [
 ];
 
 /// Rejects `-o csv` for a command that prints no rows, before the command changes anything.
-pub(crate) fn check_supported(mut matches: &ArgMatches) -> Result<(), Failure> {
-    let mut words = Vec::new();
-    while let Some((word, inner)) = matches.subcommand() {
-        words.push(word);
-        matches = inner;
-    }
+pub(crate) fn check_supported(matches: &ArgMatches) -> Result<(), Failure> {
+    let (command, matches) = command_of(matches);
     // This is an error for a command that has no such flag.
     let requested = matches.try_get_one::<Output>("output");
-    let command = words.join(" ");
     if matches!(requested, Ok(Some(Output::Csv))) && !COMMANDS.contains(&command.as_str()) {
         return Err(Failure::usage(format!(
             "`annals {command}` cannot print CSV; use -o json. These commands can: {}",

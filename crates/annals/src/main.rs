@@ -25,6 +25,7 @@ mod duration;
 mod event_query;
 mod events;
 mod failure;
+mod ignored;
 mod layers;
 mod logging;
 mod logins;
@@ -189,6 +190,9 @@ fn main() -> ExitCode {
     let matches = Cli::command().get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if let Err(failure) = csv::check_supported(&matches) {
+        return failure.report();
+    }
+    if let Err(failure) = ignored::report(&matches) {
         return failure.report();
     }
     if let Some(instructions) = processor::missing_feature() {

@@ -1,0 +1,18 @@
+//! Input that would have no effect is rejected or warned about, before a command starts.
+
+pub(crate) mod arguments;
+
+use clap::ArgMatches;
+
+use crate::failure::Failure;
+
+/// Prints a warning for each input of a command that has no effect.
+///
+/// # Errors
+/// The command must not run with such an argument.
+pub(crate) fn report(matches: &ArgMatches) -> Result<(), Failure> {
+    for warning in arguments::check(matches)? {
+        eprintln!("warning: {warning}");
+    }
+    Ok(())
+}
