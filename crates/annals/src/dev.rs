@@ -235,7 +235,7 @@ async fn run_single(
     let mut flags = arguments.node.flags()?;
     flags.set("listen", address);
     flags.set("bootstrap", vec![address]);
-    flags.set("bootstrap_wait_heartbeats", 0);
+    flags.set_default("bootstrap_wait_heartbeats", 0);
     flags.set("data", data.display().to_string());
     // Sample applications connect as admin:changeit, or without credentials.
     flags.set("insecure", !arguments.accounts);

@@ -1,6 +1,7 @@
 //! Input that would have no effect is rejected or warned about, before a command starts.
 
 pub(crate) mod arguments;
+pub(crate) mod options;
 
 use clap::ArgMatches;
 

@@ -49,6 +49,13 @@ impl Flags {
         self.0.insert(name.to_owned(), value.into());
     }
 
+    /// Adds an option unless it is already set.
+    pub(crate) fn set_default(&mut self, name: &str, value: impl Into<Value>) {
+        if !self.0.contains_key(name) {
+            self.set(name, value);
+        }
+    }
+
     /// Adds an option if it has a value.
     pub(crate) fn set_some(&mut self, name: &str, value: Option<impl Into<Value>>) {
         if let Some(value) = value {

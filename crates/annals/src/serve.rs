@@ -11,7 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::failure::{Code, Failure};
 use crate::layers::{self, Flags, Sources};
-use crate::{console, logging, reload, worker};
+use crate::{console, ignored, logging, reload, worker};
 
 /// Interval between readiness checks at startup.
 const READY_POLL: Duration = Duration::from_millis(20);
@@ -165,6 +165,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let figment = sources.read()?;
     let config = layers::config(&figment)?;
     if arguments.dry_run {
+        crate::commands::config::warn_of_ignored_options(&config);
         return crate::commands::config::explain(&figment, None);
     }
     let has_reader = std::io::stderr().is_terminal() && config.log_format == LogFormat::Text;
@@ -199,6 +200,9 @@ pub(crate) async fn node(
 ) -> Result<(), Failure> {
     let started = Instant::now();
     let logs = logging::start(&config)?;
+    for warning in ignored::options::check(&config) {
+        tracing::warn!("{warning}");
+    }
     let stop = Stop::new()?;
     let hangup = signal(SignalKind::hangup())?;
     let server = Server::start_with(config, None, logs, Some(console::site(sources.read()?)))

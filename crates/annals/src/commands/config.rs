@@ -9,7 +9,7 @@ use figment::Figment;
 use crate::complete;
 use crate::failure::{Code, Failure};
 use crate::layers::{self, Flags};
-use crate::output;
+use crate::{ignored, output};
 
 /// Flags of `annals config`.
 #[derive(clap::Args)]
@@ -30,7 +30,12 @@ Examples:
         #[arg(add = ArgValueCandidates::new(complete::options))]
         option: Option<String>,
         /// TOML file with options. May be repeated; later files override earlier ones.
-        #[arg(long, value_name = "FILE")]
+        #[arg(
+            long,
+            value_name = "FILE",
+            env = "ANNALS_CONFIG",
+            hide_env_values = true
+        )]
         file: Vec<PathBuf>,
     },
     /// Print a node's rate limits, quotas and size limits as Markdown.
@@ -53,7 +58,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     let figment = layers::layers(file, Flags::default())?;
     explain(&figment, option.as_deref())?;
     // Validate last: the printed options help to find the cause of an error.
-    layers::config(&figment).map(|_| ())
+    warn_of_ignored_options(&layers::config(&figment)?);
+    Ok(())
+}
+
+/// Prints the warnings that a node with this configuration logs when it starts.
+pub(crate) fn warn_of_ignored_options(config: &Config) {
+    for warning in ignored::options::check(config) {
+        eprintln!("warning: {warning}");
+    }
 }
 
 /// Prints all options, or one.
