@@ -6,15 +6,19 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use annals_client::{NodePreference, Settings};
-use annals_program::DEFAULT_URL;
 use annals_program::connect::URL_VARIABLE;
 use annals_program::logging::{self, Format, Throttle};
+use annals_program::{DEFAULT_URL, variables};
+use clap::CommandFactory as _;
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::layer::SubscriberExt as _;
 
 use crate::StartError;
 
 const LOG_LINES_PER_SECOND_MAX: u64 = 100;
+
+/// Options of a node, which may share its environment with this program.
+const NODE_VARIABLES: [&str; 2] = ["ANNALS_SQL_ADDRESS", "ANNALS_SQL_CA_FILE"];
 
 /// The longest timeout, which is also PostgreSQL's: 2^31 - 1 milliseconds.
 const TIMEOUT_MAX: Duration = Duration::from_millis(i32::MAX as u64);
@@ -205,6 +209,14 @@ impl Options {
     }
 }
 
+/// Returns a warning for each of these variables that looks like an option but is none.
+pub(crate) fn check_variables(names: &[String]) -> Vec<String> {
+    let command = Options::command();
+    variables::warnings(names, "ANNALS_SQL_", |name| {
+        variables::is_read_by(&command, name) || NODE_VARIABLES.contains(&name)
+    })
+}
+
 /// Parses the connection string of the cluster.
 ///
 /// Credentials are rejected, because every client would act with their permissions. A certificate
@@ -259,8 +271,6 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     #[test]
@@ -276,6 +286,19 @@ mod tests {
             assert_eq!(argument.get_env(), Some(variable.as_ref()));
             assert!(page.contains(&format!("`--{flag}`")), "{flag}");
         }
+    }
+
+    #[test]
+    fn a_misspelt_variable_is_reported() {
+        let names = [
+            "ANNALS_SQL_THREADS",
+            "ANNALS_SQL_THREAD",
+            "ANNALS_SQL_ADDRESS",
+        ];
+        assert_eq!(
+            check_variables(&names.map(str::to_owned)),
+            ["the environment variable ANNALS_SQL_THREAD is unknown and has no effect"]
+        );
     }
 
     #[test]

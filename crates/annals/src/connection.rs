@@ -15,6 +15,9 @@ use crate::contexts::{Context, Contexts};
 use crate::failure::Failure;
 use crate::logins::{Login, LoginFile};
 
+/// The variable that names a context.
+pub(crate) const CONTEXT_VARIABLE: &str = "ANNALS_CONTEXT";
+
 /// The server that a command connects to.
 struct Target {
     /// It may contain a password.
@@ -92,7 +95,7 @@ impl Connection {
         if self.server().is_some() {
             return Ok(None);
         }
-        let named = self.context.clone().or_else(|| variable("ANNALS_CONTEXT"));
+        let named = self.context.clone().or_else(|| variable(CONTEXT_VARIABLE));
         let contexts = match Contexts::path() {
             Ok(path) => Contexts::load(&path)?,
             // Without a home directory there are no contexts.

@@ -2,6 +2,7 @@
 
 pub(crate) mod arguments;
 pub(crate) mod options;
+mod variables;
 
 use clap::ArgMatches;
 
@@ -12,7 +13,12 @@ use crate::failure::Failure;
 /// # Errors
 /// The command must not run with such an argument.
 pub(crate) fn report(matches: &ArgMatches) -> Result<(), Failure> {
-    for warning in arguments::check(matches)? {
+    let mut warnings = arguments::check(matches)?;
+    warnings.extend(variables::check(
+        matches,
+        &annals_program::variables::names(),
+    ));
+    for warning in warnings {
         eprintln!("warning: {warning}");
     }
     Ok(())

@@ -13,6 +13,9 @@ use crate::failure::{Code, Failure};
 /// Read if it exists and no `--config` is given.
 const DEFAULT_FILE: &str = "/etc/annals/annals.toml";
 
+/// The start of the variable of each option.
+pub(crate) const VARIABLE_PREFIX: &str = "ANNALS_";
+
 /// Variables that start with `ANNALS_` but are not node options. The test helpers of the client packages
 /// read `ANNALS_BINARY`. The last three are used at build time, and `scripts/start` passes them on to the node
 /// that it has built.
@@ -125,7 +128,7 @@ pub(crate) fn layers(files: &[PathBuf], flags: Flags) -> Result<Figment, Failure
         }
         figment = figment.merge(Toml::file_exact(file));
     }
-    let environment = Env::prefixed("ANNALS_").filter(|key| {
+    let environment = Env::prefixed(VARIABLE_PREFIX).filter(|key| {
         let key = key.as_str().to_ascii_lowercase();
         // Kubernetes injects ANNALS_SERVICE_HOST, ANNALS_PORT_2113_TCP and similar variables into
         // every pod in the namespace of a service named annals.
@@ -137,6 +140,15 @@ pub(crate) fn layers(files: &[PathBuf], flags: Flags) -> Result<Figment, Failure
     let figment = figment.merge(environment).merge(flags);
     reject_unknown(&figment)?;
     Ok(figment)
+}
+
+/// Returns true for the variable of an option, and for those in [`NOT_OPTIONS`].
+pub(crate) fn is_known_variable(name: &str) -> bool {
+    let Some(key) = name.strip_prefix(VARIABLE_PREFIX) else {
+        return false;
+    };
+    let key = key.to_ascii_lowercase();
+    NOT_OPTIONS.contains(&key.as_str()) || Config::OPTIONS.iter().any(|option| option.name == key)
 }
 
 /// The configuration, validated.

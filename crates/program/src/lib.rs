@@ -12,6 +12,7 @@ pub mod logging;
 pub mod stderr;
 mod stop;
 pub mod token_command;
+pub mod variables;
 
 pub use connection::{DEFAULT_URL, patient, warn_of_ignored_options};
 pub use stop::Stop;

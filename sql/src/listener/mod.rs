@@ -81,6 +81,9 @@ struct Listener {
 /// Serves clients until the program is told to stop.
 pub(crate) fn run(options: Options) -> Result<(), StartError> {
     options.log.install()?;
+    for warning in options::check_variables(&annals_program::variables::names()) {
+        tracing::warn!("{warning}");
+    }
     let listener = Listener::new(options)?;
 
     // Each pending connection needs a file descriptor, and the usual soft limit is only 1,024.

@@ -5,10 +5,11 @@ use annals_connect::{WorkerListener, WorkerOptions};
 use annals_program::connect::WorkerFlags;
 use annals_program::connect::protocol::CommandError;
 use annals_program::logging::{self, Format, Throttle};
-use annals_program::{Stop, patient, warn_of_ignored_options};
+use annals_program::{Stop, patient, variables, warn_of_ignored_options};
+use clap::CommandFactory as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 
-use crate::{access, usage};
+use crate::{Cli, access, usage};
 
 /// Client libraries are silent by default. The worker reports their errors itself, and their own
 /// log lines may contain secrets.
@@ -22,6 +23,10 @@ const LOG_LINES_PER_SECOND_MAX: u64 = 100;
 pub(crate) async fn run(settings: Settings, flags: WorkerFlags) -> Result<(), CommandError> {
     warn_of_ignored_options(&settings);
     start_logging(&flags)?;
+    // The worker of a node inherits the node's options, which the node has checked.
+    if !flags.until_stdin_ends {
+        warn_of_unknown_variables(&flags);
+    }
 
     let mut listener = None;
     if let Some(address) = flags.listen {
@@ -42,6 +47,18 @@ pub(crate) async fn run(settings: Settings, flags: WorkerFlags) -> Result<(), Co
     let stop = Stop::new()?.wait(flags.until_stdin_ends);
     annals_connect::run(patient(settings), options, Box::pin(stop)).await?;
     Ok(())
+}
+
+fn warn_of_unknown_variables(flags: &WorkerFlags) {
+    let command = Cli::command();
+    let secrets_prefix = flags.access.env_prefix.as_deref();
+    let is_known = |name: &str| {
+        variables::is_read_by(&command, name)
+            || secrets_prefix.is_some_and(|prefix| name.starts_with(prefix))
+    };
+    for warning in variables::warnings(&variables::names(), "ANNALS_CONNECTOR_", is_known) {
+        tracing::warn!("{warning}");
+    }
 }
 
 fn start_logging(flags: &WorkerFlags) -> Result<(), CommandError> {
