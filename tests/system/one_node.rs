@@ -199,6 +199,37 @@ fn many_events_come_from_standard_input_and_are_found_everywhere() {
 }
 
 #[test]
+fn a_name_that_matches_nothing_is_reported() {
+    let node = Running::dev(1, &[]);
+    let run = |line: &str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        node.run(&words).exits(0)
+    };
+    run("stream append order-1 --type Placed --data {}");
+
+    for (command, message) in [
+        ("stream ls --prefix odrer -o json", "no streams found"),
+        ("stream read order-1 --type Plaecd", "no events found"),
+        ("all read --category odrer", "no events found"),
+        ("export --prefix order --prefix odrer", "prefix \"odrer\""),
+        (
+            "hold place h --stream order --reason r",
+            "no stream \"order\"",
+        ),
+        ("psub create odrer-1 g", "no stream \"odrer-1\""),
+        ("psub parked odrer-1 g", "no parked events found"),
+    ] {
+        let ran = run(command);
+        assert!(ran.err.contains(message), "{command}: {ran:#?}");
+    }
+    for command in ["stream ls --prefix order", "psub create order-1 g"] {
+        assert_eq!(run(command).err, "", "{command}");
+    }
+    let listed = node.run_as_admin(&["stream", "ls", "--prefix", "$", "-o", "json"]);
+    assert!(!listed.exits(0).lines().is_empty());
+}
+
+#[test]
 fn a_wrong_line_of_input_is_named() {
     let node = Running::dev(1, &[]);
     let url = node.url();

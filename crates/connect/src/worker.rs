@@ -132,6 +132,21 @@ impl ConnectorWorker {
 
     /// Starts, updates and stops tasks to match the definitions.
     fn reconcile(&mut self, mut all: BTreeMap<String, ConnectorEntry>) {
+        for name in &self.options.only {
+            match all.get(name) {
+                None => tracing::warn!(
+                    connector = name.as_str(),
+                    "no connector has this name; waiting for it"
+                ),
+                Some(entry) if entry.kind == "webhook" && self.webhooks.is_none() => {
+                    tracing::warn!(
+                        connector = name.as_str(),
+                        "a webhook runs only with --listen"
+                    );
+                }
+                Some(_) => {}
+            }
+        }
         all.retain(|name, _| self.options.only.is_empty() || self.options.only.contains(name));
         match &self.webhooks {
             Some(webhooks) => webhooks.define(&all, &self.options.access),

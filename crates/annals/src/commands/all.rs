@@ -343,5 +343,6 @@ async fn print_scan(
             }
         }
     }
+    super::report_if_empty(&events);
     Ok(())
 }

@@ -21,7 +21,7 @@ use uuid::Uuid;
 use self::erasures::{AppliedErasures, ErasureFlags};
 use self::search::BackupSearch;
 use crate::Connection;
-use crate::commands::At;
+use crate::commands::{At, no_match};
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Time};
 use crate::progress::Progress;
@@ -529,6 +529,9 @@ async fn create(
 
 async fn list(place: &Place, format: Format) -> Result<(), Failure> {
     let found = place.backups().await?;
+    if found.is_empty() {
+        no_match::report("backups");
+    }
     if format == Format::Json {
         for entry in &found {
             match &entry.state {

@@ -14,7 +14,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use self::delegate::Delegate;
-use crate::commands::At;
+use crate::commands::{At, no_match};
 use crate::consent::Consent;
 use crate::csv;
 use crate::failure::{Code, Failure};
@@ -336,7 +336,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 "this drops the parked events, which will never be sent",
                 &name,
             )?;
-            let before = connectors.info(&name).await?.parked.revisions.end;
+            let info = connectors.info(&name).await?;
+            if info.parked.is_empty() {
+                no_match::report("parked events");
+            }
+            let before = info.parked.revisions.end;
             (
                 connectors.drop_parked(&name, before).await,
                 name,

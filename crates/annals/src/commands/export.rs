@@ -108,6 +108,10 @@ pub(crate) struct Exported {
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     #[schemars(default)]
     streams_without_events: BTreeSet<String>,
+    /// The prefixes of --prefix for which no event was exported, if there are any.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[schemars(default)]
+    prefixes_without_events: BTreeSet<String>,
 }
 
 /// Rejects the name of an index. No event belongs to one, so the export would be empty.
@@ -123,6 +127,7 @@ fn stored_stream(name: &str) -> Result<String, &'static str> {
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let client = arguments.connection.client()?;
     let mut streams_without_events = BTreeSet::from_iter(arguments.stream.iter().cloned());
+    let mut prefixes_without_events = BTreeSet::from_iter(arguments.prefix.iter().cloned());
     let selection = EventSelection {
         streams: arguments.stream,
         correlations: arguments.correlation,
@@ -218,6 +223,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         out.write_all(b"\n")?;
         hash.add(&event, revision);
         streams_without_events.remove(&event.stream);
+        prefixes_without_events.retain(|prefix| !event.stream.starts_with(prefix.as_str()));
         events += 1;
         last = position;
         progress.report(last, end, |seconds| {
@@ -259,6 +265,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 erased,
                 holds,
                 streams_without_events,
+                prefixes_without_events,
             };
             eprintln!(
                 "{}",
@@ -282,6 +289,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 for stream in &streams_without_events {
                     eprintln!(
                         "warning: stream {stream:?} has no events in this export; check its name"
+                    );
+                }
+                for prefix in &prefixes_without_events {
+                    eprintln!(
+                        "warning: no stream with the prefix {prefix:?} has events in this export"
                     );
                 }
             }

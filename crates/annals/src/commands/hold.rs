@@ -7,7 +7,7 @@ use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::At;
+use crate::commands::{At, no_match};
 use crate::complete;
 use crate::consent::Consent;
 use crate::failure::Failure;
@@ -102,7 +102,8 @@ pub(crate) struct ChangedHold {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let holds = arguments.connection.client()?.holds();
+    let client = arguments.connection.client()?;
+    let holds = client.holds();
     let format = arguments.connection.format();
     match arguments.command {
         Command::Place {
@@ -123,6 +124,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 immutable,
             };
             let position = holds.place(&hold).await?;
+            match &hold.scope {
+                Scope::Stream(stream) => no_match::check_stream(&client, stream).await,
+                Scope::Prefix(prefix) => no_match::check_prefix(&client, prefix).await,
+            }
             print_change(hold.name, "placed", position, format)
         }
         Command::Lift { name, consent } => {
@@ -137,6 +142,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             let mut listed = holds.list().await?;
             if let Some(stream) = &stream {
                 listed.retain(|hold| hold.covers(stream));
+            }
+            if listed.is_empty() {
+                no_match::report("holds");
             }
             print_list(listed, format)
         }

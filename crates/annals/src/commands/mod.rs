@@ -25,6 +25,7 @@ pub(crate) mod logs;
 pub(crate) mod member;
 pub(crate) mod metrics;
 pub(crate) mod new;
+mod no_match;
 pub(crate) mod node;
 pub(crate) mod policy;
 pub(crate) mod projection;
@@ -198,7 +199,15 @@ async fn print(mut reading: Reading, mut events: Events) -> Result<u64, Failure>
         }
     }
     events.ensure_csv_header()?;
+    report_if_empty(&events);
     Ok(events.printed())
+}
+
+/// Reports a read that has printed nothing, unless its limit is 0.
+fn report_if_empty(events: &Events) {
+    if events.printed() == 0 && !events.is_full() {
+        no_match::report("events");
+    }
 }
 
 /// Prints what a subscription delivers, until the limit of `events` is reached.

@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::commands::{At, cursor};
+use crate::commands::{At, cursor, no_match};
 use crate::consent::Consent;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Output, Time};
@@ -293,11 +293,18 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             };
             groups.create(&group_name.group(), &new).await?;
             print_change(&group_name, "created", format)?;
+            no_match::check_stream(&client, &group_name.source).await;
+            for prefix in &new.stream_prefixes {
+                no_match::check_prefix(&client, prefix).await;
+            }
         }
-        Command::Ls { source } => list(
-            &groups.list(source.as_deref()).await?,
-            arguments.connection.output,
-        )?,
+        Command::Ls { source } => {
+            let found = groups.list(source.as_deref()).await?;
+            list(&found, arguments.connection.output)?;
+            if found.is_empty() {
+                no_match::report("groups");
+            }
+        }
         Command::Info { group_name } => info(&groups.info(&group_name.group()).await?, format)?,
         Command::Delete {
             group_name,
@@ -315,7 +322,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             print_change(&group_name, "deleted", format)?;
         }
         Command::Parked { group_name, limit } => {
-            for event in parked(&client, &group_name.group(), limit).await? {
+            let events = parked(&client, &group_name.group(), limit).await?;
+            if events.is_empty() && limit > 0 {
+                warn_if_missing(&client, &group_name.group()).await;
+                no_match::report("parked events");
+            }
+            for event in events {
                 print_parked(&event, format)?;
             }
         }
@@ -369,6 +381,19 @@ fn print_change(group_name: &GroupName, what: &str, format: Format) -> std::io::
     }
 }
 
+/// Warns if a group does not exist. Only the leader knows, so the check is skipped if it is slow.
+async fn warn_if_missing(client: &Client, group: &Group) {
+    let groups = client.groups();
+    let Ok(Err(error)) = tokio::time::timeout(Duration::from_secs(1), groups.info(group)).await
+    else {
+        return;
+    };
+    let failure = Failure::from(error);
+    if failure.is_not_found() {
+        eprintln!("warning: {}", failure.text());
+    }
+}
+
 /// Reads a group's parked messages, oldest first, with links resolved.
 async fn parked(client: &Client, group: &Group, limit: u64) -> Result<Vec<Resolved>, Failure> {
     let source = Source::Stream {
@@ -414,7 +439,15 @@ async fn revision_after_oldest(
     group: &Group,
     count: Option<u64>,
 ) -> Result<Option<u64>, Failure> {
-    let Some(count) = count else { return Ok(None) };
+    let Some(count) = count else {
+        if parked(client, group, 1)
+            .await
+            .is_ok_and(|events| events.is_empty())
+        {
+            no_match::report("parked events");
+        }
+        return Ok(None);
+    };
     let messages = parked(client, group, count).await?;
     match messages.last().and_then(Resolved::original) {
         Some(last) => Ok(Some(last.revision + 1)),

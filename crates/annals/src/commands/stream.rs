@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 
 use self::append::{Append, append};
 use crate::commands::erasure::start::{EraseStream, erase_stream};
-use crate::commands::{At, cursor, follow, hold, print, subscription_cursor};
+use crate::commands::{At, cursor, follow, hold, no_match, print, subscription_cursor};
 use crate::consent::Consent;
 use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::{Code, Failure};
@@ -328,7 +328,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 None => {
                     client
                         .subscribe(Source::Stream {
-                            name: stream,
+                            name: stream.clone(),
                             from: subscription_cursor(from),
                             resolve_links,
                         })
@@ -336,7 +336,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 }
                 after => {
                     let query = Query {
-                        stream: Some(stream),
+                        stream: Some(stream.clone()),
                         after,
                         resolve_links,
                         ..Query::default()
@@ -344,6 +344,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                     client.events().watch(query).await?
                 }
             };
+            no_match::check_stream(&client, &stream).await;
             let events = Events::new(output, Numbering::Revision);
             follow(subscription, events.only(LocalFilter::default(), limit)).await
         }
@@ -600,6 +601,9 @@ async fn ls(
     if output == Output::Csv {
         csv::header(&CSV_COLUMNS)?;
     }
+    // Such a prefix could match nothing otherwise.
+    let system = system || prefix.starts_with('$');
+    let mut is_empty = true;
     let mut left = limit.unwrap_or(u64::MAX);
     let mut rows = Vec::new();
     while left > 0 {
@@ -609,6 +613,7 @@ async fn ls(
             .list_streams(prefix, &after, page, system)
             .await?;
         let Some(last) = streams.last() else { break };
+        is_empty = false;
         after.clone_from(&last.name);
         left -= streams.len() as u64;
         let full = streams.len() == page as usize;
@@ -636,6 +641,9 @@ async fn ls(
     }
     if output == Output::Table {
         output::table(&["STREAM", "LAST REVISION", "STATE"], rows)?;
+    }
+    if is_empty && limit != Some(0) {
+        no_match::report("streams");
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::states::warn_if_out_of_date;
-use crate::commands::warn_incomplete;
+use crate::commands::{no_match, warn_incomplete};
 use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::{complete, csv};
@@ -120,6 +120,9 @@ pub(super) async fn run(client: &Client, flags: Flags, output: Output) -> Result
         print_count(&mut selecting, output).await?;
     } else {
         print_rows(&mut selecting, query.with_state, output).await?;
+        if selecting.count() == 0 && query.limit != Some(0) {
+            no_match::report("states");
+        }
     }
 
     if let Some(token) = selecting.next_page() {

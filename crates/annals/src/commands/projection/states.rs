@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::{problem, progress_bar, read, warn_about_history_of};
-use crate::commands::warn_incomplete;
+use crate::commands::{no_match, warn_incomplete};
 use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::{complete, csv, when};
@@ -82,6 +82,7 @@ pub(super) async fn list(
     let mut left = listing.limit.unwrap_or(u32::MAX);
     let mut rows = Vec::new();
     let mut health = None;
+    let mut is_empty = true;
     start(output)?;
     while left > 0 {
         let page = projections
@@ -89,13 +90,14 @@ pub(super) async fn list(
             .await?;
         health = Some(StateHealth::from(&page));
         left = left.saturating_sub(u32::try_from(page.partitions.len()).unwrap_or(u32::MAX));
+        is_empty &= page.partitions.is_empty();
         print(page.partitions, page.first_missing, output, &mut rows)?;
         after = page.next;
         if after.is_none() {
             break;
         }
     }
-    finish(rows, output)?;
+    finish(rows, is_empty, output)?;
     if let Some(health) = health {
         warn_if_out_of_date(&listing.name, health);
     }
@@ -141,6 +143,7 @@ pub(super) async fn query(
     let bar = progress_bar();
     let mut rows = Vec::new();
     let mut first_missing = 0;
+    let mut is_empty = true;
     while let Some(response) = responses.next().await.map_err(rejected)? {
         first_missing = response.first_missing;
         if response.position < response.as_of {
@@ -148,10 +151,11 @@ pub(super) async fn query(
             bar.set_position(response.position);
         } else {
             bar.finish_and_clear();
+            is_empty &= response.partitions.is_empty();
             print(response.partitions, first_missing, output, &mut rows)?;
         }
     }
-    finish(rows, output)?;
+    finish(rows, is_empty, output)?;
     if first_missing > 0 {
         warn_incomplete(first_missing);
     }
@@ -225,7 +229,10 @@ fn start(output: Output) -> std::io::Result<()> {
     Ok(())
 }
 
-fn finish(rows: Vec<Vec<String>>, output: Output) -> std::io::Result<()> {
+fn finish(rows: Vec<Vec<String>>, is_empty: bool, output: Output) -> std::io::Result<()> {
+    if is_empty && output != Output::Table {
+        no_match::report("states");
+    }
     match (output, rows.iter().map(Vec::len).max()) {
         (Output::Json | Output::Csv, _) => Ok(()),
         (Output::Table, None) => output::line("no states found"),
