@@ -80,9 +80,15 @@ impl KnownNames {
     }
 }
 
-/// Warns about the names in a valid document of policies that stand for nobody.
+/// Warns about the unused policies of a valid document, and about its names that stand for nobody.
 pub(super) async fn check_policies(client: &Client, document: &str) {
     let document = annals_json::tree(document.as_bytes()).unwrap_or_default();
+    for policy in unused_policies(&document) {
+        eprintln!(
+            "warning: the policy {policy} has no effect, because no rule or default names it"
+        );
+    }
+
     let mut unknown = names_in_policies(&document);
     unknown.retain(|name| !BUILT_IN_GROUPS.contains(name));
     if unknown.is_empty() {
@@ -112,6 +118,22 @@ pub(super) async fn check_policies(client: &Client, document: &str) {
          They grant nothing until one does. Check their spelling.",
         listed.join(", ")
     );
+}
+
+/// Returns the names of the policies that neither a rule nor a default refers to.
+fn unused_policies(document: &Value) -> BTreeSet<&str> {
+    let policies = document["streamPolicies"].as_object().into_iter().flatten();
+    let mut unused: BTreeSet<&str> = policies.map(|(name, _)| name.as_str()).collect();
+
+    let rules = document["streamRules"].as_array().into_iter().flatten();
+    let defaults = &document["defaultStreamRules"];
+    let references = rules
+        .map(|rule| &rule["policy"])
+        .chain([&defaults["userStreams"], &defaults["systemStreams"]]);
+    for name in references.filter_map(Value::as_str) {
+        unused.remove(name);
+    }
+    unused
 }
 
 /// Returns the logins and groups in the lists of all policies.
@@ -154,5 +176,20 @@ pub(super) async fn check_new_login(client: &Client, login: &str) {
              name, because a local account takes precedence. The directory was not searched.",
             directory.name
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_policy_without_a_rule_or_a_default_is_unused() {
+        let document = serde_json::json!({
+            "streamPolicies": {"ruled": {}, "users": {}, "system": {}, "forgotten": {}},
+            "streamRules": [{"startsWith": "order-", "policy": "ruled"}],
+            "defaultStreamRules": {"userStreams": "users", "systemStreams": "system"},
+        });
+        assert_eq!(unused_policies(&document), BTreeSet::from(["forgotten"]));
     }
 }
