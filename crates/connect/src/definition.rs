@@ -62,11 +62,10 @@ struct ConnectorSections {
     errors: ErrorPolicy,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields, default)]
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct ErrorPolicy {
-    /// The number of attempts for an event that the target rejects.
-    pub(crate) attempts: NonZero<u8>,
+    attempts: Option<NonZero<u8>>,
     /// What happens after the last attempt. `None` means that the event is parked.
     pub(crate) then: Option<AfterRejection>,
 }
@@ -311,6 +310,7 @@ impl FromStr for ConnectorDefinition {
             toml::from_str(text).map_err(|error| syntax_error(text, &error))?;
         check_name(&sections.name)?;
         let (kind, route) = ConnectorRoute::parse(sections.source, sections.target)?;
+        sections.errors.check(&route)?;
 
         // Files are ordered by position, so a replayed event could not be added later.
         let mut errors = sections.errors;
@@ -542,11 +542,17 @@ impl TargetSettings {
                     .is_none_or(|seconds| seconds.get() <= 50),
                 "`timeout_seconds` must be at most 50",
             ),
-            // In a NATS URL, a user without a password is a token.
-            TargetSettings::Nats(nats, _) => require(
-                nats.url.0.username().is_empty() || nats.password.is_some(),
-                &secret_in_definition("put the token in `password`"),
-            ),
+            TargetSettings::Nats(nats, _) => {
+                require(
+                    nats.credentials.is_none() || nats.password.is_none(),
+                    "set `credentials` or `password`, not both",
+                )?;
+                // In a NATS URL, a user without a password is a token.
+                require(
+                    nats.url.0.username().is_empty() || nats.password.is_some(),
+                    &secret_in_definition("put the token in `password`"),
+                )
+            }
             TargetSettings::Kafka(kafka, _) => kafka.check(),
             TargetSettings::Rabbitmq(..) => Ok(()),
         }
@@ -633,11 +639,24 @@ impl KafkaSettings {
     }
 }
 
-impl Default for ErrorPolicy {
-    fn default() -> Self {
-        ErrorPolicy {
-            attempts: NonZero::new(8).expect("8 is not zero"),
-            then: None,
+impl ErrorPolicy {
+    /// Returns the number of attempts for an event that the target rejects.
+    pub(crate) fn attempts(&self) -> u8 {
+        self.attempts.map_or(8, NonZero::get)
+    }
+
+    /// Rejects the settings that would have no effect on this route.
+    fn check(&self, route: &ConnectorRoute) -> Result<(), InvalidConnector> {
+        match route {
+            ConnectorRoute::Sink(..) => Ok(()),
+            ConnectorRoute::FromKafka(..) => require(
+                self.attempts.is_none(),
+                "[errors]: `attempts` has no effect on a Kafka source",
+            ),
+            ConnectorRoute::FromWebhook(..) => require(
+                self.attempts.is_none() && self.then.is_none(),
+                "[errors] has no effect on a webhook, which returns each error to its sender",
+            ),
         }
     }
 }
@@ -696,5 +715,36 @@ fn require(condition: bool, rule: &str) -> Result<(), InvalidConnector> {
         Ok(())
     } else {
         Err(InvalidConnector(rule.to_owned()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_without_effect_is_rejected() {
+        let streams = "[target]\nstream = '.a'\ntype = '.b'";
+        let kafka =
+            format!("kind = 'kafka'\nbrokers = ['a:1']\ntopic = 't'\nfrom = 'start'\n{streams}");
+        let webhook = format!(
+            "kind = 'webhook'\nsignature = 'github'\nsecrets = [{{ env = 'A' }}]\n{streams}"
+        );
+        let nats = "from = 'start'\n[target]\nkind = 'nats'\nurl = 'nats://a:1'\nstream = 's'\n\
+            subject = '.type'\ncredentials = { env = 'A' }";
+        for (valid, setting) in [
+            (kafka.as_str(), "[errors]\nattempts = 2"),
+            (webhook.as_str(), "[errors]\nthen = 'stop'"),
+            (nats, "password = { env = 'B' }"),
+        ] {
+            let error = |rest: &str| {
+                let text = format!("name = 'test'\n[source]\n{valid}\n{rest}");
+                text.parse::<ConnectorDefinition>()
+                    .err()
+                    .map(|error| error.0)
+            };
+            assert_eq!(error(""), None);
+            assert!(error(setting).is_some(), "{setting}");
+        }
     }
 }

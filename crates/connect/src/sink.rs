@@ -245,7 +245,7 @@ impl<'a> ConnectorSink<'a> {
         // An event that could not be mapped is a part of its own, so the events before it are written first.
         let parts = batch
             .chunk_by(|event, next| event.mapping_error.is_none() && next.mapping_error.is_none());
-        let mut bisection = Bisection::new(parts, self.definition.errors.attempts.get());
+        let mut bisection = Bisection::new(parts, self.definition.errors.attempts());
 
         while let Some(part) = bisection.next_part() {
             // Mapping is deterministic, so a retry would not help.

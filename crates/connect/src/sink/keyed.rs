@@ -47,7 +47,7 @@ impl ConnectorSink<'_> {
     ) -> Result<()> {
         let progress = self.progress;
         let start = progress.checkpoint().position;
-        let attempts = self.definition.errors.attempts.get().into();
+        let attempts = self.definition.errors.attempts().into();
         let mut window = OutboundWindow::new(start, receiver.in_flight_max(), attempts);
         let mut requests = FuturesUnordered::new();
         let mut phase = DeliveryPhase::Open;
