@@ -35,18 +35,8 @@ use crate::selection::{self, EventPage, EventSearch, EventSelection, SelectedEve
 
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
-/// The parameters that restrict which events are selected.
-const SELECTIONS: [&str; 9] = [
-    "stream",
-    "category",
-    "type",
-    "correlation",
-    "tag",
-    "createdBy",
-    "since",
-    "until",
-    "at",
-];
+/// The parameters for which an empty value has a meaning: the first page, or an empty name.
+const MAY_BE_EMPTY: [&str; 4] = ["from", "after", "partition", "prefix"];
 /// The request headers that are passed on to the node.
 const FORWARDED_HEADERS: [&str; 4] = [
     "authorization",
@@ -87,7 +77,7 @@ pub(crate) async fn handle(
         &request.method
     };
     openapi::validate(method, path, &params)?;
-    reject_empty_selections(&params)?;
+    reject_ignored_parameters(path, &params)?;
 
     let headers = forwarded_headers(&request.headers)?;
     let mut client = Client::on_channel(channel, MetadataMap::from_headers(headers));
@@ -154,13 +144,25 @@ pub(crate) async fn handle(
     }
 }
 
-/// Rejects a selection without a value. A form sends its empty fields, so pages ignore them. In a
-/// script, the cause is usually an unset variable, and ignoring it would select too many events.
-fn reject_empty_selections(params: &Parameters) -> Result<()> {
+/// Rejects known parameters that would have no effect.
+fn reject_ignored_parameters(path: &[&str], params: &Parameters) -> Result<()> {
+    // A form sends its empty fields, so pages ignore them. In a script, the cause is usually an unset
+    // variable, and ignoring it would select too much, or not wait for a write.
     for (name, value) in params.iter() {
-        if value.is_empty() && SELECTIONS.contains(&name) {
+        if value.is_empty() && !MAY_BE_EMPTY.contains(&name) {
             return Err(HttpProblem::invalid(format!("`{name}` must not be empty")));
         }
+    }
+
+    let stream = match *path {
+        ["streams", name] => Some(name),
+        ["subscribe"] => params.get("stream"),
+        _ => None,
+    };
+    if stream.is_some_and(|name| name != "$all") && params.get("system").is_some() {
+        return Err(HttpProblem::invalid(
+            "`system` applies only to the whole log, not to one stream",
+        ));
     }
     Ok(())
 }
@@ -376,6 +378,18 @@ mod tests {
         assert_eq!(parse("limit=1000"), Some(1_000));
         assert_eq!(parse("limit=0"), Some(0));
         assert_eq!(parse("limit=1001"), None);
+    }
+
+    #[test]
+    fn a_parameter_without_effect_is_rejected() {
+        let is_accepted =
+            |path: &[&str], query: &str| reject_ignored_parameters(path, &params(query)).is_ok();
+        assert!(is_accepted(&["all"], "from=&prefix=&system=true"));
+        assert!(is_accepted(&["streams", "$all"], "system=true"));
+        assert!(!is_accepted(&["all"], "minPosition="));
+        assert!(!is_accepted(&["projections", "p", "states"], "where="));
+        assert!(!is_accepted(&["streams", "$ce-order"], "system=false"));
+        assert!(!is_accepted(&["subscribe"], "stream=a&system=true"));
     }
 
     #[test]

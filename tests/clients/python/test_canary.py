@@ -589,9 +589,7 @@ def http_api_probes(scene: Scene) -> dict:
         f"/api/all?prefix={scene.word}mixed&from={scene.secret_position}",
     ]
     for stream in scene.names_to_read():
-        paths += [
-            f"/api/streams/{quote(stream)}?{query}" for query in ("limit=5", "direction=backwards&limit=20&system=true")
-        ]
+        paths += [f"/api/streams/{quote(stream)}?{query}" for query in ("limit=5", "direction=backwards&limit=20")]
     for stream in (scene.secret, scene.mixed_index, f"$ce-{scene.word}vault"):
         paths += [f"/api/subscribe?stream={quote(stream)}&from=start", f"/api/streams/{quote(stream)}?text=canary"]
     paths += [f"/api/subscribe?prefix={scene.word}mixed&from={scene.secret_position}"]
