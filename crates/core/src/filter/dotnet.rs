@@ -13,6 +13,7 @@
 //! | `\<`, `\>` | the characters themselves | word boundaries |
 //! | `{id}`, `a{,2}` | the characters themselves | rejected, or a repetition |
 //! | `(?'name'…)`, `\k'name'`, `(?#…)` | named group, backreference, comment | rejected |
+//! | `$` | the end, or before a final line feed | only the end |
 //! | `\Z` | the end, or before a final line feed | before any number of them |
 //! | `(a(?i)b)c`, `(?x:a)#` | an option ends with its group | it may last longer |
 //!
@@ -71,6 +72,8 @@ pub(super) fn translate(expression: &str) -> Result<String, Untranslatable> {
             '\\' => translate_escape(&mut input, &mut output, &mut groups)?,
             '[' => output.push_str(&translate_class(&mut input, 0)?),
             '{' if !input.continues_repetition() => output.push_str(r"\{"),
+            // This consumes the line feed, because a look-ahead would need the backtracking engine.
+            '$' => output.push_str(r"(?:$|\n\z)"),
             '(' => groups.start(&mut input, &mut output)?,
             ')' => groups.end(&mut output),
             other => output.push(other),
@@ -473,6 +476,10 @@ mod tests {
             (r"^(?!(?i)x)a", &["a"], &["A"]),
             (r"^(?x: a )#[a&&b]$", &["a#&"], &["a"]),
             (r"^(?x)a(?-x)#[a&&b]$", &["a#&"], &["a"]),
+            (r"^a$", &["a", "a\n"], &["a\n\n", "a\nb"]),
+            (r"^(?!(a$|b$))", &["ab", "a\n\n"], &["a", "b\n"]),
+            (r"(?<!b)a$", &["a", "a\n"], &["ba\n", "a\nb"]),
+            (r"(?m)^a$", &["a", "b\na\nb"], &["ab"]),
             (r"^a\Z", &["a", "a\n"], &["a\n\n"]),
             (r"^(a)(b)\2\1$", &["abba"], &["abab"]),
             (r"^(?<n>a)\'n'\k<n>$", &["aaa"], &["a'n'a"]),
