@@ -11,7 +11,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 
 use crate::access::Acl;
-use crate::system_streams::Retention;
+use crate::system_streams::{Readers, Retention, SystemStream, Writers};
 use crate::{Revision, StreamName};
 
 /// The key for the HTTP caching of KurrentDB's Atom feeds. It is accepted, because the official clients have a
@@ -111,6 +111,12 @@ pub enum Ineffective {
         /// The name of the computed stream.
         stream: String,
     },
+    /// `$acl` is set on a system stream whose permissions no ACL changes. Holds the name of that stream.
+    #[error(
+        "$acl would have no effect on {0}: this system stream is only for administrators, or has the \
+         permissions of the stream that its name contains"
+    )]
+    Acl(String),
     /// A key starts with `$` and has no meaning. Holds at most its first 50 characters.
     #[error(
         "unknown key `{0}` in the metadata of a stream: keys that start with $ are reserved, and Annals \
@@ -143,6 +149,9 @@ fn check_field(stream: &StreamName, key: &str, value: &str) -> Result<(), Ineffe
     let min: i64 = match key {
         "$maxCount" | "$maxAge" => 1,
         "$tb" => 0,
+        "$acl" if value != "null" && ignores_acl(stream) => {
+            return Err(Ineffective::Acl(stream.to_string()));
+        }
         "$acl" | CACHE_CONTROL => return Ok(()),
         _ if key.starts_with('$') => {
             return Err(Ineffective::UnknownKey(key.chars().take(50).collect()));
@@ -163,6 +172,18 @@ fn check_field(stream: &StreamName, key: &str, value: &str) -> Result<(), Ineffe
         Ok(number) if number >= min => Ok(()),
         Ok(_) | Err(_) => Err(Ineffective::Value { key, min }),
     }
+}
+
+/// Returns true if the table of system streams lets no ACL grant anything on this stream.
+fn ignores_acl(stream: &StreamName) -> bool {
+    let Some(row) = SystemStream::of(stream.as_str()) else {
+        return false;
+    };
+    let has_fixed_readers = match row.readers {
+        Readers::Admins | Readers::OfSubject => true,
+        Readers::Acl | Readers::AclOrDefaults | Readers::Applications => false,
+    };
+    has_fixed_readers && !matches!(row.writers, Writers::Group(_))
 }
 
 /// Returns the metadata that a soft delete writes in place of `json`: [`Metadata::SOFT_DELETE`],
@@ -369,6 +390,19 @@ mod tests {
             assert_eq!(checked(stream, r#"{"$acl":{"$r":"ann"},"own":1}"#), Ok(()));
         }
         assert_eq!(checked("$audit", r#"{"$maxAge":5}"#), Ok(()));
+    }
+
+    #[test]
+    fn an_acl_is_rejected_where_the_table_fixes_the_permissions() {
+        let acl = r#"{"$acl":{"$r":"ann"}}"#;
+        for stream in ["$snapshot-cart@order-1", "$mine", "$$order-1"] {
+            let ignored = Ineffective::Acl(stream.to_owned());
+            assert_eq!(checked(stream, acl), Err(ignored));
+            assert_eq!(checked(stream, r#"{"$maxCount":1}"#), Ok(()));
+        }
+        for stream in ["order-1", "$audit", "$connector-a", "$projections-a"] {
+            assert_eq!(checked(stream, acl), Ok(()), "{stream}");
+        }
     }
 
     #[test]

@@ -55,7 +55,8 @@ def audited(client, on: str) -> list[tuple[str, str, str]]:
 def test_defaults_and_acls_do_not_open_a_system_stream_that_is_not_in_the_table(client, bob):
     stream = "$" + fresh()
     append(client, stream)
-    set_acl(client, stream, EVERYTHING)
+    with pytest.raises(KurrentDBClientError, match="no effect"):
+        set_acl(client, stream, EVERYTHING)
     with defaults(client, {"$systemStreamAcl": EVERYTHING}):
         for denied in (
             lambda: bob.get_stream(stream),
