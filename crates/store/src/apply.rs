@@ -331,6 +331,7 @@ impl Writer {
             if is_placeholder {
                 effects.add(record.to_redacted_stub(), placed.stream)?;
             } else if record.fills_gap() {
+                effects.mark_inline_incomplete(&record);
                 effects.add(record.to_stub(), placed.stream)?;
             } else {
                 effects.fold_inline(&record)?;

@@ -248,6 +248,15 @@ impl<'s> Effects<'s> {
         self.views.event(projections, record, categories)
     }
 
+    /// Records that inline projections lack the event for which an import writes this stub. A catch-up does not:
+    /// it pulls the registry.
+    pub(crate) fn mark_inline_incomplete(&mut self, stub: &Record) {
+        let stream = stub.stream();
+        let category = self.totals.registers.category_rule().category_of(stream);
+        let registry = &self.totals.projections;
+        self.totals.projections = registry.with_missing(stream, category, stub.position());
+    }
+
     /// Removes all views, and their index entries.
     pub(crate) fn clear_views(&mut self) {
         self.remove_views(&[], &keys::VIEWS_END);

@@ -203,14 +203,18 @@ impl Inline {
         category: Option<&str>,
         event_type: &str,
     ) -> Option<&Handler> {
-        let is_selected = match self.category() {
-            Some(selected) => category == Some(selected),
-            None => !stream.starts_with('$'),
-        };
-        if !is_selected {
+        if !self.reads(stream, category) {
             return None;
         }
         self.handlers.get(event_type)
+    }
+
+    /// True if the stream is part of the source. `category` is that of the stream.
+    pub fn reads(&self, stream: &str, category: Option<&str>) -> bool {
+        match self.category() {
+            Some(selected) => category == Some(selected),
+            None => !stream.starts_with('$'),
+        }
     }
 
     /// Finds the values that these projections need of an event. The cost is proportional to the

@@ -624,6 +624,23 @@ impl Registry {
         self.projections.is_empty()
     }
 
+    /// Returns the registry after an import has written a stub at this position. The inline projections that read
+    /// its stream lack that event, whose type is unknown. `category` is that of the stream.
+    #[must_use]
+    pub fn with_missing(&self, stream: &str, category: Option<&str>, at: Position) -> Registry {
+        let mut registry = self.clone();
+        for projection in self.inline() {
+            let inline = projection.inline.as_deref();
+            let is_read = inline.is_some_and(|inline| inline.reads(stream, category));
+            if is_read && projection.live.first_missing.is_none() {
+                let mut incomplete = Projection::clone(projection);
+                incomplete.live.first_missing = Some(at);
+                registry = registry.with(Arc::new(incomplete));
+            }
+        }
+        registry
+    }
+
     /// The projections, in the order in which they were created.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Projection>> {
         self.projections.iter()

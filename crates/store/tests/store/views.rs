@@ -179,3 +179,34 @@ fn a_scavenge_leaves_the_definition_that_counts() {
     assert!(there(0).is_none(), "the stream is deleted");
     assert!(there(1).is_some(), "the runner reads it");
 }
+
+#[test]
+fn an_inline_projection_lacks_the_event_of_an_imported_stub() {
+    use annals_core::system_streams::SCAVENGED_EVENT_TYPE;
+    use annals_core::{
+        Content, Event, EventId, EventType, Import, Imported, Properties, StreamName,
+    };
+
+    let mut history = crate::history::History::of(&[], true);
+    let first_stub = history.store.tail().next();
+    for id in [1, 2] {
+        let stub = Imported {
+            stream: StreamName::new("a-1").expect("a name"),
+            revision: None,
+            created: Timestamp::default(),
+            event: Event::new(
+                EventId::new(Uuid::from_u128(id)).expect("not nil"),
+                EventType::new(SCAVENGED_EVENT_TYPE).expect("a type"),
+                Content::Json,
+                Properties::Opaque,
+                Bytes::new(),
+                Bytes::from_static(b"{}"),
+            ),
+        };
+        history.apply(vec![Command::Import(Import {
+            events: vec![stub],
+            keeps_times: false,
+        })]);
+    }
+    assert_eq!(history.projection().live.first_missing, Some(first_stub));
+}
