@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use annals_core::access::Grant;
 use annals_core::conventions::CategoryRule;
-use annals_core::system_streams::{SCAVENGED_EVENT_TYPE, names};
+use annals_core::system_streams::{SCAVENGED_EVENT_TYPE, StreamKind, kind_of, names};
 use annals_core::tag::Tag;
 use annals_core::{EventType, Permission, Position, Principal, Revision, StreamName};
 use annals_log::Failure;
@@ -92,6 +92,13 @@ fn with_imported_stubs(source: &Source, lists: &[StreamName]) -> Vec<StreamName>
     lists
 }
 
+/// True for a name that only a read interprets. As the source of a script, it would never have an event.
+fn is_only_for_reads(name: &StreamName) -> bool {
+    let name = name.as_str();
+    name.starts_with(names::INDEX_FILTER)
+        || matches!(kind_of(name), Some(StreamKind::Log | StreamKind::View))
+}
+
 fn stream_names(names: Vec<String>) -> Result<Vec<StreamName>, Failure> {
     let mut streams = Vec::with_capacity(names.len());
     for name in names {
@@ -132,6 +139,13 @@ impl SourceFilter {
             let reason = format!(
                 "projections cannot read the index of the tag {tag}. Read the events by type or \
                  category, and look at $tags in their metadata"
+            );
+            return Err(Failure::invalid("query", reason));
+        }
+        if let Some(stream) = lists.iter().find(|list| is_only_for_reads(list)) {
+            let reason = format!(
+                "projections cannot read {stream}, because it is not a stream. Use fromAll(), fromCategory(), \
+                 or the name of a stream"
             );
             return Err(Failure::invalid("query", reason));
         }
@@ -798,6 +812,21 @@ mod tests {
             );
         }
         store
+    }
+
+    #[test]
+    fn a_source_that_can_never_have_an_event_is_rejected() {
+        let is_valid = |stream: &str| {
+            let source = Source {
+                streams: vec!["a".to_owned(), stream.to_owned()],
+                ..Source::default()
+            };
+            SourceFilter::of(source, false, CategoryRule::DEFAULT).is_ok()
+        };
+        assert!(is_valid("$ce-b"));
+        for stream in ["$idx-tag-x", "$idx-ce-b", "$all", "$at-5@b", "$load-s@b"] {
+            assert!(!is_valid(stream), "{stream}");
+        }
     }
 
     #[test]
