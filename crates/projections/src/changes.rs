@@ -11,7 +11,6 @@ use annals_core::projection::{
 };
 use annals_core::{Command, Expected, Housekeeping, Outcome, Position, Revision, Timestamp};
 use annals_log::{Author, Caller, Component, Deadline, Failure, IdentityKind, blocking};
-use annals_projector::EMPTY_SCRIPT;
 use annals_projector::messages::{Define, OnError, Source};
 use annals_raft::{Route, WaitLimits};
 use bytes::Bytes;
@@ -274,7 +273,7 @@ pub async fn fault_if_empty(
         version: projection.version,
         generation: projection.live.number,
         after: projection.live.checkpoint.position,
-        ending: Ending::Faulted(Reason::new(EMPTY_SCRIPT)),
+        ending: Ending::Faulted(Reason::new(definition.empty_reason())),
     };
     match apply(projections, &Caller::Node, end, patience).await {
         // The runner was faster. Wait until this node shows that.

@@ -5,6 +5,7 @@ use std::num::NonZero;
 use annals_core::Revision;
 use annals_core::projection::{Inline, Name, Outline, with_status};
 use annals_log::Failure;
+use annals_projector::EMPTY_SCRIPT;
 use annals_projector::messages::Source;
 use annals_store::Store;
 use base64::Engine as _;
@@ -63,6 +64,9 @@ pub struct Definition {
     /// The metadata of its event, as a JSON object. It describes one request, so it is not loaded.
     #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
     pub properties: Option<String>,
+    /// True if it was loaded from a stub, which has no script.
+    #[serde(skip)]
+    pub is_reclaimed: bool,
 }
 
 impl Definition {
@@ -98,6 +102,7 @@ impl Definition {
                     mode: outline.mode,
                     track_emitted_streams: outline.track_emitted_streams,
                     run_as: outline.run_as,
+                    is_reclaimed: true,
                     ..Definition::default()
                 })
             }
@@ -113,6 +118,16 @@ impl Definition {
     /// True if the script defines nothing, so that the projection cannot run.
     pub(crate) fn is_empty(&self) -> bool {
         self.source.is_empty()
+    }
+
+    /// Returns the reason with which a projection faults if its definition [is empty](Definition::is_empty).
+    pub(crate) fn empty_reason(&self) -> &'static str {
+        if self.is_reclaimed {
+            "the script is not in the restored backup, because it had already been reclaimed or redacted: \
+             edit the projection, or delete it"
+        } else {
+            EMPTY_SCRIPT
+        }
     }
 
     /// Returns what the script selects in the log of this store.

@@ -377,6 +377,7 @@ pub(super) mod tests {
         let name = Name::new("p").expect("a name");
         let reclaimed = Definition::load(&store, &name, Revision::FIRST).expect("an outline");
         assert!(reclaimed.is_empty());
+        assert!(reclaimed.empty_reason().contains("reclaimed"));
 
         let mut remaining = read(&store).expect("readable");
         let batch = take_batch(&store, &mut remaining, SCRIPTS_BYTES_MAX).expect("readable");

@@ -72,6 +72,10 @@ impl Pipeline {
             Ok::<_, Failure>((definition, failed_partitions))
         })
         .await?;
+        if definition.is_reclaimed {
+            let reason = definition.empty_reason().to_owned();
+            return Err(Interruption::Fault { generation, reason });
+        }
 
         // Load the script into the engines. A rebuild replays history, so its clock follows the events.
         let is_rebuild = generation != projection.live.number;
