@@ -47,8 +47,8 @@ pub(super) fn encoded_len_max(json_bytes: usize) -> usize {
 /// empty object. Numbers become doubles. Blocking for large states.
 ///
 /// # Errors
-/// [`Failure::QuotaExceeded`] if it would exceed [`RESPONSE_BYTES_MAX`]. [`Failure::Broken`] if
-/// it is not JSON.
+/// [`Failure::QuotaExceeded`] if it would exceed [`RESPONSE_BYTES_MAX`]. [`Failure::ProjectionRejected`] if
+/// a number or a string has no such form.
 pub(super) fn response_frame(json: Option<&[u8]>) -> Result<Vec<u8>, Failure> {
     let json = json
         .filter(|json| json.trim_ascii() != b"null")
@@ -75,7 +75,13 @@ pub(super) fn response_frame(json: Option<&[u8]>) -> Result<Vec<u8>, Failure> {
             RESPONSE_BYTES_MAX >> 20
         )));
     }
-    encoded.map_err(|error| Failure::broken("reading the state of a projection", &error))?;
+    // A script that replaces built-in functions can store JSON that has no `Value`, such as `1e999`.
+    encoded.map_err(|error| {
+        Failure::ProjectionRejected(format!(
+            "This protocol cannot represent the state: {error}. Read it as JSON with `annals projection partitions` \
+             or over HTTP."
+        ))
+    })?;
 
     let length =
         u32::try_from(frame.len() - FRAME_HEADER_BYTES).expect("checked against the limit");
@@ -261,6 +267,12 @@ mod tests {
             assert_eq!(decoded(Some(&state.to_string())), state, "{length}");
         }
         assert_eq!(decoded(Some("[1,-2,null\t\t]")), json!([1.0, -2.0, null]));
+    }
+
+    #[test]
+    fn a_number_beyond_a_double_is_not_an_internal_error() {
+        let frame = response_frame(Some(b"[1e999]".as_slice()));
+        assert!(matches!(frame, Err(Failure::ProjectionRejected(_))));
     }
 
     #[test]
