@@ -513,6 +513,24 @@ fn a_script_with_an_error_is_rejected_and_shown() {
     counting.counts(2);
 }
 
+#[test]
+fn a_state_is_printed_although_it_is_too_deep_for_protobuf() {
+    let counting = Counting::begin();
+    let node = &counting.node;
+    let deep = format!("{}1{}", r#"{"a":"#.repeat(60), "}".repeat(60));
+    let file = counting.script(&format!("fromStream('s').when({{ A: () => ({deep}) }})"));
+    node.run(&["projection", "create", "deep", "--file", &file])
+        .exits(0);
+    for command in ["state", "result"] {
+        eventually("it has folded the event", || {
+            let ran = node
+                .run(&["projection", command, "deep", "-o", "json"])
+                .exits(0);
+            (ran.out.split_whitespace().collect::<String>() == deep).then_some(())
+        });
+    }
+}
+
 /// Data for which [`COUNT`] throws, because `by` cannot be converted to a number.
 const NOT_ADDABLE: &str = r#"{"by":{"valueOf":0,"toString":0}}"#;
 

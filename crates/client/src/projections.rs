@@ -16,6 +16,7 @@ use annals_proto::event_store::client::projections::{
 };
 use prost_types::value::Kind;
 use serde_json::{Map, Number, Value};
+use tonic::Code;
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 
@@ -29,6 +30,13 @@ const MIN_POSITION: &str = "annals-min-position";
 
 /// Doubles represent all integers up to 2^53 exactly.
 const EXACT_MAX: f64 = 9_007_199_254_740_992.0;
+
+/// The part of a partition that a caller wants.
+#[derive(Clone, Copy)]
+enum ViewPart {
+    State,
+    Result,
+}
 
 /// Operations on projections. Any node can serve them.
 #[derive(Clone)]
@@ -322,17 +330,24 @@ impl Projections {
     /// # Errors
     /// The projection does not exist.
     pub async fn state(&self, name: &str, partition: &str) -> Result<Value, Error> {
-        let name = name.to_owned();
-        let partition = partition.to_owned();
         let message = StateReq {
-            options: Some(state_req::Options { name, partition }),
+            options: Some(state_req::Options {
+                name: name.to_owned(),
+                partition: partition.to_owned(),
+            }),
         };
         let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
             .call(|channel| async move { service(channel).state(request()).await })
-            .await?;
-        Ok(json(reply.state))
+            .await;
+        match reply {
+            Ok(reply) => Ok(json(reply.state)),
+            Err(error) => {
+                self.read_deep(error, name, partition, ViewPart::State, 0)
+                    .await
+            }
+        }
     }
 
     /// Like [`Projections::state`], but waits until the state reflects all events up to a position,
@@ -346,10 +361,11 @@ impl Projections {
         partition: &str,
         position: u64,
     ) -> Result<Value, Error> {
-        let name = name.to_owned();
-        let partition = partition.to_owned();
         let message = StateReq {
-            options: Some(state_req::Options { name, partition }),
+            options: Some(state_req::Options {
+                name: name.to_owned(),
+                partition: partition.to_owned(),
+            }),
         };
         let request = || {
             let mut request = self.client.request(message.clone(), Deadline::Default);
@@ -361,8 +377,14 @@ impl Projections {
         let reply = self
             .client
             .call(|channel| async move { service(channel).state(request()).await })
-            .await?;
-        Ok(json(reply.state))
+            .await;
+        match reply {
+            Ok(reply) => Ok(json(reply.state)),
+            Err(error) => {
+                self.read_deep(error, name, partition, ViewPart::State, position)
+                    .await
+            }
+        }
     }
 
     /// Waits and fails as [`Projections::state`] does, without transferring the state. Annals only.
@@ -396,17 +418,53 @@ impl Projections {
     /// # Errors
     /// The projection does not exist.
     pub async fn result(&self, name: &str, partition: &str) -> Result<Value, Error> {
-        let name = name.to_owned();
-        let partition = partition.to_owned();
         let message = ResultReq {
-            options: Some(result_req::Options { name, partition }),
+            options: Some(result_req::Options {
+                name: name.to_owned(),
+                partition: partition.to_owned(),
+            }),
         };
         let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
             .call(|channel| async move { service(channel).result(request()).await })
-            .await?;
-        Ok(json(reply.result))
+            .await;
+        match reply {
+            Ok(reply) => Ok(json(reply.result)),
+            Err(error) => {
+                self.read_deep(error, name, partition, ViewPart::Result, 0)
+                    .await
+            }
+        }
+    }
+
+    /// Reads a state or a result as JSON, if `error` may mean that its message could not be decoded. Protobuf is
+    /// limited to about 30 levels, and a state may have 64. In any other case, it returns `error`.
+    async fn read_deep(
+        &self,
+        error: Error,
+        name: &str,
+        partition: &str,
+        part: ViewPart,
+        at_least: u64,
+    ) -> Result<Value, Error> {
+        if !matches!(&error, Error::Status(status) if status.code() == Code::Internal) {
+            return Err(error);
+        }
+        // A partition precedes all others that have its name as a prefix.
+        let Ok(page) = self.partitions(name, partition, None, 1).await else {
+            return Err(error);
+        };
+        let mut views = page.partitions.into_iter();
+        let Some(view) = views.find(|view| view.partition == partition && view.as_of >= at_least)
+        else {
+            return Err(error);
+        };
+        let json = match part {
+            ViewPart::State => view.state,
+            ViewPart::Result => view.result.unwrap_or(view.state),
+        };
+        annals_json::tree(&json).ok().ok_or(error)
     }
 
     /// Returns one projection and its progress.
