@@ -21,6 +21,7 @@
 mod account;
 mod acl;
 mod authority;
+mod consuming;
 pub mod external;
 mod indexing;
 pub mod policies;
@@ -31,6 +32,7 @@ pub use self::account::{
 };
 pub use self::acl::{Acl, Defaults};
 pub use self::authority::{Grant, grant, holds_secrets, is_implied};
+pub use self::consuming::{Consumable, judge_consuming};
 pub use self::indexing::judge_indexing;
 pub use self::verdict::{Guarded, Source, Verdict, judge};
 

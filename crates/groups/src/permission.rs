@@ -19,10 +19,10 @@ use std::sync::Arc;
 
 use annals_access::{possible_identities, register};
 use annals_core::access::policies::Privilege;
-use annals_core::access::{self, OPS, Source, Verdict};
+use annals_core::access::{self, Consumable, OPS, Source, Verdict};
 use annals_core::group::GroupName;
-use annals_core::system_streams::names::{CONNECTOR_OWNERS, GROUP};
-use annals_core::system_streams::{CONNECTOR_WORKERS, group_streams};
+use annals_core::system_streams::group_streams;
+use annals_core::system_streams::names::GROUP;
 use annals_core::{Permission, Principal, StreamName};
 use annals_log::{Caller, Failure, Log, broken};
 use annals_reading::{RecordedEvent, ResolvedEvent, link_target, permits, verdict};
@@ -245,49 +245,16 @@ fn verdict_without_list(
     principal: &Principal,
     source: &StreamName,
 ) -> Result<Verdict, Failure> {
-    let decided = |is_allowed, source| {
-        Ok(Verdict {
-            is_allowed,
-            key: Privilege::Consume.key(),
-            source,
-        })
-    };
-    if source.as_str() == CONNECTOR_OWNERS {
-        let is_worker = principal.is_in(CONNECTOR_WORKERS);
-        return decided(is_worker, Source::Group(CONNECTOR_WORKERS));
-    }
-
-    // Any of the following suffices.
-    if principal.is_in(OPS) {
-        return decided(true, Source::Group(OPS));
-    }
-    if is_listed(store, principal, &default_consumers_stream())? == Some(true) {
-        return decided(true, Source::ConsumerList);
-    }
+    let default_consumers = names_in(store, &default_consumers_stream())?.unwrap_or_default();
     let policies = store.policies().map_err(|error| broken(&error))?;
-    let rule_for = |privilege| {
-        policies
-            .as_deref()?
-            .group_rule(source.as_str(), privilege, store.category_rule())
+    let consumable = Consumable {
+        source,
+        default_consumers: &default_consumers,
+        policies: policies.as_deref(),
+        categories: store.category_rule(),
     };
-    for privilege in [Privilege::Consume, Privilege::Manage] {
-        if let Some(rule) = rule_for(privilege)
-            && rule.grants(principal, privilege)
-        {
-            return decided(true, Source::Rule(rule.clone()));
-        }
-    }
-    if !source.is_system() {
-        let delete = verdict(store, principal, Permission::Delete, source)?;
-        if delete.is_allowed {
-            return Ok(delete);
-        }
-    }
-
-    match rule_for(Privilege::Consume) {
-        Some(rule) => decided(false, Source::Rule(rule.clone())),
-        None => decided(false, Source::ConsumerList),
-    }
+    let delete = || verdict(store, principal, Permission::Delete, source);
+    Ok(access::judge_consuming(principal, consumable, delete)?)
 }
 
 /// Returns the name of the stream with a group's list. Colons in the group's name are escaped, so that

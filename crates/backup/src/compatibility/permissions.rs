@@ -8,7 +8,8 @@ use std::convert::Infallible;
 
 use annals_client::User;
 use annals_core::access::policies::{Applicable, Policies};
-use annals_core::access::{self, ADMINS, Defaults, Guarded, OPS};
+use annals_core::access::{self, ADMINS, Consumable, Defaults, Guarded, Verdict};
+use annals_core::conventions::CategoryRule;
 use annals_core::system_streams::{StreamKind, kind_of, names};
 use annals_core::{Acl, Metadata, Permission, Principal, Proof, Revision, StreamName};
 
@@ -169,7 +170,9 @@ impl Comparison<'_> {
             let mut gained = Vec::new();
             for account in &self.accounts {
                 let before = self.in_kurrentdb(account, stream, acl.as_ref(), permission);
-                let after = self.in_annals(account, stream, acl.as_ref(), permission);
+                let after = self
+                    .in_annals(account, stream, acl.as_ref(), permission)
+                    .is_allowed;
                 if before && !after {
                     lost.push(account.name.as_str());
                 } else if after && !before {
@@ -200,14 +203,20 @@ impl Comparison<'_> {
             }
         };
 
-        // In KurrentDB, every reader may consume. The rule of Annals is that of `groups/permission` for a
-        // cluster without lists of consumers.
+        // In KurrentDB, every reader may consume. The new cluster has no lists of consumers yet.
         let acl = self.acl(&source);
+        let consumable = Consumable {
+            source: &source,
+            default_consumers: &[],
+            policies: self.policies.as_ref(),
+            categories: CategoryRule::DEFAULT,
+        };
         let mut stopped = Vec::new();
         for account in &self.accounts {
-            let may = |permission| self.in_annals(account, &source, acl.as_ref(), permission);
-            let may_delete = !source.is_system() && may(Permission::Delete);
-            let may_consume = may(Permission::Read) && (account.is_in(OPS) || may_delete);
+            let verdict = |permission| self.in_annals(account, &source, acl.as_ref(), permission);
+            let delete = || Ok::<_, Infallible>(verdict(Permission::Delete));
+            let Ok(consume) = access::judge_consuming(account, consumable, delete);
+            let may_consume = verdict(Permission::Read).is_allowed && consume.is_allowed;
             if !may_consume && self.in_kurrentdb(account, &source, acl.as_ref(), Permission::Read) {
                 stopped.push(account.name.as_str());
             }
@@ -257,7 +266,7 @@ impl Comparison<'_> {
         stream: &StreamName,
         acl: Option<&Acl>,
         permission: Permission,
-    ) -> bool {
+    ) -> Verdict {
         let guarded = Guarded {
             stream,
             acl,
@@ -266,7 +275,7 @@ impl Comparison<'_> {
         let grant = access::grant(account, stream, permission);
         let defaults = || Ok::<_, Infallible>(self.defaults.clone());
         let Ok(verdict) = access::judge(account, guarded, permission, grant, defaults);
-        verdict.is_allowed
+        verdict
     }
 }
 
@@ -323,6 +332,8 @@ fn listed(logins: &[&str]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use annals_core::access::OPS;
+
     use super::*;
     use crate::compatibility::tests::{event, examples};
 
@@ -381,6 +392,17 @@ mod tests {
             [r#""g" on "order-1": ann, bob"#]
         );
         assert_eq!(examples(&findings, Rule::Settings), ["$settings"]);
+    }
+
+    #[test]
+    fn a_consumer_that_a_policy_names_does_not_stop() {
+        let policies = r#"{"streamPolicies":{"orders":{"$r":["$all"],"$w":[],"$d":[],"$mr":[],"$mw":[],
+            "$consume":["ann"]}},"streamRules":[{"startsWith":"order-","policy":"orders"}]}"#;
+        let findings = checked(&[("$policies", policies)], &["order-1"]);
+        assert_eq!(
+            examples(&findings, Rule::Consumers),
+            [r#""g" on "order-1": bob"#]
+        );
     }
 
     #[test]
