@@ -222,6 +222,7 @@ fn a_name_that_matches_nothing_is_reported() {
         let ran = run(command);
         assert!(ran.err.contains(message), "{command}: {ran:#?}");
     }
+    node.run(&["psub", "parked", "odrer-1", "missing"]).exits(3);
     for command in ["stream ls --prefix order", "psub create order-1 g"] {
         assert_eq!(run(command).err, "", "{command}");
     }

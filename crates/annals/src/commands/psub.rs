@@ -324,7 +324,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Parked { group_name, limit } => {
             let events = parked(&client, &group_name.group(), limit).await?;
             if events.is_empty() && limit > 0 {
-                warn_if_missing(&client, &group_name.group()).await;
+                check_exists(&client, &group_name.group()).await?;
                 no_match::report("parked events");
             }
             for event in events {
@@ -381,17 +381,23 @@ fn print_change(group_name: &GroupName, what: &str, format: Format) -> std::io::
     }
 }
 
-/// Warns if a group does not exist. Only the leader knows, so the check is skipped if it is slow.
-async fn warn_if_missing(client: &Client, group: &Group) {
+/// Fails if a group does not exist. Only the leader knows, and parked events can be read without one, so
+/// any other problem is a warning.
+async fn check_exists(client: &Client, group: &Group) -> Result<(), Failure> {
     let groups = client.groups();
-    let Ok(Err(error)) = tokio::time::timeout(Duration::from_secs(1), groups.info(group)).await
-    else {
-        return;
+    let problem = match tokio::time::timeout(Duration::from_secs(5), groups.info(group)).await {
+        Ok(Ok(_)) => return Ok(()),
+        Ok(Err(error)) => {
+            let failure = Failure::from(error);
+            if failure.is_not_found() {
+                return Err(failure);
+            }
+            failure.text()
+        }
+        Err(_) => "the leader did not respond in time".to_owned(),
     };
-    let failure = Failure::from(error);
-    if failure.is_not_found() {
-        eprintln!("warning: {}", failure.text());
-    }
+    eprintln!("warning: cannot check whether the group exists: {problem}");
+    Ok(())
 }
 
 /// Reads a group's parked messages, oldest first, with links resolved.
