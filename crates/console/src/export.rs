@@ -5,7 +5,7 @@
 //! - An export reflects one log position, which is in the header `annals-position`.
 //! - An export that fails after its first byte cannot be taken for a complete one: the response is
 //!   aborted, and its last line has a quote that is never closed.
-//! - An export of a stream has no gap. It fails if a truncation overtakes it.
+//! - An export of a stream fails if a truncation overtakes it, which would leave a gap.
 //! - An export holds one chunk at a time, which is charged to the budget. Once its response has begun,
 //!   it waits for that memory.
 
@@ -108,8 +108,8 @@ pub(crate) async fn first_events(
         let is_forwards = export.source.is_forwards();
         let chunk = export.next_chunk().await?;
         // A stream loses its oldest events first. Backwards, the export just ends where the stream
-        // begins now. Forwards, it would have a gap.
-        if is_forwards && chunk.first_missing > 0 {
+        // begins now. Forwards, it would have a gap. One after the start of a chunk is from an import.
+        if is_forwards && chunk.lacks_start {
             return Err(HttpProblem::not_found(format!(
                 "the event at position {} was truncated or has expired during the export",
                 chunk.first_missing
@@ -136,6 +136,7 @@ struct EventChunk {
     text: Bytes,
     as_of: u64,
     first_missing: u64,
+    lacks_start: bool,
     rest: Option<EventExport>,
 }
 
@@ -145,6 +146,7 @@ struct RenderedPage {
     next: Option<u64>,
     as_of: u64,
     first_missing: Option<u64>,
+    lacks_start: bool,
 }
 
 impl EventExport {
@@ -185,6 +187,7 @@ impl EventExport {
             text,
             as_of: page.as_of,
             first_missing: page.first_missing.unwrap_or(0),
+            lacks_start: page.lacks_start,
             rest,
         })
     }
@@ -198,6 +201,7 @@ impl EventExport {
             next: page.next,
             as_of: page.as_of,
             first_missing: page.first_missing,
+            lacks_start: page.lacks_start,
         };
         let events = page.events;
         let text = render_blocking(move || event_lines(&events)).await;

@@ -95,6 +95,8 @@ pub(crate) struct EventPage {
     pub(crate) as_of: u64,
     /// For a point-in-time read or a range, the position of the first event that has been removed since.
     pub(crate) first_missing: Option<u64>,
+    /// True if that event precedes all that the read has returned.
+    pub(crate) lacks_start: bool,
     /// True if a scan by tags has omitted an event that the caller may not read.
     pub(crate) omits_unreadable: bool,
 }
@@ -150,6 +152,7 @@ impl EventSelection {
         builder.page.as_of = reading.as_of().unwrap_or_default();
         if self.at.is_some() || self.since.is_some() || self.until.is_some() {
             builder.page.first_missing = reading.caveats().first_missing;
+            builder.page.lacks_start = builder.page.first_missing.is_some();
         }
 
         let started = Instant::now();
@@ -157,6 +160,10 @@ impl EventSelection {
             && let Some(item) = reading.next().await?
         {
             if let Item::Event(resolved) = item {
+                let position = resolved.original().map(|original| original.position);
+                if position < builder.page.first_missing {
+                    builder.page.lacks_start = false;
+                }
                 self.load_category_rule(client, &resolved).await?;
                 builder.add(*resolved, started.elapsed());
             }

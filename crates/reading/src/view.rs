@@ -8,7 +8,7 @@ use annals_store::{Record, Store, StreamView};
 
 use crate::Error;
 
-/// The most redacted events that [`first_unerased`] passes.
+/// The most redacted events that [`first_unerased`] and [`first_imported_stub`] pass.
 const REDACTED_MAX: usize = 1_000;
 
 /// Returns a stream as readers see it at this time.
@@ -158,6 +158,39 @@ pub(crate) fn first_unerased(
         if passed == REDACTED_MAX || !stored.as_ref().is_some_and(Record::is_redacted) {
             return Ok(stored);
         }
+    }
+    Ok(None)
+}
+
+/// Returns the position of the first stub that an import wrote for one of these revisions, which must not
+/// include 0. The search ends after [`REDACTED_MAX`] redacted events.
+pub(crate) fn first_imported_stub(
+    store: &Store,
+    view: &StreamView,
+    revisions: Range<u64>,
+) -> Result<Option<Position>, Error> {
+    // Most streams cannot have one, and no event after the latest import is one.
+    let Some(latest) = store.registers().imported_stub else {
+        return Ok(None);
+    };
+    if !view.head.has_erasure {
+        return Ok(None);
+    }
+    let end = revisions
+        .end
+        .min(store.stream_len_at(&view.stream, latest)?);
+
+    let mut from = revisions.start;
+    for _ in 0..=REDACTED_MAX {
+        let Some(revision) = store.first_skipped(&view.stream, from..end)? else {
+            break;
+        };
+        if let Some(stub) = store.stored_record_at(&view.stream, Revision::saturating(revision))?
+            && is_scavenged(&stub)
+        {
+            return Ok(Some(stub.position()));
+        }
+        from = revision + 1;
     }
     Ok(None)
 }

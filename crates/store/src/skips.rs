@@ -91,6 +91,22 @@ impl Store {
         SkipMap::new(&state.database, &MapId::List(head.list)).count_absent(revisions)
     }
 
+    /// Returns the first of these revisions of a stream that is in its map. Blocking.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn first_skipped(
+        &self,
+        stream: &StreamName,
+        revisions: Range<u64>,
+    ) -> Result<Option<u64>, Error> {
+        let state = self.state();
+        let Some(head) = state.numbered(ListName::Stream(stream))? else {
+            return Ok(None);
+        };
+        SkipMap::new(&state.database, &MapId::List(head.list)).first_present(revisions)
+    }
+
     /// Returns the position of the first entry of a list from `from` on, inclusive, that is not skipped.
     /// `None` if there is none. `from` must be the position of an event. The result may be above a tail that
     /// the caller has seen. Blocking.

@@ -4,13 +4,13 @@ use annals_core::{Position, Revision};
 use annals_store::Store;
 
 use super::{Cursor, List};
-use crate::view::{first_unerased, is_scavenged, shows, view};
+use crate::view::{first_imported_stub, first_unerased, is_scavenged, shows, view};
 use crate::{Error, Span};
 
 impl Cursor {
     /// Returns the position of the first event of a stream that is within the span of this counted
-    /// read, and is truncated, deleted, expired or scavenged by now. Erased events do not count, and
-    /// neither do those that its snapshot covers.
+    /// read, and is truncated, deleted, expired or scavenged by now, or that an import lacked. Erased events do
+    /// not count, and neither do those that its snapshot covers.
     ///
     /// `None` for indexes and the log. They show what is only hidden, and finding their stubs would
     /// mean reading them. Blocking.
@@ -35,9 +35,11 @@ impl Cursor {
             return Ok(None);
         };
         let is_shown = !is_scavenged(&first) && (span.hidden || shows(&present, &first));
-        if is_shown {
-            return Ok(None);
+        if !is_shown {
+            return Ok(Some(first.position()));
         }
-        Ok(Some(first.position()))
+
+        // Only an import leaves a gap after an event that is shown.
+        first_imported_stub(store, &present, first.revision().get() + 1..wanted.end)
     }
 }

@@ -201,6 +201,27 @@ fn an_imported_stub_takes_a_revision_and_the_time_of_the_event_before_it() {
 }
 
 #[test]
+fn an_imported_stub_between_events_is_missing() {
+    let (store, _directory) = store(&["a-1"; 70]);
+    redact(&store, &[2, 66]);
+    let (stream, event) = candidate(777, "$scavenged", "{}").check().expect("valid");
+    let imported = Imported {
+        stream,
+        revision: Revision::new(70),
+        created: Timestamp::default(),
+        event,
+    };
+    let import = Import {
+        events: vec![imported],
+        keeps_times: true,
+    };
+    next(&store, Command::Import(import));
+    let stub = store.tail().get();
+    write(&store, "a-1", "", "{}");
+    assert_eq!(first_missing(&store), Some(stub));
+}
+
+#[test]
 fn a_system_stream_has_no_placeholders() {
     let (store, _directory) = store(&["$mine", "$mine"]);
     redact(&store, &[2]);

@@ -141,6 +141,24 @@ impl<'d> SkipMap<'d> {
         Ok(count)
     }
 
+    /// Returns the first number of a range that is in the set. It takes a few lookups for each word before it.
+    pub(crate) fn first_present(&mut self, numbers: Range<u64>) -> Result<Option<u64>, Error> {
+        assert!(self.changed.is_empty(), "searching forgets the words");
+        let mut at = numbers.start;
+        while at < numbers.end {
+            if self.skip(at, Direction::Forward)? != at {
+                return Ok(Some(at));
+            }
+
+            // No higher level has this word, because `at` is not in the set.
+            let bit = at % WORD_BITS;
+            let rest = self.word(0, at / WORD_BITS)? >> bit;
+            self.words.remove(&(0, at / WORD_BITS));
+            at += u64::from(rest.trailing_zeros()).min(WORD_BITS - bit);
+        }
+        Ok(None)
+    }
+
     /// Adds a range of numbers. It is stored by [`SkipMap::put`].
     pub(crate) fn insert(&mut self, numbers: Range<u64>) -> Result<(), Error> {
         assert!(numbers.start > 0, "the first number is never skipped");
