@@ -139,6 +139,8 @@ def test_no_entry_point_omits_an_unreadable_match_unless_it_is_asked_to(site):
 def test_a_scan_by_a_tag_warns_about_unreadable_events(site):
     assert b"may not read" in site.nodes.run("all", "read", "--tag", TAG, user=READER).stderr
     assert site.nodes.request("/api/events", None, user=READER, tag=TAG).headers["annals-unreadable"] == "true"
+    export = site.nodes.request("/api/events", None, user=READER, tag=TAG, format="csv")
+    assert export.headers["annals-unreadable"] == "true"
     statement = f"SELECT position FROM events WHERE '{TAG}' = ANY (tags)"
     [warning] = json.loads(site.request("/api/sql", json.dumps({"statement": statement})))["warnings"]
     assert "may not read" in warning

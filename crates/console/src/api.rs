@@ -226,11 +226,8 @@ async fn respond_with_page(
         });
         rendered.await
     };
-    let mut response = (json_headers(as_of), console.budget.hold(client, body)?).into_response();
-    if omits_unreadable {
-        let value = HeaderValue::from_static("true");
-        response.headers_mut().insert("annals-unreadable", value);
-    }
+    let response = (json_headers(as_of), console.budget.hold(client, body)?).into_response();
+    let response = mark_unreadable(response, omits_unreadable);
     Ok(mark_incomplete(response, first_missing))
 }
 
@@ -315,6 +312,15 @@ pub(crate) fn mark_incomplete(mut response: Response, first_missing: u64) -> Res
         response
             .headers_mut()
             .insert("annals-incomplete", first_missing.into());
+    }
+    response
+}
+
+/// Adds `annals-unreadable` if a scan by tags has omitted an event that the caller may not read.
+pub(crate) fn mark_unreadable(mut response: Response, omits_unreadable: bool) -> Response {
+    if omits_unreadable {
+        let value = HeaderValue::from_static("true");
+        response.headers_mut().insert("annals-unreadable", value);
     }
     response
 }

@@ -6,6 +6,7 @@
 //! - An export that fails after its first byte cannot be taken for a complete one: the response is
 //!   aborted, and its last line has a quote that is never closed.
 //! - An export of a stream fails if a truncation overtakes it, which would leave a gap.
+//! - An export by tags omits unreadable events only if it has the header `annals-unreadable`.
 //! - An export holds one chunk at a time, which is charged to the budget. Once its response has begun,
 //!   it waits for that memory.
 
@@ -22,7 +23,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::api::{mark_incomplete, mark_states};
+use crate::api::{mark_incomplete, mark_states, mark_unreadable};
 use crate::budget::render_blocking;
 use crate::context::Console;
 use crate::problem::{HttpProblem, Result};
@@ -101,7 +102,17 @@ pub(crate) async fn first_events(
 
     // Read the first chunk before responding, so that a rejection gets its own status.
     let first = export.next_chunk().await?;
-    let rest = stream::try_unfold(first.rest, |export| async move {
+
+    // A header must also describe the later chunks.
+    let mut omits_unreadable = first.omits_unreadable;
+    if !omits_unreadable
+        && let Some(rest) = &first.rest
+        && let EventSource::Scan(selection) = &rest.source
+    {
+        omits_unreadable = selection.omits_unreadable(client, rest.left).await?;
+    }
+
+    let rest = stream::try_unfold(first.rest, move |export| async move {
         let Some(export) = export else {
             return Ok(None);
         };
@@ -115,10 +126,16 @@ pub(crate) async fn first_events(
                 chunk.first_missing
             )));
         }
+        if chunk.omits_unreadable && !omits_unreadable {
+            return Err(HttpProblem::not_found(
+                "an event with these tags became unreadable during the export",
+            ));
+        }
         Ok(Some((chunk.text, chunk.rest)))
     });
     let chunks = stream::iter([Ok(first.text)]).chain(rest).boxed();
     let response = respond(console, slot, first.as_of, &csv::EVENT_HEADER, chunks);
+    let response = mark_unreadable(response, omits_unreadable);
     Ok(mark_incomplete(response, first.first_missing))
 }
 
@@ -137,6 +154,7 @@ struct EventChunk {
     as_of: u64,
     first_missing: u64,
     lacks_start: bool,
+    omits_unreadable: bool,
     rest: Option<EventExport>,
 }
 
@@ -147,6 +165,7 @@ struct RenderedPage {
     as_of: u64,
     first_missing: Option<u64>,
     lacks_start: bool,
+    omits_unreadable: bool,
 }
 
 impl EventExport {
@@ -188,6 +207,7 @@ impl EventExport {
             as_of: page.as_of,
             first_missing: page.first_missing.unwrap_or(0),
             lacks_start: page.lacks_start,
+            omits_unreadable: page.omits_unreadable,
             rest,
         })
     }
@@ -202,6 +222,7 @@ impl EventExport {
             as_of: page.as_of,
             first_missing: page.first_missing,
             lacks_start: page.lacks_start,
+            omits_unreadable: page.omits_unreadable,
         };
         let events = page.events;
         let text = render_blocking(move || event_lines(&events)).await;

@@ -99,6 +99,26 @@ impl ScanSelection {
         Ok(page)
     }
 
+    /// True if pages with the next `limit` events would omit an unreadable one. It transfers no events.
+    pub(crate) async fn omits_unreadable(&self, client: &Client, limit: usize) -> Result<bool> {
+        if self.query.tags.is_empty() {
+            return Ok(false);
+        }
+        let mut query = self.remaining(client).await?;
+        query.fields = Vec::new();
+        if self.text.is_none() && limit < usize::MAX {
+            // A page looks one event ahead.
+            query.limit = Some(limit as u64 + 1);
+        }
+        let mut scanning = client.events().scan(&query).await?;
+        while let Some(rows) = scanning.next().await? {
+            if rows.omits_unreadable {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns the query for the part of the range that starts at `from`.
     async fn remaining(&self, client: &Client) -> Result<ScanQuery> {
         let mut query = self.query.clone();
