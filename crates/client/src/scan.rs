@@ -34,9 +34,19 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_secs(2))
     .with_max_times(9);
 
-/// The warning for a user whose scan has a page with `omits_unreadable`.
-pub const UNREADABLE_WARNING: &str =
-    "the result is incomplete: events with these tags are in streams that you may not read";
+/// Returns the warnings that a page has for a user. Later pages repeat them.
+pub fn warnings(page: &ScanPage) -> Vec<&'static str> {
+    let mut warnings = Vec::new();
+    if page.omits_unreadable {
+        warnings.push(
+            "the result is incomplete: events with these tags are in streams that you may not read",
+        );
+    }
+    if page.overtaken {
+        warnings.push("the result may have only some events of a stream that was deleted or truncated meanwhile");
+    }
+    warnings
+}
 
 /// The columns that [`events`] needs.
 pub const EVENT_FIELDS: [Field; 10] = [

@@ -66,6 +66,8 @@ pub struct Scan {
     conditions: Arc<Conditions>,
     category_rule: CategoryRule,
     range: ScanRange,
+    /// The end of the log when the scan was created.
+    started: Position,
     direction: Direction,
     cursor: Cursor,
     progress: Progress,
@@ -89,6 +91,8 @@ struct Progress {
     last_row: Option<Position>,
     /// See [`Scan::omits_unreadable`].
     omits_unreadable: bool,
+    /// See [`Scan::is_overtaken`].
+    is_overtaken: bool,
 }
 
 impl Scan {
@@ -115,6 +119,7 @@ impl Scan {
             conditions: Arc::new(conditions),
             category_rule: store.category_rule(),
             range,
+            started: store.tail(),
             direction,
             is_at_end: plan.entries() == 0,
             is_end_withheld: false,
@@ -185,6 +190,12 @@ impl Scan {
     /// for a scan with other conditions than tags and types: it would reveal whether the event meets them.
     pub fn omits_unreadable(&self) -> bool {
         self.progress.omits_unreadable
+    }
+
+    /// True if it may have returned only some events of a stream, because that was deleted or truncated while
+    /// the scan ran.
+    pub fn is_overtaken(&self) -> bool {
+        self.progress.is_overtaken
     }
 
     /// True if it has reached the end of its range, or its limit.
@@ -271,6 +282,7 @@ impl Scan {
             category_rule: self.category_rule,
             visibility: Visibility::new(store, scope, self.conditions.hidden, &self.shortcut),
             reports_unreadable,
+            started: self.started,
             progress: &mut self.progress,
             bytes: 0,
             rows,
@@ -302,6 +314,7 @@ struct Matching<'a, R> {
     visibility: Visibility<'a>,
     /// True if the reader may know about matches that it may not read.
     reports_unreadable: bool,
+    started: Position,
     progress: &'a mut Progress,
     /// The bytes of the examined records. They bound the step even if no record is a row.
     bytes: usize,
@@ -322,6 +335,18 @@ impl From<Error> for Stop {
 }
 
 impl<R> Matching<'_, R> {
+    /// Records what the reader must know about a match that is not a row.
+    fn note_omitted(&mut self, record: &Record) -> Result<(), Error> {
+        if self.reports_unreadable && !self.progress.omits_unreadable {
+            self.progress.omits_unreadable = self.visibility.withholds(record)?;
+        }
+        if self.progress.last_row.is_some() && !self.progress.is_overtaken {
+            self.progress.is_overtaken =
+                self.visibility.may_be_hidden_since(record, self.started)?;
+        }
+        Ok(())
+    }
+
     fn count_examined(&mut self, record: &Record) {
         self.bytes += record.encoded().len();
         self.progress.examined += 1;
@@ -355,8 +380,8 @@ impl<R: Rows> Sink for Matching<'_, R> {
             }
             self.progress.rows_left -= 1;
             self.progress.last_row = Some(record.position());
-        } else if is_match && self.reports_unreadable && !self.progress.omits_unreadable {
-            self.progress.omits_unreadable = self.visibility.withholds(record)?;
+        } else if is_match {
+            self.note_omitted(record)?;
         }
         self.count_examined(record);
         Ok(())

@@ -327,11 +327,13 @@ async fn print_scan(
     };
     let mut scanning = client.events().scan(&query).await?;
     events.ensure_csv_header()?;
-    let mut has_warned = false;
+    let mut warned = Vec::new();
     while let Some(page) = scanning.next().await? {
-        if page.omits_unreadable && !has_warned {
-            eprintln!("warning: {}", scan::UNREADABLE_WARNING);
-            has_warned = true;
+        for warning in scan::warnings(&page) {
+            if !warned.contains(&warning) {
+                eprintln!("warning: {warning}");
+                warned.push(warning);
+            }
         }
         for event in scan::events(&page)? {
             events.print(&Resolved {

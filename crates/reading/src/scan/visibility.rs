@@ -5,13 +5,13 @@
 //! logs have few streams with metadata or a tombstone. A long scan therefore lists those, and treats
 //! all other streams alike, unless a rule in `$policies` matches them ([`Shortcut`]).
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::access::policies::Policies;
-use annals_core::{Revision, State, StreamName, Timestamp, query};
+use annals_core::{Position, Revision, State, StreamName, Timestamp, query};
 use annals_store::{Record, Store, StreamView};
 
 use crate::{Error, ReadScope, shows, view};
@@ -130,6 +130,8 @@ pub(super) struct Visibility<'a> {
     now: Timestamp,
     /// The streams that were looked up in this step; `None` if the caller cannot read them.
     views: HashMap<StreamName, Option<StreamView>>,
+    /// The streams for which [`Visibility::may_be_hidden_since`] was false in this step.
+    unchanged: HashSet<StreamName>,
 }
 
 impl<'a> Visibility<'a> {
@@ -146,6 +148,7 @@ impl<'a> Visibility<'a> {
             shortcut,
             now: store.now(),
             views: HashMap::new(),
+            unchanged: HashSet::new(),
         }
     }
 
@@ -180,6 +183,30 @@ impl<'a> Visibility<'a> {
             return Ok(false);
         }
         Ok(shows(&view(self.store, &stream, self.now)?, record))
+    }
+
+    /// For a record that is not [shown](Visibility::shows): true if the caller may read its stream, and that has
+    /// got metadata or a tombstone after a position. Blocking.
+    pub(super) fn may_be_hidden_since(
+        &mut self,
+        record: &Record,
+        since: Position,
+    ) -> Result<bool, Error> {
+        let stream = record.stream_name();
+        let is_readable = matches!(self.views.get(&stream), Some(Some(_)));
+        if !is_readable || stream.is_system() || self.unchanged.contains(&stream) {
+            return Ok(false);
+        }
+
+        // A soft deletion is a change of the metadata.
+        let metastream = stream.metastream();
+        let changes = Revision::after(self.store.head(&metastream)?.last).get();
+        let tombstone = self.store.position_at(&stream, Revision::TOMBSTONE)?;
+        if tombstone > Some(since) || self.store.stream_len_at(&metastream, since)? < changes {
+            return Ok(true);
+        }
+        self.unchanged.insert(stream);
+        Ok(false)
     }
 
     fn readable_view(&self, stream: &StreamName) -> Result<Option<StreamView>, Error> {

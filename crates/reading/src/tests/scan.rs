@@ -526,6 +526,65 @@ fn only_a_reader_of_a_tag_learns_that_its_scan_omits_an_unreadable_event() {
 }
 
 #[test]
+fn a_scan_reports_a_stream_that_is_deleted_while_it_runs() {
+    let is_overtaken = |change: fn(&Store)| {
+        let (store, _directory) = started_store();
+        for stream in ["a-1", "old-1", "a-1"] {
+            write(&store, stream, "", "{}");
+        }
+        write(&store, "$$old-1", "", r#"{"$tb":1}"#);
+
+        let scope = scope_of_ann();
+        let conditions = Conditions::default();
+        let range = whole_range(&store);
+        let plan = Plan::shortest(&store, &scope, &conditions, range).expect("planned");
+        let scan = Scan::new(
+            &store,
+            conditions,
+            range,
+            plan,
+            Direction::Forward,
+            u64::MAX,
+        );
+        let mut scan = scan.expect("begun");
+        let mut found = Found {
+            positions: Vec::new(),
+            rows_max: 1,
+        };
+        while found.positions.is_empty() {
+            scan.read(&store, &scope, ANY_STEP, &mut found)
+                .expect("read");
+        }
+
+        change(&store);
+        found.rows_max = usize::MAX;
+        while !scan.is_done() {
+            scan.read(&store, &scope, ANY_STEP, &mut found)
+                .expect("read");
+        }
+        scan.is_overtaken()
+    };
+
+    assert!(!is_overtaken(|store| write(store, "$$a-1", "", "{}")));
+    assert!(is_overtaken(|store| write(
+        store,
+        "$$a-1",
+        "",
+        r#"{"$tb":2}"#
+    )));
+    assert!(is_overtaken(|store| {
+        let stream = name("a-1");
+        let expected = Expected::Any;
+        next(store, Command::Delete { stream, expected });
+    }));
+    assert!(is_overtaken(|store| {
+        let stream = name("a-1");
+        let expected = Expected::Any;
+        next(store, Command::Tombstone { stream, expected });
+    }));
+}
+
+#[test]
 fn the_plan_reads_the_rarest_tag_unless_another_list_is_shorter() {
     let (store, _directory) = started_store();
     for (stream, event_type, count) in [("a-1", "T", 200), ("b-1", "U", 3), ("c-1", "V", 100)] {

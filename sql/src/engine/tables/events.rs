@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use annals_client::scan::{
-    Field, HeldRows, Revisions, ScanPage, ScanQuery, UNREADABLE_WARNING, Values,
-};
+use annals_client::scan::{Field, HeldRows, Revisions, ScanPage, ScanQuery, Values};
 use annals_client::{Direction as ReadDirection, Place};
 use arrow::array::ArrayRef;
 use futures::{StreamExt, stream};
@@ -317,8 +315,8 @@ impl EventScan {
             let Some(page) = scanning.next().await? else {
                 return Ok::<_, Error>(None);
             };
-            if page.omits_unreadable {
-                warnings.add(UNREADABLE_WARNING.to_owned());
+            for warning in annals_client::scan::warnings(&page) {
+                warnings.add(warning.to_owned());
             }
             let arrays = indexes.iter().map(|index| column(&page, *index)).collect();
             Ok(Some((

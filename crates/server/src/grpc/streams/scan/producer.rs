@@ -80,6 +80,7 @@ impl Producer {
             done: self.scan.is_done(),
             examined,
             omits_unreadable: self.scan.omits_unreadable(),
+            overtaken: self.scan.is_overtaken(),
             ..ScanPage::default()
         }
     }
