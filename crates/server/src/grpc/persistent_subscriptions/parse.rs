@@ -21,6 +21,7 @@ use annals_proto::event_store::client::persistent_subscriptions::{
     get_info_req, list_req, read_req, replay_parked_req, truncate_parked_req, update_req,
 };
 use annals_proto::event_store::client::{StreamIdentifier, Uuid as WireUuid};
+use annals_store::IndexName;
 
 use crate::context::Context;
 use crate::grpc::streams::convert::{self, Ids};
@@ -79,6 +80,13 @@ impl RequestedGroup {
             let tail = span::tail_covering(context, checkpoint).await?;
             span::check_checkpoint(checkpoint, tail)
                 .map_err(|failure| failed(&name, failure.message()))?;
+        }
+        if let Start::At(at) = &start
+            && let Some(revision) = at.checked_sub(1)
+            && let Some(index) = IndexName::parse(&StreamName::new(name.source.clone())?)
+        {
+            // The statistics of the group reveal the length of its source anyway.
+            span::check_index_checkpoint(context, index, revision, true).await?;
         }
 
         let store = context.log.store().clone();

@@ -15,7 +15,7 @@ use super::pages::Opened;
 use super::query::{Amount, Query};
 use super::read_memory::ReadMemory;
 use super::redaction_watch::RedactionWatch;
-use super::span::{check_checkpoint, partial_append};
+use super::span::{check_checkpoint, check_index_checkpoint, partial_append};
 use super::{read, subscribe};
 use crate::consistency::{self, Freshness, Stamp};
 use crate::context::Context;
@@ -136,17 +136,21 @@ async fn open<T>(
     if let Some(checkpoint) = checkpoint {
         check_checkpoint(checkpoint, stamp.as_of)?;
     }
+    if let Some((index, revision)) = query.index_checkpoint() {
+        let may_read_log = context
+            .log
+            .has_permission(&caller, Permission::Read, &all_stream())?;
+        check_index_checkpoint(context, index, revision, may_read_log).await?;
+    }
     // Resolve the bounds of the read to positions.
     let mut span = Span::default();
     let mut caveats = Caveats::default();
     if !query.span.is_everything() {
         if query.span.hidden {
             // Hidden events require permission on `$all`, where they are visible anyway.
-            context.log.permit(
-                &caller,
-                Permission::Read,
-                &StreamName::new("$all").expect("our own names are valid"),
-            )?;
+            context
+                .log
+                .permit(&caller, Permission::Read, &all_stream())?;
         }
         let store = context.log.store().clone();
         let wanted = query.span;
@@ -198,6 +202,10 @@ async fn open<T>(
     // Check again: the caller may have lost the permission before the read's position was fixed.
     guarded.permit(&context.log, &caller)?;
     Ok((stamp, opened, caveats, memory))
+}
+
+fn all_stream() -> StreamName {
+    StreamName::new("$all").expect("our own names are valid")
 }
 
 /// Returns the position up to which scavenges, redactions or imports may have left events out; none if

@@ -111,7 +111,7 @@ impl Query {
         if self.amount != Amount::Subscription {
             return None;
         }
-        // The revisions of a tag are positions. Those of streams and other indexes may be in the future.
+        // The revisions of a tag are positions. Those of streams and other indexes are not.
         let is_tag = matches!(self.source, Source::Tag { .. });
         match self.span.after {
             Some(RequestedPlace::Moment(PointInTime::Position(position))) => return Some(position),
@@ -134,6 +134,22 @@ impl Query {
             },
             Source::Stream { .. } | Source::Loaded { .. } | Source::Index { .. } => None,
         }
+    }
+
+    /// Returns the index and the revision after which a subscription starts, if the request names them.
+    pub(super) fn index_checkpoint(&self) -> Option<(IndexName, u64)> {
+        let (Amount::Subscription, Source::Index { index, start }) = (&self.amount, &self.source)
+        else {
+            return None;
+        };
+        let revision = match (self.span.after, start) {
+            (Some(RequestedPlace::Revision(revision)), _) => revision,
+            (None, Start::At(revision)) => revision.get(),
+            (Some(RequestedPlace::Moment(_)), _) | (None, Start::Beginning | Start::End) => {
+                return None;
+            }
+        };
+        Some((index.clone(), revision))
     }
 }
 

@@ -15,10 +15,10 @@ use std::time::SystemTime;
 
 use annals_core::decide::own_id;
 use annals_core::{Cut, PointInTime, Position};
-use annals_log::Failure;
+use annals_log::{Failure, blocking};
 use annals_proto::ErrorCode;
 use annals_reading::{Bound, Span};
-use annals_store::{Located, Store};
+use annals_store::{IndexName, Located, Store};
 
 use crate::consistency::Freshness;
 use crate::context::Context;
@@ -124,6 +124,45 @@ pub(crate) fn check_checkpoint(checkpoint: Position, tail: Position) -> Result<(
         "cannot start after position {checkpoint}, which is beyond the end of the log at position {tail}. \
          The checkpoint is probably from another cluster, such as the source of an import, or from before \
          a restore. Start from the beginning, or after the position that the last processed event has here"
+    );
+    Err(Failure::invalid("after", why))
+}
+
+/// Rejects a subscriber or a group that would start after an entry that an index does not have. An index is
+/// written with its events, so no client can have received that entry from this log.
+///
+/// The length of an index counts events that a caller may not read. Without `may_know_length`, the revision is
+/// therefore compared only with the length of the log.
+///
+/// # Errors
+/// [`Failure::Invalid`], with the likely causes, or as [`Freshness::reach`].
+pub(crate) async fn check_index_checkpoint(
+    context: &Context,
+    index: IndexName,
+    revision: u64,
+    may_know_length: bool,
+) -> Result<(), Failure> {
+    let store = context.log.store().clone();
+    let length = move || {
+        if may_know_length {
+            store.index_len(&index)
+        } else {
+            Ok(store.tail().get())
+        }
+    };
+    if revision < blocking(length.clone()).await? {
+        return Ok(());
+    }
+
+    // This node may lag.
+    Freshness::default().linearizable().reach(context).await?;
+    if revision < blocking(length).await? {
+        return Ok(());
+    }
+    let why = format!(
+        "cannot start after revision {revision}, which is beyond the end of the index. The checkpoint is probably \
+         from another cluster, such as the source of an import, or from before a restore. Start from the \
+         beginning, or after the revision that the last processed event has in this index"
     );
     Err(Failure::invalid("after", why))
 }

@@ -197,6 +197,22 @@ async fn a_subscription_cannot_start_beyond_the_end_of_the_log() {
 }
 
 #[tokio::test]
+async fn a_subscription_cannot_start_beyond_the_end_of_an_index() {
+    let (_node, channel) = serving().await;
+    let category = fresh("old").replace('-', "");
+    must_append(&channel, &format!("{category}-1"), &events(3)).await;
+    must_append(&channel, &fresh("other"), &events(3)).await;
+
+    let index = format!("$ce-{category}");
+    Subscription::open(&channel, from_revision(&index, 2)).await;
+    let status = open(&channel, subscribing(from_revision(&index, 3)))
+        .await
+        .expect_err("beyond the end");
+    assert_eq!(status.code(), Code::InvalidArgument, "{status}");
+    assert!(status.message().contains("import"), "{status}");
+}
+
+#[tokio::test]
 async fn a_missing_stream_is_waited_for() {
     let (_node, channel) = serving().await;
     let stream = fresh("awaited");
