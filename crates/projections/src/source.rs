@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use annals_core::access::Grant;
 use annals_core::conventions::CategoryRule;
-use annals_core::system_streams::{SCAVENGED_EVENT_TYPE, StreamKind, kind_of, names};
+use annals_core::system_streams::{SCAVENGED_EVENT_TYPE, StreamKind, check_source, kind_of, names};
 use annals_core::tag::Tag;
 use annals_core::{EventType, Permission, Position, Principal, Revision, StreamName};
 use annals_log::Failure;
@@ -94,9 +94,10 @@ fn with_imported_stubs(source: &Source, lists: &[StreamName]) -> Vec<StreamName>
 
 /// True for a name that only a read interprets. As the source of a script, it would never have an event.
 fn is_only_for_reads(name: &StreamName) -> bool {
-    let name = name.as_str();
-    name.starts_with(names::INDEX_FILTER)
-        || matches!(kind_of(name), Some(StreamKind::Log | StreamKind::View))
+    matches!(
+        kind_of(name.as_str()),
+        Some(StreamKind::Log | StreamKind::View)
+    )
 }
 
 fn stream_names(names: Vec<String>) -> Result<Vec<StreamName>, Failure> {
@@ -148,6 +149,9 @@ impl SourceFilter {
                  or the name of a stream"
             );
             return Err(Failure::invalid("query", reason));
+        }
+        for list in &lists {
+            check_source(list.as_str()).map_err(|reason| Failure::invalid("query", reason))?;
         }
         // A category lists the deletions of its own streams. The indexes of all deletions are only for
         // `fromAll()`, because a checkpoint would reveal the positions of their entries.
@@ -823,7 +827,15 @@ mod tests {
             };
             SourceFilter::of(source, false, CategoryRule::DEFAULT).is_ok()
         };
-        assert!(is_valid("$ce-b"));
+        assert!(is_valid("$ce-b") && is_valid("$streams") && is_valid("$scavenges"));
+        for stream in [
+            "$category-b",
+            "$stats-a:1",
+            "$mem-gossip",
+            "$scavengePoints",
+        ] {
+            assert!(!is_valid(stream), "{stream}");
+        }
         for stream in ["$idx-tag-x", "$idx-ce-b", "$all", "$at-5@b", "$load-s@b"] {
             assert!(!is_valid(stream), "{stream}");
         }

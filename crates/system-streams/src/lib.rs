@@ -39,6 +39,9 @@ pub const ERASED_EVENT_TYPE: &str = "$erased";
 /// The type of the stub that an import writes for an event that its source lacks. No read returns it.
 pub const SCAVENGED_EVENT_TYPE: &str = "$scavenged";
 
+/// The prefix of the streams that KurrentDB's projection `$stream_by_category` writes. Annals has none.
+pub const STREAMS_BY_CATEGORY: &str = "$category-";
+
 /// The prefix that turns the name of a stream into the name of its metadata stream.
 const METADATA: &str = "$$";
 
@@ -281,6 +284,25 @@ impl SystemStream {
             .find(|row| row.pattern.matches(name))
             .unwrap_or(UNLISTED)
     }
+}
+
+/// Checks that a subscription, a consumer group or a projection can ever receive an event from this name.
+///
+/// # Errors
+/// Only KurrentDB has such a stream. The message says what to use instead.
+pub fn check_source(name: &str) -> Result<(), String> {
+    let instead = if name.starts_with(STREAMS_BY_CATEGORY) {
+        "Use $ce-<category> for the events of a category, or $streams for the first event of each stream"
+    } else if name.starts_with(names::INDEX_FILTER) {
+        "Use $ce-<category>, $et-<type> or $tag-<tag>"
+    } else if name == "$scavengePoints" {
+        "Use $scavenges"
+    } else if name.starts_with("$stats-") || kind_of(name) == Some(StreamKind::Reserved) {
+        "Use the metrics of the nodes"
+    } else {
+        return Ok(());
+    };
+    Err(format!("Annals never writes the stream {name}. {instead}"))
 }
 
 /// Returns the kind of a system stream; `None` if the name does not start with `$`.

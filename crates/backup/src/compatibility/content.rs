@@ -1,7 +1,7 @@
 //! The rules for single events: the names of their streams, their tags, and links.
 
 use annals_core::system_streams::metadata_keys::CAUSED_BY;
-use annals_core::system_streams::{StreamKind, kind_of};
+use annals_core::system_streams::{STREAMS_BY_CATEGORY, StreamKind, kind_of};
 use annals_core::tag::TagList;
 use annals_core::{EventType, metadata};
 
@@ -9,9 +9,6 @@ use super::{Findings, Rule};
 use crate::admission::{Renames, shown};
 use crate::history::{EventSelection, is_never_imported, snapshot_parts};
 use crate::line::PortableEvent;
-
-/// The prefix of the streams that KurrentDB's projection `$stream_by_category` writes.
-const STREAMS_BY_CATEGORY: &str = "$category-";
 
 /// Checks one event of the source. `selection` and `renames` are those of the import.
 pub(super) fn check(

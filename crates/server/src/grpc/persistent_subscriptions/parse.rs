@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use annals_core::group::{GroupName, Settings, Strategy};
-use annals_core::system_streams::names;
+use annals_core::system_streams::{check_source, names};
 use annals_core::tag::Tag;
 use annals_core::{EventId, PointInTime, Position, Revision, StreamName};
 use annals_groups::{Definition, Selection};
@@ -76,6 +76,7 @@ impl RequestedGroup {
             selection,
             settings,
         } = self;
+        check_source(&name.source).map_err(|reason| failed(&name, reason))?;
         if let Some(checkpoint) = start.checkpoint(&name)? {
             let tail = span::tail_covering(context, checkpoint).await?;
             span::check_checkpoint(checkpoint, tail)

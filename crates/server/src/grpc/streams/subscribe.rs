@@ -22,7 +22,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use annals_background::Kind;
 use annals_core::query::Query;
-use annals_core::system_streams::names;
+use annals_core::system_streams::{check_source, names};
 use annals_core::{Permission, Position, StreamName};
 use annals_log::{Caller, Failure, Log, PagePermit, ReadPacer, blocking};
 use annals_proto::event_store::client::streams::read_resp::{
@@ -67,6 +67,10 @@ pub(super) async fn open(
     ids: Ids,
     seat: Seat,
 ) -> Result<Opened, Failure> {
+    if let Source::Stream { name, .. } = &source {
+        check_source(name.as_str())
+            .map_err(|reason| Failure::invalid("stream_identifier", reason))?;
+    }
     let kind = api(&source);
     let store = context.log.store().clone();
     let cursor = {
