@@ -46,12 +46,13 @@ def test_an_inline_projection(nodes, written):
     assert state_at_sentinel(nodes, written, "inline", partition="healthy-sentinel") == {"events": 1}
 
 
-def test_a_projection_that_counts(nodes, written):
+def test_a_projection_that_counts(nodes, admin, written):
     nodes.annals("projection", "create", "counting", "--file", "-", stdin=COUNTING.encode())
     state = state_at_sentinel(nodes, written, "counting")
     # A projection passes over an event whose data is marked as JSON, but is not.
     folded = [event for event in written.events if event.is_json or event.data == b"{}"]
     assert state == {"events": len(folded), "last": str(written.sentinel.id)}, state
+    assert "history warning" in admin.official.get_projection_statistics("counting").state_reason
 
 
 def test_a_projection_that_copies_the_content(nodes, admin, page, written):

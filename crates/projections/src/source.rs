@@ -66,8 +66,8 @@ pub(crate) struct SourcePage {
     /// True if the end of the read was reached.
     pub(crate) at_end: bool,
     /// The first event for the script that was omitted: it is truncated, deleted, expired or scavenged, or it
-    /// is a link to such an event or to a later one, or a link that may not be followed. Erased events do not
-    /// count. It may be after `through`.
+    /// is a link to such an event or to a later one, a link that may not be followed, or malformed JSON. Erased
+    /// events do not count. It may be after `through`.
     pub(crate) first_missing: Option<Position>,
     /// The last event that was skipped, but that a later read might deliver: permissions and retention
     /// can change. It may be after `through`.
@@ -592,8 +592,8 @@ impl Sink for Collector<'_> {
             return Ok(());
         };
 
-        // A selected event is missing if retention hides it, or if its link may not be followed. The page
-        // has already checked the retention of a link's target.
+        // A selected event is missing if retention hides it, if its link may not be followed, or if a script
+        // cannot parse it. The page has already checked the retention of a link's target.
         let is_hidden = chosen.kind() == EventKind::Recorded && !self.is_visible(original)?;
         if is_hidden && is_erased(self.store, original)? {
             return Ok(());
@@ -602,7 +602,8 @@ impl Sink for Collector<'_> {
             Some(target) => !may_follow(self.store, original, target)?,
             None => false,
         };
-        if is_hidden || is_withheld {
+        let is_malformed = !self.filter.is_inline && chosen.is_malformed();
+        if is_hidden || is_withheld || is_malformed {
             self.record_missing(original.position());
             return Ok(());
         }
@@ -776,7 +777,7 @@ mod tests {
             Content::Json,
             Properties::Opaque,
             Bytes::new(),
-            Bytes::new(),
+            Bytes::from_static(b"{}"),
         )
     }
 
@@ -992,6 +993,20 @@ mod tests {
         let tombstone = false;
         erase(&store, Subject::stream(stream, tombstone));
         assert_eq!(first_missing(&store, "a-1"), [None, None]);
+        assert_eq!(first_missing(&store, "links"), [None, None]);
+    }
+
+    #[test]
+    fn malformed_json_is_missing_if_the_script_has_a_handler_for_it() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let store = Store::open(directory.path(), Options::default()).expect("a new store");
+        append(&store, "a-1", "Other", "{1");
+        assert_eq!(first_missing(&store, "a-1"), [None, None]);
+        append(&store, "a-1", "T", "{1");
+        append(&store, "links", EventType::LINK, "1@a-1");
+        assert_eq!(first_missing(&store, "links"), [Some(2), Some(3)]);
+
+        redact(&store, &[2]);
         assert_eq!(first_missing(&store, "links"), [None, None]);
     }
 

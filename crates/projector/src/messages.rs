@@ -7,6 +7,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 /// A call to the engine.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -296,6 +297,16 @@ pub struct Event {
     /// The link through which it came, if somebody wrote one. An index entry is not such a link.
     #[prost(message, optional, tag = "17")]
     pub link: Option<Link>,
+}
+
+impl Event {
+    /// True if the event is marked as JSON but has other data. No handler receives it, as in KurrentDB.
+    pub fn is_malformed(&self) -> bool {
+        let is_valid = |text: &str| annals_json::from_str::<IgnoredAny>(text).is_ok();
+        self.kind() == EventKind::Recorded
+            && self.is_json
+            && !std::str::from_utf8(&self.data).is_ok_and(is_valid)
+    }
 }
 
 /// A link that was resolved to an [`Event`].

@@ -11,7 +11,6 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use serde::de::IgnoredAny;
 
 use crate::cpu_limit::thread_cpu_time;
 use crate::engine::FoldError;
@@ -314,7 +313,7 @@ impl<E, L: FnMut(&[String]) -> Result<Vec<StoredState>, E>> Folding<'_, L> {
         let is_wanted = match event.kind() {
             EventKind::Recorded => {
                 let has_handler = source.all_events || types.contains(&event.r#type);
-                has_handler && (!event.is_json || is_json(&event.data))
+                has_handler && !event.is_malformed()
             }
             EventKind::SoftDeleted | EventKind::Tombstoned => source.handles_deletions,
         };
@@ -678,11 +677,6 @@ fn failed<E>(event: usize, partition: Option<String>, problem: Problem) -> FoldE
         partition,
         problem,
     })
-}
-
-/// True if the data is valid JSON. Scripts parse it lazily, and that must not fail.
-fn is_json(data: &[u8]) -> bool {
-    std::str::from_utf8(data).is_ok_and(|text| annals_json::from_str::<IgnoredAny>(text).is_ok())
 }
 
 /// Returns the partition of an event under `foreachStream()`. A link belongs to the stream that holds

@@ -158,6 +158,13 @@ pub(super) async fn run(command: DryRun, client: &Client, format: Format) -> Res
         }
     };
 
+    if let Some(event) = events.iter().find(|event| event.is_malformed()) {
+        eprintln!(
+            "warning: scripts skip events that are marked as JSON but have invalid data, the first at position {}",
+            event.position
+        );
+    }
+
     // Fold the events one at a time and print the effects of each.
     let read = events.len();
     let mut folded = 0;

@@ -221,8 +221,9 @@ fn with_warnings(
     if let Some(first) = projection.live.first_missing {
         warnings.push(format!(
             "its states are incomplete: events of its source were truncated, deleted, expired or scavenged \
-             before it folded them, are links that it cannot follow, or were rejected (for example because it \
-             emitted invalid tags for them; see the stream {}), the first at position {first}",
+             before it folded them, are links that it cannot follow, are marked as JSON but have invalid data, \
+             or were rejected (for example because it emitted invalid tags for them; see the stream {}), \
+             the first at position {first}",
             projection.name.failures()
         ));
     }
