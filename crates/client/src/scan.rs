@@ -39,7 +39,7 @@ pub fn warnings(page: &ScanPage) -> Vec<&'static str> {
     let mut warnings = Vec::new();
     if page.omits_unreadable {
         warnings.push(
-            "the result is incomplete: events with these tags are in streams that you may not read",
+            "the result may be incomplete: events with these tags are in streams that you may not read",
         );
     }
     if page.overtaken {

@@ -77,6 +77,8 @@ pub struct Scan {
     /// The most entries of the next step.
     step_entries: usize,
     shortcut: Shortcut,
+    /// True if its lists have all matches of its tags and types.
+    reports_unreadable: bool,
 }
 
 /// The counters that each examined entry advances.
@@ -124,6 +126,7 @@ impl Scan {
             is_at_end: plan.entries() == 0,
             is_end_withheld: false,
             shortcut: Shortcut::default(),
+            reports_unreadable: plan.reports_unreadable,
             cursor: plan.into_cursor(store, range, direction)?,
             progress: Progress {
                 rows_left: limit,
@@ -184,10 +187,8 @@ impl Scan {
         self.progress.stubs
     }
 
-    /// True if it has passed a match that the reader may not read, and the reader may know that.
-    ///
-    /// The permission on a tag reveals the positions and types of its events, and nothing else. So this is false
-    /// for a scan with other conditions than tags and types: it would reveal whether the event meets them.
+    /// True if it has passed an event with its tags and types that the reader may not read, and the reader may know
+    /// that. The event need not meet the other conditions.
     pub fn omits_unreadable(&self) -> bool {
         self.progress.omits_unreadable
     }
@@ -266,11 +267,10 @@ impl Scan {
             self.shortcut.refresh(store, scope, examined, remaining)?;
         }
 
-        let mut reports_unreadable = false;
-        if scope.is_limited()
-            && let Some(query) = self.conditions.as_tag_query()
-        {
-            reports_unreadable = scope.may_query(store, &query)?;
+        // The permission is checked in each step, because it may have been revoked.
+        let mut reportable = None;
+        if self.reports_unreadable && !self.progress.omits_unreadable {
+            reportable = self.conditions.reportable(store, scope)?;
         }
 
         let options = ReadOptions {
@@ -281,7 +281,7 @@ impl Scan {
             conditions: &self.conditions,
             category_rule: self.category_rule,
             visibility: Visibility::new(store, scope, self.conditions.hidden, &self.shortcut),
-            reports_unreadable,
+            reportable,
             started: self.started,
             progress: &mut self.progress,
             bytes: 0,
@@ -312,8 +312,8 @@ struct Matching<'a, R> {
     conditions: &'a Conditions,
     category_rule: CategoryRule,
     visibility: Visibility<'a>,
-    /// True if the reader may know about matches that it may not read.
-    reports_unreadable: bool,
+    /// The conditions whose unreadable matches are reported. `None` if there is nothing more to report.
+    reportable: Option<Conditions>,
     started: Position,
     progress: &'a mut Progress,
     /// The bytes of the examined records. They bound the step even if no record is a row.
@@ -335,12 +335,16 @@ impl From<Error> for Stop {
 }
 
 impl<R> Matching<'_, R> {
-    /// Records what the reader must know about a match that is not a row.
-    fn note_omitted(&mut self, record: &Record) -> Result<(), Error> {
-        if self.reports_unreadable && !self.progress.omits_unreadable {
-            self.progress.omits_unreadable = self.visibility.withholds(record)?;
+    /// Records what the reader must know about an event that is not a row.
+    fn note_omitted(&mut self, record: &Record, is_match: bool) -> Result<(), Error> {
+        if let Some(reportable) = &self.reportable
+            && reportable.matches(record, self.category_rule)
+            && self.visibility.withholds(record)?
+        {
+            self.progress.omits_unreadable = true;
+            self.reportable = None;
         }
-        if self.progress.last_row.is_some() && !self.progress.is_overtaken {
+        if is_match && self.progress.last_row.is_some() && !self.progress.is_overtaken {
             self.progress.is_overtaken =
                 self.visibility.may_be_hidden_since(record, self.started)?;
         }
@@ -380,8 +384,8 @@ impl<R: Rows> Sink for Matching<'_, R> {
             }
             self.progress.rows_left -= 1;
             self.progress.last_row = Some(record.position());
-        } else if is_match {
-            self.note_omitted(record)?;
+        } else {
+            self.note_omitted(record, is_match)?;
         }
         self.count_examined(record);
         Ok(())

@@ -91,7 +91,7 @@ async fn results(context: &RequestContext) -> Result<Markup> {
     Ok(html! {
         (range.describe())
         @if let Some(plan) = explained.plan() { (describe_plan(plan)) }
-        @if page.omits_unreadable { p.quiet { "Events with these tags are omitted, because you may not read their streams." } }
+        @if page.omits_unreadable { p.quiet { "The result may be incomplete: events with these tags are in streams that you may not read." } }
         (listing.render(context))
     })
 }

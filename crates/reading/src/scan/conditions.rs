@@ -5,9 +5,11 @@ use std::ops::RangeInclusive;
 
 use annals_core::EventType;
 use annals_core::conventions::CategoryRule;
-use annals_core::query::{Query, QueryItem};
+use annals_core::query::{Query, QueryError, QueryItem};
 use annals_core::tag::Tag;
-use annals_store::Record;
+use annals_store::{Record, Store};
+
+use crate::{Error, ReadScope};
 
 /// The conditions that a row must meet. An empty set is no condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,29 +55,56 @@ impl Default for Conditions {
 }
 
 impl Conditions {
-    /// Returns the query with the same matches, if there are tags and no other conditions but types.
-    pub(super) fn as_tag_query(&self) -> Option<Query> {
-        if self.tags.is_empty() {
-            return None;
+    /// Returns only the tags and types, if a reader must be warned about their unreadable matches. That needs the
+    /// permission to query them. Blocking.
+    ///
+    /// The other conditions are left out, because a warning would reveal whether an unreadable event meets them.
+    pub(super) fn reportable(
+        &self,
+        store: &Store,
+        scope: &ReadScope,
+    ) -> Result<Option<Conditions>, Error> {
+        // Events of system streams have no tags.
+        if self.tags.is_empty() || self.system || !scope.is_limited() {
+            return Ok(None);
         }
-        let tags_and_types = Conditions {
+        let mut tags = Vec::new();
+        for tag in &self.tags {
+            // An invalid tag matches nothing.
+            let Ok(tag) = Tag::new(tag.clone()) else {
+                return Ok(None);
+            };
+            tags.push(tag);
+        }
+
+        // A scan can name more types than a query, so each is checked separately. A type that no query
+        // can name has no index, and therefore no permission.
+        let mut items = vec![QueryItem {
+            types: Vec::new(),
+            tags: tags.clone(),
+        }];
+        for name in &self.types {
+            if let Ok(name) = EventType::new(name.clone()) {
+                items.push(QueryItem {
+                    types: vec![name],
+                    tags: tags[..1].to_vec(),
+                });
+            }
+        }
+        for item in items {
+            let is_permitted = match Query::new(vec![item]) {
+                Ok(query) => scope.may_query(store, &query)?,
+                Err(error) => matches!(error, QueryError::TypeNotIndexed),
+            };
+            if !is_permitted {
+                return Ok(None);
+            }
+        }
+        Ok(Some(Conditions {
             tags: self.tags.clone(),
             types: self.types.clone(),
             ..Conditions::default()
-        };
-        if *self != tags_and_types {
-            return None;
-        }
-
-        // An invalid name matches nothing.
-        let mut item = QueryItem::default();
-        for tag in &self.tags {
-            item.tags.push(Tag::new(tag.clone()).ok()?);
-        }
-        for name in &self.types {
-            item.types.push(EventType::new(name.clone()).ok()?);
-        }
-        Query::new(vec![item]).ok()
+        }))
     }
 
     /// True if a record meets all conditions. Its visibility is not checked.

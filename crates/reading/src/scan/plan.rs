@@ -5,6 +5,9 @@
 //! Only a frequent tag is estimated, because the entries of a tag have no numbers. The stubs at the start
 //! of a long list do not count, because a scan skips them. That is where retention leaves them.
 //!
+//! A scan that must report unreadable events is planned as if it had only its tags and types. Shorter lists would
+//! bypass such events, and whether they do would reveal their streams.
+//!
 //! # Invariant
 //! The lists of a candidate contain every event of the range that meets its condition.
 
@@ -36,6 +39,8 @@ pub struct Plan {
     entries: u64,
     /// The entries by which plans are compared. Less than `entries` for a frequent tag, and after a scavenge.
     estimate: u64,
+    /// True if it was made for the [reportable](Conditions::reportable) conditions.
+    pub(super) reports_unreadable: bool,
 }
 
 impl Plan {
@@ -46,6 +51,7 @@ impl Plan {
             slices: None,
             entries,
             estimate: entries,
+            reports_unreadable: false,
         }
     }
 
@@ -59,6 +65,9 @@ impl Plan {
         conditions: &Conditions,
         range: ScanRange,
     ) -> Result<Plan, Error> {
+        let reportable = conditions.reportable(store, scope)?;
+        let conditions = reportable.as_ref().unwrap_or(conditions);
+
         let mut candidates = Vec::new();
         if !conditions.streams.is_empty() {
             let mut slices = Vec::new();
@@ -85,7 +94,10 @@ impl Plan {
         // The first of equally long candidates wins. A short read of a stream is foreground work.
         candidates.push(Plan::of_log(range));
         let shortest = candidates.into_iter().min_by_key(|plan| plan.estimate);
-        Ok(shortest.expect("the log is a candidate"))
+        Ok(Plan {
+            reports_unreadable: reportable.is_some(),
+            ..shortest.expect("the log is a candidate")
+        })
     }
 
     fn of_slices(mut slices: Vec<Slice>) -> Plan {
@@ -95,6 +107,7 @@ impl Plan {
             slices: Some(slices),
             entries,
             estimate: entries,
+            reports_unreadable: false,
         }
     }
 

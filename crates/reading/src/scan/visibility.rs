@@ -182,7 +182,7 @@ impl<'a> Visibility<'a> {
         if self.scope.includes(self.store, &stream)? {
             return Ok(false);
         }
-        Ok(shows(&view(self.store, &stream, self.now)?, record))
+        Ok(self.includes_hidden || shows(&view(self.store, &stream, self.now)?, record))
     }
 
     /// For a record that is not [shown](Visibility::shows): true if the caller may read its stream, and that has

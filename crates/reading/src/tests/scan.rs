@@ -487,10 +487,10 @@ fn only_a_reader_of_a_tag_learns_that_its_scan_omits_an_unreadable_event() {
     write(&store, "public", r#"{"$tags":["a","b","closed"]}"#, "{}");
 
     let scope = scope_of_ann();
-    let omits = |tag: &str, stream_prefix: &str| {
+    let omits = |tag: &str, streams: &[&str]| {
         let conditions = Conditions {
             tags: set_of(&[tag]),
-            stream_prefix: stream_prefix.to_owned(),
+            streams: set_of(streams),
             ..Conditions::default()
         };
         let range = whole_range(&store);
@@ -515,14 +515,17 @@ fn only_a_reader_of_a_tag_learns_that_its_scan_omits_an_unreadable_event() {
         scan.omits_unreadable()
     };
 
-    assert!(omits("a", ""));
-    assert!(!omits("b", ""));
-    assert!(!omits("closed", ""));
-    assert!(!omits("a", "sec"), "it would reveal the name of the stream");
+    // The result does not depend on the streams, although their lists are shorter than that of the tag.
+    let selections: [&[&str]; 4] = [&[], &["secret"], &["public"], &["missing"]];
+    for streams in selections {
+        assert!(omits("a", streams), "{streams:?}");
+        assert!(!omits("b", streams), "{streams:?}");
+        assert!(!omits("closed", streams), "{streams:?}");
+    }
 
     // An event that nobody would get is not missing.
     write(&store, "$$secret", "", r#"{"$acl":{"$r":"bob"},"$tb":1}"#);
-    assert!(!omits("a", ""));
+    assert!(!omits("a", &[]));
 }
 
 #[test]
