@@ -10,7 +10,7 @@ use annals_json::{for_each_field, last_value};
 use bytes::Bytes;
 use memchr::memmem::Finder;
 
-use crate::access::Acl;
+use crate::access::{ADMINS, Acl, Permission};
 use crate::system_streams::{Readers, Retention, SystemStream, Writers};
 use crate::{Revision, StreamName};
 
@@ -117,6 +117,16 @@ pub enum Ineffective {
          permissions of the stream that its name contains"
     )]
     Acl(String),
+    /// A key of `$acl` names somebody for a permission that no ACL grants on this system stream.
+    #[error(
+        "{key} in $acl would have no effect on {stream}: no ACL grants that on this system stream"
+    )]
+    AclKey {
+        /// The key.
+        key: &'static str,
+        /// The name of the system stream.
+        stream: String,
+    },
     /// A key starts with `$` and has no meaning. Holds at most its first 50 characters.
     #[error(
         "unknown key `{0}` in the metadata of a stream: keys that start with $ are reserved, and Annals \
@@ -149,9 +159,7 @@ fn check_field(stream: &StreamName, key: &str, value: &str) -> Result<(), Ineffe
     let min: i64 = match key {
         "$maxCount" | "$maxAge" => 1,
         "$tb" => 0,
-        "$acl" if value != "null" && ignores_acl(stream) => {
-            return Err(Ineffective::Acl(stream.to_string()));
-        }
+        "$acl" if value != "null" => return check_acl(stream, value),
         "$acl" | CACHE_CONTROL => return Ok(()),
         _ if key.starts_with('$') => {
             return Err(Ineffective::UnknownKey(key.chars().take(50).collect()));
@@ -174,16 +182,38 @@ fn check_field(stream: &StreamName, key: &str, value: &str) -> Result<(), Ineffe
     }
 }
 
-/// Returns true if the table of system streams lets no ACL grant anything on this stream.
-fn ignores_acl(stream: &StreamName) -> bool {
+/// Checks that the table of system streams lets an ACL grant what it names.
+fn check_acl(stream: &StreamName, json: &str) -> Result<(), Ineffective> {
     let Some(row) = SystemStream::of(stream.as_str()) else {
-        return false;
+        return Ok(());
     };
     let has_fixed_readers = match row.readers {
         Readers::Admins | Readers::OfSubject => true,
         Readers::Acl | Readers::AclOrDefaults | Readers::Applications => false,
     };
-    has_fixed_readers && !matches!(row.writers, Writers::Group(_))
+    let has_fixed_writers = !matches!(row.writers, Writers::Group(_));
+    if has_fixed_readers && has_fixed_writers {
+        return Err(Ineffective::Acl(stream.to_string()));
+    }
+
+    // A list with only the administrators grants nothing. The ACLs of connectors have such lists, and their
+    // workers write them back with the rest of the metadata.
+    let acl = Acl::parse(json);
+    for permission in Permission::ALL {
+        let is_fixed = match permission {
+            Permission::Read | Permission::ReadMetadata => has_fixed_readers,
+            Permission::Write | Permission::WriteMetadata => has_fixed_writers,
+            Permission::Delete => true,
+        };
+        let names = acl.names(permission).unwrap_or_default();
+        if is_fixed && names.iter().any(|name| name != ADMINS) {
+            return Err(Ineffective::AclKey {
+                key: permission.key(),
+                stream: stream.to_string(),
+            });
+        }
+    }
+    Ok(())
 }
 
 /// Returns the metadata that a soft delete writes in place of `json`: [`Metadata::SOFT_DELETE`],
@@ -402,6 +432,31 @@ mod tests {
         }
         for stream in ["order-1", "$audit", "$connector-a", "$projections-a"] {
             assert_eq!(checked(stream, acl), Ok(()), "{stream}");
+        }
+    }
+
+    #[test]
+    fn an_acl_cannot_name_anybody_for_a_permission_that_the_table_reserves() {
+        let acl = |key: &str, names: &str| format!(r#"{{"$acl":{{"$r":"ann","{key}":{names}}}}}"#);
+        for (stream, key) in [
+            ("$ce-k", "$w"),
+            ("$tag-a", "$w"),
+            ("$all", "$mw"),
+            ("$connector-a", "$d"),
+        ] {
+            let ignored = Ineffective::AclKey {
+                key,
+                stream: stream.to_owned(),
+            };
+            assert_eq!(
+                checked(stream, &acl(key, r#"["$admins","ann"]"#)),
+                Err(ignored)
+            );
+            assert_eq!(checked(stream, &acl(key, r#""$admins""#)), Ok(()));
+            assert_eq!(checked(stream, &acl(key, "[]")), Ok(()));
+        }
+        for (stream, key) in [("$ce-k", "$mr"), ("$connector-a", "$w"), ("order-1", "$d")] {
+            assert_eq!(checked(stream, &acl(key, r#""ann""#)), Ok(()), "{stream}");
         }
     }
 
