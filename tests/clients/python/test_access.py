@@ -252,6 +252,17 @@ def test_reading_a_source_is_not_enough_to_consume_or_to_see_a_group(client, ann
         bob.list_subscriptions_to_stream(f"$ce-{category}other")
 
 
+def test_listing_is_denied_if_the_list_of_every_group_excludes_the_caller(client, bob):
+    stream, group = f"py{uuid.uuid4().hex}-1", uuid.uuid4().hex
+    assert not bob.list_subscriptions_to_stream(stream)
+
+    client.create_subscription_to_stream(group, stream)
+    allow_consumers(client, stream, group, "sales")
+    with pytest.raises(AccessDeniedError) as denial:
+        bob.list_subscriptions_to_stream(stream)
+    assert group not in str(denial.value)
+
+
 @pytest.mark.parametrize("strategy", ["RoundRobin", "DispatchToSingle", "Pinned"])
 def test_what_a_consumer_may_not_read_waits_for_another_and_holds_up_nothing(client, ann, bob, strategy):
     category, group = f"py{uuid.uuid4().hex}", uuid.uuid4().hex

@@ -472,8 +472,10 @@ impl PersistentSubscriptions for Service {
                 self.context.log.permit(&caller, Permission::Read, &StreamName::new(source.clone())?)?;
             }
             let mut subscriptions = Vec::new();
+            let mut has_groups = false;
             for (name, group) in leading.all() {
                 let is_requested = source.as_ref().is_none_or(|source| *source == name.source);
+                has_groups |= is_requested;
                 if is_requested && self.may_see_statistics(&caller, &name)? {
                     subscriptions.push(self.statistics(&caller, &group).await?);
                 }
@@ -484,6 +486,11 @@ impl PersistentSubscriptions for Service {
                 // not depend on which groups exist.
                 let any_group = GroupName { source, group: String::new() };
                 self.permit_statistics(&caller, &any_group)?;
+                // The caller may consume from this source, and so may learn that it has groups, but not
+                // their names. Their own lists exclude it, so only a manager would see them.
+                if has_groups {
+                    self.permit_manager(&caller, "subscriptions:statistics", &any_group)?;
+                }
                 return Err(Failure::GroupNotFound(any_group));
             }
             Ok(ListResp { subscriptions })
