@@ -53,7 +53,7 @@ pub use query_store::{AppendOutcome, ConditionalAppend, Matches, QueryStore};
 pub use repository::{Done, Error, Repository};
 pub use status::{Behind, Failure, Status};
 pub use store::{
-    Appended, Expected, Part, SavedState, Store, StoreError, StreamEnd, Subscription,
+    Appended, Expected, History, Part, SavedState, Store, StoreError, StreamEnd, Subscription,
     SubscriptionItem,
 };
 #[cfg(feature = "annals")]

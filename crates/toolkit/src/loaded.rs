@@ -21,6 +21,8 @@ pub struct Loaded<D> {
     pub position: Option<Position>,
     /// The number of events that were replayed: all of them, or those after a snapshot.
     pub replayed: u64,
+    /// True if the state lacks events. That requires [`allow_incomplete`](crate::Repository::allow_incomplete).
+    pub is_incomplete: bool,
     /// The last event of each of the most recent commands that had an id.
     commands: VecDeque<(Uuid, Appended)>,
 }
@@ -30,6 +32,8 @@ struct SnapshotBody<D, C> {
     state: D,
     position: Option<Position>,
     commands: C,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    incomplete: bool,
 }
 
 impl<D: Decider> Loaded<D> {
@@ -62,6 +66,7 @@ impl<D: Snapshot> Loaded<D> {
             state: &self.state,
             position: self.position,
             commands: &self.commands,
+            incomplete: self.is_incomplete,
         })
     }
 
@@ -70,12 +75,14 @@ impl<D: Snapshot> Loaded<D> {
             state,
             position,
             commands,
+            incomplete,
         } = annals_json::from_slice(&saved.state)?;
         Ok(Loaded {
             state,
             revision: Some(saved.through),
             position,
             replayed: 0,
+            is_incomplete: incomplete,
             commands,
         })
     }

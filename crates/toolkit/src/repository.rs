@@ -18,8 +18,8 @@ use uuid::Uuid;
 use crate::backoff::{Backoff, RETRY_TIMEOUT, with_retries};
 use crate::stream_locks::StreamLocks;
 use crate::{
-    Appended, BoxError, CodecError, Decider, Decoder, Envelope, Expected, Loaded, NewEvent, Part,
-    Position, Recorded, SavedState, Snapshot, Store, StoreError, Tagged,
+    Appended, BoxError, CodecError, Decider, Decoder, Envelope, Expected, History, Loaded,
+    NewEvent, Part, Position, Recorded, SavedState, Snapshot, Store, StoreError, Tagged,
 };
 
 /// The number of events that are read in one request.
@@ -37,6 +37,7 @@ pub struct Repository<D: Decider, S> {
     decoder: Arc<Decoder<D::Event>>,
     snapshots: Option<SnapshotPolicy<D>>,
     tags: fn(&D::Event) -> Vec<String>,
+    allows_incomplete: bool,
     locks: Arc<StreamLocks>,
 }
 
@@ -80,6 +81,10 @@ pub enum Error<R> {
     /// same entity. Retry later.
     #[error("too many concurrent changes to the entity")]
     Busy,
+    /// Events of this stream were truncated or deleted, have expired, or were not imported, and no snapshot
+    /// covers them. See [`Repository::allow_incomplete`].
+    #[error("the history of {0} is incomplete, because events were removed or hidden")]
+    Incomplete(String),
     /// The store rejected the request, or is unavailable.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -100,6 +105,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
             decoder,
             snapshots: None,
             tags: |_| Vec::new(),
+            allows_incomplete: false,
             locks: Arc::default(),
         }
     }
@@ -117,6 +123,14 @@ impl<D: Decider, S: Store> Repository<D, S> {
             encode: Loaded::to_snapshot,
             decode: Loaded::from_snapshot,
         });
+        self
+    }
+
+    /// Uses the remaining events of a stream that lacks some, instead of failing with [`Error::Incomplete`]. A
+    /// duplicate whose last event is missing may then be executed again.
+    #[must_use]
+    pub fn allow_incomplete(mut self) -> Self {
+        self.allows_incomplete = true;
         self
     }
 
@@ -299,7 +313,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
     /// Loads an entity. The state reflects every command that completed before this call.
     ///
     /// # Errors
-    /// [`Error::Store`], [`Error::Codec`].
+    /// [`Error::Incomplete`], [`Error::Store`], [`Error::Codec`].
     pub async fn load(&self, id: &str) -> Result<Loaded<D>, Error<D::Rejection>> {
         self.load_stream(&D::stream(id)).await
     }
@@ -308,7 +322,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
     /// not used.
     ///
     /// # Errors
-    /// [`Error::Store`], [`Error::Codec`].
+    /// [`Error::Incomplete`], [`Error::Store`], [`Error::Codec`].
     pub async fn load_at(
         &self,
         id: &str,
@@ -323,7 +337,8 @@ impl<D: Decider, S: Store> Repository<D, S> {
             self.fold(&mut loaded, &event).map(ControlFlow::Continue)
         };
         let page = self.page_after(&stream, None).await?;
-        self.visit(&stream, page, fold).await?;
+        let visited = self.visit(&stream, page, fold).await?;
+        loaded.is_incomplete = visited.is_incomplete;
         Ok(loaded)
     }
 
@@ -331,7 +346,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
     /// Erased events are omitted.
     ///
     /// # Errors
-    /// [`Error::Store`], [`Error::Codec`].
+    /// [`Error::Incomplete`], [`Error::Store`], [`Error::Codec`].
     pub async fn history(
         &self,
         id: &str,
@@ -390,7 +405,7 @@ impl<D: Decider, S: Store> Repository<D, S> {
 
     /// Returns the state of the latest snapshot, or the default, and the first page of events after
     /// it.
-    async fn first_page(&self, stream: &str) -> Result<(Loaded<D>, Vec<Recorded>), StoreError> {
+    async fn first_page(&self, stream: &str) -> Result<(Loaded<D>, History), StoreError> {
         if let Some(policy) = &self.snapshots {
             let (saved, page) =
                 with_retries(|| self.store.load_snapshot(stream, &policy.name, PAGE)).await?;
@@ -404,13 +419,9 @@ impl<D: Decider, S: Store> Repository<D, S> {
         Ok((Loaded::default(), self.page_after(stream, None).await?))
     }
 
-    async fn page_after(
-        &self,
-        stream: &str,
-        revision: Option<u64>,
-    ) -> Result<Vec<Recorded>, StoreError> {
+    async fn page_after(&self, stream: &str, revision: Option<u64>) -> Result<History, StoreError> {
         let from = revision.map_or(0, |last| last + 1);
-        with_retries(|| self.store.read(stream, from, PAGE)).await
+        with_retries(|| self.store.read_history(stream, from, PAGE)).await
     }
 
     /// Applies a page and all later ones. Returns the revision and position of the event with the
@@ -419,9 +430,11 @@ impl<D: Decider, S: Store> Repository<D, S> {
         &self,
         stream: &str,
         loaded: &mut Loaded<D>,
-        page: Vec<Recorded>,
+        mut page: History,
         wanted: Uuid,
     ) -> Result<Option<Appended>, Error<R>> {
+        // A snapshot of an incomplete state stays incomplete.
+        page.is_incomplete |= loaded.is_incomplete;
         let mut found = loaded.find(wanted);
         let fold = |event: Recorded| {
             if event.id == wanted {
@@ -429,7 +442,12 @@ impl<D: Decider, S: Store> Repository<D, S> {
             }
             self.fold(loaded, &event).map(ControlFlow::Continue)
         };
-        self.visit(stream, page, fold).await?;
+        let visited = self.visit(stream, page, fold).await?;
+        if visited.is_incomplete {
+            loaded.is_incomplete = true;
+            // An append must expect the last revision, even if that event is missing.
+            loaded.revision = loaded.revision.max(visited.last_revision);
+        }
         Ok(found)
     }
 
@@ -442,25 +460,32 @@ impl<D: Decider, S: Store> Repository<D, S> {
         Ok(())
     }
 
-    /// Calls `each` for the events of a page and of all later pages, until it returns `Break`.
+    /// Calls `each` for the events of a page and of all later pages, until it returns `Break`. Returns the last
+    /// page without its events. It is incomplete if any page was.
     async fn visit<R>(
         &self,
         stream: &str,
-        mut page: Vec<Recorded>,
+        mut page: History,
         mut each: impl FnMut(Recorded) -> Result<ControlFlow<()>, CodecError>,
-    ) -> Result<(), Error<R>> {
+    ) -> Result<History, Error<R>> {
         loop {
-            let is_last = page.len() < PAGE;
-            let revision = page.last().map(|last| last.revision);
-            for event in page {
+            let is_incomplete = page.is_incomplete;
+            if is_incomplete && !self.allows_incomplete {
+                return Err(Error::Incomplete(stream.to_owned()));
+            }
+            let events = std::mem::take(&mut page.events);
+            let is_last = events.len() < PAGE;
+            let revision = events.last().map(|last| last.revision);
+            for event in events {
                 if each(event)?.is_break() {
-                    return Ok(());
+                    return Ok(page);
                 }
             }
             if is_last {
-                return Ok(());
+                return Ok(page);
             }
             page = self.page_after(stream, revision).await?;
+            page.is_incomplete |= is_incomplete;
         }
     }
 
@@ -508,6 +533,7 @@ impl<D: Decider, S: Clone> Clone for Repository<D, S> {
             decoder: self.decoder.clone(),
             snapshots: self.snapshots.clone(),
             tags: self.tags,
+            allows_incomplete: self.allows_incomplete,
             locks: self.locks.clone(),
         }
     }

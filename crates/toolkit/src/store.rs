@@ -24,6 +24,17 @@ pub trait Store: Clone + Send + Sync + 'static {
         max: usize,
     ) -> impl Future<Output = Result<Vec<Recorded>, StoreError>> + Send;
 
+    /// Like [`Store::read`], and also reports whether events are missing. The default looks for gaps in the
+    /// revisions, so it cannot detect missing events after the last one that it reads.
+    fn read_history(
+        &self,
+        stream: &str,
+        from: u64,
+        max: usize,
+    ) -> impl Future<Output = Result<History, StoreError>> + Send {
+        async move { Ok(History::new(from, self.read(stream, from, max).await?)) }
+    }
+
     /// Returns the last event of a stream.
     fn last(
         &self,
@@ -97,7 +108,7 @@ pub trait Store: Clone + Send + Sync + 'static {
         stream: &str,
         name: &str,
         max: usize,
-    ) -> impl Future<Output = Result<(Option<SavedState>, Vec<Recorded>), StoreError>> + Send {
+    ) -> impl Future<Output = Result<(Option<SavedState>, History), StoreError>> + Send {
         async move {
             if let Some(snapshot) = self.last(&snapshot_stream(stream, name)).await?
                 && let Some(through) = through_of(&snapshot)
@@ -110,10 +121,38 @@ pub trait Store: Clone + Send + Sync + 'static {
                 {
                     events.remove(0);
                     let state = snapshot.data;
-                    return Ok((Some(SavedState { through, state }), events));
+                    let history = History::new(through + 1, events);
+                    return Ok((Some(SavedState { through, state }), history));
                 }
             }
-            Ok((None, self.read(stream, 0, max).await?))
+            Ok((None, self.read_history(stream, 0, max).await?))
+        }
+    }
+}
+
+/// Some events of a stream, from a revision on.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct History {
+    /// The events, oldest first.
+    pub events: Vec<Recorded>,
+    /// True if events from that revision on were truncated or deleted, have expired, or were not imported.
+    pub is_incomplete: bool,
+    /// The last revision of the stream at the time of the read, even if its event is missing. `None` if it is
+    /// unknown.
+    pub last_revision: Option<u64>,
+}
+
+impl History {
+    /// Returns a history that is complete if the revisions of the events count up from `from`.
+    pub fn new(from: u64, events: Vec<Recorded>) -> History {
+        let is_incomplete = events
+            .iter()
+            .zip(from..)
+            .any(|(event, revision)| event.revision != revision);
+        History {
+            events,
+            is_incomplete,
+            last_revision: None,
         }
     }
 }

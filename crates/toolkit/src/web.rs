@@ -233,6 +233,7 @@ impl<R: Display> From<Error<R>> for Problem {
             Error::Rejected(rejection) => Problem(StatusCode::CONFLICT, rejection.to_string()),
             Error::Stale => Problem(StatusCode::PRECONDITION_FAILED, "stale".to_owned()),
             Error::Busy => Problem(StatusCode::SERVICE_UNAVAILABLE, "busy".to_owned()),
+            Error::Incomplete(_) => BoxError::from(error.to_string()).into(),
             Error::Store(error) => error.into(),
             Error::Codec(error) => BoxError::from(error).into(),
         }

@@ -132,12 +132,34 @@ pub(crate) async fn deleted(store: &impl Store, client: &Client, id: &str) -> Ou
     };
     tokio::time::timeout(Duration::from_secs(60), saved).await??;
     client.delete(&Tally::stream(id), Expected::Any).await?;
+    let lenient = tallies.clone().allow_incomplete();
     assert_eq!(
-        tallies.execute(id, &(0, 0)).await?.revision,
+        lenient.execute(id, &(0, 0)).await?.revision,
         Some(2),
         "revisions go on"
     );
-    assert_eq!(tallies.load(id).await?.state.0[&0], 1);
+    let loaded = lenient.load(id).await?;
+    assert_eq!(loaded.state.0[&0], 1);
+    assert!(loaded.is_incomplete);
+    assert!(matches!(tallies.load(id).await, Err(Error::Incomplete(_))));
+    Ok(())
+}
+
+/// No gap in the revisions reveals that all events are truncated, so only the server can report it.
+pub(crate) async fn truncated(store: &Annals) -> Outcome {
+    let id = "truncated";
+    let tallies = Repository::<Tally, _>::new(store.clone());
+    tallies.execute(id, &(0, 0)).await?;
+    store
+        .client()
+        .set_metadata(&Tally::stream(id), Expected::Any, r#"{"$tb":1}"#)
+        .await?;
+    for strict in [tallies.clone(), tallies.clone().snapshots(100)] {
+        let result = strict.execute(id, &(0, 0)).await;
+        assert!(matches!(result, Err(Error::Incomplete(_))));
+    }
+    let lenient = tallies.allow_incomplete();
+    assert_eq!(lenient.execute(id, &(0, 0)).await?.revision, Some(1));
     Ok(())
 }
 

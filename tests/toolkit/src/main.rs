@@ -65,7 +65,11 @@ async fn main() -> Outcome {
             commands::twins(&annals).boxed_local(),
         ),
         (
-            "a deleted entity begins anew",
+            "a truncated entity is incomplete",
+            commands::truncated(&annals).boxed_local(),
+        ),
+        (
+            "a deleted entity starts again only on request",
             commands::deleted(&annals, annals.client(), "a").boxed_local(),
         ),
         (

@@ -2,11 +2,11 @@
 
 mod queries;
 
-use annals_client::{Client, InvalidConnectionString};
-use annals_system_streams::{metadata_keys, names};
+use annals_client::{Client, InvalidConnectionString, Item, Place, Query};
+use annals_system_streams::metadata_keys;
 
 use crate::{
-    Appended, Kurrent, Part, Position, Recorded, SavedState, Store, StoreError, StreamEnd,
+    Appended, History, Kurrent, Part, Position, Recorded, SavedState, Store, StoreError, StreamEnd,
     Subscription,
 };
 
@@ -52,6 +52,36 @@ impl Annals {
     pub fn client(&self) -> &Client {
         &self.client
     }
+
+    /// Returns the result of a read, with the missing events that the server reports.
+    async fn query(&self, query: &Query) -> Result<History, annals_client::Error> {
+        match self.query_once(query).await {
+            // The token has expired during the read. A new call gets the next one.
+            Err(annals_client::Error::Unauthenticated) if self.client.can_renew_credentials() => {
+                self.query_once(query).await
+            }
+            history => history,
+        }
+    }
+
+    async fn query_once(&self, query: &Query) -> Result<History, annals_client::Error> {
+        let events = self.client.linearizable().events();
+        let mut reading = events.read(query).await?;
+        let mut found = Vec::new();
+        loop {
+            match reading.next().await {
+                Ok(Some(Item::Event(resolved))) => found.extend(resolved.event.map(Recorded::from)),
+                Ok(Some(Item::Confirmed | Item::CaughtUp | Item::Checkpoint(_))) => {}
+                Ok(None) | Err(annals_client::Error::StreamNotFound(_)) => break,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(History {
+            events: found,
+            is_incomplete: reading.caveats().first_missing.is_some(),
+            last_revision: reading.last_revision(),
+        })
+    }
 }
 
 impl Store for Annals {
@@ -61,6 +91,25 @@ impl Store for Annals {
 
     async fn read(&self, stream: &str, from: u64, max: usize) -> Result<Vec<Recorded>, StoreError> {
         self.protocol.read(stream, from, max).await
+    }
+
+    async fn read_history(
+        &self,
+        stream: &str,
+        from: u64,
+        max: usize,
+    ) -> Result<History, StoreError> {
+        // The server looks for missing events only in a read with a bound.
+        let after = from
+            .checked_sub(1)
+            .map_or(Place::Position(0), Place::Revision);
+        let query = Query {
+            stream: Some(stream.to_owned()),
+            after: Some(after),
+            limit: Some(max as u64),
+            ..Query::default()
+        };
+        Ok(checked(self.query(&query).await?, from, max))
     }
 
     async fn last(&self, stream: &str) -> Result<Option<Recorded>, StoreError> {
@@ -103,15 +152,23 @@ impl Store for Annals {
         stream: &str,
         name: &str,
         max: usize,
-    ) -> Result<(Option<SavedState>, Vec<Recorded>), StoreError> {
-        // This virtual stream returns the snapshot, if there is one, followed by the later events.
-        let virtual_stream = format!("{}{name}@{stream}", names::LOAD);
-        let mut events = self.read(&virtual_stream, 0, max.saturating_add(1)).await?;
-        if events.first().is_none_or(|first| first.stream == stream) {
-            events.truncate(max);
-            return Ok((None, events));
+    ) -> Result<(Option<SavedState>, History), StoreError> {
+        // The result is the snapshot, if there is one, followed by the later events.
+        let query = Query {
+            stream: Some(stream.to_owned()),
+            snapshot: Some(name.to_owned()),
+            limit: Some(max.saturating_add(1) as u64),
+            ..Query::default()
+        };
+        let mut history = self.query(&query).await?;
+        if history
+            .events
+            .first()
+            .is_none_or(|first| first.stream == stream)
+        {
+            return Ok((None, checked(history, 0, max)));
         }
-        let snapshot = events.remove(0);
+        let snapshot = history.events.remove(0);
         let through = annals_json::field::<u64>(&snapshot.metadata, metadata_keys::THROUGH);
         let through = through.ok_or(annals_client::Error::Protocol(
             "a snapshot has no valid $through in its metadata",
@@ -121,7 +178,22 @@ impl Store for Annals {
                 through,
                 state: snapshot.data,
             }),
-            events,
+            checked(history, through.saturating_add(1), max),
         ))
     }
+}
+
+/// Limits a history to `max` events, and marks it as incomplete if events were removed during the read.
+fn checked(mut history: History, from: u64, max: usize) -> History {
+    history.events.truncate(max);
+
+    // A stream that was erased and written again starts with a later revision, but lacks nothing.
+    let start = match history.events.first() {
+        Some(first) if from == 0 => first.revision,
+        Some(_) | None => from,
+    };
+    let mut result = History::new(start, history.events);
+    result.is_incomplete |= history.is_incomplete;
+    result.last_revision = history.last_revision;
+    result
 }

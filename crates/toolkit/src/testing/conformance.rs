@@ -164,8 +164,9 @@ async fn followers_get_their_types_and_pass_the_others(store: &impl Store) {
 async fn a_snapshot_comes_with_the_events_after_it(store: &impl Store) {
     let stream = word();
     let load = async |name| {
-        let (saved, events) = store.load_snapshot(&stream, name, 2).await.expect("loaded");
-        (saved, revisions(&events))
+        let (saved, history) = store.load_snapshot(&stream, name, 2).await.expect("loaded");
+        assert!(!history.is_incomplete, "no event is missing");
+        (saved, revisions(&history.events))
     };
     assert_eq!(load("v1").await, (None, vec![]));
     append(store, &[part(&stream, Any, &["A"; 4])]).await;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use crate::{
-    AppendOutcome, Appended, ConditionalAppend, Matches, Part, Position, Query, QueryStore,
-    Recorded, SavedState, Store, StoreError, StreamEnd, Subscription,
+    AppendOutcome, Appended, ConditionalAppend, History, Matches, Part, Position, Query,
+    QueryStore, Recorded, SavedState, Store, StoreError, StreamEnd, Subscription,
 };
 
 /// A store that calls a hook before and after each append. The hook may return an error, or exit
@@ -48,6 +48,15 @@ impl<S: Store> Store for FailPoints<S> {
         yielding(self.store.read(stream, from, max)).await
     }
 
+    async fn read_history(
+        &self,
+        stream: &str,
+        from: u64,
+        max: usize,
+    ) -> Result<History, StoreError> {
+        yielding(self.store.read_history(stream, from, max)).await
+    }
+
     async fn last(&self, stream: &str) -> Result<Option<Recorded>, StoreError> {
         yielding(self.store.last(stream)).await
     }
@@ -78,7 +87,7 @@ impl<S: Store> Store for FailPoints<S> {
         stream: &str,
         name: &str,
         max: usize,
-    ) -> Result<(Option<SavedState>, Vec<Recorded>), StoreError> {
+    ) -> Result<(Option<SavedState>, History), StoreError> {
         yielding(self.store.load_snapshot(stream, name, max)).await
     }
 }

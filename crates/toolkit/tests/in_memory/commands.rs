@@ -7,6 +7,26 @@ use annals_es::{Envelope, Error, SavedState, StoreError};
 
 use super::*;
 
+#[tokio::test]
+async fn a_snapshot_of_an_incomplete_state_is_used_only_on_request() -> Outcome {
+    let store = Memory::default();
+    accounts(&store).execute("1", &5).await?;
+    let saved = SavedState {
+        through: 0,
+        state: r#"{"state":5,"position":1,"commands":[],"incomplete":true}"#.into(),
+    };
+    store
+        .save_snapshot("account-1", "account.v1", saved)
+        .await?;
+
+    let strict = accounts(&store).snapshots(100);
+    let result = strict.execute("1", &1).await;
+    assert!(matches!(result, Err(Error::Incomplete(_))), "{result:?}");
+    let lenient = strict.allow_incomplete();
+    assert!(lenient.load("1").await?.is_incomplete);
+    Ok(())
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_loser_of_a_conflict_decides_again() -> Outcome {
     let store = yielding();
