@@ -278,6 +278,8 @@ pub struct Summary {
     pub failed_partitions: u32,
     /// The position of the first event that was removed before it could be folded.
     pub first_missing: Option<u64>,
+    /// The build of the states. A rebuild or a reset changes it.
+    pub generation: u32,
 }
 
 /// Whether the states in a response are current and complete. Every response that lists states has one.
@@ -341,6 +343,7 @@ impl Selecting {
             running: first.running,
             failed_partitions: first.failed_partitions,
             first_missing: Some(first.first_missing).filter(|position| *position > 0),
+            generation: first.generation,
         };
         Ok(Selecting {
             replies,

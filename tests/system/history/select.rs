@@ -152,6 +152,11 @@ async fn a_select_equals_the_partitions_after_a_rebuild_a_restore_and_a_crash() 
             .await
             .expect("started");
         old.wait_for_generation(name, 2).await;
+        let (rebuilt, _) = select(&old.client, name, &large_sums(None))
+            .await
+            .expect("selected");
+        assert_eq!(first_page.summary().generation, 1);
+        assert_eq!(rebuilt.generation, 2);
 
         let second_page = StateQuery {
             after: first_page.next_page().cloned(),

@@ -20,7 +20,9 @@ use futures::{StreamExt, TryStreamExt};
 use self::events::EventScan;
 pub(crate) use self::held::{ErasureWatch, Reads};
 use self::predicate::Predicate;
-pub(crate) use self::snapshot::{Connections, Snapshot, Warnings, fetch_projections, fix_position};
+pub(crate) use self::snapshot::{
+    Connections, Generations, Snapshot, Warnings, fetch_projections, fix_position,
+};
 use self::states::StateScan;
 use self::streams::StreamScan;
 use super::Settings;

@@ -202,6 +202,8 @@ impl StateScan {
         self.query.count_only = indexes.is_empty() && self.query.order.is_empty();
 
         let selecting = self.select(&snapshot).await?;
+        let generation = selecting.summary().generation;
+        snapshot.generations.record(&self.table.name, generation)?;
         snapshot
             .reads
             .add(HeldRows::states(&self.table.name, snapshot.latest));

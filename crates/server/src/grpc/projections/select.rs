@@ -158,6 +158,7 @@ impl RunningSelect {
             running: is_folding(&self.context.projections, projection),
             failed_partitions: projection.live.failed,
             first_missing: projection.live.first_missing.map_or(0, Position::get),
+            generation: projection.live.number,
             ..self.reply(page)
         }
     }
