@@ -546,7 +546,8 @@ fn list(all: Vec<ConnectorInfo>, with_error: bool, format: Format) -> Result<(),
     if is_any_waiting && format == Format::Table {
         eprintln!(
             "a waiting connector needs a worker. If none picks it up within a few seconds, start one with \
-             annals connector run (add --listen for webhooks)"
+             annals connector run (add --listen for webhooks). A node that cannot start its own worker, \
+             for example because annals-connect is not installed, logs the reason"
         );
     }
     let described: Vec<_> = all.into_iter().map(describe).collect();
