@@ -3,7 +3,7 @@
 
 const assert = require("node:assert/strict");
 const { test } = require("node:test");
-const { ANY, connect, event, events, fresh, makeLive, range, read, revisions, sleep } = require("./support");
+const { ANY, adminUrl, connect, event, events, fresh, makeLive, range, read, revisions, sleep } = require("./support");
 
 const client = connect();
 
@@ -79,7 +79,7 @@ test("a projection is managed, and one partition fails alone", async () => {
   await client.resetProjection(name);
   assert.deepEqual(await client.getProjectionState(name, { partition: "0" }), {});
   await client.enableProjection(name);
-  await client.restartSubsystem();
+  await connect(adminUrl).restartSubsystem();
   assert.deepEqual(await result("0"), { total: 3 });
   await client.disableProjection(name);
   await client.deleteProjection(name);

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import subprocess
 import threading
 import time
 from collections import Counter, defaultdict
 
 import pytest
-from kurrentdbclient import NewEvents
+from kurrentdbclient import KurrentDBClient, NewEvents
 from kurrentdbclient.exceptions import (
+    AccessDeniedError,
     AlreadyExistsError,
     CancelledError,
     KurrentDBClientError,
@@ -24,6 +27,7 @@ from support import (
     fresh_word,
     make_live,
     make_tombstoned,
+    retrying,
 )
 
 PATIENCE_S = 20.0
@@ -160,6 +164,28 @@ def test_links_are_resolved_and_acked_by_their_own_ids(client):
         assert [e.stream_name for e in consumer.seen] == [f"{category}-1"] * 3
         assert all(e.link is not None for e in consumer.seen)
         until(lambda: info(client, group, f"$ce-{category}").last_checkpointed_event_position == "2", "a checkpoint")
+
+
+@pytest.mark.skipif(not os.environ.get("ANNALS_USERS"), reason="this server has no accounts")
+def test_an_account_that_manages_nothing_consumes_only_if_it_is_listed(client, url):
+    """`$manage` includes consuming, so no other scenario needs the list of consumers of the migration guide."""
+    category, group = fresh_word(), fresh_word()
+    source = f"$ce-{category}"
+    make_live(client, 1, f"{category}-1")
+    client.create_subscription_to_stream(group, source)
+
+    def account(*options) -> KurrentDBClient:
+        login = fresh_word()
+        create = [os.environ["ANNALS_BINARY"], "user", "create", login, *options, "--password-stdin"]
+        subprocess.run([*create, "--server", os.environ["ADMIN_URL"]], input=group, text=True, check=True)
+        return KurrentDBClient(f"kurrentdb://{login}:{group}@{url.split('@')[1]}")
+
+    with account() as unlisted, account("--group", "apps") as listed:
+        assert len(retrying(lambda: unlisted.get_stream(source))) == 1
+        with pytest.raises(AccessDeniedError):
+            unlisted.read_subscription_to_stream(group, source)
+        with consuming(listed, group, source) as consumer:
+            until(lambda: consumer.seen, "the event")
 
 
 def test_a_group_on_everything_gets_what_its_filter_passes(client):

@@ -14,7 +14,7 @@ from support import ANY, Subscriber, event, fresh, positions
 @pytest.fixture(scope="module")
 def flight(client):
     """A flight that changes three times, and the events that say so."""
-    stream = fresh("flight")
+    stream = fresh("pyflight")
     for status in ("Scheduled", "Boarding", "Departed"):
         client.append_events(stream, events=[event(status)], current_version=ANY)
         time.sleep(0.01)

@@ -80,7 +80,7 @@ async fn a_projection_is_created_changed_and_read() {
         .enable(&name, &Default::default())
         .await
         .expect("enabled");
-    projections
+    ProjectionClient::from(connect_to(&admin_url()))
         .restart_subsystem(&Default::default())
         .await
         .expect("restarted");

@@ -16,7 +16,7 @@ use crate::support::*;
 static ALONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 fn operations() -> Operations {
-    Operations::from(connect())
+    Operations::from(connect_to(&admin_url()))
 }
 
 /// Returns the number of entries of an index, even if their targets are gone.
@@ -125,7 +125,8 @@ async fn a_scavenge_takes_deleted_events_from_their_index() {
 #[tokio::test]
 async fn numbers_come_as_often_as_they_are_asked_for() {
     let options = StatsOptions::default().refresh_time(Duration::from_millis(200));
-    let mut stats = operations().stats(&options).await.expect("answered");
+    let application = Operations::from(connect());
+    let mut stats = application.stats(&options).await.expect("answered");
     for _ in 0..3 {
         let numbers = timeout(PATIENCE, stats.next())
             .await
