@@ -27,6 +27,9 @@ use crate::support::{
 const STREAM: &str = "orders";
 const GROUP: &str = "billing";
 
+/// A position that no log of these tests reaches.
+const BEYOND_THE_END: u64 = 1_000_000;
+
 /// Three voters and a replica, identified by their ports, with one event and a consumer group.
 struct Fixture {
     nodes: TestCluster,
@@ -95,6 +98,64 @@ impl Fixture {
         self.open(client.read(Account::Application.request(read_request(
             read_options::CountOption::Subscription(Default::default()),
         ))))
+    }
+
+    /// Appends an event, and returns its position.
+    fn append(&self, port: u16) -> u64 {
+        let server = url(port);
+        let appended = run(&[
+            "stream", "append", STREAM, "--type", "Placed", "--data", "{}", "-o", "json",
+            "--server", &server,
+        ]);
+        appended.exits(0).json()["position"]
+            .as_u64()
+            .expect("a position")
+    }
+
+    /// Starts to subscribe to `$all` after a position. The task returns the status of the response headers.
+    fn subscribe_after(&self, channel: Channel, position: u64) -> OpenCall {
+        let checkpoint = read_options::Position {
+            commit_position: position,
+            prepare_position: position,
+        };
+        let all = read_options::AllOptions {
+            all_option: Some(read_options::all_options::AllOption::Position(checkpoint)),
+        };
+        let mut request = read_request(read_options::CountOption::Subscription(Default::default()));
+        let options = request.options.as_mut().expect("options");
+        options.stream_option = Some(read_options::StreamOption::All(all));
+
+        let request = Account::Application.request(request);
+        OpenCall(self.runtime.spawn(async move {
+            match StreamsClient::new(channel).read(request).await {
+                Ok(_) => Code::Ok,
+                Err(status) => status.code(),
+            }
+        }))
+    }
+
+    /// Asserts that a follower accepts a checkpoint that only the other nodes have when the request arrives.
+    fn assert_lagging_follower_accepts_checkpoint(&mut self) {
+        eventually("the follower accepts the checkpoint", || {
+            let (leader, [follower, _]) = self.roles();
+            let channel = self.channel(follower);
+            let tail = self.append(leader);
+
+            // Open the connection and verify the password now, so that replication cannot win while they do.
+            let first = self.subscribe_after(channel.clone(), tail);
+            self.end_of(Ok(first));
+
+            // The request waits in the socket while the others commit its position.
+            self.nodes.pause(follower);
+            let lagging = self.subscribe_after(channel, tail + 1);
+            self.append(leader);
+            self.nodes.resume(follower);
+
+            // On a slow machine, the pause can be long enough to cut the follower off.
+            let code = self.end_of(Ok(lagging));
+            assert!(matches!(code, Code::Ok | Code::Unavailable), "{code:?}");
+            (code == Code::Ok).then_some(())
+        });
     }
 
     fn batch_append(&self, port: u16) -> Result<OpenCall, Status> {
@@ -224,6 +285,8 @@ impl Fixture {
 
         // It rejects whatever needs the rest of the cluster.
         assert_eq!(self.end_of(self.subscribe(port)), Code::Unavailable);
+        let beyond = self.subscribe_after(self.channel(port), BEYOND_THE_END);
+        assert_eq!(self.end_of(Ok(beyond)), Code::Unavailable);
         assert_eq!(self.end_of(self.batch_append(port)), Code::Unavailable);
         assert_eq!(self.end_of(self.consume(port)), Code::Unavailable);
         assert_eq!(get(port, "/api/subscribe?from=start").status, 503);
@@ -318,10 +381,16 @@ fn a_leader_without_a_quorum_and_its_replica_release_their_clients_and_recover()
     let at_leader = cluster.long_calls(leader);
     let at_replica = cluster.long_calls(cluster.replica);
 
+    // Only a quorum can confirm that the log ends before a checkpoint.
+    let beyond = cluster.subscribe_after(cluster.channel(leader), BEYOND_THE_END);
+    assert_eq!(cluster.end_of(Ok(beyond)), Code::InvalidArgument);
+
     // The replica continues to receive the leader's heartbeats.
     for port in followers {
         cluster.nodes.pause(port);
     }
+    let beyond = cluster.subscribe_after(cluster.channel(leader), BEYOND_THE_END);
+    assert_eq!(cluster.end_of(Ok(beyond)), Code::Unavailable);
     cluster.assert_cut_off(leader, at_leader);
     cluster.assert_cut_off(cluster.replica, at_replica);
 
@@ -359,8 +428,10 @@ fn a_follower_releases_the_consumers_of_a_lost_leader_and_all_clients_once_it_is
 }
 
 #[test]
-fn the_leader_drops_a_consumer_whose_relaying_node_is_cut_off() {
+fn a_paused_follower_accepts_a_newer_checkpoint_and_loses_its_consumers_once_cut_off() {
     let mut cluster = Fixture::start();
+    cluster.assert_lagging_follower_accepts_checkpoint();
+
     let (leader, [follower, _]) = cluster.roles();
     let consumers = || {
         let info = run(&[
