@@ -33,7 +33,7 @@ from eavesdropper import TIMEOUT_S, Eavesdropper, contains_count, contains_marke
 from form_browser import FormBrowser
 from identity_servers import Directory, TokenIssuer
 from kurrentdbclient import NewEvents
-from kurrentdbclient.exceptions import AccessDeniedError
+from kurrentdbclient.exceptions import AccessDeniedError, KurrentDBClientError
 from support import ANY, append_raw_records, event, events, fresh_word
 
 pytestmark = pytest.mark.skipif(not os.environ.get("ANNALS_USERS"), reason="this server has no accounts")
@@ -41,6 +41,7 @@ pytestmark = pytest.mark.skipif(not os.environ.get("ANNALS_USERS"), reason="this
 PERMISSIONS = ("$r", "$w", "$d", "$mr", "$mw")
 NOBODY = dict.fromkeys(PERMISSIONS, [])
 TELLTALE_COUNT = 1_237
+BEYOND_THE_END = 10**12
 MARKERS = """data metadata type stream correlation stream_metadata snapshot deleted half_protected late state failure
     script group parked connector full_name erased erasure hold rule policy_member provider identity key tag
     halt""".split()
@@ -331,6 +332,10 @@ class Scene:
             }}).outputState()""",
         )
 
+        # A reader of `$projections-NAME` gets the script with each change of the status too.
+        self.admin.client.disable_projection(self.projection)
+        self.admin.client.enable_projection(self.projection)
+
         # Groups, one of them with a parked event, and a connector.
         self.create_group(hidden, marker["group"])
         self.create_group(hidden, marker["halt"])
@@ -532,6 +537,11 @@ def official_client_probes(scene: Scene) -> dict:
     probes |= official("subscribe_to_all", commit_position=scene.secret_position, include_caught_up=True, **by_name)
     probes |= official("read_index", f"$idx-ce-{scene.word}mixed")
 
+    # The rejection of a checkpoint could name the length of an index.
+    probes |= official("subscribe_to_all", commit_position=BEYOND_THE_END)
+    for index in (scene.mixed_index, f"$ce-{scene.word}vault", f"$et-{scene.word}Filler", f"$tag-{scene.word}"):
+        probes |= official("subscribe_to_stream", index, stream_position=BEYOND_THE_END)
+
     probes |= official("list_subscriptions") | official("list_all_projection_statistics")
     for source in (scene.secret, scene.vault, scene.mixed_index, f"$ce-{scene.word}vault"):
         probes |= official("get_subscription_info", "known", source) | official("list_subscriptions_to_stream", source)
@@ -709,6 +719,11 @@ def tag_probes(scene: Scene) -> dict:
     probes |= official("read_index", f"$idx-tag-{scene.word}")
     probes |= calls("cli", ["all", "read", "--tag", scene.word, "-o", "json"])
 
+    # A scan by tags reports unreadable matches, in `omits_unreadable` and in the header `annals-unreadable`.
+    for conditions in ({}, {3: f"{scene.word}Known"}, {1: scene.secret}):
+        probes |= calls("rpc", ["Events/Scan", {17: scene.word, 13: bytes(range(1, 14)).decode(), **conditions}])
+    probes |= calls("api", *([f"/api/events?tag={scene.word}{end}"] for end in ("", "&format=csv")))
+
     # An item has its type in field 1 and its tag in field 2.
     for item in ({2: scene.word}, {1: f"{scene.word}Known"}, {1: f"{scene.word}Filler"}, {}):
         for options in ({}, {8: True}, {9: True}, {12: True}):
@@ -786,6 +801,7 @@ def existence_probes(scene: Scene) -> dict:
         probes |= calls("rpc", ["Permissions/Check", {2: "$w", 3: stream}])
     for index in (f"$tag-{scene.word}", f"$et-{scene.word}Known", scene.mixed_index, f"$bc-{scene.word}"):
         probes |= calls("api", ["/api/append", {"events": [new_event], "checks": [{"stream": index, "expected": 0}]}])
+        probes |= official("subscribe_to_stream", index, stream_position=1, include_caught_up=True)
         for position in (scene.secret_position - 1, scene.secret_position):
             probes |= calls("api", [f"/api/streams/{quote(index)}?at={position}"])
     for item in ({"tags": [scene.word]}, {"types": [f"{scene.word}Known"]}):
@@ -826,6 +842,20 @@ def test_an_account_without_permissions_gets_the_same_responses_whether_or_not_a
                 else:
                     differences.append(f"{name}\n  with the secret: {with_secret}\n  without it: {without}")
     assert not differences, "\n".join(differences)
+
+
+def test_a_checkpoint_does_not_reveal_the_length_of_an_index(scene):
+    def rejection(caller: Eavesdropper, index: str, revision: int) -> str | None:
+        try:
+            caller.client.subscribe_to_stream(index, stream_position=revision, timeout=TIMEOUT_S).stop()
+        except KurrentDBClientError as error:
+            return type(error).__name__
+        return None
+
+    # Both indexes end before the second revision, and the log does not.
+    for index in (scene.mixed_index, f"$ce-{scene.word}vault"):
+        assert rejection(scene.admin, index, 1) != rejection(scene.admin, index, scene.count)
+        assert rejection(scene.account, index, 1) == rejection(scene.account, index, scene.count)
 
 
 def test_protected_streams_do_not_count_towards_the_limit_of_a_listing(scene):

@@ -532,9 +532,10 @@ fn only_a_reader_of_a_tag_learns_that_its_scan_omits_an_unreadable_event() {
 fn a_scan_reports_a_stream_that_is_deleted_while_it_runs() {
     let is_overtaken = |change: fn(&Store)| {
         let (store, _directory) = started_store();
-        for stream in ["a-1", "old-1", "a-1"] {
+        for stream in ["a-1", "old-1", "a-1", "secret-1"] {
             write(&store, stream, "", "{}");
         }
+        write(&store, "$$secret-1", "", r#"{"$acl":{"$r":"bob"}}"#);
         write(&store, "$$old-1", "", r#"{"$tb":1}"#);
 
         let scope = scope_of_ann();
@@ -569,6 +570,10 @@ fn a_scan_reports_a_stream_that_is_deleted_while_it_runs() {
     };
 
     assert!(!is_overtaken(|store| write(store, "$$a-1", "", "{}")));
+    assert!(
+        !is_overtaken(|store| write(store, "$$secret-1", "", r#"{"$acl":{"$r":"bob"},"$tb":1}"#)),
+        "it would reveal the change of a stream that the caller may not read"
+    );
     assert!(is_overtaken(|store| write(
         store,
         "$$a-1",
