@@ -216,6 +216,10 @@ fn a_name_that_matches_nothing_is_reported() {
             "hold place h --stream order --reason r",
             "no stream \"order\"",
         ),
+        (
+            "export --prefix order --correlation c",
+            "correlation id \"c\"",
+        ),
         ("psub create odrer-1 g", "no stream \"odrer-1\""),
         ("psub parked odrer-1 g", "no parked events found"),
     ] {

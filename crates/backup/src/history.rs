@@ -73,8 +73,7 @@ impl EventSelection {
         if self.correlations.is_empty() || !self.admits(&event.stream) {
             return false;
         }
-        let mut keys = conventions.correlation_keys();
-        let correlation = keys.find_map(|key| metadata::id_under(&event.metadata, key));
+        let correlation = correlation_of(event, conventions);
         correlation.is_some_and(|correlation| self.correlations.contains(&correlation))
     }
 
@@ -117,6 +116,11 @@ pub fn snapshot_parts(stream: &str) -> Option<(&str, &str)> {
     snapshot::split(stream.strip_prefix(snapshot::PREFIX)?)
 }
 
+fn correlation_of(event: &Recorded, conventions: &Conventions) -> Option<String> {
+    let mut keys = conventions.correlation_keys();
+    keys.find_map(|key| metadata::id_under(&event.metadata, key))
+}
+
 /// Reads the selected events, and resumes after a server failure.
 pub struct Reader {
     client: Client,
@@ -145,6 +149,11 @@ impl Reader {
             has_begun: false,
             reads_only_metadata: false,
         }
+    }
+
+    /// The correlation id of the event that was last returned, in a selection by correlation id.
+    pub fn correlation_of(&self, event: &Recorded) -> Option<String> {
+        correlation_of(event, &self.conventions)
     }
 
     /// The next event; `None` at the end of the log.

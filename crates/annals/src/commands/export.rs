@@ -112,6 +112,10 @@ pub(crate) struct Exported {
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     #[schemars(default)]
     prefixes_without_events: BTreeSet<String>,
+    /// The ids of --correlation for which no event was exported, if there are any.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[schemars(default)]
+    correlations_without_events: BTreeSet<String>,
 }
 
 /// Rejects the name of an index. No event belongs to one, so the export would be empty.
@@ -128,6 +132,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let client = arguments.connection.client()?;
     let mut streams_without_events = BTreeSet::from_iter(arguments.stream.iter().cloned());
     let mut prefixes_without_events = BTreeSet::from_iter(arguments.prefix.iter().cloned());
+    let mut correlations_without_events =
+        BTreeSet::from_iter(arguments.correlation.iter().cloned());
     let selection = EventSelection {
         streams: arguments.stream,
         correlations: arguments.correlation,
@@ -210,6 +216,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             }
             Err(error) => break Err(error),
         };
+        if !correlations_without_events.is_empty()
+            && let Some(id) = reader.correlation_of(&event)
+        {
+            correlations_without_events.remove(&id);
+        }
         let position = event.position;
         let revision = event.revision;
         let encoded = EventJson::new(&event).to_line();
@@ -266,6 +277,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 holds,
                 streams_without_events,
                 prefixes_without_events,
+                correlations_without_events,
             };
             eprintln!(
                 "{}",
@@ -295,6 +307,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                     eprintln!(
                         "warning: no stream with the prefix {prefix:?} has events in this export"
                     );
+                }
+                for id in &correlations_without_events {
+                    eprintln!("warning: no event in this export has the correlation id {id:?}");
                 }
             }
             eprintln!("exported {events} events, to position {last}, hash {hash}");
