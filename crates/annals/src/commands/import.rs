@@ -5,6 +5,7 @@ mod conventions;
 mod dry_run;
 mod erased;
 mod later_erasures;
+mod unmatched;
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
@@ -30,6 +31,7 @@ use tokio::sync::mpsc;
 use self::authors::Authors;
 use self::conventions::ConventionsFilter;
 use self::erased::{ErasedFilter, Verdict};
+use self::unmatched::Unmatched;
 use crate::Connection;
 use crate::commands::export::{warn_about_holds, warn_about_lost_tags};
 use crate::commands::last_position;
@@ -308,7 +310,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let importer = target.identities().who_am_i().await;
     let authors = Authors::new(importer.map(|caller| caller.name).unwrap_or_default());
     let has_providers = Arc::new(AtomicBool::new(false));
+    let unmatched = Unmatched::new(&arguments.prefix, &arguments.rename, state.after);
     let validator = EventValidator {
+        unmatched: unmatched.clone(),
         renames: Renames::parse(&arguments.rename)?,
         skipped: skipped.clone(),
         skips_silently: false,
@@ -389,6 +393,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         && let Some(warning) = authors.warning()
     {
         eprintln!("warning: {warning}");
+    }
+    if result.is_ok() && !can_be_read_twice {
+        unmatched.report();
     }
     erased.report();
     warn_about_holds(&lock(&holds));
@@ -498,7 +505,9 @@ async fn preview(
     gaps: &mut GapFinder<'_>,
 ) -> Result<(), Failure> {
     let skips_silently = arguments.skip_rejected.is_some();
+    let unmatched = Unmatched::new(&arguments.prefix, &arguments.rename, after);
     let validator = EventValidator {
+        unmatched: unmatched.clone(),
         renames: Renames::parse(&arguments.rename)?,
         skipped: None,
         skips_silently,
@@ -559,6 +568,7 @@ async fn preview(
             })?;
         }
     }
+    unmatched.report();
     gaps.finish().await.map_err(rejected)
 }
 
@@ -648,6 +658,7 @@ type SourceHolds = Arc<Mutex<Vec<String>>>;
 
 /// Renames and validates each event before it is sent.
 struct EventValidator {
+    unmatched: Unmatched,
     renames: Renames,
     /// If `None`, an invalid event stops the import.
     skipped: Option<Arc<Mutex<Skipped>>>,
@@ -670,6 +681,9 @@ impl EventValidator {
         place: &str,
         line: impl FnOnce() -> Vec<u8>,
     ) -> Result<Option<PortableEvent>, Error> {
+        if let Ok(event) = &event {
+            self.unmatched.note(&event.stream);
+        }
         if let Ok(event) = &event
             && history::is_never_imported(&event.stream)
         {
