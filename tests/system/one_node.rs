@@ -220,6 +220,20 @@ fn a_name_that_matches_nothing_is_reported() {
             "export --prefix order --correlation c",
             "correlation id \"c\"",
         ),
+        (
+            "stream read order-1 --type Placed --type Piad",
+            "--type \"Piad\"",
+        ),
+        (
+            "all read --category order --category odrer",
+            "--category \"odrer\"",
+        ),
+        (
+            "all tail --limit 0 --type Placed --type Piad",
+            "type \"Piad\"",
+        ),
+        ("all tail --limit 0 --filter-type ^Piad", "--filter-type"),
+        ("stream tail $ce-odrer --limit 0", "index \"$ce-odrer\""),
         ("psub create odrer-1 g", "no stream \"odrer-1\""),
         ("psub parked odrer-1 g", "no parked events found"),
     ] {

@@ -20,7 +20,7 @@ pub(crate) enum Numbering {
 }
 
 /// The conditions that the command checks itself, because a read has only one filter.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct LocalFilter {
     /// The event must have one of these types, if there are any.
     pub(crate) types: Vec<String>,
@@ -39,6 +39,17 @@ impl LocalFilter {
         (self.types.is_empty() || resolved.event.as_ref().is_some_and(has_type))
             && (self.stream_prefixes.is_empty() || resolved.original().is_some_and(has_prefix))
     }
+
+    /// Removes the values that an event matches.
+    fn remove_matched(&mut self, resolved: &Resolved) {
+        if let Some(event) = &resolved.event {
+            self.types.retain(|name| *name != event.event_type);
+        }
+        if let Some(record) = resolved.original() {
+            self.stream_prefixes
+                .retain(|prefix| !record.stream.starts_with(prefix.as_str()));
+        }
+    }
 }
 
 /// Prints events as they arrive.
@@ -46,6 +57,7 @@ pub(crate) struct Events {
     output: Output,
     numbering: Numbering,
     filter: LocalFilter,
+    unmatched: LocalFilter,
     limit: Option<u64>,
     printed: u64,
     has_printed_heading: bool,
@@ -61,6 +73,7 @@ impl Events {
             output,
             numbering,
             filter: LocalFilter::default(),
+            unmatched: LocalFilter::default(),
             limit: None,
             printed: 0,
             has_printed_heading: false,
@@ -72,6 +85,7 @@ impl Events {
     /// Skips the events that fail a filter, and is full after `limit` others.
     pub(crate) fn only(self, filter: LocalFilter, limit: Option<u64>) -> Self {
         Events {
+            unmatched: filter.clone(),
             filter,
             limit,
             ..self
@@ -91,6 +105,11 @@ impl Events {
     /// Returns the number of events that were printed.
     pub(crate) fn printed(&self) -> u64 {
         self.printed
+    }
+
+    /// Returns the values of the filter that no printed event has matched.
+    pub(crate) fn unmatched(&self) -> &LocalFilter {
+        &self.unmatched
     }
 
     /// Returns true once the limit is reached.
@@ -113,6 +132,7 @@ impl Events {
             return Ok(());
         }
         self.printed += 1;
+        self.unmatched.remove_matched(resolved);
         match self.output {
             Output::Json => output::json(&as_json(resolved)?),
             Output::Csv => {

@@ -5,7 +5,7 @@ use annals_client::{
     Client, Cursor, Direction, EventQuery, Filter, Place, Query, ReadOptions, Resolved, Source,
 };
 
-use crate::commands::{At, cursor, follow, print, subscription_cursor};
+use crate::commands::{At, cursor, follow, no_match, print, subscription_cursor};
 use crate::event_query;
 use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::Failure;
@@ -257,7 +257,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             // cannot warn about an unreadable event with a tag, so it fails, like one to `$tag-X`.
             let skip_unreadable = matching.query.is_none() && matching.tags.is_empty();
             let flags = event_query::of_flags(matching.types, matching.tags);
-            let subscription = match (matching.query.or(flags), since) {
+            let matching = matching.query.or(flags);
+            let subscription = match (matching.clone(), since) {
                 (matching @ Some(_), since) => {
                     let query = Query {
                         matching,
@@ -276,6 +277,19 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                     client.events().watch(query).await?
                 }
             };
+
+            // The unread events of the subscription can block its connection.
+            let checker = client.with_own_connection();
+            if let Some(matching) = &matching {
+                no_match::check_matching(&checker, matching).await;
+            }
+            if selection.filter_type.is_some() {
+                let query = selection.query(Query::default());
+                no_match::check_events(&checker, "--filter-type", query).await;
+            }
+            for prefix in &selection.filter_stream {
+                no_match::check_prefix(&checker, prefix).await;
+            }
             follow(subscription, events.only(selection.local_filter(), limit)).await
         }
     }
@@ -345,6 +359,18 @@ async fn print_scan(
             }
         }
     }
-    super::report_if_empty(&events);
+    super::report_unmatched(&events);
+    if events.printed() > 0 {
+        no_match::check_alternatives(client, &query, "--stream", |scan| &mut scan.streams).await;
+        no_match::check_alternatives(client, &query, "--category", |scan| &mut scan.categories)
+            .await;
+        no_match::check_alternatives(client, &query, "--type", |scan| &mut scan.types).await;
+        no_match::check_alternatives(client, &query, "--correlation", |scan| {
+            &mut scan.correlations
+        })
+        .await;
+        no_match::check_alternatives(client, &query, "--created-by", |scan| &mut scan.created_by)
+            .await;
+    }
     Ok(())
 }

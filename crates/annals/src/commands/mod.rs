@@ -199,14 +199,23 @@ async fn print(mut reading: Reading, mut events: Events) -> Result<u64, Failure>
         }
     }
     events.ensure_csv_header()?;
-    report_if_empty(&events);
+    report_unmatched(&events);
     Ok(events.printed())
 }
 
-/// Reports a read that has printed nothing, unless its limit is 0.
-fn report_if_empty(events: &Events) {
-    if events.printed() == 0 && !events.is_full() {
-        no_match::report("events");
+/// Reports a read that has printed nothing, or nothing for a value of its filter, unless its limit has ended it.
+fn report_unmatched(events: &Events) {
+    if events.is_full() {
+        return;
+    }
+    if events.printed() == 0 {
+        return no_match::report("events");
+    }
+    for name in &events.unmatched().types {
+        no_match::report_value("--type", name);
+    }
+    for prefix in &events.unmatched().stream_prefixes {
+        no_match::report_value("--filter-stream", prefix);
     }
 }
 

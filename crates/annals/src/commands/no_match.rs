@@ -3,7 +3,14 @@
 //! They go to standard error in every output format, and do not change the exit code: an empty result
 //! is valid, but a misspelt name must not look like one.
 
-use annals_client::Client;
+use std::time::Duration;
+
+use annals_client::scan::{self, ScanQuery};
+use annals_client::system_streams::{StreamKind, kind_of};
+use annals_client::{Client, Direction, Error, EventQuery, Item, Query, QueryItem};
+
+/// The longest time for which a check delays its command. A filter may have to search the whole log.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Reports an empty result. `what` is a plural, such as `events`.
 pub(super) fn report(what: &str) {
@@ -12,7 +19,13 @@ pub(super) fn report(what: &str) {
 
 /// Warns if a command that also applies to future streams names one that does not exist yet.
 pub(super) async fn check_stream(client: &Client, name: &str) {
-    if let Some(names) = first_stream(client, name).await
+    if kind_of(name) == Some(StreamKind::Index) {
+        let query = Query {
+            stream: Some(name.to_owned()),
+            ..Query::default()
+        };
+        check_events(client, &format!("the index {name:?}"), query).await;
+    } else if let Some(names) = first_stream(client, name).await
         && !names.iter().any(|found| found == name)
     {
         eprintln!("warning: there is no stream {name:?} yet, or you may not read it");
@@ -28,16 +41,106 @@ pub(super) async fn check_prefix(client: &Client, prefix: &str) {
     }
 }
 
+/// Warns if a query has no events so far. `what` describes it.
+pub(super) async fn check_events(client: &Client, what: &str, query: Query) {
+    let query = Query {
+        direction: Direction::Backwards,
+        limit: Some(1),
+        ..query
+    };
+    match tokio::time::timeout(CHECK_TIMEOUT, has_event(client, &query)).await {
+        Ok(Ok(false) | Err(Error::StreamNotFound(_))) => {
+            eprintln!("warning: no event that you may read matches {what} yet");
+        }
+        Ok(Ok(true) | Err(_)) => {}
+        Err(_) => eprintln!("warning: a short search has found no event that matches {what}"),
+    }
+}
+
+/// Warns as [`check_events`] does, for each type of each item, so that one match does not hide the rest.
+pub(super) async fn check_matching(client: &Client, matching: &EventQuery) {
+    for item in &matching.items {
+        let mut alternatives: Vec<&[String]> = item.types.chunks(1).collect();
+        if alternatives.is_empty() {
+            alternatives.push(&[]);
+        }
+        for types in alternatives {
+            let mut parts: Vec<String> = types
+                .iter()
+                .map(|name| format!("the type {name:?}"))
+                .collect();
+            parts.extend(item.tags.iter().map(|tag| format!("the tag {tag:?}")));
+            let items = vec![QueryItem {
+                types: types.to_vec(),
+                tags: item.tags.clone(),
+            }];
+            let query = Query {
+                matching: Some(EventQuery { items }),
+                skip_unreadable: true,
+                ..Query::default()
+            };
+            check_events(client, &parts.join(" and "), query).await;
+        }
+    }
+}
+
+/// Warns about each value of a repeated flag that has added nothing to a scan. `list` returns the flag's values.
+pub(super) async fn check_alternatives(
+    client: &Client,
+    query: &ScanQuery,
+    flag: &str,
+    list: fn(&mut ScanQuery) -> &mut Vec<String>,
+) {
+    let mut narrowed = query.clone();
+    narrowed.limit = Some(1);
+    let values = std::mem::take(list(&mut narrowed));
+    if values.len() < 2 {
+        return;
+    }
+    for value in values {
+        *list(&mut narrowed) = vec![value.clone()];
+        if matches!(has_row(client, &narrowed).await, Ok(false)) {
+            report_value(flag, &value);
+        }
+    }
+}
+
+/// Reports a value of a repeated flag that has matched nothing, although others have.
+pub(super) fn report_value(flag: &str, value: &str) {
+    eprintln!("warning: no events found for {flag} {value:?}");
+}
+
+async fn has_event(client: &Client, query: &Query) -> Result<bool, Error> {
+    let mut reading = client.events().read(query).await?;
+    while let Some(item) = reading.next().await? {
+        if matches!(item, Item::Event(_)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn has_row(client: &Client, query: &ScanQuery) -> Result<bool, Error> {
+    let mut scanning = client.events().scan(query).await?;
+    while let Some(page) = scanning.next().await? {
+        if !scan::events(&page)?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Returns at most one name that starts with the prefix. `None` if the server cannot list them.
 async fn first_stream(client: &Client, prefix: &str) -> Option<Vec<String>> {
     // `$all` and the indexes are in no listing.
     if prefix.starts_with('$') {
         return None;
     }
-    let listed = client
-        .cluster()
-        .list_streams(prefix, "", 1, false)
+    let cluster = client.cluster();
+    let listing = cluster.list_streams(prefix, "", 1, false);
+    let listed = tokio::time::timeout(CHECK_TIMEOUT, listing)
         .await
+        .ok()?
         .ok()?;
     Some(listed.into_iter().map(|stream| stream.name).collect())
 }

@@ -344,7 +344,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                     client.events().watch(query).await?
                 }
             };
-            no_match::check_stream(&client, &stream).await;
+            // The unread events of the subscription can block its connection.
+            no_match::check_stream(&client.with_own_connection(), &stream).await;
             let events = Events::new(output, Numbering::Revision);
             follow(subscription, events.only(LocalFilter::default(), limit)).await
         }
