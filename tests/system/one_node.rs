@@ -234,6 +234,10 @@ fn a_name_that_matches_nothing_is_reported() {
         ),
         ("all tail --limit 0 --filter-type ^Piad", "--filter-type"),
         ("stream tail $ce-odrer --limit 0", "index \"$ce-odrer\""),
+        ("stream tombstone odrer-2 --yes", "no stream \"odrer-2\""),
+        ("stream meta set odrer-3 {}", "no stream \"odrer-3\""),
+        ("log locate 1 --stream odrer-4", "no stream \"odrer-4\""),
+        ("psub consumers order-1 missing", "no such group"),
         ("psub create odrer-1 g", "no stream \"odrer-1\""),
         ("psub parked odrer-1 g", "no parked events found"),
     ] {

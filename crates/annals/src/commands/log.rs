@@ -5,7 +5,7 @@ use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::{At, cut_of};
+use crate::commands::{At, cut_of, no_match};
 use crate::complete;
 use crate::failure::Failure;
 use crate::output::{self, Format, Time};
@@ -79,6 +79,11 @@ async fn locate(
         scavenged,
         ..
     } = located;
+    if let Some(stream) = stream
+        && revision.is_none()
+    {
+        no_match::check_stream(client, stream).await;
+    }
     let cut = cut_of(&located);
     let created = created.map(Time::from);
     if format == Format::Json {

@@ -383,6 +383,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 &format!("this permanently deletes the stream {stream}"),
                 &stream,
             )?;
+            no_match::check_stream(&client, &stream).await;
             let ended = client.tombstone(&stream, expect).await?;
             print_written(
                 &stream,
@@ -426,6 +427,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                     &stream,
                 )?;
             }
+            no_match::check_stream(&client, &stream).await;
             let result = client.set_metadata(&stream, expect, json).await?;
             if metadata.contains_key("$cacheControl") {
                 eprintln!("warning: $cacheControl is stored, but has no effect in Annals");

@@ -215,6 +215,9 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             groups,
             no_groups,
         } => {
+            if full_name.is_none() && groups.is_empty() && !no_groups {
+                eprintln!("warning: nothing changes without --full-name, --group or --no-groups");
+            }
             let current = fetch_user(&users, &login).await?;
             let groups = if groups.is_empty() && !no_groups {
                 current.groups

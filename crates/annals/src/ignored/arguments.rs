@@ -124,6 +124,30 @@ const RULES: &[Rule] = &[
         condition: Condition::Without("prepare"),
         reaction: Reaction::Warn,
     },
+    Rule {
+        commands: &["bench append"],
+        flags: &["in_flight"],
+        condition: Condition::IsNot("mode", "batch"),
+        reaction: Reaction::Warn,
+    },
+    Rule {
+        commands: &["bench mixed"],
+        flags: &["append_rate"],
+        condition: Condition::Is("appenders", "0"),
+        reaction: Reaction::Warn,
+    },
+    Rule {
+        commands: &["bench mixed"],
+        flags: &["read_rate", "read_events", "consistency"],
+        condition: Condition::Is("readers", "0"),
+        reaction: Reaction::Warn,
+    },
+    Rule {
+        commands: &["bench mixed"],
+        flags: &["to"],
+        condition: Condition::Is("subscriptions", "0"),
+        reaction: Reaction::Warn,
+    },
 ];
 
 /// The options of a node that `annals dev` derives from its own flags.
@@ -297,6 +321,14 @@ mod tests {
             (
                 "annals backup ls --from d --server a",
                 "--server has no effect in `annals backup ls`",
+            ),
+            (
+                "annals bench append --in-flight 8",
+                "--in-flight has no effect without --mode batch",
+            ),
+            (
+                "annals bench mixed --readers 0 --read-rate 5",
+                "--read-rate has no effect with --readers 0",
             ),
             (
                 "annals bench read --warm-up 1",

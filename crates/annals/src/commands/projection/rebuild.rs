@@ -59,7 +59,11 @@ pub(super) async fn run(
         cancel,
     } = flags;
     if cancel {
+        let had_rebuild = projections.describe(&name).await?.rebuild.is_some();
         projections.cancel_rebuild(&name).await?;
+        if !had_rebuild {
+            eprintln!("warning: the projection {name} had no rebuild");
+        }
         return report(projections, name, "is no longer being rebuilt", format).await;
     }
 

@@ -55,6 +55,14 @@ pub(super) async fn run(
             .await?
     };
 
+    // A list may be set before its group is created.
+    if super::check_exists(client, &group_name.group())
+        .await
+        .is_err()
+    {
+        eprintln!("warning: there is no such group yet");
+    }
+
     let GroupName { source, group } = group_name;
     match (format, allowed) {
         (Format::Json, allowed) => output::json(&AllowedConsumers {
