@@ -253,6 +253,22 @@ fn a_name_that_matches_nothing_is_reported() {
 }
 
 #[test]
+fn a_table_that_starts_with_a_placeholder_has_one_heading() {
+    let node = Running::dev(1, &[]);
+    let run = |line: &str| {
+        let words: Vec<&str> = line.split(' ').collect();
+        node.run_as_admin(&words).exits(0)
+    };
+    run("stream append s --type T --data {} --tag a:1");
+    run("stream append s --type T --data {} --tag a:1");
+    run("event redact s@0 --reason r --yes");
+
+    let table = run("stream read s").out;
+    assert!(table.contains("$erased"), "{table}");
+    assert_eq!(table.matches("REVISION").count(), 1, "{table}");
+}
+
+#[test]
 fn a_wrong_line_of_input_is_named() {
     let node = Running::dev(1, &[]);
     let url = node.url();

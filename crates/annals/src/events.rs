@@ -147,6 +147,11 @@ impl Events {
                 // A log without authentication has no authors, so the column starts with the first one.
                 let event = resolved.event.as_ref();
                 let mut records = resolved.event.iter().chain(&resolved.link);
+                // A placeholder does not show which columns the next events need.
+                if !self.has_printed_heading && event.is_some_and(Recorded::is_erased) {
+                    self.shows_authors = true;
+                    self.shows_tags = true;
+                }
                 let has_author = records.any(|record| record.created_by.is_some());
                 if has_author && !self.shows_authors {
                     self.shows_authors = true;
