@@ -238,6 +238,10 @@ fn a_name_that_matches_nothing_is_reported() {
         ("stream meta set odrer-3 {}", "no stream \"odrer-3\""),
         ("log locate 1 --stream odrer-4", "no stream \"odrer-4\""),
         ("psub consumers order-1 missing", "no such group"),
+        (
+            "psub consumers order-1 g --set nobody",
+            "these names: nobody",
+        ),
         ("psub create odrer-1 g", "no stream \"odrer-1\""),
         ("psub parked odrer-1 g", "no parked events found"),
     ] {

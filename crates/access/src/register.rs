@@ -1,7 +1,7 @@
 //! Creates, updates and deletes accounts. Creating or updating one is a single atomic append that
 //! includes its audit event and, for a new account, its entry in the list of all accounts.
 
-use annals_core::access::{ACCOUNT_PREFIX, account_stream, check_login};
+use annals_core::access::{ACCOUNT_PREFIX, EVERYBODY, VOUCHED, account_stream, check_login};
 use annals_core::{
     Actual, Append, Command, Content, Event, EventId, EventType, Expected, Properties, Role, State,
     StreamName, Target,
@@ -58,13 +58,14 @@ pub(crate) fn check_groups(field: &'static str, groups: &[String]) -> Result<(),
     }
     let is_invalid_group = |group: &String| {
         group.is_empty()
-            || group == annals_core::access::EVERYBODY
+            || group == EVERYBODY
+            || group == VOUCHED
             || group.chars().any(char::is_control)
     };
     if groups.iter().any(is_invalid_group) {
         return Err(Failure::invalid(
             field,
-            "a group name must not be empty, contain control characters, or be $all",
+            "a group name must not be empty, contain control characters, or be $all or $vouched",
         ));
     }
     Ok(())

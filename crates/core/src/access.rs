@@ -55,8 +55,8 @@ pub const EVERYBODY: &str = "$all";
 /// The accounts that may save snapshots of every stream that they can read and write. See
 /// [`needed`].
 pub const SNAPSHOT_WRITERS: &str = "$snapshots";
-/// Marks the result of [`Principal::vouched_for`]. It grants nothing.
-const VOUCHED: &str = "$vouched";
+/// Marks the result of [`Principal::vouched_for`]. It grants no permission, and nobody can be given it.
+pub const VOUCHED: &str = "$vouched";
 /// The stream with the default permissions.
 pub const SETTINGS: &str = annals_system_streams::names::SETTINGS;
 

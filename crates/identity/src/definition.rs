@@ -24,7 +24,7 @@ mod oidc;
 use std::collections::{BTreeMap, BTreeSet};
 
 use annals_core::access::external::{self, ExternalName, GROUPS_BYTES_MAX, GROUPS_MAX};
-use annals_core::access::{EVERYBODY, check_login};
+use annals_core::access::{EVERYBODY, VOUCHED, check_login};
 use serde::{Deserialize, Serialize};
 
 pub use self::ldap::Ldap;
@@ -210,9 +210,13 @@ fn check_mapping(key: &'static str, from: &str, groups: &[String]) -> Result<(),
         return Err(DefinitionError::new(key, problem));
     }
     for group in groups {
-        if group.is_empty() || group == EVERYBODY || group.chars().any(char::is_control) {
+        if group.is_empty()
+            || group == EVERYBODY
+            || group == VOUCHED
+            || group.chars().any(char::is_control)
+        {
             let problem = format!(
-                "`{from}`: a group name must not be empty, contain control characters, or be {EVERYBODY}"
+                "`{from}`: a group name must not be empty, contain control characters, or be {EVERYBODY} or {VOUCHED}"
             );
             return Err(DefinitionError::new(key, problem));
         }
@@ -258,6 +262,7 @@ mod tests {
             (mapped.to_owned(), "definition"),
             (OIDC.to_owned(), "groups"),
             (format!("{OIDC}[groups]\na = ['$all']"), "groups"),
+            (format!("{OIDC}[groups]\na = ['$vouched']"), "groups"),
             (format!("{OIDC}[subjects]\na = []"), "subjects"),
             (format!("{OIDC}audiense = 'x'\n{mapped}"), "definition"),
             (format!("{OIDC}ca_file = '../ca'\n{mapped}"), "definition"),

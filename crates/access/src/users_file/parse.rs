@@ -313,6 +313,7 @@ mod tests {
             (user("ann", "password = hunter2"), "line 4"),
             (user("$node", ""), "must not start with $"),
             (user("ann", "groups = ['$all']"), "a group name"),
+            (user("ann", "groups = ['$vouched']"), "a group name"),
             (user("ann", "").repeat(2), "declared twice"),
             (
                 user("ann", "").replace("secret", "empty"),

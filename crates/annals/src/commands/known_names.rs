@@ -14,12 +14,13 @@ use serde_json::Value;
 use crate::commands::event_at;
 
 /// The groups that have a meaning even if they have no members.
-const BUILT_IN_GROUPS: [&str; 6] = [
+const BUILT_IN_GROUPS: [&str; 7] = [
     "$all",
     "$admins",
     "$ops",
     "$deployers",
     "$snapshots",
+    "$monitoring",
     CONNECTOR_WORKERS,
 ];
 
@@ -89,7 +90,30 @@ pub(super) async fn check_policies(client: &Client, document: &str) {
         );
     }
 
-    let mut unknown = names_in_policies(&document);
+    warn_about_unknown(client, names_in_policies(&document)).await;
+}
+
+/// Warns about the logins and groups that stand for nobody. Only an administrator can find that out.
+pub(super) async fn check_grantees(client: &Client, grantees: &[String]) {
+    if let Ok(caller) = client.identities().who_am_i().await
+        && caller.groups.iter().any(|group| group == "$admins")
+    {
+        warn_about_unknown(client, grantees.iter().map(String::as_str).collect()).await;
+    }
+}
+
+/// Warns about the groups that look built-in and are not, such as `$admin`. An ACL can still name them.
+pub(super) fn check_groups<'a>(groups: impl IntoIterator<Item = &'a String>) {
+    for group in groups {
+        if group.starts_with('$') && !BUILT_IN_GROUPS.contains(&group.as_str()) {
+            eprintln!(
+                "warning: {group} is not a built-in group, so it grants nothing unless an ACL or a rule names it"
+            );
+        }
+    }
+}
+
+async fn warn_about_unknown(client: &Client, mut unknown: BTreeSet<&str>) {
     unknown.retain(|name| !BUILT_IN_GROUPS.contains(name));
     if unknown.is_empty() {
         return;
@@ -97,7 +121,9 @@ pub(super) async fn check_policies(client: &Client, document: &str) {
     let known = match KnownNames::fetch(client).await {
         Ok(known) => known,
         Err(error) => {
-            return eprintln!("warning: the names in the policies were not checked: {error}");
+            return eprintln!(
+                "warning: the names of accounts and groups were not checked: {error}"
+            );
         }
     };
 

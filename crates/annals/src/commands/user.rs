@@ -207,6 +207,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 users.create(&login, &password, &full_name, &groups).await?;
             }
             print_change(&login, "created", format)?;
+            known_names::check_groups(&groups);
             known_names::check_new_login(&client, &login).await;
         }
         Command::Update {
@@ -228,6 +229,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 .update(&login, &full_name.unwrap_or(current.full_name), &groups)
                 .await?;
             print_change(&login, "updated", format)?;
+            known_names::check_groups(&groups);
         }
         Command::Password {
             login,

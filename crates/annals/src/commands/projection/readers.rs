@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+use crate::commands::known_names;
 use crate::complete;
 use crate::failure::Failure;
 use crate::output::{self, Format};
@@ -98,6 +99,8 @@ pub(super) async fn run(
     client
         .set_metadata(&stream, expected, Value::Object(metadata).to_string())
         .await?;
+
+    known_names::check_grantees(client, &readers).await;
 
     match format {
         Format::Json => output::json(&ProjectionReaders { name, readers })?,

@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::GroupName;
+use crate::commands::known_names;
 use crate::failure::Failure;
 use crate::output::{self, Format};
 
@@ -47,6 +48,9 @@ pub(super) async fn run(
             .groups()
             .set_allowed_consumers(&group_name.group(), set.as_deref())
             .await?;
+        if let Some(names) = &set {
+            known_names::check_grantees(client, names).await;
+        }
         set
     } else {
         client
