@@ -242,6 +242,7 @@ fn a_name_that_matches_nothing_is_reported() {
             "psub consumers order-1 g --set nobody",
             "these names: nobody",
         ),
+        ("stream read order-1 --snapshot crat", "no usable snapshot"),
         ("psub create odrer-1 g", "no stream \"odrer-1\""),
         ("psub parked odrer-1 g", "no parked events found"),
     ] {

@@ -48,11 +48,11 @@ pub(super) async fn check_events(client: &Client, what: &str, query: Query) {
         limit: Some(1),
         ..query
     };
-    match tokio::time::timeout(CHECK_TIMEOUT, has_event(client, &query)).await {
-        Ok(Ok(false) | Err(Error::StreamNotFound(_))) => {
+    match tokio::time::timeout(CHECK_TIMEOUT, stream_of_first(client, &query)).await {
+        Ok(Ok(None) | Err(Error::StreamNotFound(_))) => {
             eprintln!("warning: no event that you may read matches {what} yet");
         }
-        Ok(Ok(true) | Err(_)) => {}
+        Ok(Ok(Some(_)) | Err(_)) => {}
         Err(_) => eprintln!("warning: a short search has found no event that matches {what}"),
     }
 }
@@ -105,19 +105,37 @@ pub(super) async fn check_alternatives(
     }
 }
 
+/// Warns if a read that asks for a snapshot does not start with one.
+pub(super) async fn check_snapshot(client: &Client, query: &Query) {
+    let Some(name) = &query.snapshot else {
+        return;
+    };
+    let query = Query {
+        limit: Some(1),
+        resolve_links: false,
+        ..query.clone()
+    };
+    if let Ok(Some(stream)) = stream_of_first(client, &query).await
+        && kind_of(&stream) != Some(StreamKind::Snapshot)
+    {
+        eprintln!("warning: the stream has no usable snapshot {name:?}");
+    }
+}
+
 /// Reports a value of a repeated flag that has matched nothing, although others have.
 pub(super) fn report_value(flag: &str, value: &str) {
     eprintln!("warning: no events found for {flag} {value:?}");
 }
 
-async fn has_event(client: &Client, query: &Query) -> Result<bool, Error> {
+/// Returns the stream of the first event of a query, if it has one.
+async fn stream_of_first(client: &Client, query: &Query) -> Result<Option<String>, Error> {
     let mut reading = client.events().read(query).await?;
     while let Some(item) = reading.next().await? {
-        if matches!(item, Item::Event(_)) {
-            return Ok(true);
+        if let Item::Event(resolved) = item {
+            return Ok(resolved.original().map(|event| event.stream.clone()));
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
 async fn has_row(client: &Client, query: &ScanQuery) -> Result<bool, Error> {

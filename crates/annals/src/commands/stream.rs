@@ -501,6 +501,7 @@ async fn read(client: &Client, command: Read, output: Output) -> Result<(), Fail
             snapshot: command.snapshot,
             ..command.range.query()
         };
+        no_match::check_snapshot(client, &query).await;
         return print_range(client, &query, events).await;
     }
     let source = Source::Stream {
