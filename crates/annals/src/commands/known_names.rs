@@ -103,7 +103,7 @@ pub(super) async fn check_grantees(client: &Client, grantees: &[String]) {
 }
 
 /// Warns about the groups that look built-in and are not, such as `$admin`. An ACL can still name them.
-pub(super) fn check_groups<'a>(groups: impl IntoIterator<Item = &'a String>) {
+pub(super) fn check_groups(groups: &[String]) {
     for group in groups {
         if group.starts_with('$') && !BUILT_IN_GROUPS.contains(&group.as_str()) {
             eprintln!(

@@ -273,6 +273,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             )?;
             stop_and_delete(&projections, &name, emitted_streams).await?;
             print_changed(name, "was deleted", None, format)?;
+            if emitted_streams {
+                eprintln!(
+                    "note: emitted streams remain if the projection was created without --track-emitted-streams, \
+                     or if another writer has appended to them"
+                );
+            }
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::At;
+use crate::commands::{At, known_names};
 use crate::complete;
 use crate::consent::Consent;
 use crate::failure::{Code, Failure};
@@ -108,6 +108,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             let definition = read_definition(&file)?;
             let applied = identities.apply_provider(&definition).await?;
             print_change(&applied.into(), format)?;
+            if let Ok(provider) = annals_identity::Provider::from_toml(&definition) {
+                for groups in provider.groups.values().chain(provider.subjects.values()) {
+                    known_names::check_groups(groups);
+                }
+            }
         }
         Command::Ls => print_list(identities.providers().await?, format)?,
         Command::Show { name } => {

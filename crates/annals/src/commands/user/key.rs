@@ -8,6 +8,7 @@ use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::commands::known_names;
 use crate::failure::Failure;
 use crate::output::{self, Format, Time};
 use crate::{Connection, complete};
@@ -171,6 +172,7 @@ pub(super) async fn delegates(
         keys.list(&login).await?.delegates
     } else {
         keys.set_delegates(&login, &arguments.groups).await?;
+        known_names::check_groups(&arguments.groups);
         arguments.groups
     };
     match format {
