@@ -313,7 +313,7 @@ class ScanRequest(_message.Message):
     def __init__(self, streams: _Optional[_Iterable[str]] = ..., categories: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., correlations: _Optional[_Iterable[str]] = ..., stream_prefix: _Optional[str] = ..., after: _Optional[_Union[Place, _Mapping]] = ..., until: _Optional[_Union[Place, _Mapping]] = ..., revisions: _Optional[_Union[ScanRequest.Revisions, _Mapping]] = ..., as_of: _Optional[_Union[Place, _Mapping]] = ..., backwards: bool = ..., limit: _Optional[int] = ..., system: bool = ..., fields: _Optional[_Iterable[_Union[ScanRequest.Field, str]]] = ..., explain: bool = ..., hidden: bool = ..., created_by: _Optional[_Iterable[str]] = ..., tags: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ScanPage(_message.Message):
-    __slots__ = ("as_of", "after", "until", "through", "done", "rows", "examined", "plan", "positions", "streams", "categories", "revisions", "types", "ids", "created", "correlations", "is_json", "data", "metadata", "created_by", "tags")
+    __slots__ = ("as_of", "after", "until", "through", "done", "rows", "examined", "plan", "omits_unreadable", "overtaken", "positions", "streams", "categories", "revisions", "types", "ids", "created", "correlations", "is_json", "data", "metadata", "created_by", "tags")
     class Values(_message.Message):
         __slots__ = ("bytes", "lengths")
         BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -336,6 +336,8 @@ class ScanPage(_message.Message):
     ROWS_FIELD_NUMBER: _ClassVar[int]
     EXAMINED_FIELD_NUMBER: _ClassVar[int]
     PLAN_FIELD_NUMBER: _ClassVar[int]
+    OMITS_UNREADABLE_FIELD_NUMBER: _ClassVar[int]
+    OVERTAKEN_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_FIELD_NUMBER: _ClassVar[int]
     STREAMS_FIELD_NUMBER: _ClassVar[int]
     CATEGORIES_FIELD_NUMBER: _ClassVar[int]
@@ -357,6 +359,8 @@ class ScanPage(_message.Message):
     rows: int
     examined: int
     plan: ScanPage.Plan
+    omits_unreadable: bool
+    overtaken: bool
     positions: _containers.RepeatedScalarFieldContainer[int]
     streams: ScanPage.Values
     categories: ScanPage.Values
@@ -370,7 +374,7 @@ class ScanPage(_message.Message):
     metadata: ScanPage.Values
     created_by: ScanPage.Values
     tags: ScanPage.Values
-    def __init__(self, as_of: _Optional[int] = ..., after: _Optional[int] = ..., until: _Optional[int] = ..., through: _Optional[int] = ..., done: bool = ..., rows: _Optional[int] = ..., examined: _Optional[int] = ..., plan: _Optional[_Union[ScanPage.Plan, _Mapping]] = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., categories: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., revisions: _Optional[_Iterable[int]] = ..., types: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., ids: _Optional[bytes] = ..., created: _Optional[_Iterable[int]] = ..., correlations: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., is_json: _Optional[_Iterable[bool]] = ..., data: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., metadata: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., created_by: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., tags: _Optional[_Union[ScanPage.Values, _Mapping]] = ...) -> None: ...
+    def __init__(self, as_of: _Optional[int] = ..., after: _Optional[int] = ..., until: _Optional[int] = ..., through: _Optional[int] = ..., done: bool = ..., rows: _Optional[int] = ..., examined: _Optional[int] = ..., plan: _Optional[_Union[ScanPage.Plan, _Mapping]] = ..., omits_unreadable: bool = ..., overtaken: bool = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., categories: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., revisions: _Optional[_Iterable[int]] = ..., types: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., ids: _Optional[bytes] = ..., created: _Optional[_Iterable[int]] = ..., correlations: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., is_json: _Optional[_Iterable[bool]] = ..., data: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., metadata: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., created_by: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., tags: _Optional[_Union[ScanPage.Values, _Mapping]] = ...) -> None: ...
 
 class CheckHeldRequest(_message.Message):
     __slots__ = ("scan", "projection", "after", "until", "read_since", "checked")

@@ -226,7 +226,7 @@ class Order(_message.Message):
     def __init__(self, column: _Optional[str] = ..., descending: bool = ...) -> None: ...
 
 class SelectReply(_message.Message):
-    __slots__ = ("rows", "as_of", "next", "index", "examined", "count", "columns", "sorts", "stalled", "running", "failed_partitions", "first_missing")
+    __slots__ = ("rows", "as_of", "next", "index", "examined", "count", "columns", "sorts", "stalled", "running", "failed_partitions", "first_missing", "generation")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     AS_OF_FIELD_NUMBER: _ClassVar[int]
     NEXT_FIELD_NUMBER: _ClassVar[int]
@@ -239,6 +239,7 @@ class SelectReply(_message.Message):
     RUNNING_FIELD_NUMBER: _ClassVar[int]
     FAILED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     FIRST_MISSING_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
     rows: _containers.RepeatedCompositeFieldContainer[Row]
     as_of: int
     next: bytes
@@ -251,7 +252,8 @@ class SelectReply(_message.Message):
     running: bool
     failed_partitions: int
     first_missing: int
-    def __init__(self, rows: _Optional[_Iterable[_Union[Row, _Mapping]]] = ..., as_of: _Optional[int] = ..., next: _Optional[bytes] = ..., index: _Optional[str] = ..., examined: _Optional[int] = ..., count: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., sorts: bool = ..., stalled: _Optional[str] = ..., running: bool = ..., failed_partitions: _Optional[int] = ..., first_missing: _Optional[int] = ...) -> None: ...
+    generation: int
+    def __init__(self, rows: _Optional[_Iterable[_Union[Row, _Mapping]]] = ..., as_of: _Optional[int] = ..., next: _Optional[bytes] = ..., index: _Optional[str] = ..., examined: _Optional[int] = ..., count: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., sorts: bool = ..., stalled: _Optional[str] = ..., running: bool = ..., failed_partitions: _Optional[int] = ..., first_missing: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class Row(_message.Message):
     __slots__ = ("partition", "values", "state", "as_of")
