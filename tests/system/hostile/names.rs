@@ -134,7 +134,7 @@ fn of_the_system(victim: &Victim) {
     append("$$canary-2", Uuid::new_v4(), nested.as_bytes())
         .answer(victim.port)
         .is(&[INVALID_ARGUMENT]);
-    let stored = format!(r#"{{"$acl":7,"own":{nested}}}"#);
+    let stored = format!(r#"{{"$acl":{{}},"own":{nested}}}"#);
     append("$$canary-2", Uuid::new_v4(), stored.as_bytes())
         .answer(victim.port)
         .is(&[OK]);

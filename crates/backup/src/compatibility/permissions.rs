@@ -301,11 +301,7 @@ fn check_accounts(accounts: &[User], findings: &mut Findings) -> Vec<Principal> 
 /// Checks the latest metadata of a stream.
 fn check_metadata(stream: &str, json: &[u8], findings: &mut Findings) {
     let acl = annals_json::last_value(json, "$acl");
-    let checked = match acl {
-        Some(acl) => Acl::check(acl),
-        None => Acl::check_metadata(json),
-    };
-    if let Err(problem) = checked {
+    if let Err(problem) = Acl::check_metadata(json) {
         findings.add(Rule::InvalidAcl, format!("{}: {problem}", shown(stream)));
     }
     if acl.is_some() && stream.starts_with('$') {

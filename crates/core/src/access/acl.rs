@@ -54,40 +54,26 @@ impl Acl {
         annals_json::last_value(json, "$acl").map(Acl::parse)
     }
 
-    /// Rejects metadata whose `$acl` would be ignored in whole or in part: the ACL has an unknown
-    /// key, or the metadata is not a JSON object. Any other invalid ACL admits only administrators.
+    /// Rejects metadata whose `$acl` would be ignored, or is invalid and would admit only administrators.
     ///
     /// # Errors
-    /// The string names the part that would be ignored.
+    /// The string names the invalid part.
     pub fn check_metadata(json: &[u8]) -> Result<(), String> {
-        if memchr::memmem::find(json, b"$acl").is_none() {
-            return Ok(());
-        }
-        let mut acl = "{}";
+        let mut acl = None;
         let keep_acl = |key: &str, value| {
             if key == "$acl" {
-                acl = value;
+                acl = Some(value);
             }
         };
-        for_each_field(json, keep_acl)
-            .map_err(|_| "the metadata is not a JSON object, so its $acl would be ignored")?;
-
-        let mut unknown = None;
-        let find_unknown = |key: &str, _| {
-            if unknown.is_none()
-                && !Permission::ALL
-                    .iter()
-                    .any(|permission| permission.key() == key)
-            {
-                unknown = Some(key.chars().take(50).collect::<String>());
-            }
-        };
-        match (for_each_field(acl.as_bytes(), find_unknown), unknown) {
-            (Ok(()), Some(key)) => Err(format!(
-                "unknown key `{key}` in $acl: valid keys are $r, $w, $d, $mr and $mw"
-            )),
-            (Ok(()), None) | (Err(_), _) => Ok(()),
+        let is_object = for_each_field(json, keep_acl).is_ok();
+        if !is_object && memchr::memmem::find(json, b"$acl").is_some() {
+            return Err("the metadata is not a JSON object, so its $acl would be ignored".into());
         }
+        let Some(acl) = acl else {
+            return Ok(());
+        };
+        Acl::check(acl)
+            .map_err(|why| format!("invalid $acl: {why}. To use the defaults, omit $acl"))
     }
 
     /// Returns the metadata of a stream without `$acl`. `None` if it has no such field.
@@ -277,6 +263,25 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn new_metadata_cannot_have_an_acl_that_would_lock_its_writer_out() {
+        let check = |acl: &str| Acl::check_metadata(format!(r#"{{"$acl":{acl}}}"#).as_bytes());
+        for valid in ["{}", r#"{"$r":"shop","$w":[]}"#] {
+            assert_eq!(check(valid), Ok(()));
+        }
+        for invalid in [
+            "null",
+            r#""$userStreamAcl""#,
+            r#"["shop"]"#,
+            r#"{"$r":null}"#,
+            r#"{"$r":7}"#,
+            r#"{"r":"shop"}"#,
+        ] {
+            assert!(check(invalid).is_err(), "{invalid}");
+        }
+        assert!(Acl::check_metadata(br#"{"\u0024acl":7}"#).is_err());
+    }
 
     #[test]
     fn defaults_that_would_not_be_read_are_found() {

@@ -54,8 +54,6 @@ pub(super) async fn check(
                     conventions::check_document(event)?;
                 }
                 if stream.is_metastream() {
-                    Acl::check_metadata(event.data())
-                        .map_err(|why| Failure::invalid("data", why))?;
                     erasure::check_metadata(stream, event)?;
                     groups::check_retention(stream, event)?;
                     groups::check_truncation(log, author, stream, event)?;
@@ -117,6 +115,7 @@ fn check_metadata_keys(
     let (Author::Caller(_), Some(stream)) = (author, metastream.described()) else {
         return Ok(());
     };
+    Acl::check_metadata(event.data()).map_err(|why| Failure::invalid("data", why))?;
     metadata::check(&stream, event.data())
         .map_err(|why| Failure::invalid("data", why.to_string()))?;
 
