@@ -11,7 +11,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 
 use crate::access::{ADMINS, Acl, Permission};
-use crate::system_streams::{Readers, Retention, SystemStream, Writers};
+use crate::system_streams::{Readers, Retention, SystemStream, Writers, names};
 use crate::{Revision, StreamName};
 
 /// The key for the HTTP caching of KurrentDB's Atom feeds. It is accepted, because the official clients have a
@@ -127,6 +127,11 @@ pub enum Ineffective {
         /// The name of the system stream.
         stream: String,
     },
+    /// `$w` is set on the index of a tag or an event type, which only a policy rule reserves. Holds its name.
+    #[error(
+        "$w in $acl would not restrict who adds events to {0}; reserve it with a policy rule for that prefix"
+    )]
+    Reservation(String),
     /// A key starts with `$` and has no meaning. Holds at most its first 50 characters.
     #[error(
         "unknown key `{0}` in the metadata of a stream: keys that start with $ are reserved, and Annals \
@@ -159,8 +164,8 @@ fn check_field(stream: &StreamName, key: &str, value: &str) -> Result<(), Ineffe
     let min: i64 = match key {
         "$maxCount" | "$maxAge" => 1,
         "$tb" => 0,
-        "$acl" if value != "null" => return check_acl(stream, value),
-        "$acl" | CACHE_CONTROL => return Ok(()),
+        "$acl" => return check_acl(stream, value),
+        CACHE_CONTROL => return Ok(()),
         _ if key.starts_with('$') => {
             return Err(Ineffective::UnknownKey(key.chars().take(50).collect()));
         }
@@ -196,17 +201,24 @@ fn check_acl(stream: &StreamName, json: &str) -> Result<(), Ineffective> {
         return Err(Ineffective::Acl(stream.to_string()));
     }
 
+    let acl = Acl::parse(json);
+    let is_reservable = [names::TAG, names::EVENT_TYPE]
+        .iter()
+        .any(|prefix| stream.as_str().starts_with(prefix));
+    if is_reservable && acl.names(Permission::Write).is_some() {
+        return Err(Ineffective::Reservation(stream.to_string()));
+    }
+
     // A list with only the administrators grants nothing. The ACLs of connectors have such lists, and their
     // workers write them back with the rest of the metadata.
-    let acl = Acl::parse(json);
     for permission in Permission::ALL {
         let is_fixed = match permission {
             Permission::Read | Permission::ReadMetadata => has_fixed_readers,
             Permission::Write | Permission::WriteMetadata => has_fixed_writers,
             Permission::Delete => true,
         };
-        let names = acl.names(permission).unwrap_or_default();
-        if is_fixed && names.iter().any(|name| name != ADMINS) {
+        let listed = acl.names(permission).unwrap_or_default();
+        if is_fixed && listed.iter().any(|name| name != ADMINS) {
             return Err(Ineffective::AclKey {
                 key: permission.key(),
                 stream: stream.to_string(),
@@ -438,12 +450,7 @@ mod tests {
     #[test]
     fn an_acl_cannot_name_anybody_for_a_permission_that_the_table_reserves() {
         let acl = |key: &str, names: &str| format!(r#"{{"$acl":{{"$r":"ann","{key}":{names}}}}}"#);
-        for (stream, key) in [
-            ("$ce-k", "$w"),
-            ("$tag-a", "$w"),
-            ("$all", "$mw"),
-            ("$connector-a", "$d"),
-        ] {
+        for (stream, key) in [("$ce-k", "$w"), ("$all", "$mw"), ("$connector-a", "$d")] {
             let ignored = Ineffective::AclKey {
                 key,
                 stream: stream.to_owned(),
@@ -455,6 +462,12 @@ mod tests {
             assert_eq!(checked(stream, &acl(key, r#""$admins""#)), Ok(()));
             assert_eq!(checked(stream, &acl(key, "[]")), Ok(()));
         }
+        for stream in ["$tag-a", "$et-T"] {
+            let reservation = Ineffective::Reservation(stream.to_owned());
+            assert_eq!(checked(stream, &acl("$w", "[]")), Err(reservation));
+        }
+        let on_filter = Ineffective::Acl("$idx-all".to_owned());
+        assert_eq!(checked("$idx-all", &acl("$mr", "[]")), Err(on_filter));
         for (stream, key) in [("$ce-k", "$mr"), ("$connector-a", "$w"), ("order-1", "$d")] {
             assert_eq!(checked(stream, &acl(key, r#""ann""#)), Ok(()), "{stream}");
         }

@@ -201,7 +201,7 @@ mod rows {
         row(Prefix(CORRELATION),          StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(TAG),                  StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Exact(STREAMS),               StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
-        row(Prefix(INDEX_FILTER),         StreamKind::Index,                Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
+        row(Prefix(INDEX_FILTER),         StreamKind::Index,                Readers::Admins,        Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(AT),                   StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(LOAD),                 StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(SNAPSHOT),             StreamKind::Snapshot,             Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED, CLOSED, Operator),

@@ -250,7 +250,11 @@ fn closed_defaults_close_every_index() {
         let name = row.pattern.as_str();
         assert!(!by_settings.allows("bob", Permission::Read, name), "{name}");
         assert!(!by_policy.allows("bob", Permission::Read, name), "{name}");
-        assert!(by_policy.allows("ann", Permission::Read, name), "{name}");
+
+        // `$idx-…` is a filter of `$all`, and no permission on its own name counts.
+        let is_stream = name != annals_system_streams::names::INDEX_FILTER;
+        let is_allowed = by_policy.allows("ann", Permission::Read, name);
+        assert_eq!(is_allowed, is_stream, "{name}");
     }
 }
 
