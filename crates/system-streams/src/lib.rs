@@ -289,8 +289,13 @@ impl SystemStream {
 /// Checks that a subscription, a consumer group or a projection can ever receive an event from this name.
 ///
 /// # Errors
-/// Only KurrentDB has such a stream. The message says what to use instead.
+/// It is a view, or only KurrentDB has such a stream. The message says what to use instead.
 pub fn check_source(name: &str) -> Result<(), String> {
+    if kind_of(name) == Some(StreamKind::View) {
+        return Err(format!(
+            "{name} is a way to read another stream, and has no events of its own. Use that stream"
+        ));
+    }
     let instead = if name.starts_with(STREAMS_BY_CATEGORY) {
         "Use $ce-<category> for the events of a category, or $streams for the first event of each stream"
     } else if name.starts_with(names::INDEX_FILTER) {
