@@ -272,6 +272,11 @@ fn translate_class(input: &mut Input<'_>, depth: usize) -> Result<String, Untran
             class.push_str(set);
             continue;
         }
+        // Neither can an escaped `-`.
+        if input.skip(r"\-") {
+            push_literal('-', &mut class);
+            continue;
+        }
         push_literal(input.class_character()?, &mut class);
         let is_range =
             input.0.starts_with('-') && !input.0.starts_with("-]") && !input.0.starts_with("-[");
@@ -458,6 +463,7 @@ mod tests {
             (r"^[a&&b~~]+$", &["a&b~"], &["c"]),
             (r"^[+--]+$", &["+,-"], &["."]),
             (r"^[a-z-[aeiou]]+$", &["xyz"], &["xaz", "-"]),
+            (r"^[\--_]+$", &["-_"], &["A", "1"]),
             (r"^[^a-z-[0-9]]$", &["A"], &["a", "5"]),
             (r"^[a-z-[d-w-[m]]]+$", &["amz"], &["e"]),
             (r"^[\x41-\u0043\b]+$", &["ABC\x08"], &["D", "b"]),
