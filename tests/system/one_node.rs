@@ -245,11 +245,23 @@ fn a_name_that_matches_nothing_is_reported() {
         ("stream read order-1 --snapshot crat", "no usable snapshot"),
         ("psub create odrer-1 g", "no stream \"odrer-1\""),
         ("psub parked odrer-1 g", "no parked events found"),
+        ("psub replay odrer-1 g", "no parked events found"),
+        ("psub ls odrer-5", "no groups found"),
+        ("psub ls odrer-5", "no stream \"odrer-5\""),
     ] {
         let ran = run(command);
         assert!(ran.err.contains(message), "{command}: {ran:#?}");
     }
-    node.run(&["psub", "parked", "odrer-1", "missing"]).exits(3);
+    for command in [
+        "psub parked odrer-1 missing",
+        "psub replay odrer-1 missing",
+        "psub replay odrer-1 missing --count 1",
+        "psub drop-parked odrer-1 missing --yes",
+    ] {
+        let words: Vec<&str> = command.split(' ').collect();
+        let ran = node.run(&words).exits(3);
+        assert!(!ran.err.contains("no parked events"), "{command}: {ran:#?}");
+    }
     for command in ["stream ls --prefix order", "psub create order-1 g"] {
         assert_eq!(run(command).err, "", "{command}");
     }

@@ -299,10 +299,17 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             }
         }
         Command::Ls { source } => {
-            let found = groups.list(source.as_deref()).await?;
+            let found = match groups.list(source.as_deref()).await.map_err(Failure::from) {
+                // The protocol reports a source without groups as a missing group with an empty name.
+                Err(failure) if failure.is_not_found() => Vec::new(),
+                listed => listed?,
+            };
             list(&found, arguments.connection.output)?;
             if found.is_empty() {
                 no_match::report("groups");
+                if let Some(source) = &source {
+                    no_match::check_stream(&client, source).await;
+                }
             }
         }
         Command::Info { group_name } => info(&groups.info(&group_name.group()).await?, format)?,
@@ -332,8 +339,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             }
         }
         Command::Replay { group_name, count } => {
+            let was_empty = has_no_parked(&client, &group_name.group()).await;
             let before = revision_after_oldest(&client, &group_name.group(), count).await?;
             groups.replay(&group_name.group(), before).await?;
+            if was_empty {
+                no_match::report("parked events");
+            }
             print_change(&group_name, "is replaying its parked events", format)?;
         }
         Command::DropParked {
@@ -348,8 +359,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 group_name.group, group_name.source
             );
             consent.ask(&what, &group_name.group)?;
+            let was_empty = has_no_parked(&client, &group_name.group()).await;
             let before = revision_after_oldest(&client, &group_name.group(), count).await?;
             groups.drop_parked(&group_name.group(), before).await?;
+            if was_empty {
+                no_match::report("parked events");
+            }
             print_change(&group_name, "has dropped the parked events", format)?;
         }
     }
@@ -439,6 +454,12 @@ async fn read(
     }
 }
 
+/// True if the group is known to have no parked messages. That also holds if it does not exist.
+async fn has_no_parked(client: &Client, group: &Group) -> bool {
+    let oldest = parked(client, group, 1).await;
+    oldest.is_ok_and(|events| events.is_empty())
+}
+
 /// Returns the revision after the oldest `count` parked messages.
 async fn revision_after_oldest(
     client: &Client,
@@ -446,21 +467,18 @@ async fn revision_after_oldest(
     count: Option<u64>,
 ) -> Result<Option<u64>, Failure> {
     let Some(count) = count else {
-        if parked(client, group, 1)
-            .await
-            .is_ok_and(|events| events.is_empty())
-        {
-            no_match::report("parked events");
-        }
         return Ok(None);
     };
     let messages = parked(client, group, count).await?;
     match messages.last().and_then(Resolved::original) {
         Some(last) => Ok(Some(last.revision + 1)),
-        None => Err(Failure::new(
-            Code::NotFound,
-            anyhow::anyhow!("the group has no parked events"),
-        )),
+        None => {
+            check_exists(client, group).await?;
+            Err(Failure::new(
+                Code::NotFound,
+                anyhow::anyhow!("the group has no parked events"),
+            ))
+        }
     }
 }
 
