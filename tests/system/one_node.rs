@@ -245,6 +245,11 @@ fn a_name_that_matches_nothing_is_reported() {
         ("stream read order-1 --snapshot crat", "no usable snapshot"),
         ("psub create odrer-1 g", "no stream \"odrer-1\""),
         ("psub parked odrer-1 g", "no parked events found"),
+        ("psub create $ALL g", "did you mean \"$all\""),
+        (
+            "stream append $setting --type T --data {}",
+            "did you mean \"$settings\"",
+        ),
         ("psub replay odrer-1 g", "no parked events found"),
         ("psub ls odrer-5", "no groups found"),
         ("psub ls odrer-5", "no stream \"odrer-5\""),

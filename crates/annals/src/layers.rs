@@ -215,7 +215,7 @@ fn describe(error: figment::Error) -> String {
 }
 
 /// Returns the Levenshtein distance between two words.
-fn distance(left: &str, right: &str) -> usize {
+pub(crate) fn distance(left: &str, right: &str) -> usize {
     let right: Vec<char> = right.chars().collect();
     let mut row: Vec<usize> = (0..=right.len()).collect();
     for (i, l) in left.chars().enumerate() {

@@ -6,8 +6,16 @@
 use std::time::Duration;
 
 use annals_client::scan::{self, ScanQuery};
-use annals_client::system_streams::{StreamKind, kind_of};
+use annals_client::system_streams::{NamePattern, StreamKind, TABLE, kind_of, names};
 use annals_client::{Client, Direction, Error, EventQuery, Item, Query, QueryItem};
+
+use crate::layers::distance;
+
+/// After [`names::GROUP`], the name of the stream whose ACL lists the consumers of groups without their own list.
+const DEFAULT_CONSUMERS: &str = "default-consumers";
+
+/// The last parts of the names of a consumer group's streams.
+const GROUP_SUFFIXES: [&str; 3] = ["checkpoint", "parked", "consumers"];
 
 /// The longest time for which a check delays its command. A filter may have to search the whole log.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -19,6 +27,7 @@ pub(super) fn report(what: &str) {
 
 /// Warns if a command that also applies to future streams names one that does not exist yet.
 pub(super) async fn check_stream(client: &Client, name: &str) {
+    check_system_name(name);
     if kind_of(name) == Some(StreamKind::Index) {
         let query = Query {
             stream: Some(name.to_owned()),
@@ -30,6 +39,52 @@ pub(super) async fn check_stream(client: &Client, name: &str) {
     {
         eprintln!("warning: there is no stream {name:?} yet, or you may not read it");
     }
+}
+
+/// Warns if a name starts with `$`, but is not that of a system stream.
+pub(super) fn check_system_name(name: &str) {
+    let name = name.strip_prefix("$$").unwrap_or(name);
+    if is_unknown_system_name(name) {
+        let hint = closest_system_name(name)
+            .map(|known| format!("; did you mean {known:?}?"))
+            .unwrap_or_default();
+        eprintln!("warning: {name:?} is not one of the system streams of Annals{hint}");
+    }
+}
+
+fn is_unknown_system_name(name: &str) -> bool {
+    // The row of consumer groups covers the whole prefix, of which only a few forms have a meaning.
+    if let Some(rest) = name.strip_prefix(names::GROUP)
+        && rest != DEFAULT_CONSUMERS
+    {
+        return !rest.rsplit_once('-').is_some_and(|(group, suffix)| {
+            group.contains("::") && GROUP_SUFFIXES.contains(&suffix)
+        });
+    }
+    kind_of(name) == Some(StreamKind::Unlisted)
+}
+
+/// Returns the system stream with the most similar name, unless more than a third of that name differs.
+fn closest_system_name(name: &str) -> Option<String> {
+    // Try every exact name, and the given one with each prefix and each suffix.
+    let mut candidates = vec![[names::GROUP, DEFAULT_CONSUMERS].concat()];
+    for row in TABLE {
+        match (row.pattern, name.split_once('-')) {
+            (NamePattern::Exact(exact), _) => candidates.push(exact.to_owned()),
+            (NamePattern::Prefix(prefix), Some((_, rest))) => {
+                candidates.push(format!("{prefix}{rest}"))
+            }
+            (NamePattern::Prefix(_), None) => {}
+        }
+    }
+    if let Some((group, _)) = name.rsplit_once('-') {
+        candidates.extend(GROUP_SUFFIXES.map(|suffix| format!("{group}-{suffix}")));
+    }
+
+    let lowercase = name.to_lowercase();
+    let edits = |known: &str| distance(&known.to_lowercase(), &lowercase);
+    candidates.retain(|known| !is_unknown_system_name(known) && edits(known) * 3 <= known.len());
+    candidates.into_iter().min_by_key(|known| edits(known))
 }
 
 /// Warns as [`check_stream`] does, for a prefix of stream names.
@@ -161,4 +216,32 @@ async fn first_stream(client: &Client, prefix: &str) -> Option<Vec<String>> {
         .ok()?
         .ok()?;
     Some(listed.into_iter().map(|stream| stream.name).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_misspelt_system_stream_is_unknown_and_has_a_suggestion() {
+        for (misspelt, meant) in [
+            ("$setting", "$settings"),
+            ("$ALL", "$all"),
+            ("$CE-Order", "$ce-Order"),
+            (
+                "$persistentsubscription-default-consumer",
+                "$persistentsubscription-default-consumers",
+            ),
+            (
+                "$persistentsubscription-a::g-parket",
+                "$persistentsubscription-a::g-parked",
+            ),
+        ] {
+            assert!(is_unknown_system_name(misspelt), "{misspelt}");
+            assert!(!is_unknown_system_name(meant), "{meant}");
+            assert_eq!(closest_system_name(misspelt).as_deref(), Some(meant));
+        }
+        assert!(!is_unknown_system_name("setting"));
+        assert_eq!(closest_system_name("$mine"), None);
+    }
 }

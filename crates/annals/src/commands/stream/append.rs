@@ -13,6 +13,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use uuid::Uuid;
 
 use super::{expected, print_written};
+use crate::commands::no_match;
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::{complete, event_query};
@@ -94,6 +95,7 @@ pub(super) async fn append(
     command: Append,
     format: Format,
 ) -> Result<(), Failure> {
+    no_match::check_system_name(&command.stream);
     let condition = command.fail_if.condition(command.after);
     let Some(event_type) = command.event_type else {
         return append_lines(client, &command.stream, command.expect, condition, format).await;
