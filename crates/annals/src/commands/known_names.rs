@@ -102,15 +102,34 @@ pub(super) async fn check_grantees(client: &Client, grantees: &[String]) {
     }
 }
 
-/// Warns about the groups that look built-in and are not, such as `$admin`. An ACL can still name them.
+/// Warns about the groups that look built-in and are not, such as `$admin` and `ops`. An ACL can still name them.
 pub(super) fn check_groups(groups: &[String]) {
     for group in groups {
-        if group.starts_with('$') && !BUILT_IN_GROUPS.contains(&group.as_str()) {
-            eprintln!(
-                "warning: {group} is not a built-in group, so it grants nothing unless an ACL or a rule names it"
-            );
+        if BUILT_IN_GROUPS.contains(&group.as_str()) {
+            continue;
         }
+        let hint = match similar_group(group) {
+            Some(built_in) => format!("; did you mean '{built_in}'?"),
+            None if group.starts_with('$') => String::new(),
+            None => continue,
+        };
+        eprintln!(
+            "warning: {group} is not a built-in group, so it grants nothing unless an ACL or a rule names it{hint}"
+        );
     }
+}
+
+/// Returns the built-in group that has this name, apart from `$` and case.
+fn similar_group(group: &str) -> Option<&'static str> {
+    let group = normalized(group);
+    BUILT_IN_GROUPS
+        .into_iter()
+        .find(|built_in| normalized(built_in) == group)
+}
+
+/// Returns a name in lower case, without `$` and separators.
+fn normalized(name: &str) -> String {
+    name.replace(['$', '_', '-'], "").to_lowercase()
 }
 
 async fn warn_about_unknown(client: &Client, mut unknown: BTreeSet<&str>) {
@@ -208,6 +227,13 @@ pub(super) async fn check_new_login(client: &Client, login: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_built_in_group_is_recognized_without_its_dollar() {
+        assert_eq!(similar_group("ops"), Some("$ops"));
+        assert_eq!(similar_group("Admins"), Some("$admins"));
+        assert_eq!(similar_group("shops"), None);
+    }
 
     #[test]
     fn a_policy_without_a_rule_or_a_default_is_unused() {
