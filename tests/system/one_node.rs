@@ -237,14 +237,17 @@ fn a_name_that_matches_nothing_is_reported() {
         ("stream tombstone odrer-2 --yes", "no stream \"odrer-2\""),
         ("stream meta set odrer-3 {}", "no stream \"odrer-3\""),
         ("log locate 1 --stream odrer-4", "no stream \"odrer-4\""),
-        ("psub consumers order-1 missing", "no such group"),
-        (
-            "psub consumers order-1 g --set nobody",
-            "these names: nobody",
-        ),
         ("stream read order-1 --snapshot crat", "no usable snapshot"),
         ("psub create odrer-1 g", "no stream \"odrer-1\""),
         ("psub parked odrer-1 g", "no parked events found"),
+        (
+            r#"stream meta set order-2 {"maxCount":2}"#,
+            "did you mean \"$maxCount\"",
+        ),
+        (
+            r#"stream append $settings --type T --data {"$projectionAcl":{"$r":["shpo"]}}"#,
+            "these names: shpo",
+        ),
         ("psub create $ALL g", "did you mean \"$all\""),
         (
             "stream append $setting --type T --data {}",
@@ -255,6 +258,23 @@ fn a_name_that_matches_nothing_is_reported() {
         ("psub ls odrer-5", "no stream \"odrer-5\""),
     ] {
         let ran = run(command);
+        assert!(ran.err.contains(message), "{command}: {ran:#?}");
+    }
+
+    // Only an administrator may list the accounts, and the test policy shows it alone a group's consumers.
+    for (command, message) in [
+        ("psub consumers order-1 missing", "no such group"),
+        (
+            "psub consumers order-1 g --set nobody",
+            "these names: nobody",
+        ),
+        (
+            r#"stream meta set 1-without-a-rule {"$acl":{"$r":"shpo"}}"#,
+            "these names: shpo",
+        ),
+    ] {
+        let words: Vec<&str> = command.split(' ').collect();
+        let ran = node.run_as_admin(&words).exits(0);
         assert!(ran.err.contains(message), "{command}: {ran:#?}");
     }
     for command in [

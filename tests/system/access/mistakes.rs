@@ -96,6 +96,16 @@ fn a_policy_warns_about_the_names_that_stand_for_nobody() {
         apply(&nodes, "policy", &document.to_string())
     };
 
+    let delegated = nodes.admin(&["user", "delegates", "shop", "shop-team", "aps", "admin"]);
+    for (name, is_reported) in [("shop-team", false), ("aps", true), ("admin", true)] {
+        let warning = format!("the group {name},");
+        assert_eq!(
+            delegated.err.contains(&warning),
+            is_reported,
+            "{delegated:#?}"
+        );
+    }
+
     assert_eq!(apply_with(&[]).err, "");
     let applied = apply_with(&["shop-taem", "$admin", "dri:ann"]);
     assert!(applied.out.contains("updated"), "{applied:#?}");

@@ -9,7 +9,7 @@ use annals_client::system_streams::{CONNECTOR_WORKERS, names};
 use annals_client::{Client, Cursor, Error, User};
 use annals_identity::Provider;
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::commands::event_at;
 
@@ -81,6 +81,62 @@ impl KnownNames {
     }
 }
 
+/// Warns about the keys and names without effect in an event that was appended to a stream.
+pub(super) async fn check_event(client: &Client, stream: &str, data: &[u8]) {
+    if stream.starts_with("$$") {
+        check_metadata(client, &annals_json::object(data).unwrap_or_default()).await;
+    } else if stream == names::SETTINGS {
+        let settings = annals_json::object(data).unwrap_or_default();
+        let grantees: Vec<String> = settings.values().flat_map(names_in_acl).collect();
+        check_grantees(client, &grantees).await;
+    } else if stream == names::POLICIES {
+        check_policies(client, &String::from_utf8_lossy(data)).await;
+    }
+}
+
+/// Warns about the keys without effect in the metadata of a stream, and about the unknown names in its ACL.
+pub(super) async fn check_metadata(client: &Client, metadata: &Map<String, Value>) {
+    for key in metadata.keys() {
+        if key == "$cacheControl" {
+            eprintln!("warning: $cacheControl is stored, but has no effect in Annals");
+        } else if let Some(meant) = intended_key(key) {
+            eprintln!(
+                "warning: {key:?} is stored as a custom key and has no effect; did you mean {meant:?}?"
+            );
+        }
+    }
+    if let Some(acl) = metadata.get("$acl") {
+        check_grantees(client, &names_in_acl(acl)).await;
+    }
+}
+
+/// Returns the system key of stream metadata that a custom key resembles.
+fn intended_key(key: &str) -> Option<&'static str> {
+    if key.starts_with('$') {
+        return None;
+    }
+    match normalized(key).as_str() {
+        "maxcount" => Some("$maxCount"),
+        "maxage" => Some("$maxAge"),
+        "tb" | "truncatebefore" => Some("$tb"),
+        "acl" => Some("$acl"),
+        _ => None,
+    }
+}
+
+/// Returns the logins and groups in an ACL. Each permission has one name or a list.
+fn names_in_acl(acl: &Value) -> Vec<String> {
+    let mut names = Vec::new();
+    for granted in acl.as_object().into_iter().flat_map(Map::values) {
+        let list = match granted {
+            Value::Array(list) => list.as_slice(),
+            one => std::slice::from_ref(one),
+        };
+        names.extend(list.iter().filter_map(Value::as_str).map(str::to_owned));
+    }
+    names
+}
+
 /// Warns about the unused policies of a valid document, and about its names that stand for nobody.
 pub(super) async fn check_policies(client: &Client, document: &str) {
     let document = annals_json::tree(document.as_bytes()).unwrap_or_default();
@@ -99,6 +155,23 @@ pub(super) async fn check_grantees(client: &Client, grantees: &[String]) {
         && caller.groups.iter().any(|group| group == "$admins")
     {
         warn_about_unknown(client, grantees.iter().map(String::as_str).collect()).await;
+    }
+}
+
+/// Warns about the delegates without members. Unlike in an ACL, a login or `$all` stands for nobody here.
+pub(super) async fn check_delegates(client: &Client, delegates: &[String]) {
+    let known = match KnownNames::fetch(client).await {
+        Ok(known) => known,
+        Err(error) => return eprintln!("warning: the delegates were not checked: {error}"),
+    };
+    let groups = known.groups();
+    for delegate in delegates {
+        if !groups.contains(delegate.as_str()) {
+            eprintln!(
+                "warning: no account or mapping of a provider has the group {delegate}, so it grants nothing yet. \
+                 Delegates are groups, not logins."
+            );
+        }
     }
 }
 
@@ -227,6 +300,27 @@ pub(super) async fn check_new_login(client: &Client, login: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_system_key_is_recognized_without_its_dollar() {
+        for (key, meant) in [
+            ("maxCount", Some("$maxCount")),
+            ("max_count", Some("$maxCount")),
+            ("MAX-AGE", Some("$maxAge")),
+            ("truncateBefore", Some("$tb")),
+            ("acl", Some("$acl")),
+            ("$maxCount", None),
+            ("owner", None),
+        ] {
+            assert_eq!(intended_key(key), meant, "{key}");
+        }
+    }
+
+    #[test]
+    fn an_acl_has_single_names_and_lists() {
+        let acl = serde_json::json!({"$r": "ann", "$w": ["bob", "shop"]});
+        assert_eq!(names_in_acl(&acl), ["ann", "bob", "shop"]);
+    }
 
     #[test]
     fn a_built_in_group_is_recognized_without_its_dollar() {

@@ -14,7 +14,9 @@ use serde_json::{Map, Value};
 
 use self::append::{Append, append};
 use crate::commands::erasure::start::{EraseStream, erase_stream};
-use crate::commands::{At, cursor, follow, hold, no_match, print, subscription_cursor};
+use crate::commands::{
+    At, cursor, follow, hold, known_names, no_match, print, subscription_cursor,
+};
 use crate::consent::Consent;
 use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::{Code, Failure};
@@ -429,9 +431,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             }
             no_match::check_stream(&client, &stream).await;
             let result = client.set_metadata(&stream, expect, json).await?;
-            if metadata.contains_key("$cacheControl") {
-                eprintln!("warning: $cacheControl is stored, but has no effect in Annals");
-            }
+            known_names::check_metadata(&client, &metadata).await;
             print_written(
                 &stream,
                 "metadata set",

@@ -247,7 +247,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             external::change(&client, &login, Change::Enable, format).await?;
         }
         Command::Key(_) => unreachable!("handled above"),
-        Command::Delegates(flags) => key::delegates(flags, &client.keys(), format).await?,
+        Command::Delegates(flags) => key::delegates(flags, &client, format).await?,
         Command::Disable { login } => {
             users.disable(&login).await?;
             print_change(&login, "disabled", format)?;

@@ -13,7 +13,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use uuid::Uuid;
 
 use super::{expected, print_written};
-use crate::commands::no_match;
+use crate::commands::{known_names, no_match};
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::{complete, event_query};
@@ -121,6 +121,7 @@ pub(super) async fn append(
     }
     let event = add_tags(&command.stream, event, command.tags)
         .map_err(|error| Failure::usage(error.to_string()))?;
+    let data = event.data.clone();
     let appended = send(
         client,
         &command.stream,
@@ -129,6 +130,7 @@ pub(super) async fn append(
         vec![event],
     )
     .await?;
+    known_names::check_event(client, &command.stream, &data).await;
     print_written(
         &command.stream,
         "1 event",
@@ -273,9 +275,9 @@ impl Appender<'_> {
     }
 
     async fn flush(&mut self) -> Result<(), Error> {
-        if self.batch.is_empty() {
+        let Some(last_data) = self.batch.last().map(|event| event.data.clone()) else {
             return Ok(());
-        }
+        };
         let batch = std::mem::take(&mut self.batch);
         self.bytes = 0;
         let events = batch.len();
@@ -287,6 +289,8 @@ impl Appender<'_> {
             batch,
         )
         .await?;
+        // Of settings and metadata, only the latest event counts.
+        known_names::check_event(self.client, self.stream, &last_data).await;
         self.written += events;
         // The expected revision applies to the input as a whole, so each batch must follow the
         // previous one.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use annals_client::when::parse_duration;
-use annals_client::{ApiKey, Keys};
+use annals_client::{ApiKey, Client};
 use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -164,15 +164,16 @@ pub(super) async fn run(command: Command, connection: &Connection) -> Result<(),
 
 pub(super) async fn delegates(
     arguments: DelegatesArguments,
-    keys: &Keys,
+    client: &Client,
     format: Format,
 ) -> Result<(), Failure> {
+    let keys = client.keys();
     let login = arguments.login;
     let delegates = if arguments.groups.is_empty() && !arguments.none {
         keys.list(&login).await?.delegates
     } else {
         keys.set_delegates(&login, &arguments.groups).await?;
-        known_names::check_groups(&arguments.groups);
+        known_names::check_delegates(client, &arguments.groups).await;
         arguments.groups
     };
     match format {
