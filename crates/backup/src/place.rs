@@ -100,12 +100,29 @@ impl Place {
                     "{scheme}:// is not a supported backup location: use a directory or s3://…"
                 )));
             }
-            None => Inner::Directory(text.into()),
+            None => {
+                check_local(Path::new(text))?;
+                Inner::Directory(text.into())
+            }
         };
         Ok(Place {
             inner,
             text: text.to_owned(),
         })
+    }
+
+    /// Opens a place in order to read from it.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], or [`Error::NotFound`] for a directory that does not exist.
+    pub fn open_existing(text: &str) -> Result<Place, Error> {
+        let place = Place::open(text)?;
+        match &place.inner {
+            Inner::Directory(path) if matches!(path.try_exists(), Ok(false)) => Err(
+                Error::NotFound(format!("the directory {text} does not exist")),
+            ),
+            _ => Ok(place),
+        }
     }
 
     /// The names of all folders here, sorted.
@@ -349,6 +366,26 @@ impl Place {
             .trim_end_matches('/')
             .to_owned()
     }
+}
+
+/// Rejects a local path that was probably meant as a remote location, such as `s3:/bucket` or `host:/backups`.
+///
+/// # Errors
+/// [`Error::Invalid`].
+pub fn check_local(path: &Path) -> Result<(), Error> {
+    let text = path.to_string_lossy();
+    let lowercase = text.to_ascii_lowercase();
+    let first = text.split('/').next().unwrap_or_default();
+    let has_scheme = ["s3:", "s3;", "s3//", "file:"]
+        .iter()
+        .any(|start| lowercase.starts_with(start));
+    if has_scheme || first.ends_with(':') {
+        return Err(Error::Invalid(format!(
+            "{text} looks like a URL, but would be used as a local path. Only backups can be in a bucket, \
+             as s3://BUCKET/PREFIX. For a local path with this name, start it with ./"
+        )));
+    }
+    Ok(())
 }
 
 /// Returns a backup and its ancestors, starting with the full backup.
@@ -634,5 +671,28 @@ mod tests {
             .expect("it is gone already");
         assert_eq!(place.get("other/file").await.expect("readable"), None);
         assert!(Place::open("ftp://x").is_err());
+    }
+
+    #[test]
+    fn a_mistyped_url_is_not_a_directory() {
+        for text in ["s3:/b/x", "S3:b", "s3//b", "s3;//b", "file:/x", "host:/x"] {
+            assert!(
+                matches!(Place::open(text), Err(Error::Invalid(_))),
+                "{text}"
+            );
+        }
+        for text in ["s3", "s3/b", "./s3:/b", "/a:/b", "at-10:30/x", "file:///x"] {
+            assert!(Place::open(text).is_ok(), "{text}");
+        }
+        assert!(check_local(Path::new("s3://b/events.ndjson")).is_err());
+    }
+
+    #[test]
+    fn a_directory_that_is_read_must_exist() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let text = directory.path().to_str().expect("UTF-8");
+        assert!(Place::open_existing(text).is_ok());
+        let missing = Place::open_existing(&format!("{text}/missing"));
+        assert!(matches!(missing, Err(Error::NotFound(_))));
     }
 }

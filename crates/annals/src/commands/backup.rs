@@ -10,7 +10,7 @@ use std::time::Duration;
 use annals_backup::access::LaterChanges;
 use annals_backup::create::{self, BackupOptions};
 use annals_backup::erasures::LaterErasures;
-use annals_backup::place::BackupState;
+use annals_backup::place::{BackupState, check_local};
 use annals_backup::restore::{self, Recomputed, RestoreReport, Until};
 use annals_backup::{Error, Kind, Manifest, Place, Position, rfc3339, verify};
 use annals_client::when;
@@ -295,14 +295,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             };
             create(&arguments.connection, &Place::open(&to)?, options, format).await
         }
-        Command::Ls { from } => list(&Place::open(&from)?, format).await,
+        Command::Ls { from } => list(&Place::open_existing(&from)?, format).await,
         Command::Verify {
             from,
             backup,
             search,
         } => {
             verify_backup(
-                &Place::open(&from)?,
+                &Place::open_existing(&from)?,
                 backup.as_deref(),
                 search.as_deref(),
                 format,
@@ -320,7 +320,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         } => {
             let until = restore_limit(to_position, to_time.as_deref())?;
             check_node_address(&node_address)?;
-            let place = Place::open(&from)?;
+            check_local(&data)?;
+            let place = Place::open_existing(&from)?;
 
             // An incremental backup needs all its ancestors, back to the full backup.
             let lineage = place.lineage(backup.as_deref()).await?;

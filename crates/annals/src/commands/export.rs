@@ -129,6 +129,9 @@ fn stored_stream(name: &str) -> Result<String, &'static str> {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+    if let Some(path) = &arguments.to {
+        annals_backup::place::check_local(path)?;
+    }
     let client = arguments.connection.client()?;
     let mut streams_without_events = BTreeSet::from_iter(arguments.stream.iter().cloned());
     let mut prefixes_without_events = BTreeSet::from_iter(arguments.prefix.iter().cloned());
