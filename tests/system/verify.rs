@@ -197,3 +197,11 @@ fn files_that_are_missing_are_named() {
     verify(directory.path()).exits(0);
     verify(&directory.path().join("nowhere")).exits(3);
 }
+
+#[test]
+fn a_directory_without_the_data_of_a_node_is_an_error() {
+    let parent = tempfile::tempdir().expect("a directory");
+    fs::create_dir(parent.path().join("node-1")).expect("created");
+    let ran = verify(parent.path()).exits(3);
+    assert!(ran.err.contains("no data of a node"), "{}", ran.err);
+}

@@ -25,8 +25,8 @@ const DUMP_BUFFER: usize = 1024 * 1024;
 #[derive(clap::Args)]
 #[command(after_help = "\
 The node must be stopped. Nothing is written to its directory. Exit codes: 0 if no problems
-were found, 4 if there are problems, 3 if the directory does not exist, and 1 if it could not
-be checked, for example because a node is using it.
+were found, 4 if there are problems, 3 if the directory does not exist or contains no data of
+a node, and 1 if it could not be checked, for example because a node is using it.
 
 The command verifies the node's identity; every log entry, and that the log contains all
 entries that the node acknowledged; every event, with its checksums and its position in the
@@ -88,6 +88,17 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let verification = verify::verify(&arguments.data, &mut reader).map_err(failure_of)?;
     drop(reader.progress);
+    // Data without an owner are reported as a problem, so this directory has none.
+    if verification.owner.is_none() && verification.problems.count == 0 {
+        return Err(Failure::new(
+            Code::NotFound,
+            anyhow::anyhow!(
+                "{} contains no data of a node: specify the directory with the file `identity`. To verify \
+                 a backup, use `annals backup verify --from`",
+                arguments.data.display()
+            ),
+        ));
+    }
     if let Some(mut dump) = reader.dump {
         dump.flush()?;
     }
@@ -353,7 +364,7 @@ fn table(verification: &Verification) -> String {
     let number = |number: Option<u64>| number.map_or("-".to_owned(), |number| number.to_string());
     let owner = match verification.owner {
         Some(owner) => format!("{} of cluster {}", owner.node, owner.cluster),
-        None => "- (the directory does not belong to a node yet)".to_owned(),
+        None => "unknown".to_owned(),
     };
     let log = match verification.log {
         Some((first, last)) => format!("{first} to {last}"),
