@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use annals_client::when::parse_duration;
 
-/// Parses `80s`, `10m`, `1h`, `2d`, or a number of seconds. It must not be zero.
+/// Parses `80s`, `10m`, `1h` or `2d`. It must not be zero. The unit is required, so that 30 seconds are
+/// not mistaken for 30 days.
 pub(crate) fn time(text: &str) -> Result<Duration, String> {
     parse_duration(text)
-        .or_else(|| parse_duration(&format!("{text}s")))
         .filter(|duration| !duration.is_zero())
-        .ok_or_else(|| "expected a duration such as 80s, 10m or 1h".to_owned())
+        .ok_or_else(|| "expected a duration with a unit, such as 80s, 10m, 1h or 30d".to_owned())
 }
 
 /// Formats a duration in seconds, or in minutes and seconds.
@@ -34,11 +34,19 @@ mod tests {
     #[test]
     fn durations_are_parsed_with_their_unit() {
         assert_eq!(time("80s"), Ok(Duration::from_secs(80)));
-        assert_eq!(time("80"), Ok(Duration::from_secs(80)));
         assert_eq!(time("10m"), Ok(Duration::from_secs(600)));
         assert_eq!(time("1h"), Ok(Duration::from_secs(3_600)));
         assert_eq!(time("1d"), Ok(Duration::from_secs(86_400)));
-        for text in ["", "s", "0s", "1w", "-1s", "1.5m", "99999999999999999999h"] {
+        for text in [
+            "",
+            "80",
+            "s",
+            "0s",
+            "1w",
+            "-1s",
+            "1.5m",
+            "99999999999999999999h",
+        ] {
             assert!(time(text).is_err(), "{text}");
         }
     }

@@ -176,6 +176,8 @@ pub(crate) struct BackupSummary {
     began: Time,
     /// Time at which the backup completed.
     ended: Time,
+    /// End of the retention that was declared for it; null if there is none.
+    expires: Option<Time>,
     /// The backup contains the events after this position.
     after: u64,
     /// The backup contains the events up to and including this position.
@@ -520,10 +522,13 @@ async fn create(
                 manifest.file_bytes,
                 files(&manifest)
             ))?;
-            Ok(output::line(&format!(
-                "hash     {}",
-                manifest.through_hash
-            ))?)
+            output::line(&format!("hash     {}", manifest.through_hash))?;
+            if let Some(expires) = &manifest.expires {
+                output::line(&format!(
+                    "expires  {expires}; delete it by then, Annals does not"
+                ))?;
+            }
+            Ok(())
         }
     }
 }
@@ -605,6 +610,7 @@ impl From<&Manifest> for BackupSummary {
             cluster: manifest.cluster.clone(),
             began: Time::of_text(manifest.began.clone()),
             ended: Time::of_text(manifest.ended.clone()),
+            expires: manifest.expires.clone().map(Time::of_text),
             after: manifest.after,
             through: manifest.through,
             hash: manifest.through_hash.clone(),

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use annals_client::when::parse_duration;
 use annals_client::{ApiKey, Client};
 use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
@@ -27,7 +26,7 @@ Examples:
         #[arg(add = ArgValueCandidates::new(complete::accounts))]
         login: String,
         /// Lifetime of the key, such as 90d or 12h. Default: it does not expire.
-        #[arg(long, value_name = "DURATION", value_parser = lifetime)]
+        #[arg(long, value_name = "DURATION", value_parser = crate::duration::time)]
         expires: Option<Duration>,
         /// Purpose of the key, for the list of keys.
         #[arg(long, value_name = "TEXT", default_value = "")]
@@ -222,25 +221,4 @@ fn row(key: ListedKey) -> Vec<String> {
         state.to_owned(),
         key.description,
     ]
-}
-
-/// Parses a lifetime. The unit is required, so that `90` is not mistaken for 90 days.
-fn lifetime(text: &str) -> Result<Duration, String> {
-    parse_duration(text)
-        .filter(|lifetime| !lifetime.is_zero())
-        .ok_or_else(|| "expected a duration with a unit, such as 90d, 12h or 30m".to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lifetime_needs_a_unit() {
-        assert_eq!(lifetime("90d"), Ok(Duration::from_secs(90 * 86_400)));
-        assert_eq!(lifetime("2h"), Ok(Duration::from_secs(7_200)));
-        for text in ["", "90", "d", "-1d", "1y", "1.5d"] {
-            assert!(lifetime(text).is_err(), "{text}");
-        }
-    }
 }
