@@ -157,6 +157,7 @@ pub(crate) fn config(figment: &Figment) -> Result<Config, Failure> {
     config
         .validate()
         .map_err(|invalid| Failure::new(Code::Usage, invalid))?;
+    crate::logging::check(&config.log)?;
     Ok(config)
 }
 

@@ -17,11 +17,21 @@ use tracing_subscriber::reload;
 
 use crate::failure::Failure;
 
+/// Checks the option `log`.
+pub(crate) fn check(directives: &str) -> Result<(), Failure> {
+    match filters::<tracing_subscriber::Registry>(directives, None) {
+        Ok(_) => Ok(()),
+        Err(why) => Err(invalid(directives, &why)),
+    }
+}
+
+fn invalid(directives: &str, why: &str) -> Failure {
+    Failure::usage(format!("invalid value \"{directives}\" for `log`: {why}"))
+}
+
 /// Sends logs to standard error from now on.
 pub(crate) fn start(config: &Config) -> Result<Logs, Failure> {
-    let wanted = filters(&config.log, None).map_err(|why| {
-        Failure::usage(format!("invalid value \"{}\" for `log`: {why}", config.log))
-    })?;
+    let wanted = filters(&config.log, None).map_err(|why| invalid(&config.log, &why))?;
     let (wanted, handle) = reload::Layer::new(wanted);
     let logs = Logs::default();
     logs.control(&config.log, move |configured, set| {
@@ -165,5 +175,14 @@ mod tests {
             tracing::info!(target: "h2", "a line for everybody");
         });
         assert_eq!(lines, ["h2 a line for everybody []"]);
+    }
+
+    #[test]
+    fn a_mistake_in_the_option_does_not_silence_the_node() {
+        assert!(check("degub").is_err());
+        for configured in ["rfat=debug", ""] {
+            let lines = kept(configured, |_| tracing::info!(target: "annals", "ready"));
+            assert_eq!(lines, ["annals ready []"], "{configured}");
+        }
     }
 }

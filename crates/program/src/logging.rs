@@ -135,7 +135,8 @@ impl std::io::Write for EscapedJson {
 }
 
 /// Builds the filter for log lines: the configured directives, then those set at run time, which
-/// override them. Lines that could contain secrets never pass.
+/// override them. Without a configured level for all targets, that level is `info`. Lines that could
+/// contain secrets never pass.
 ///
 /// # Errors
 /// A directive is invalid.
@@ -143,10 +144,16 @@ pub fn filters<S: Subscriber>(
     configured: &str,
     overrides: Option<&str>,
 ) -> Result<impl Layer<S> + use<S>, String> {
+    check_levels(configured)?;
     if let Some(overrides) = overrides {
         check_levels(overrides)?;
     }
-    let directives = [Some(configured), overrides]
+    // Otherwise a misspelt target would silence the program.
+    let default = match bare_words(configured).next() {
+        Some(_) => None,
+        None => Some("info"),
+    };
+    let directives = [default, Some(configured), overrides]
         .into_iter()
         .flatten()
         .map(expand)
@@ -167,13 +174,21 @@ pub fn filters<S: Subscriber>(
     Ok(requested.and_then(without_secrets))
 }
 
+/// Returns the directives that consist of a single word.
+fn bare_words(directives: &str) -> impl Iterator<Item = &str> {
+    directives
+        .split(',')
+        .map(str::trim)
+        .filter(|directive| !directive.is_empty() && !directive.contains(['=', '[']))
+}
+
 /// Rejects a bare word that is not a log level. It would be interpreted as a module name, and
 /// enable all levels for that module.
-fn check_levels(overrides: &str) -> Result<(), String> {
-    for directive in overrides.split(',').map(str::trim) {
-        if !directive.contains(['=', '[']) && directive.parse::<LevelFilter>().is_err() {
+fn check_levels(directives: &str) -> Result<(), String> {
+    for directive in bare_words(directives) {
+        if directive.parse::<LevelFilter>().is_err() {
             return Err(format!(
-                "\"{directive}\" is not a valid log level: use error, warn, info, debug, trace or off"
+                "\"{directive}\" is not a valid log level: use error, warn, info, debug, trace, off or TARGET=LEVEL"
             ));
         }
     }
@@ -351,6 +366,10 @@ mod tests {
                 panic!("{wrong}")
             };
             assert!(why.contains("level") || why.contains(named), "{why}");
+            assert!(
+                filters::<tracing_subscriber::Registry>(wrong, None).is_err(),
+                "{wrong}"
+            );
         }
     }
 }
