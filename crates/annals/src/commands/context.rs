@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use annals_client::Settings;
+use annals_program::warn_of_ignored_options;
 use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -118,6 +120,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             token_command,
             select,
         } => {
+            let settings: Settings = url.parse().map_err(Failure::usage)?;
+            warn_of_ignored_options(&settings);
             let context = Context {
                 server: url,
                 user,
