@@ -65,7 +65,10 @@ const DEPENDENCIES: &[Dependency] = &[
 /// A node accepts variables with passwords, because contexts refer to them. This one looks like an option.
 const ADMIN_PASSWORD_VARIABLE: &str = "ANNALS_ADMIN_PASSWORD";
 
-/// Returns a warning for each option that differs from its default, but has no effect.
+/// The prefixes of the variables that configure a KurrentDB server.
+const KURRENTDB_PREFIXES: [&str; 2] = ["KURRENTDB_", "EVENTSTORE_"];
+
+/// Returns warnings for the options that differ from their defaults, and for variables, that have no effect.
 pub(crate) fn check(config: &Config) -> Vec<String> {
     let mut warnings = check_dependencies(config);
     let generates_password =
@@ -75,7 +78,34 @@ pub(crate) fn check(config: &Config) -> Vec<String> {
             "{ADMIN_PASSWORD_VARIABLE} does not set the password of admin; use `admin_password_file`"
         ));
     }
+    warnings.extend(check_kurrentdb_variables(
+        &annals_program::variables::names(),
+    ));
     warnings
+}
+
+/// Returns a warning if any of these variables would configure a KurrentDB server.
+fn check_kurrentdb_variables(names: &[String]) -> Option<String> {
+    let mut found = Vec::new();
+    for name in names {
+        let key = KURRENTDB_PREFIXES
+            .iter()
+            .find_map(|prefix| name.strip_prefix(*prefix));
+        let Some(key) = key else {
+            continue;
+        };
+        // Kubernetes sets these for a service with that name.
+        if !key.starts_with("SERVICE_") && !key.starts_with("PORT") {
+            found.push(name.as_str());
+        }
+    }
+    if found.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "the environment variables of KurrentDB have no effect: {}. `annals config explain` lists the options of Annals",
+        found.join(", ")
+    ))
 }
 
 fn check_dependencies(config: &Config) -> Vec<String> {
@@ -130,5 +160,23 @@ mod tests {
 
         config.connector_worker = true;
         assert!(check_dependencies(&config).is_empty());
+    }
+
+    #[test]
+    fn the_variables_of_kurrentdb_are_reported() {
+        let names = [
+            "KURRENTDB_SERVICE_HOST",
+            "KURRENTDB_PORT",
+            "HOME",
+            "KURRENTDB_INSECURE",
+            "EVENTSTORE_NODE_PORT",
+        ]
+        .map(str::to_owned);
+        assert_eq!(check_kurrentdb_variables(&names[..3]), None);
+        let warning = check_kurrentdb_variables(&names).expect("a warning");
+        assert!(
+            warning.contains(": KURRENTDB_INSECURE, EVENTSTORE_NODE_PORT."),
+            "{warning}"
+        );
     }
 }
