@@ -664,6 +664,8 @@ fn a_replica_follows_for_good_and_may_leave_when_it_stops() {
     nodes.wait_members(0, &["node-0 votes", "node-1 replica", "node-2 votes"]);
     nodes.wait_ready([replica]);
     nodes.append(replica, "1").exits(0);
+    let unchanged = run(&["cluster", "promote", "node-2", "--server", &nodes.url(0)]).exits(0);
+    assert!(unchanged.out.contains("already a voter"), "{unchanged:?}");
     let rejected = run(&["cluster", "promote", "node-1", "--server", &nodes.url(0)]).exits(4);
     assert!(
         rejected.err.contains("is a replica, which never votes"),

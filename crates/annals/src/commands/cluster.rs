@@ -198,11 +198,24 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Status { watch: false } => print_status(&settings, format).await?,
         Command::Status { watch: true } => watch::run(settings, format).await?,
         Command::Add { address } => {
-            print_change(cluster.add(&address).await?, "added as a learner", format)?
+            let before = cluster.status().await?;
+            let node = cluster.add(&address).await?;
+            let what = if before.nodes.iter().any(|old| old.id == node) {
+                "is already a member"
+            } else {
+                "added as a learner"
+            };
+            print_change(node, what, format)?;
         }
         Command::Promote { node } => {
-            let node = resolve_node(&cluster, &node).await?;
-            print_change(cluster.promote(node).await?, "promoted to voter", format)?;
+            let before = cluster.status().await?;
+            let node = cluster.promote(names::id(&before, &node)?).await?;
+            let what = if before.nodes.iter().any(|old| old.id == node && old.voter) {
+                "is already a voter"
+            } else {
+                "promoted to voter"
+            };
+            print_change(node, what, format)?;
         }
         Command::Remove {
             node,
