@@ -2,7 +2,9 @@
 
 use std::io;
 
+use annals_client::Settings;
 use annals_client::identities::{CredentialKind, WhoAmI};
+use annals_program::patient;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -39,9 +41,32 @@ pub(crate) struct DescribedCaller {
 }
 
 pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let identities = arguments.connection.client()?.identities();
+    let settings = arguments.connection.settings()?;
+    let format = arguments.connection.format();
+    let identities = patient(settings.clone()).identities();
     let caller = identities.who_am_i().await?;
-    Ok(print(caller, arguments.connection.format())?)
+    if let Some(reason) = certificate_problem(&settings, caller.credential) {
+        match format {
+            Format::Table => return Ok(output::line(&format!("anonymous: {reason}"))?),
+            Format::Json => eprintln!("warning: {reason}"),
+        }
+    }
+    Ok(print(caller, format)?)
+}
+
+/// Explains why a caller with a client certificate is anonymous. `None` for all other callers.
+fn certificate_problem(settings: &Settings, credential: CredentialKind) -> Option<&'static str> {
+    if credential != CredentialKind::None || settings.user_certificate.is_none() {
+        return None;
+    }
+    if !settings.tls {
+        return Some("the client certificate was not sent, because of tls=false");
+    }
+    Some(
+        "a client certificate was sent, but the server did not accept it as that of a user. Likely causes: \
+         its cluster name (`annals certs --cluster-name`) differs from the node's `cluster_name`, it is the \
+         certificate of a node, the node has no `tls_ca`, or a proxy terminates TLS",
+    )
 }
 
 /// Prints a caller.
@@ -83,5 +108,24 @@ fn credential_name(kind: CredentialKind) -> &'static str {
         CredentialKind::Token => "token",
         CredentialKind::Ldap => "ldap",
         CredentialKind::LocalToken => "local-token",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_that_identifies_nobody_is_explained() {
+        let mut settings: Settings = "kurrentdb://a:2113".parse().expect("valid");
+        assert_eq!(certificate_problem(&settings, CredentialKind::None), None);
+
+        settings.user_certificate = Some(("al.crt".into(), "al.key".into()));
+        assert_eq!(
+            certificate_problem(&settings, CredentialKind::Certificate),
+            None
+        );
+        let reason = certificate_problem(&settings, CredentialKind::None).expect("a reason");
+        assert!(reason.contains("`cluster_name`"), "{reason}");
     }
 }
