@@ -51,6 +51,9 @@ fn a_context_is_where_commands_go() {
     person
         .run(&["context", "add", "here", &url(node.port), "--select"])
         .exits(0);
+    let mistyped = format!("{nobody}&tsl=false");
+    let added = person.run(&["context", "add", "gone", &mistyped]).exits(0);
+    assert!(added.err.contains("unsupported options"), "{}", added.err);
     person.run(&["context", "add", "gone", &nobody]).exits(0);
     person
         .run(&["stream", "append", "s", "--type", "T", "--data", "{}"])
