@@ -8,9 +8,13 @@
 //! - The decision follows from the kind of the failure, never from the text of an error.
 //! - The script is to blame for an error that it throws for an ordinary event.
 //! - A stream that the script names literally is the script's choice, so it is the script's fault if that stream
-//!   cannot be written. Other targets may come from the event.
+//!   cannot be written. Other targets may come from the event. The same holds for an invalid type or tag.
 //! - A forbidden type or tag is the script's fault, unless the event supplies all of it. A missing permission
 //!   usually affects every event, and rejecting them all would look like progress.
+//!
+//! # Limitations
+//! - Values are compared, not traced. An event that happens to contain a name which the script has computed is
+//!   blamed for it.
 
 use annals_json::nesting_levels;
 use annals_projector::messages::{Event, Problem, ProblemKind, Source};
@@ -55,15 +59,18 @@ pub(crate) enum FailureKind {
     Setup,
     /// A write to this stream exceeded a limit on loops. `None` for results and other bookkeeping.
     Loop(Option<String>),
-    /// The script threw an error.
+    /// The script threw an error, or passed a value of the wrong type.
     Thrown,
     /// A limit on time, memory or size was exceeded.
     Limit,
-    /// The event cannot be parsed, has no data for a script that reads it, or leads to an invalid name or tag.
+    /// The event cannot be parsed, has no data for a script that reads it, or leads to a partition name, a list
+    /// of tags or a link that is invalid.
     Input,
+    /// The script chose this invalid type or tag, or linked to this stream, which its owner may not read.
+    Name(String),
     /// This stream cannot be written. `None` if the script passed a value that is not a stream name.
     Target(Option<String>),
-    /// The owner may not emit events with this type or tag.
+    /// This type or tag is reserved, or the owner may not use it.
     TypeOrTag(String),
 }
 
@@ -126,7 +133,8 @@ impl EventFailure {
                 let is_result_stream = source.result_stream.as_ref() == Some(stream);
                 !is_result_stream && !is_literal_target(script, stream)
             }
-            FailureKind::TypeOrTag(name) => mentions(event, name) && !has_literal(script, name),
+            FailureKind::Name(name) => !has_literal(script, name),
+            FailureKind::TypeOrTag(name) => supplies(event, name) && !has_literal(script, name),
         }
     }
 }
@@ -146,15 +154,54 @@ fn is_deeply_nested(event: &Event) -> bool {
     has_deep_data || is_deep(&event.metadata) || is_deep(link_metadata(event))
 }
 
-/// Returns true if an event's data or metadata contains a name as a JSON string that is not a key.
-fn mentions(event: &Event, name: &str) -> bool {
-    let quoted = serde_json::Value::from(name).to_string();
-    let has_name = |bytes: &[u8]| {
-        let text = String::from_utf8_lossy(bytes);
-        let mut rests = text.split(quoted.as_str()).skip(1);
-        rests.any(|rest| !rest.trim_start().starts_with(':'))
-    };
-    has_name(&event.data) || has_name(&event.metadata)
+/// Returns true if a script can have taken a name unchanged from an event.
+fn supplies(event: &Event, name: &str) -> bool {
+    let is_property =
+        event.r#type == name || event.stream == name || event.category.as_deref() == Some(name);
+    is_property || mentions(event, name, Keys::Included)
+}
+
+/// Determines whether a search for a string finds the keys of objects.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Keys {
+    Included,
+    Excluded,
+}
+
+/// Returns true if an event's data, its metadata or that of its link has a JSON string that decodes to a name.
+fn mentions(event: &Event, name: &str, keys: Keys) -> bool {
+    let parts: [&[u8]; 3] = [&event.data, &event.metadata, link_metadata(event)];
+    parts
+        .into_iter()
+        .any(|part| has_string(&String::from_utf8_lossy(part), name, keys))
+}
+
+fn has_string(mut json: &str, name: &str, keys: Keys) -> bool {
+    while let Some((quoted, rest)) = next_string(json) {
+        let is_name = match annals_json::from_str::<String>(quoted) {
+            Ok(decoded) => decoded == name,
+            // The engine replaces half a surrogate pair, which cannot be decoded here.
+            Err(_) => name.contains(char::REPLACEMENT_CHARACTER),
+        };
+        if is_name && (keys == Keys::Included || !rest.trim_start().starts_with(':')) {
+            return true;
+        }
+        json = rest;
+    }
+    false
+}
+
+/// Returns the first string in JSON, with its quotes, and the text after it.
+fn next_string(json: &str) -> Option<(&str, &str)> {
+    let from_quote = &json[json.find('"')?..];
+    let mut is_escaped = false;
+    for (at, byte) in from_quote.bytes().enumerate().skip(1) {
+        if byte == b'"' && !is_escaped {
+            return Some(from_quote.split_at(at + 1));
+        }
+        is_escaped = byte == b'\\' && !is_escaped;
+    }
+    None
 }
 
 /// Returns true if an event contains the name of a stream, or its start up to a separator. The start decides the
@@ -164,7 +211,7 @@ fn supplies_prefix(event: &Event, stream: &str) -> bool {
     let ends = separators.map(|(at, _)| at).filter(|at| *at > 0);
     ends.take(PREFIXES_MAX)
         .chain([stream.len()])
-        .any(|end| mentions(event, &stream[..end]))
+        .any(|end| mentions(event, &stream[..end], Keys::Excluded))
 }
 
 fn is_literal_target(script: &str, stream: &str) -> bool {
@@ -247,6 +294,36 @@ mod tests {
 
         let index_as_target = FailureKind::Target(Some("$et-T".to_owned()));
         assert!(blames_event(index_as_target, "{}"));
+    }
+
+    #[test]
+    fn an_event_supplies_a_name_in_any_spelling_and_any_part() {
+        let denied = |name: &str| FailureKind::TypeOrTag(name.to_owned());
+        for data in [
+            r#"{"kind":"P\u0061id"}"#,
+            r#"{"Paid":1}"#,
+            r#"["\"","\\","Paid"]"#,
+        ] {
+            assert!(blames_event(denied("Paid"), data), "{data}");
+        }
+        assert!(!blames_event(denied("Paid"), r#"["a\"Paid"]"#));
+        assert!(blames_event(denied("Paid\u{fffd}"), r#"["Paid\ud800"]"#));
+
+        // These are the type and the stream of the event.
+        assert!(blames_event(denied("Placed"), "{}"));
+        assert!(blames_event(denied("order-1"), "{}"));
+
+        let linked = Event {
+            link_metadata: Some(r#"{"kind":"Paid"}"#.into()),
+            ..event_at(1)
+        };
+        assert!(supplies(&linked, "Paid"));
+    }
+
+    #[test]
+    fn the_script_is_to_blame_for_an_invalid_name_that_it_spells_out() {
+        assert!(!blames_event(FailureKind::Name("fixed".to_owned()), "{}"));
+        assert!(blames_event(FailureKind::Name("computed".to_owned()), "{}"));
     }
 
     #[test]

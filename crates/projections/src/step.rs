@@ -13,13 +13,14 @@ use annals_core::projection::{
     emitted_id,
 };
 use annals_core::system_streams::metadata_keys::{
-    COMMIT_POSITION, COMPUTED_LINK_MEMBER, PREPARE_POSITION, VERSION,
+    COMMIT_POSITION, COMPUTED_LINK_MEMBER, PREPARE_POSITION, TAGS, VERSION,
 };
 use annals_core::system_streams::{ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE};
+use annals_core::tag::{Tag, TagError};
 use annals_core::{Content, Event, EventId, EventType, Position, Properties, StreamName};
 use annals_projector::causation_metadata;
 use annals_projector::messages::{self, Change, Emitted, Folded, Handling, Source};
-use annals_store::{Store, ViewError, check_reserved_keys};
+use annals_store::{InvalidMetadata, Store, ViewError, check_reserved_keys};
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
@@ -282,8 +283,8 @@ pub fn check_emitted(emitted: &Emitted) -> Result<(), String> {
 
 /// Returns an emitted event with its stream, if its stream name, type, metadata and size are valid.
 fn validated(id: EventId, emitted: Emitted) -> Result<(StreamName, Event), EventFailure> {
-    let event_type = EventType::new(emitted.r#type)
-        .map_err(|error| EventFailure::new(FailureKind::Input, error.to_string()))?;
+    let event_type = EventType::new(emitted.r#type.clone())
+        .map_err(|error| EventFailure::new(FailureKind::Name(emitted.r#type), error.to_string()))?;
     let stream = writable_stream(&emitted.stream)?;
     let content = if emitted.is_json {
         Content::Json
@@ -304,13 +305,35 @@ fn validated(id: EventId, emitted: Emitted) -> Result<(StreamName, Event), Event
     let event_type = event.event_type().as_str();
     if [ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE].contains(&event_type) {
         let reason = format!("it emits an event of the reserved type {event_type}");
-        return Err(EventFailure::new(FailureKind::Input, reason));
+        let kind = FailureKind::TypeOrTag(event_type.to_owned());
+        return Err(EventFailure::new(kind, reason));
     }
     check_reserved_keys(&stream, &event).map_err(|problem| {
         let reason = format!("it emits an event with invalid metadata: {problem}");
-        EventFailure::new(FailureKind::Input, reason)
+        EventFailure::new(metadata_failure(problem, event.metadata()), reason)
     })?;
     Ok((stream, check_size(event)?))
+}
+
+/// Returns the kind of failure for a problem with the metadata of an emitted event.
+fn metadata_failure(problem: InvalidMetadata, metadata: &[u8]) -> FailureKind {
+    match problem {
+        InvalidMetadata::Tags(TagError::TooMany) => FailureKind::Input,
+        InvalidMetadata::Tags(TagError::Invalid) => {
+            let json = annals_json::last_value(metadata, TAGS).unwrap_or_default();
+            let tags: Vec<String> = annals_json::from_str(json).unwrap_or_default();
+            let invalid = tags.into_iter().find(|tag| Tag::new(tag.as_str()).is_err());
+            // The list also has a value that is not a string, if it could not be decoded.
+            invalid.map_or(FailureKind::Thrown, FailureKind::Name)
+        }
+        InvalidMetadata::Tags(
+            TagError::NotAList
+            | TagError::Unparsable
+            | TagError::NotExtensible
+            | TagError::ByteOrderMark,
+        )
+        | InvalidMetadata::OnlyInResponses(_) => FailureKind::Thrown,
+    }
 }
 
 /// Rejects engine output that is not valid JSON.
@@ -543,8 +566,10 @@ mod tests {
             metadata: "{}".into(),
         };
         assert!(check_emitted(&emitted("erased")).is_ok());
-        assert!(check_emitted(&emitted(ERASED_EVENT_TYPE)).is_err());
-        assert!(check_emitted(&emitted(SCAVENGED_EVENT_TYPE)).is_err());
+        for reserved in [ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE] {
+            let failure = validated(random_id(), emitted(reserved)).expect_err("a reserved type");
+            assert_eq!(failure.kind, FailureKind::TypeOrTag(reserved.to_owned()));
+        }
     }
 
     #[test]
@@ -604,9 +629,17 @@ mod tests {
             result.err().map(|failure| failure.kind)
         };
         assert_eq!(failure_of(r#"{"$tags":["a"]}"#), None);
-        for metadata in [r#"{"$tags":"a"}"#, r#"{"$tags":["a",""]}"#] {
-            assert_eq!(failure_of(metadata), Some(FailureKind::Input), "{metadata}");
+        for metadata in [r#"{"$tags":"a"}"#, r#"{"$tags":[null]}"#] {
+            assert_eq!(
+                failure_of(metadata),
+                Some(FailureKind::Thrown),
+                "{metadata}"
+            );
         }
+        assert_eq!(
+            failure_of(r#"{"$tags":["a",""]}"#),
+            Some(FailureKind::Name(String::new()))
+        );
     }
 
     #[test]

@@ -278,7 +278,7 @@ fn classify_rejection(generation: u32, failure: Failure) -> Result<EventFailure,
             if operation == Permission::Read.operation() {
                 let reason =
                     format!("it links to the stream {stream}, which its owner may not read");
-                return Ok(EventFailure::new(FailureKind::Input, reason));
+                return Ok(EventFailure::new(FailureKind::Name(stream), reason));
             }
             // The permission to write an index is the permission to use its type or tag.
             for (prefix, what) in [(names::EVENT_TYPE, "type"), (names::TAG, "tag")] {
@@ -370,7 +370,10 @@ mod tests {
                 .kind
         };
         let target = FailureKind::Target(Some("orders".to_owned()));
-        assert_eq!(kind_when_denied(Permission::Read), FailureKind::Input);
+        assert_eq!(
+            kind_when_denied(Permission::Read),
+            FailureKind::Name("orders".to_owned())
+        );
         assert_eq!(kind_when_denied(Permission::Write), target);
         assert_eq!(kind_when_denied(Permission::Delete), target);
     }
