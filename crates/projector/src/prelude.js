@@ -492,8 +492,8 @@
       isJson: current.isJson,
       get data() {
         if (parsed.data === UNREAD) parsed.data = parseInput(parsed.bodyRaw);
-        // Even `event.data.total` throws for such an event, so it is to blame if this call fails.
-        if (parsed.data === null || parsed.data === undefined) host.inputFailed();
+        // Even `event.data.total` throws for such an event, so it is to blame for a TypeError in this call.
+        if (parsed.data === null || parsed.data === undefined) host.dataMissing();
         return parsed.data;
       },
       get body() {

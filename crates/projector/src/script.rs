@@ -92,6 +92,8 @@ struct ScriptHost {
     /// The kind of the error that the prelude has thrown in this call, unless it is an ordinary
     /// script error.
     thrown_kind: Cell<Option<ProblemKind>>,
+    /// True if the script has read `event.data` in this call, and that was null or undefined.
+    lacks_data: Cell<bool>,
 }
 
 /// The functions of `prelude.js`.
@@ -127,6 +129,7 @@ impl Script {
             emit_enabled: definition.emit_enabled,
             cause: RefCell::default(),
             thrown_kind: Cell::new(None),
+            lacks_data: Cell::new(false),
         });
         let context = new_context(&host)
             .map_err(|error| Problem::new(ProblemKind::Memory, error.to_string()))?;
@@ -322,6 +325,7 @@ impl Script {
         let for_state = Duration::from_nanos(state_bytes as u64 * NANOS_PER_STATE_BYTE);
         self.host.limit.begin(self.call_time + for_state);
         self.host.thrown_kind.set(None);
+        self.host.lacks_data.set(false);
         self.context.with(|ctx| {
             let called = function.clone().restore(&ctx).and_then(|function| {
                 let mut arguments = Args::new(ctx.clone(), argument_count);
@@ -498,6 +502,9 @@ fn host_functions<'js>(ctx: &Ctx<'js>, host: &Rc<ScriptHost>) -> rquickjs::Resul
         let set_kind = Function::new(ctx.clone(), move || host.thrown_kind.set(Some(kind)))?;
         functions.set(name, set_kind)?;
     }
+    let reading = Rc::clone(host);
+    let data_missing = Function::new(ctx.clone(), move || reading.lacks_data.set(true))?;
+    functions.set("dataMissing", data_missing)?;
     Ok(functions)
 }
 
@@ -595,7 +602,7 @@ fn describe_error(ctx: &Ctx<'_>, host: &ScriptHost, error: rquickjs::Error) -> P
         rquickjs::Error::Exception => {
             // Reading the exception can run getters of the script, so it needs a time limit too.
             host.limit.begin(ERROR_TIME);
-            let mut problem = describe_exception(ctx);
+            let mut problem = describe_exception(ctx, host.lacks_data.get());
             if let Some(kind) = host.thrown_kind.take() {
                 problem.kind = kind.into();
             }
@@ -610,8 +617,8 @@ fn out_of_memory() -> Problem {
     Problem::new(ProblemKind::Memory, "the script exceeded its memory limit")
 }
 
-/// Takes the pending exception, and describes it.
-fn describe_exception(ctx: &Ctx<'_>) -> Problem {
+/// Takes the pending exception, and describes it. If the event `lacks_data`, a `TypeError` is due to that.
+fn describe_exception(ctx: &Ctx<'_>, lacks_data: bool) -> Problem {
     let thrown = ctx.catch();
 
     // A script can throw any value, not only an `Error`.
@@ -640,6 +647,11 @@ fn describe_exception(ctx: &Ctx<'_>) -> Problem {
         return out_of_memory();
     }
 
+    let kind = if lacks_data && name == "TypeError" {
+        ProblemKind::Input
+    } else {
+        ProblemKind::Script
+    };
     let (line, column) = location(&property("stack")).unzip();
     let text = if name == "Error" && !message.is_empty() {
         message
@@ -647,7 +659,7 @@ fn describe_exception(ctx: &Ctx<'_>) -> Problem {
         format!("{name}: {message}")
     };
     Problem {
-        kind: ProblemKind::Script.into(),
+        kind: kind.into(),
         text,
         line,
         column,

@@ -184,6 +184,23 @@ fn links_name_events_and_streams() {
 }
 
 #[test]
+fn null_data_explains_only_a_type_error() {
+    for (statements, kind) in [
+        ("e.data.total", ProblemKind::Input),
+        ("const d = e.data ?? {}; s.n += typo", ProblemKind::Script),
+        ("if (!e.data) throw new Error('no')", ProblemKind::Script),
+    ] {
+        let mut caller = Caller::new(&format!(
+            "fromAll().when({{ A: (s, e) => {{ {statements} }} }})"
+        ));
+        let failed = caller
+            .try_fold(&[event("s", "A", "null")])
+            .expect_err("the event fails");
+        assert_eq!(failed.problem.kind(), kind, "{statements}");
+    }
+}
+
+#[test]
 fn copy_to_fails_the_event() {
     let mut caller = Caller::new("fromAll().when({ A: (s, e) => copyTo('out', e) })");
     let failure = caller.failure(event("s", "A", "{}"));
