@@ -153,6 +153,13 @@ impl ProjectionInfo {
     pub fn is_faulted(&self) -> bool {
         self.state == ProjectionState::Faulted
     }
+
+    /// True if `reason` reports failed partitions or a failed rebuild, and neither a fault nor a halt.
+    pub fn has_partial_failure(&self) -> bool {
+        // The reason of a built-in projection explains why it does not run.
+        let is_built_in = self.name.starts_with('$');
+        !self.reason.is_empty() && !self.is_faulted() && self.halt.is_none() && !is_built_in
+    }
 }
 
 impl Projections {

@@ -526,8 +526,8 @@ fn list(all: &[ProjectionInfo], output: Output) -> std::io::Result<()> {
         let mut status = info.status.clone();
 
         // For a running projection, the reason starts with the number of failed partitions.
-        let failed_partitions = info.reason.split(',').next().unwrap_or_default();
-        if !failed_partitions.is_empty() && !info.is_faulted() && info.halt.is_none() {
+        if info.has_partial_failure() {
+            let failed_partitions = info.reason.split(',').next().unwrap_or_default();
             status = format!("{status}, {failed_partitions}");
         }
         if !info.warning.is_empty() {

@@ -480,7 +480,7 @@ fn projections(all: &[ProjectionInfo]) -> Finding {
     // Halted work has its own check.
     let failed: Vec<String> = all
         .iter()
-        .filter(|info| info.is_faulted() || (!info.reason.is_empty() && info.halt.is_none()))
+        .filter(|info| info.is_faulted() || info.has_partial_failure())
         .map(|info| {
             let first_line = info.reason.lines().next().unwrap_or("no reason");
             let reason: String = first_line.chars().take(REASON_CHARS_MAX).collect();
@@ -706,9 +706,8 @@ mod tests {
         );
     }
 
-    #[test]
-    fn a_faulted_projection_gets_a_warning_with_its_reason() {
-        let faulted = ProjectionInfo {
+    fn faulted_projection() -> ProjectionInfo {
+        ProjectionInfo {
             name: "mailer".to_owned(),
             mode: "Continuous".to_owned(),
             status: "Faulted".to_owned(),
@@ -722,8 +721,23 @@ mod tests {
             events: 0,
             version: 0,
             epoch: 0,
+        }
+    }
+
+    #[test]
+    fn a_stopped_built_in_projection_is_no_failure() {
+        let built_in = ProjectionInfo {
+            name: "$stream_by_category".to_owned(),
+            state: annals_client::ProjectionState::Stopped,
+            reason: "$stream_by_category is not supported".to_owned(),
+            ..faulted_projection()
         };
-        let finding = projections(&[faulted]);
+        assert_eq!(projections(&[built_in]).grade, Grade::Pass);
+    }
+
+    #[test]
+    fn a_faulted_projection_gets_a_warning_with_its_reason() {
+        let finding = projections(&[faulted_projection()]);
         assert_eq!(finding.grade, Grade::Warn);
         assert_eq!(
             finding.found,
