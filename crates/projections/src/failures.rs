@@ -3,11 +3,20 @@
 use annals_core::projection::{Mode, OwnStream, Projection, Reason, RunStatus};
 use annals_core::system_streams::metadata_keys::DEAD_LETTER;
 use annals_core::{Event, EventType, Position};
+use annals_log::Failure;
 use annals_projector::messages::{self, OnError, Partitions, Source};
+use annals_store::Store;
+use serde::Deserialize;
 
 use crate::lineage::{Charges, Ledger, Lineage, WriteKind};
 use crate::settings::{ProjectionsOnError, Settings};
 use crate::step;
+
+/// Completes "events …" with every reason why the states of a projection can lack an event.
+pub const OMISSION_CAUSES: &str = "were truncated, deleted, expired or scavenged, are links that cannot be followed, are marked as JSON but have invalid data, or were rejected";
+
+/// The start of the warnings of a projection that has rejected events. Clients recognize it.
+pub const REJECTION_WARNING: &str = "events were rejected";
 
 /// Returns the effective policy for failed events, which is never [`OnError::Unset`].
 ///
@@ -82,10 +91,11 @@ pub(crate) fn dead_letter(
     event: &messages::Event,
     partition: Option<&str>,
     reason: &Reason,
+    is_rejected: bool,
 ) -> Option<(OwnStream, Event)> {
     let lineage = Lineage::of(event);
     let metadata = format!(
-        r#"{{"partition":{},"position":{},"reason":{},"{DEAD_LETTER}":true,{}}}"#,
+        r#"{{"partition":{},"position":{},"reason":{},"rejected":{is_rejected},"{DEAD_LETTER}":true,{}}}"#,
         serde_json::Value::from(partition),
         event.position,
         serde_json::Value::from(reason.as_str()),
@@ -108,6 +118,37 @@ pub(crate) fn dead_letter(
         Err(_) => {}
     }
     Some((OwnStream::Failures, link))
+}
+
+/// Returns the position of the last event that a projection has rejected, if its states still lack that event and
+/// no other has failed since. Blocking.
+///
+/// # Errors
+/// The store cannot be read.
+pub fn last_rejection(store: &Store, projection: &Projection) -> Result<Option<u64>, Failure> {
+    let Some(first_missing) = projection.live.first_missing else {
+        return Ok(None);
+    };
+    let stream = projection.name.failures();
+    let Some(last) = store.head(&stream)?.last else {
+        return Ok(None);
+    };
+    let Some(letter) = store.record_at(&stream, last)? else {
+        return Ok(None);
+    };
+    let position = rejected_position(letter.metadata_slice());
+    Ok(position.filter(|position| *position >= first_missing.get()))
+}
+
+/// Returns the position of a dead letter's event, if that was rejected.
+fn rejected_position(metadata: &[u8]) -> Option<u64> {
+    #[derive(Deserialize)]
+    struct DeadLetter {
+        position: u64,
+        rejected: bool,
+    }
+    let letter: DeadLetter = annals_json::from_slice(metadata).ok()?;
+    letter.rejected.then_some(letter.position)
 }
 
 #[cfg(test)]
@@ -156,6 +197,22 @@ mod tests {
             on_error(&SETTINGS, &fixtures::projection(), &shared_state),
             OnError::Stop
         );
+    }
+
+    #[test]
+    fn a_dead_letter_shows_whether_its_event_was_rejected() {
+        for (is_rejected, position) in [(true, Some(42)), (false, None)] {
+            let (_, letter) = dead_letter(
+                &fixtures::projection(),
+                &mut Ledger::default(),
+                &event_at(42),
+                None,
+                &Reason::new("why"),
+                is_rejected,
+            )
+            .expect("a dead letter");
+            assert_eq!(rejected_position(letter.metadata()), position);
+        }
     }
 
     #[test]

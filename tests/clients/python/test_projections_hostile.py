@@ -361,7 +361,9 @@ def test_an_event_that_no_script_could_handle_is_left_out_and_reported(p, client
     )
     assert (p.state("k"), len(p.read())) == ({"n": 2}, 2)
     assert [json.loads(link.metadata)["position"] for link in p.read(f"$projections-{p.name}-failed")] == [rejected]
-    assert f"rejected, the first at position {rejected}" in p.statistics().state_reason
+    reason = p.statistics().state_reason
+    assert reason.startswith(f"history warning: events were rejected, the last at position {rejected}:")
+    assert f"$projections-{p.name}-failed" in reason and f"rejected, the first at position {rejected}" in reason
 
 
 def test_a_deeply_nested_list_of_numbers_is_read_back(p):

@@ -151,6 +151,14 @@ fn warn_incomplete(first: u64) {
     );
 }
 
+/// Warns that the states of a projection lack events. `first` is the position of the first of them.
+fn warn_incomplete_states(first: u64) {
+    eprintln!(
+        "warning: the history is incomplete: events {}, the first at position {first}",
+        annals_client::ProjectionInfo::OMISSION_CAUSES
+    );
+}
+
 /// Warns that a result may lack events that a scavenge or an erasure has removed, up to a position.
 fn warn_scavenged(through: u64) {
     eprintln!(

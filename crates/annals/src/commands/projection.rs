@@ -530,7 +530,9 @@ fn list(all: &[ProjectionInfo], output: Output) -> std::io::Result<()> {
             let failed_partitions = info.reason.split(',').next().unwrap_or_default();
             status = format!("{status}, {failed_partitions}");
         }
-        if !info.warning.is_empty() {
+        if info.has_rejected_events() {
+            status.push_str(", with rejected events");
+        } else if !info.warning.is_empty() {
             status.push_str(", with a warning");
         }
         vec![

@@ -75,7 +75,7 @@ pub(super) async fn dry_run(
             @if old_states.is_some() { "States that differ: " (count(differing)) "." }
             @if let Some(problem) = &old_problem { "The current script fails: " (problem.detail) }
         }
-        @if new.first_missing > 0 { (parts::incomplete(new.first_missing)) }
+        @if new.first_missing > 0 { (parts::incomplete_states(new.first_missing)) }
         @if !rows.is_empty() { (comparison_table(&rows, old_states.is_some())) }
     })
 }

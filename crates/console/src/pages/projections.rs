@@ -117,12 +117,17 @@ pub(crate) fn partition_name(partition: &str) -> String {
 fn badge(info: &ProjectionInfo) -> Markup {
     // A running projection has a reason while it is halted or some of its partitions have failed.
     let has_failures = info.is_running() && !info.reason.is_empty();
-    let is_healthy = info.is_running() && !has_failures;
+    let needs_attention = has_failures || (info.is_running() && info.has_rejected_events());
+    let is_healthy = info.is_running() && !needs_attention;
     html! {
-        span.badge.good[is_healthy].warning[has_failures].bad[info.is_faulted()] {
+        span.badge.good[is_healthy].warning[needs_attention].bad[info.is_faulted()] {
             (info.status)
             @if has_failures && info.halt.is_none() { ", with failures" }
-            @if !info.warning.is_empty() { ", with a warning" }
+            @if info.has_rejected_events() {
+                ", with rejected events"
+            } @else if !info.warning.is_empty() {
+                ", with a warning"
+            }
         }
     }
 }

@@ -234,7 +234,7 @@ async fn compute(
 
 fn show(reading: &StateReading, at: Option<Place>) -> Markup {
     html! {
-        @if reading.first_missing > 0 { (parts::incomplete(reading.first_missing)) }
+        @if reading.first_missing > 0 { (parts::incomplete_states(reading.first_missing)) }
         @if reading.is_not_updated {
             p.notice.warning { "The projection is not running, so this state is not updated." }
         }

@@ -78,7 +78,7 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
                 "The states of " (counted(details.failed_partitions, "failed partition")) " are out of date."
             }
         }
-        @if details.first_missing > 0 { (parts::incomplete(details.first_missing)) }
+        @if details.first_missing > 0 { (parts::incomplete_states(details.first_missing)) }
         (results)
     };
     let actions = html! {

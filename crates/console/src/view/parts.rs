@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use annals_client::ProjectionInfo;
 use maud::{Markup, Render, html};
 
 use super::format::{clip, count, excerpt, time};
@@ -236,6 +237,16 @@ pub(crate) fn incomplete(first_missing: u64) -> Markup {
     }
 }
 
+/// Warns that the states of a projection lack events. `first_missing` is the position of the first one.
+pub(crate) fn incomplete_states(first_missing: u64) -> Markup {
+    html! {
+        p.notice.warning {
+            "The history is incomplete: events " (ProjectionInfo::OMISSION_CAUSES) ", "
+            "the first at position " (first_missing) "."
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -247,6 +258,12 @@ mod tests {
         assert_eq!(page_range("100", 120), 100..120);
         assert_eq!(page_range("18446744073709551615", 120), 120..120);
         assert_eq!(page_range("-1", 10), 0..10);
+    }
+
+    #[test]
+    fn incomplete_states_have_more_causes_than_removed_events() {
+        let notice = incomplete_states(7).into_string();
+        assert!(notice.contains("invalid data, or were rejected, the first at position 7."));
     }
 
     #[test]

@@ -238,6 +238,17 @@ impl Pipeline {
             self.partition_of(&event).await?
         };
 
+        // Decide what happens to the event.
+        let is_live = self.generation == projection.live.number;
+        let action = choose_action(
+            on_error,
+            partition.clone(),
+            &self.failed_partitions,
+            is_live,
+        );
+        let is_rejected = matches!(action, FailureAction::RejectOrFault)
+            && self.should_reject(proposer, &event, failure);
+
         // Prepare a step that moves past the event and writes a dead letter for it.
         let mut step = Step {
             through: self.feed.position_after(1),
@@ -252,12 +263,12 @@ impl Pipeline {
                 &event,
                 partition_name,
                 &reason,
+                is_rejected,
             );
             step.notes.extend(dead_letter);
         }
 
-        let is_live = self.generation == projection.live.number;
-        match choose_action(on_error, partition, &self.failed_partitions, is_live) {
+        match action {
             FailureAction::LeaveForRetry => step.notes.clear(),
             FailureAction::Skip => {}
             FailureAction::Isolate(partition) => {
@@ -275,7 +286,7 @@ impl Pipeline {
                 step.failures.push((partition, Some(failed)));
             }
             FailureAction::RejectOrFault => {
-                if !self.should_reject(proposer, &event, failure) {
+                if !is_rejected {
                     self.checkpoint(proposer).await?;
                     let reason = failures::fault_reason(&projection, &event, &failure.reason);
                     return Err(self.fault(reason));

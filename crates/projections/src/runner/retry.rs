@@ -153,6 +153,10 @@ impl Retrier {
         let before_event = self.feed.position();
         let event_partition = pipeline.partition_of(event).await?;
 
+        // An event without a known partition would stop every retried partition, so it may be rejected.
+        let is_rejected =
+            event_partition.is_none() && pipeline.should_reject(proposer, event, failure);
+
         // Write a dead letter in either case.
         let mut step = proposer.empty_step(pipeline.generation);
         step.notes.extend(failures::dead_letter(
@@ -161,11 +165,8 @@ impl Retrier {
             event,
             event_partition.as_ref().map(Partition::as_str),
             &reason,
+            is_rejected,
         ));
-
-        // An event without a known partition would stop every retried partition, so it may be rejected.
-        let is_rejected =
-            event_partition.is_none() && pipeline.should_reject(proposer, event, failure);
         if is_rejected {
             step.first_missing = Some(Position::new(event.position));
         }

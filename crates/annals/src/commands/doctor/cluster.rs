@@ -478,15 +478,19 @@ fn projections(all: &[ProjectionInfo]) -> Finding {
     const REASON_CHARS_MAX: usize = 200;
 
     // Halted work has its own check.
-    let failed: Vec<String> = all
-        .iter()
-        .filter(|info| info.is_faulted() || info.has_partial_failure())
-        .map(|info| {
-            let first_line = info.reason.lines().next().unwrap_or("no reason");
-            let reason: String = first_line.chars().take(REASON_CHARS_MAX).collect();
-            format!("{} ({reason})", info.name)
-        })
-        .collect();
+    let mut failed = Vec::new();
+    for info in all {
+        let cause = if info.is_faulted() || info.has_partial_failure() {
+            &info.reason
+        } else if info.has_rejected_events() {
+            &info.warning
+        } else {
+            continue;
+        };
+        let first_line = cause.lines().next().unwrap_or("no reason");
+        let reason: String = first_line.chars().take(REASON_CHARS_MAX).collect();
+        failed.push(format!("{} ({reason})", info.name));
+    }
     if failed.is_empty() {
         return Finding::pass(PROJECTIONS, "no failures");
     }
@@ -722,6 +726,29 @@ mod tests {
             version: 0,
             epoch: 0,
         }
+    }
+
+    #[test]
+    fn rejected_events_get_a_warning_but_removed_ones_do_not() {
+        let grade_with = |warning: &str| {
+            let running = ProjectionInfo {
+                state: annals_client::ProjectionState::Running,
+                reason: String::new(),
+                warning: warning.to_owned(),
+                ..faulted_projection()
+            };
+            projections(&[running]).grade
+        };
+        assert_eq!(grade_with(annals_server::REJECTION_WARNING), Grade::Warn);
+        assert_eq!(grade_with(annals_server::OMISSION_CAUSES), Grade::Pass);
+    }
+
+    #[test]
+    fn the_client_and_the_server_name_the_same_causes_of_incomplete_states() {
+        assert_eq!(
+            ProjectionInfo::OMISSION_CAUSES,
+            annals_server::OMISSION_CAUSES
+        );
     }
 
     #[test]

@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::states::warn_if_out_of_date;
-use crate::commands::{no_match, warn_incomplete};
+use crate::commands::{no_match, warn_incomplete_states};
 use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::{complete, csv};
@@ -134,7 +134,7 @@ pub(super) async fn run(client: &Client, flags: Flags, output: Output) -> Result
     let health = StateHealth::from(selecting.summary());
     warn_if_out_of_date(&flags.name, health);
     if let Some(first) = health.first_missing {
-        warn_incomplete(first);
+        warn_incomplete_states(first);
     }
     Ok(())
 }

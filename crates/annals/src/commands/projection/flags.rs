@@ -157,8 +157,9 @@ Readers see the old states until the switch, and nothing is emitted twice. The r
 if this command is interrupted. Exits with code 1 if the rebuild fails on an event; the old
 script then keeps running.
 
-If source events were truncated, deleted, expired or scavenged, the new states do not reflect
-them, and the command asks for confirmation before the switch. Without a terminal it exits with
+If the new states lack source events, the command asks for confirmation before the switch. Such
+events were truncated, deleted, expired or scavenged, are links that cannot be followed, are
+marked as JSON but have invalid data, or were rejected. Without a terminal the command exits with
 code 2, and the rebuild waits for --confirm or --cancel.
 
 Examples:

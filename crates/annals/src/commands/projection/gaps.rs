@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use annals_client::{Client, Error, Item, Place, Query};
 
-use crate::commands::{warn_if_scavenged, warn_incomplete};
+use crate::commands::{warn_if_scavenged, warn_incomplete_states};
 
 /// Warns if the streams and indexes that a script reads are missing events. An empty `lists` means
 /// the whole log. Only Annals servers support the check, so errors are ignored.
@@ -47,7 +47,7 @@ async fn warn_for_list(
         reading => reading?,
     };
     if let Some(first) = reading.caveats().first_missing {
-        warn_incomplete(first);
+        warn_incomplete_states(first);
         return Ok(true);
     }
     while let Some(item) = reading.next().await? {
@@ -59,7 +59,7 @@ async fn warn_for_list(
                 .as_ref()
                 .is_none_or(|target| target.position > link.position)
         {
-            warn_incomplete(link.position);
+            warn_incomplete_states(link.position);
             return Ok(true);
         }
     }

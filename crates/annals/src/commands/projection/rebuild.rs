@@ -9,7 +9,7 @@ use annals_client::Projections;
 use clap_complete::engine::ArgValueCandidates;
 
 use super::{print_changed, problem, progress_bar, read, require_not_halted, warn_about_history};
-use crate::commands::warn_incomplete;
+use crate::commands::warn_incomplete_states;
 use crate::failure::{Code, Failure};
 use crate::output::Format;
 use crate::{complete, consent};
@@ -115,7 +115,7 @@ pub(super) async fn run(
 
 /// Asks whether states built from incomplete history may replace the current ones.
 fn ask(name: &str, first_missing: u64) -> Result<(), Failure> {
-    warn_incomplete(first_missing);
+    warn_incomplete_states(first_missing);
     let still_waiting = || {
         format!(
             "not confirmed: the new states do not reflect those events. Readers still see the old states, and the rebuild waits \

@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 
 use super::{problem, progress_bar, read, warn_about_history_of};
-use crate::commands::{no_match, warn_incomplete};
+use crate::commands::{no_match, warn_incomplete_states};
 use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::{complete, csv, when};
@@ -157,7 +157,7 @@ pub(super) async fn query(
     }
     finish(rows, is_empty, output)?;
     if first_missing > 0 {
-        warn_incomplete(first_missing);
+        warn_incomplete_states(first_missing);
     }
     if responses.has_other_permissions() {
         eprintln!(

@@ -8,8 +8,8 @@ use annals_log::resumable::Halt;
 use annals_log::{Failure, blocking};
 use annals_projections::permissions::{self, Visibility};
 use annals_projections::progress::{is_building, progress};
-use annals_projections::unreadable;
 use annals_projections::waiting::{halt_of, named};
+use annals_projections::{OMISSION_CAUSES, REJECTION_WARNING, last_rejection, unreadable};
 use annals_proto::HISTORY_WARNING;
 use annals_proto::event_store::client::projections::statistics_req::options::Mode as Requested;
 use annals_proto::event_store::client::projections::{
@@ -137,7 +137,8 @@ fn visible_details(
             Some(halt) => format!("{halt}\n{reason}").trim_end().to_owned(),
             None => reason,
         };
-        let reason = with_warnings(reason, &projection, source_warning);
+        let rejected_at = last_rejection(store, &projection)?;
+        let reason = with_warnings(reason, &projection, rejected_at, source_warning);
         details.push(details_of(context, &projection, halt, reason)?);
     }
     Ok(details)
@@ -208,11 +209,20 @@ fn details_of(
 fn with_warnings(
     reason: String,
     projection: &Projection,
+    rejected_at: Option<u64>,
     source_warning: Option<String>,
 ) -> String {
     // The reason may quote an event, which must not be able to pass for a warning.
     let reason = reason.replace(HISTORY_WARNING, "history warning - ");
-    let mut warnings = Vec::from_iter(source_warning);
+    let mut warnings = Vec::new();
+    if let Some(position) = rejected_at {
+        warnings.push(format!(
+            "{REJECTION_WARNING}, the last at position {position}: they have changed no state and emitted nothing \
+             (the stream {} links to them, with the reasons in its metadata)",
+            projection.name.failures()
+        ));
+    }
+    warnings.extend(source_warning);
     if let Some(through) = projection.live.recomputed_through {
         warnings.push(format!(
             "its states were recomputed by a restore to position {through}, and may differ from those of the old cluster"
@@ -220,11 +230,7 @@ fn with_warnings(
     }
     if let Some(first) = projection.live.first_missing {
         warnings.push(format!(
-            "its states are incomplete: events of its source were truncated, deleted, expired or scavenged \
-             before it folded them, are links that it cannot follow, are marked as JSON but have invalid data, \
-             or were rejected (for example because it emitted invalid tags for them; see the stream {}), \
-             the first at position {first}",
-            projection.name.failures()
+            "its states are incomplete: events of its source {OMISSION_CAUSES}, the first at position {first}"
         ));
     }
     if projection
