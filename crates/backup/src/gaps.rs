@@ -10,7 +10,7 @@
 //! And metadata or a tombstone of the source must not act on events that came from elsewhere. A preview
 //! detects both before anything is written.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Range;
 
 use annals_client::{Client, Place, Query};
@@ -24,6 +24,9 @@ use crate::import::Placing;
 use crate::line::PortableEvent;
 use crate::overlap::{Overlap, OverlapCheck};
 use crate::stubs::{self, Stubs};
+
+/// The number of ids that one read fetches to compare a stream of the target with the source.
+const IDS_PER_READ: u64 = 256;
 
 /// Follows the revisions of every stream of a source. It needs some tens of bytes for each stream.
 pub struct GapFinder<'a> {
@@ -43,6 +46,8 @@ pub struct GapFinder<'a> {
     /// With [`Placing::Next`], the first revision in the source of each stream that starts after
     /// revision 0, unless stubs separate it from earlier events of the target.
     late_starts: HashMap<String, u64>,
+    /// The streams whose events cannot keep their revisions, because the target has others there. They get no stubs.
+    renumbered: HashSet<String>,
     stubs: Stubs,
     /// The disk space that the stubs may take, once that was looked up.
     stub_bytes_max: Option<u64>,
@@ -65,8 +70,14 @@ struct SourceStream {
     has_truncation: bool,
     /// True if the source has its tombstone.
     has_tombstone: bool,
-    /// The number of events that can still be appended before the `$maxCount` of the target hides an
-    /// unrelated event. `None` if it cannot hide one.
+    /// The revision after its latest stub.
+    stubs_end: u64,
+    /// The number of events that it had in the target, once [`GapFinder::check_append`] has seen it.
+    appended_to: Option<u64>,
+    /// Ids that it has in the target, by revision, which were read ahead of the source.
+    ids_ahead: HashMap<u64, Uuid>,
+    /// The number of events and stubs that can still be appended before the `$maxCount` of the target hides an
+    /// unrelated event. `None` while the source has the same history as the target.
     appendable: Option<u64>,
 }
 
@@ -77,6 +88,7 @@ impl<'a> GapFinder<'a> {
             target,
             placing: overlap.placing,
             expects_other_events: overlap.appends,
+            renumbered: overlap.moved.keys().cloned().collect(),
             overlap: OverlapCheck::new(target, overlap),
             target_tail: None,
             streams: HashMap::new(),
@@ -106,6 +118,7 @@ impl<'a> GapFinder<'a> {
         GapFinder {
             was_previewed: true,
             late_starts: self.late_starts,
+            renumbered: self.renumbered,
             // The import itself reduces the free space.
             stub_bytes_max: self.stub_bytes_max,
             ..fresh
@@ -167,12 +180,12 @@ impl<'a> GapFinder<'a> {
         if event.revision > Some(0) {
             self.look_up(&event.stream).await?;
         }
-        self.check_max_count(event).await?;
 
-        // A first import would give a repeated or reordered line another revision.
+        // A first import would give a repeated or reordered line another revision. So would a stub in its place.
         let expected = self.stream(&event.stream).next;
         let revision = event.revision.unwrap_or(expected);
-        if revision < expected && self.placing == Placing::FromTheBeginning {
+        let precedes_stub = revision < self.stream(&event.stream).stubs_end;
+        if precedes_stub || (revision < expected && self.placing == Placing::FromTheBeginning) {
             return Err(Error::Invalid(format!(
                 "stream {:?}: revision {revision} comes after revision {}, so it cannot be kept; remove repeated \
                  lines, or remove `revision` from the lines of the stream",
@@ -181,6 +194,7 @@ impl<'a> GapFinder<'a> {
             )));
         }
         let missing = self.missing_before(revision, event).await?;
+        self.check_append(event, &missing).await?;
 
         // Advance the stream.
         let stream = self.stream(&event.stream);
@@ -201,6 +215,7 @@ impl<'a> GapFinder<'a> {
         let missing = self.missing_before(end, stub).await?;
         if !missing.is_empty() {
             self.overlap.check_continuation(stub).await?;
+            self.check_append(stub, &missing).await?;
             self.stream(&stub.stream).next = end;
         }
         Ok(missing)
@@ -213,6 +228,9 @@ impl<'a> GapFinder<'a> {
         end: u64,
         event: &PortableEvent,
     ) -> Result<Range<u64>, Error> {
+        if self.renumbered.contains(&event.stream) {
+            return Ok(0..0);
+        }
         let stream = self.stream(&event.stream);
         let next = stream.next;
         // The cluster reads every event of a permanent stream.
@@ -237,40 +255,114 @@ impl<'a> GapFinder<'a> {
         };
         self.stub_bytes_max = Some(bytes_max);
         self.stubs.add(&missing, event, bytes_max)?;
+        self.stream(&event.stream).stubs_end = end;
         Ok(missing)
     }
 
-    /// Fails if an event would push an unrelated one out of the `$maxCount` that its stream has in the target.
-    async fn check_max_count(&mut self, event: &PortableEvent) -> Result<(), Error> {
+    /// Compares an event of an import that appends with its stream in the target. Fails if the event or the stubs
+    /// for `missing` would push an unrelated event out of the `$maxCount` of that stream.
+    async fn check_append(
+        &mut self,
+        event: &PortableEvent,
+        missing: &Range<u64>,
+    ) -> Result<(), Error> {
         let name = &event.stream;
         if !self.expects_other_events || self.was_previewed || !is_of_application(name) {
             return Ok(());
         }
+        let appended_to = self.stream(name).appended_to;
+        let is_first = appended_to.is_none();
+        let in_target = match appended_to {
+            Some(events) => events,
+            None => self.events_before(name).await?,
+        };
+        self.stream(name).appended_to = Some(in_target);
+        if in_target == 0 {
+            return Ok(());
+        }
 
-        // A source that continues or repeats the stream is the same history, and has hidden the same events.
-        if self.stream(name).first_id.is_none() {
-            let in_target = self.events_before(name).await?;
-            let first = event.revision.unwrap_or(0);
-            if first < in_target {
-                let max_count = self.metadata_in_target(name).await?.max_count;
-                if let Some(max_count) = max_count
-                    && self.id_in_target(name, first).await? != Some(event.id)
-                {
-                    self.stream(name).appendable = Some(max_count.saturating_sub(in_target));
-                }
-            }
+        // An event whose revision is taken must repeat the event there.
+        let may_repeat = event
+            .revision
+            .map_or(is_first, |revision| revision < in_target);
+        if may_repeat && !self.renumbered.contains(name) && !self.is_in_target(event).await? {
+            self.renumbered.insert(name.clone());
+            self.stream(name).ids_ahead = HashMap::new();
+        }
+
+        // A source that continues or repeats the stream is the same history, and has hidden the same events. After a
+        // gap, that is known only if an earlier run of this import wrote the stream.
+        let mut is_unrelated = self.renumbered.contains(name);
+        if is_first && !missing.is_empty() {
+            is_unrelated = !self.overlap.has_written_latest(name).await?;
+        }
+        if is_unrelated && self.stream(name).appendable.is_none() {
+            let max_count = self.metadata_in_target(name).await?.max_count;
+            let appendable = max_count.unwrap_or(u64::MAX).saturating_sub(in_target);
+            self.stream(name).appendable = Some(appendable);
         }
 
         let stream = self.stream(name);
-        if stream.appendable == Some(0) {
+        let Some(appendable) = stream.appendable else {
+            return Ok(());
+        };
+        let appended = missing.end - missing.start + u64::from(!event.is_stub());
+        if appended > appendable {
             return Err(Error::Invalid(format!(
-                "stream {name:?} has a $maxCount in this cluster, so the imported events would hide those that it \
-                 had before; import it under another name with --rename, or raise the limit with `annals stream \
-                 meta set`"
+                "stream {name:?} has a $maxCount in this cluster, so the imported events and stubs would hide the \
+                 events that it had before; import it under another name with --rename, or raise the limit with \
+                 `annals stream meta set`"
             )));
         }
-        stream.appendable = stream.appendable.map(|events| events - 1);
+        stream.appendable = Some(appendable - appended);
         Ok(())
+    }
+
+    /// Returns true if the target has an event at its revision. An event without one is compared with revision 0.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if an import has left a stub there, so that the event would follow later ones.
+    async fn is_in_target(&mut self, event: &PortableEvent) -> Result<bool, Error> {
+        let name = &event.stream;
+        let Some(revision) = event.revision else {
+            return Ok(self.id_in_target(name, 0).await? == Some(event.id));
+        };
+        if !self.stream(name).ids_ahead.contains_key(&revision) {
+            let ids = self.ids_in_target(name, revision, IDS_PER_READ).await?;
+            self.stream(name).ids_ahead = ids;
+        }
+        if let Some(id) = self.stream(name).ids_ahead.remove(&revision) {
+            return Ok(id == event.id);
+        }
+
+        if self.was_imported(name, revision).await? {
+            return Err(Error::Invalid(format!(
+                "stream {name:?} has a stub at revision {revision} in this cluster, which cannot be replaced with its \
+                 event; import all parts of the stream in their order, under another name with --rename"
+            )));
+        }
+        Ok(false)
+    }
+
+    /// Returns true if an import wrote a revision that a stream has in the target.
+    async fn was_imported(&self, stream: &str, revision: u64) -> Result<bool, Error> {
+        // No read returns a stub, so search for the first position at which the stream has the revision.
+        let events = self.target.events();
+        let mut low: u64 = 0;
+        let mut high = self.target_tail.unwrap_or(0);
+        while low < high {
+            let middle = low.midpoint(high);
+            let located = events.locate(Place::Position(middle), Some(stream)).await?;
+            if located.revision >= Some(revision) {
+                high = middle;
+            } else {
+                low = middle + 1;
+            }
+        }
+        Ok(events
+            .locate(Place::Position(high), None)
+            .await?
+            .is_imported)
     }
 
     /// As in the server, every event of a metadata stream counts, whatever its type.
@@ -369,21 +461,32 @@ impl<'a> GapFinder<'a> {
 
     /// Returns the id of an event of the target, even a hidden one. `None` if it was reclaimed.
     async fn id_in_target(&self, stream: &str, revision: u64) -> Result<Option<Uuid>, Error> {
+        let ids = self.ids_in_target(stream, revision, 1).await?;
+        Ok(ids.get(&revision).copied())
+    }
+
+    /// Returns the ids of up to `limit` events of the target from a revision on, even hidden ones, by revision.
+    async fn ids_in_target(
+        &self,
+        stream: &str,
+        first: u64,
+        limit: u64,
+    ) -> Result<HashMap<u64, Uuid>, Error> {
         let query = Query {
             stream: Some(stream.to_owned()),
-            after: revision.checked_sub(1).map(Place::Revision),
-            limit: Some(1),
+            after: first.checked_sub(1).map(Place::Revision),
+            limit: Some(limit),
             hidden: true,
             ..Query::default()
         };
         let target = self.target.linearizable();
         let read = async { target.events().read(&query).await?.collect().await };
         match read.await {
-            Ok(events) => {
-                let found = events.iter().find(|event| event.revision == revision);
-                Ok(found.map(|event| event.id))
-            }
-            Err(annals_client::Error::StreamNotFound(_)) => Ok(None),
+            Ok(events) => Ok(events
+                .iter()
+                .map(|event| (event.revision, event.id))
+                .collect()),
+            Err(annals_client::Error::StreamNotFound(_)) => Ok(HashMap::new()),
             Err(error) => Err(error.into()),
         }
     }

@@ -130,6 +130,14 @@ impl OverlapCheck {
         Err(Error::Overlap(subject.to_owned()))
     }
 
+    /// Returns true if an earlier run of this import wrote the latest event of a stream in the target.
+    pub(crate) async fn has_written_latest(&self, stream: &str) -> Result<bool, Error> {
+        let Some(latest) = self.latest(stream).await? else {
+            return Ok(false);
+        };
+        Ok(latest.position > self.overlap.foreign_through && self.is_imported(&latest).await?)
+    }
+
     fn must_continue(&self, event: &PortableEvent) -> bool {
         let stream = event.stream.as_str();
         let described = stream.strip_prefix("$$").unwrap_or(stream);

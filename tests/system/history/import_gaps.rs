@@ -236,6 +236,53 @@ fn appended_events_do_not_push_unrelated_ones_out_of_a_max_count() {
     // The same history has hidden the same events in the source.
     import(&node, &[event("a", 2)], &["--append"]).exits(0);
     assert_eq!(visible(&node, "a"), [1, 2]);
+
+    // Stubs count too.
+    let limit = metadata("b", 0, json!({ "$maxCount": 3 }));
+    import(&node, &[limit, event("b", 0)], &[]).exits(0);
+    let mut stub = event("b", 3);
+    stub["type"] = "$scavenged".into();
+    stub["data"] = json!({});
+    for line in [event("b", 3), stub] {
+        let source = [line];
+        let rejected = import(&node, &source, &["--append"]).exits(2);
+        assert!(rejected.err.contains("$maxCount"), "{rejected:#?}");
+        import_piped(&node, &source, &["--append"]).exits(2);
+    }
+    import(&node, &[event("b", 2)], &["--append"]).exits(0);
+    assert_eq!(visible(&node, "b"), [0, 2]);
+}
+
+#[test]
+fn an_event_is_not_appended_after_the_stub_that_took_its_revision() {
+    let node = Node::start();
+    let history = [0, 1, 2].map(|revision| event("a", revision));
+    import(&node, &[history[0].clone(), history[2].clone()], &[]).exits(0);
+
+    let rejected = import(&node, &history, &[]).exits(4);
+    assert!(rejected.err.contains("has a stub"), "{rejected:#?}");
+    assert!(!rejected.err.contains("--append"), "{rejected:#?}");
+    for source in [&history[..], &history[1..2]] {
+        let rejected = import(&node, source, &["--append"]).exits(2);
+        assert!(rejected.err.contains("stub at revision 1"), "{rejected:#?}");
+        import_piped(&node, source, &["--append"]).exits(2);
+    }
+    assert_eq!(visible(&node, "a"), [0, 2]);
+
+    // The stub can also be from the same source.
+    let rejected = import(&node, &[event("b", 1), event("b", 0)], &["--append"]).exits(2);
+    assert!(rejected.err.contains("cannot be kept"), "{rejected:#?}");
+}
+
+#[test]
+fn events_that_cannot_keep_their_revisions_get_no_stubs() {
+    let node = Node::start();
+    import(&node, &[0, 1, 2].map(|revision| event("a", revision)), &[]).exits(0);
+    let imported = import(&node, &[event("a", 1), event("a", 4)], &["--append"]).exits(0);
+    assert!(!imported.err.contains("stubs"), "{imported:#?}");
+    import_piped(&node, &[event("a", 1), event("a", 9)], &["--append"]).exits(0);
+    let revisions = Vec::from_iter(node.read("a").iter().map(|event| event["revision"].clone()));
+    assert_eq!(revisions, [0, 1, 2, 3, 4, 5, 6]);
 }
 
 #[test]

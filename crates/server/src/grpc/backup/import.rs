@@ -12,7 +12,7 @@ use annals_core::conventions::{self, Conventions};
 use annals_core::import::{Candidate, EVENTS_MAX, NO_TIME, TimeConflict};
 use annals_core::system_streams::names;
 use annals_core::{
-    Actual, Command, Content, Import, Imported, Outcome, Rejection, Revision, StreamName,
+    Actual, Command, Content, Expected, Import, Imported, Outcome, Rejection, Revision, StreamName,
     Timestamp, rfc3339,
 };
 use annals_log::{Author, Caller, Failure, blocking};
@@ -140,8 +140,38 @@ async fn decide(
                 .collect(),
             repeated_some: appended.repeated,
         }),
-        Err(rejection) => Err(rejected(&rejection)),
+        Err(rejection) => {
+            let has_stub = conflicts_with_stub(context, &rejection, deadline).await;
+            let has_stub = has_stub.map_err(|failure| reject_v1(context, &failure))?;
+            Err(rejected(&rejection, has_stub))
+        }
     }
+}
+
+/// Returns true if an import has left a stub at the revision of the event that the log has rejected.
+async fn conflicts_with_stub(
+    context: &Context,
+    rejection: &Rejection,
+    deadline: Instant,
+) -> Result<bool, Failure> {
+    let Some(first) = rejection.violations.first() else {
+        return Ok(false);
+    };
+    let revision = if let Expected::Exactly(previous) = first.expected {
+        Revision::after(Some(previous))
+    } else {
+        Revision::FIRST
+    };
+    let stream = first.stream.clone();
+
+    // A follower may not have applied what the leader's decision was based on.
+    context.log.read_barrier(deadline).await?;
+    let store = context.log.store().clone();
+    blocking(move || {
+        let stored = store.stored_record_at(&stream, revision)?;
+        Ok::<_, Failure>(stored.is_some_and(|record| record.fills_gap()))
+    })
+    .await
 }
 
 /// An imported event that sets the naming conventions.
@@ -226,7 +256,7 @@ fn time_conflict(conflict: &TimeConflict) -> Status {
     ))
 }
 
-fn rejected(rejection: &Rejection) -> Status {
+fn rejected(rejection: &Rejection, has_stub: bool) -> Status {
     let Some(first) = rejection.violations.first() else {
         return Status::failed_precondition("the events conflict with existing events");
     };
@@ -235,6 +265,10 @@ fn rejected(rejection: &Rejection) -> Status {
         Actual::Tombstoned => format!(
             "stream \"{stream}\" is permanently deleted (tombstoned), so no event can be added to it: import it \
              under another name with --rename"
+        ),
+        Actual::NoStream | Actual::At(_) | Actual::SoftDeleted(_) if has_stub => format!(
+            "stream \"{stream}\" has a stub at the revision of an event, and a stub cannot be replaced: import all parts \
+             of the stream in their order, under another name with --rename"
         ),
         Actual::NoStream | Actual::At(_) | Actual::SoftDeleted(_) => format!(
             "stream \"{stream}\" already contains other events (expected {:?}, found {:?}): import it under \
@@ -317,7 +351,7 @@ fn imported(event: import_batch::Event) -> Result<Imported, Status> {
 
 #[cfg(test)]
 mod tests {
-    use annals_core::{Expected, Position, Violation};
+    use annals_core::{Position, Violation};
 
     use super::*;
 
@@ -332,7 +366,7 @@ mod tests {
             as_of: Position::START,
             violations: vec![violation],
         };
-        rejected(&rejection).message().to_owned()
+        rejected(&rejection, false).message().to_owned()
     }
 
     #[test]
