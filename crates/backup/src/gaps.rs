@@ -143,6 +143,14 @@ impl<'a> GapFinder<'a> {
         &self.unknown_ends
     }
 
+    /// Returns true if an application stream needs stubs, or was truncated or deleted and has no event left.
+    pub(crate) fn lacks_events(&self) -> bool {
+        self.streams.iter().any(|(name, stream)| {
+            let is_emptied = stream.next == 0 && (stream.has_truncation || stream.has_tombstone);
+            is_of_application(name) && (stream.stubs_end > 0 || is_emptied)
+        })
+    }
+
     /// Examines the next event of the source, and returns the revisions that need stubs before it. Call
     /// it before the event is sent. The revisions for a stub include its own.
     ///
@@ -168,6 +176,7 @@ impl<'a> GapFinder<'a> {
         }
 
         if event.is_tombstone() {
+            self.look_up(&event.stream).await?;
             self.stream(&event.stream).has_tombstone = true;
             return Ok(0..0);
         }

@@ -236,9 +236,9 @@ impl<'a> Import<'a> {
         self.gaps.unknown_ends()
     }
 
-    /// Returns true if a stub or a placeholder was imported in place of an event.
+    /// Returns true if the source lacks events of the application streams that were imported.
     pub fn lacks_events(&self) -> bool {
-        self.stubs > 0 || self.placeholders > 0
+        self.placeholders > 0 || self.gaps.lacks_events()
     }
 
     /// Imports the incoming events. `on_progress` is called whenever events are durable, with the total

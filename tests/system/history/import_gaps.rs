@@ -125,6 +125,13 @@ async fn a_scavenged_source_keeps_its_revisions_and_links() {
         assert!(first.err.contains("takes 11 stubs"), "{first:#?}");
         assert_eq!(first.json()["stubs"], 11);
 
+        // Only an import of the streams that lack events warns about their tags.
+        assert!(first.err.contains("tags and types"), "{first:#?}");
+        let complete = new
+            .run(&[&import[..], &["--prefix", "links"]].concat())
+            .exits(0);
+        assert!(!complete.err.contains("tags and types"), "{complete:#?}");
+
         // A repeated import writes nothing.
         let repeated = new.run(&import).exits(0).json();
         assert_eq!(repeated["position"], first.json()["position"]);

@@ -23,7 +23,7 @@ use annals_backup::line::{self, LINE_BYTES_MAX, PortableEvent};
 use annals_backup::overlap::Overlap;
 use annals_backup::{Error, Timestamp, rfc3339};
 use annals_client::event_json::EventJson;
-use annals_client::{Client, Place, Recorded};
+use annals_client::{Client, Recorded};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
@@ -296,11 +296,6 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         return dry_run::conclude(findings);
     }
 
-    let lacks_events = match &arguments.from {
-        Some(url) => has_removed_events(url).await?,
-        None => false,
-    };
-
     // Start reading the source after the last saved position.
     let skipped = match &arguments.skip_rejected {
         Some(path) => Some(Arc::new(Mutex::new(Skipped::open(path, resumed)?))),
@@ -386,7 +381,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             import.unknown_ends().len()
         );
     }
-    if lacks_events || import.lacks_events() {
+    if import.lacks_events() {
         warn_about_lost_tags();
     }
     if state_writer.state.events > before
@@ -436,15 +431,6 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         return Err(Failure::new(Code::Conflict, error));
     }
     Ok(())
-}
-
-/// True if a server reports that a scavenge or an erasure has removed events. Only Annals servers do.
-async fn has_removed_events(url: &str) -> Result<bool, Failure> {
-    let client = Client::from_connection_string(url).map_err(Failure::usage)?;
-    let located = client.events().locate(Place::Position(0), None).await.ok();
-    let scavenged = located.and_then(|located| located.scavenged);
-    let erased = history::last_redaction(&client).await.unwrap_or_default();
-    Ok(scavenged.is_some_and(|through| through > 0) || erased.is_some())
 }
 
 /// A source that is being read.
