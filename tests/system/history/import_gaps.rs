@@ -391,7 +391,12 @@ fn a_resumed_import_repeats_or_continues_each_stream() {
     let state = node.path("state");
     let resume = ["--system", "--state", &state, "--resume"];
     let mut source = vec![event("a", 0)];
-    import(&node, &source, &resume).exits(0);
+    let rejected = import(&node, &source, &resume).exits(2);
+    assert!(
+        rejected.err.contains("no import to resume"),
+        "{rejected:#?}"
+    );
+    import(&node, &source, &["--system", "--state", &state]).exits(0);
 
     // A run that was killed has written more than its state says.
     let outdated = fs::read(&state).expect("saved");
@@ -438,7 +443,7 @@ fn an_import_is_resumed_after_an_erasure_in_source_and_target() {
     let state = node.path("state");
     let resume = ["--state", &state, "--resume"];
     let mut source = vec![event("erased", 0)];
-    import(&node, &source, &resume).exits(0);
+    import(&node, &source, &["--state", &state]).exits(0);
 
     node.run(&[
         "stream", "erase", "erased", "--reason", "r", "--yes", "--wait",

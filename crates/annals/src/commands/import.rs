@@ -592,6 +592,13 @@ fn load_state(arguments: &Arguments, source: &str) -> Result<SavedState, Failure
                 path.display()
             )));
         }
+        Err(error) if error.kind() == io::ErrorKind::NotFound && arguments.resume => {
+            return Err(Failure::usage(format!(
+                "{} does not exist, so there is no import to resume: correct the path, or omit --resume to start \
+                 from the beginning",
+                path.display()
+            )));
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SavedState::default()),
         Err(error) => return Err(error.into()),
     };
