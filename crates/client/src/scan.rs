@@ -34,6 +34,9 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_secs(2))
     .with_max_times(9);
 
+/// The warning about a page that has `overtaken`.
+pub const OVERTAKEN: &str = "the result may be incomplete: events that were visible at its position have since been deleted, truncated or closed to you, or have expired";
+
 /// Returns the warnings that a page has for a user. Later pages repeat them.
 pub fn warnings(page: &ScanPage) -> Vec<&'static str> {
     let mut warnings = Vec::new();
@@ -43,7 +46,7 @@ pub fn warnings(page: &ScanPage) -> Vec<&'static str> {
         );
     }
     if page.overtaken {
-        warnings.push("the result may have only some events of a stream that was deleted or truncated meanwhile");
+        warnings.push(OVERTAKEN);
     }
     warnings
 }

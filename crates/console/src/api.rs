@@ -31,7 +31,7 @@ use crate::export::{self, EventSource};
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 use crate::scan::ScanSelection;
-use crate::selection::{self, EventPage, EventSearch, EventSelection, SelectedEvent};
+use crate::selection::{self, EventPage, EventSearch, EventSelection, Omissions, SelectedEvent};
 
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
@@ -208,7 +208,7 @@ async fn respond_with_page(
 ) -> Result<Response> {
     let as_of = page.as_of;
     let first_missing = page.first_missing.unwrap_or(0);
-    let omits_unreadable = page.omits_unreadable;
+    let omissions = page.omissions;
     let sizes = page
         .events
         .iter()
@@ -227,7 +227,7 @@ async fn respond_with_page(
         rendered.await
     };
     let response = (json_headers(as_of), console.budget.hold(client, body)?).into_response();
-    let response = mark_unreadable(response, omits_unreadable);
+    let response = mark_omissions(response, omissions);
     Ok(mark_incomplete(response, first_missing))
 }
 
@@ -316,11 +316,18 @@ pub(crate) fn mark_incomplete(mut response: Response, first_missing: u64) -> Res
     response
 }
 
-/// Adds `annals-unreadable` if a scan by tags has omitted an event that the caller may not read.
-pub(crate) fn mark_unreadable(mut response: Response, omits_unreadable: bool) -> Response {
-    if omits_unreadable {
-        let value = HeaderValue::from_static("true");
-        response.headers_mut().insert("annals-unreadable", value);
+/// Adds the headers that report why a scan has omitted matches.
+pub(crate) fn mark_omissions(mut response: Response, omissions: Omissions) -> Response {
+    let headers = [
+        ("annals-unreadable", omissions.has_unreadable),
+        ("annals-overtaken", omissions.is_overtaken),
+    ];
+    for (name, applies) in headers {
+        if applies {
+            response
+                .headers_mut()
+                .insert(name, HeaderValue::from_static("true"));
+        }
     }
     response
 }

@@ -6,7 +6,7 @@
 //! - An export that fails after its first byte cannot be taken for a complete one: the response is
 //!   aborted, and its last line has a quote that is never closed.
 //! - An export of a stream fails if a truncation overtakes it, which would leave a gap.
-//! - An export by tags omits unreadable events only if it has the header `annals-unreadable`.
+//! - An export of a scan fails if it omits matches for a reason that its headers do not report.
 //! - An export holds one chunk at a time, which is charged to the budget. Once its response has begun,
 //!   it waits for that memory.
 
@@ -23,12 +23,12 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::api::{mark_incomplete, mark_states, mark_unreadable};
+use crate::api::{mark_incomplete, mark_omissions, mark_states};
 use crate::budget::render_blocking;
 use crate::context::Console;
 use crate::problem::{HttpProblem, Result};
 use crate::scan::ScanSelection;
-use crate::selection::{EventPage, EventSelection, SelectedEvent};
+use crate::selection::{EventPage, EventSelection, Omissions, SelectedEvent};
 
 pub(crate) const CONTENT_TYPE: &str = "text/csv; charset=utf-8; header=present";
 
@@ -92,6 +92,10 @@ pub(crate) async fn first_events(
     limit: usize,
 ) -> Result<Response> {
     let slot = console.budget.subscription_slot(client).await?;
+    let expects_omissions = match &source {
+        EventSource::Read(_) => false,
+        EventSource::Scan(scan) => !scan.query.tags.is_empty() || scan.query.as_of.is_some(),
+    };
     let export = EventExport {
         console: console.clone(),
         client: client.clone(),
@@ -104,12 +108,14 @@ pub(crate) async fn first_events(
     let first = export.next_chunk().await?;
 
     // A header must also describe the later chunks.
-    let mut omits_unreadable = first.omits_unreadable;
-    if !omits_unreadable
+    let mut omissions = first.omissions;
+    if expects_omissions
         && let Some(rest) = &first.rest
         && let EventSource::Scan(selection) = &rest.source
     {
-        omits_unreadable = selection.omits_unreadable(client, rest.left).await?;
+        selection
+            .foresee_omissions(client, rest.left, &mut omissions)
+            .await?;
     }
 
     let rest = stream::try_unfold(first.rest, move |export| async move {
@@ -126,16 +132,21 @@ pub(crate) async fn first_events(
                 chunk.first_missing
             )));
         }
-        if chunk.omits_unreadable && !omits_unreadable {
+        if chunk.omissions.has_unreadable && !omissions.has_unreadable {
             return Err(HttpProblem::not_found(
                 "an event with these tags became unreadable during the export",
+            ));
+        }
+        if chunk.omissions.is_overtaken && !omissions.is_overtaken {
+            return Err(HttpProblem::not_found(
+                "an event was deleted, truncated, expired or became unreadable during the export",
             ));
         }
         Ok(Some((chunk.text, chunk.rest)))
     });
     let chunks = stream::iter([Ok(first.text)]).chain(rest).boxed();
     let response = respond(console, slot, first.as_of, &csv::EVENT_HEADER, chunks);
-    let response = mark_unreadable(response, omits_unreadable);
+    let response = mark_omissions(response, omissions);
     Ok(mark_incomplete(response, first.first_missing))
 }
 
@@ -154,7 +165,7 @@ struct EventChunk {
     as_of: u64,
     first_missing: u64,
     lacks_start: bool,
-    omits_unreadable: bool,
+    omissions: Omissions,
     rest: Option<EventExport>,
 }
 
@@ -165,7 +176,7 @@ struct RenderedPage {
     as_of: u64,
     first_missing: Option<u64>,
     lacks_start: bool,
-    omits_unreadable: bool,
+    omissions: Omissions,
 }
 
 impl EventExport {
@@ -207,7 +218,7 @@ impl EventExport {
             as_of: page.as_of,
             first_missing: page.first_missing.unwrap_or(0),
             lacks_start: page.lacks_start,
-            omits_unreadable: page.omits_unreadable,
+            omissions: page.omissions,
             rest,
         })
     }
@@ -222,7 +233,7 @@ impl EventExport {
             as_of: page.as_of,
             first_missing: page.first_missing,
             lacks_start: page.lacks_start,
-            omits_unreadable: page.omits_unreadable,
+            omissions: page.omissions,
         };
         let events = page.events;
         let text = render_blocking(move || event_lines(&events)).await;

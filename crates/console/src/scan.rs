@@ -5,14 +5,14 @@
 
 use std::time::Instant;
 
-use annals_client::scan::{self, ScanQuery};
+use annals_client::scan::{self, ScanPage, ScanQuery};
 use annals_client::{Client, Direction, Place};
 use annals_json::Needle;
 use bytes::Bytes;
 
 use crate::parameters::Parameters;
 use crate::problem::Result;
-use crate::selection::{self, EventPage, PAGE_BYTES, PAGE_TIME, SelectedEvent};
+use crate::selection::{self, EventPage, Omissions, PAGE_BYTES, PAGE_TIME, SelectedEvent};
 
 /// Describes which events to find.
 #[derive(Clone)]
@@ -69,7 +69,7 @@ impl ScanSelection {
         let first_through = scanning.through();
         let mut bytes = 0;
         while let Some(rows) = scanning.next().await? {
-            page.omits_unreadable |= rows.omits_unreadable;
+            note_omissions(&mut page.omissions, &rows);
             for mut event in scan::events(&rows)? {
                 if page.events.len() == limit || bytes > PAGE_BYTES {
                     page.next = Some(event.position);
@@ -99,11 +99,13 @@ impl ScanSelection {
         Ok(page)
     }
 
-    /// True if pages with the next `limit` events would omit an unreadable one. It transfers no events.
-    pub(crate) async fn omits_unreadable(&self, client: &Client, limit: usize) -> Result<bool> {
-        if self.query.tags.is_empty() {
-            return Ok(false);
-        }
+    /// Adds what pages with the next `limit` events would omit. It transfers no events.
+    pub(crate) async fn foresee_omissions(
+        &self,
+        client: &Client,
+        limit: usize,
+        omissions: &mut Omissions,
+    ) -> Result<()> {
         let mut query = self.remaining(client).await?;
         query.fields = Vec::new();
         if self.text.is_none() && limit < usize::MAX {
@@ -112,11 +114,9 @@ impl ScanSelection {
         }
         let mut scanning = client.events().scan(&query).await?;
         while let Some(rows) = scanning.next().await? {
-            if rows.omits_unreadable {
-                return Ok(true);
-            }
+            note_omissions(omissions, &rows);
         }
-        Ok(false)
+        Ok(())
     }
 
     /// Returns the query for the part of the range that starts at `from`.
@@ -141,4 +141,9 @@ impl ScanSelection {
         }
         Ok(query)
     }
+}
+
+fn note_omissions(omissions: &mut Omissions, page: &ScanPage) {
+    omissions.has_unreadable |= page.omits_unreadable;
+    omissions.is_overtaken |= page.overtaken;
 }

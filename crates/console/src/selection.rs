@@ -97,8 +97,17 @@ pub(crate) struct EventPage {
     pub(crate) first_missing: Option<u64>,
     /// True if that event precedes all that the read has returned.
     pub(crate) lacks_start: bool,
+    /// The reasons why a scan has omitted matches.
+    pub(crate) omissions: Omissions,
+}
+
+/// The reasons why a scan has omitted matches, as far as the caller may know them.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Omissions {
     /// True if a scan by tags has omitted an event that the caller may not read.
-    pub(crate) omits_unreadable: bool,
+    pub(crate) has_unreadable: bool,
+    /// True if it has omitted an event that was visible at its position.
+    pub(crate) is_overtaken: bool,
 }
 
 impl EventSelection {

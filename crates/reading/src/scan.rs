@@ -8,21 +8,24 @@
 //! - The plan affects the cost of a scan, never its rows.
 //! - Visibility is checked when an event is examined. So an event that is visible throughout a scan
 //!   is a row, and an event that is hidden throughout is not.
+//! - A scan that omits a match which was visible at its position is [overtaken](Scan::is_overtaken).
 //! - A scan that starts at [`Scan::through`] of another returns exactly the other's remaining rows.
 
 mod conditions;
 mod held;
+mod past;
 mod plan;
 mod visibility;
 
 use std::sync::Arc;
 
-use annals_core::Position;
 use annals_core::conventions::CategoryRule;
+use annals_core::{Position, Timestamp};
 use annals_store::{Direction, PageLimit, Record, Store};
 
 pub use self::conditions::Conditions;
 pub use self::held::{Checked, HeldEvents};
+use self::past::{FirstPermissions, Moment};
 pub use self::plan::Plan;
 use self::visibility::{Shortcut, Visibility};
 use crate::{Backlog, Cursor, Error, Page, ReadOptions, ReadScope};
@@ -66,8 +69,11 @@ pub struct Scan {
     conditions: Arc<Conditions>,
     category_rule: CategoryRule,
     range: ScanRange,
-    /// The end of the log when the scan was created.
-    started: Position,
+    /// The time at which the scan was created. All of its steps apply `$maxAge` as of then.
+    now: Timestamp,
+    moment: Moment,
+    /// `None` before the first step.
+    first_permissions: Option<Arc<FirstPermissions>>,
     direction: Direction,
     cursor: Cursor,
     progress: Progress,
@@ -117,11 +123,14 @@ impl Scan {
         assert!(range.after <= range.until && range.until <= range.as_of);
         assert!(range.as_of <= store.tail(), "the log reaches the scan");
         let wanted = usize::try_from(limit).unwrap_or(usize::MAX);
+        let now = store.now();
         Ok(Scan {
             conditions: Arc::new(conditions),
             category_rule: store.category_rule(),
             range,
-            started: store.tail(),
+            now,
+            moment: Moment::new(store, range.as_of, now)?,
+            first_permissions: None,
             direction,
             is_at_end: plan.entries() == 0,
             is_end_withheld: false,
@@ -193,8 +202,9 @@ impl Scan {
         self.progress.omits_unreadable
     }
 
-    /// True if it may have returned only some events of a stream, because that was deleted or truncated while
-    /// the scan ran.
+    /// True if it has omitted a match that was or may have been visible at its position, whatever has hidden or
+    /// removed it since. Erased events do not count, nor do streams that the reader could not read at the first step
+    /// and cannot read now.
     pub fn is_overtaken(&self) -> bool {
         self.progress.is_overtaken
     }
@@ -267,6 +277,10 @@ impl Scan {
             self.shortcut.refresh(store, scope, examined, remaining)?;
         }
 
+        if self.first_permissions.is_none() {
+            self.first_permissions = FirstPermissions::new(store, scope)?.map(Arc::new);
+        }
+
         // The permission is checked in each step, because it may have been revoked.
         let mut reportable = None;
         if self.reports_unreadable && !self.progress.omits_unreadable {
@@ -277,12 +291,15 @@ impl Scan {
             resolve_links: false,
             scope: scope.clone(),
         };
+        let hidden = self.conditions.hidden;
         let sink = Matching {
+            store,
             conditions: &self.conditions,
             category_rule: self.category_rule,
-            visibility: Visibility::new(store, scope, self.conditions.hidden, &self.shortcut),
+            visibility: Visibility::new(store, scope, hidden, &self.shortcut, self.now),
             reportable,
-            started: self.started,
+            moment: self.moment,
+            first_permissions: self.first_permissions.as_deref(),
             progress: &mut self.progress,
             bytes: 0,
             rows,
@@ -309,12 +326,14 @@ impl Scan {
 
 /// The sink of one step.
 struct Matching<'a, R> {
+    store: &'a Store,
     conditions: &'a Conditions,
     category_rule: CategoryRule,
     visibility: Visibility<'a>,
     /// The conditions whose unreadable matches are reported. `None` if there is nothing more to report.
     reportable: Option<Conditions>,
-    started: Position,
+    moment: Moment,
+    first_permissions: Option<&'a FirstPermissions>,
     progress: &'a mut Progress,
     /// The bytes of the examined records. They bound the step even if no record is a row.
     bytes: usize,
@@ -344,11 +363,22 @@ impl<R> Matching<'_, R> {
             self.progress.omits_unreadable = true;
             self.reportable = None;
         }
-        if is_match && self.progress.last_row.is_some() && !self.progress.is_overtaken {
-            self.progress.is_overtaken =
-                self.visibility.may_be_hidden_since(record, self.started)?;
+        if is_match && !self.progress.is_overtaken {
+            self.progress.is_overtaken = self.may_have_shown(record)?;
         }
         Ok(())
+    }
+
+    fn may_have_shown(&mut self, record: &Record) -> Result<bool, Error> {
+        self.visibility
+            .may_have_shown(record, self.moment, self.first_permissions)
+    }
+
+    /// True if a stub could overtake the scan. For hidden events, the caller watches [`Scan::scavenged`] instead.
+    fn examines_stubs(&self) -> bool {
+        !self.progress.is_overtaken
+            && !self.conditions.hidden
+            && self.moment.precedes_scavenge(self.store)
     }
 
     fn count_examined(&mut self, record: &Record) {
@@ -396,7 +426,15 @@ impl<R: Rows> Sink for Matching<'_, R> {
     }
 
     fn reclaimed(&mut self, stub: &Record) {
+        if self.examines_stubs() && self.conditions.may_match(stub, self.category_rule) {
+            // If its stream cannot be looked up, the event may have been visible.
+            self.progress.is_overtaken = self.may_have_shown(stub).unwrap_or(true);
+        }
         self.progress.stubs += 1;
         self.count_examined(stub);
+    }
+
+    fn may_skip_stubs_after(&self, _stub: Position) -> bool {
+        !self.examines_stubs()
     }
 }

@@ -24,6 +24,11 @@ impl ReadScope {
         ReadScope(Some(principal))
     }
 
+    /// Returns the reader, unless this is [`ReadScope::ALL`].
+    pub(crate) fn principal(&self) -> Option<&Arc<Principal>> {
+        self.0.as_ref()
+    }
+
     /// True if there may be streams outside of it.
     pub fn is_limited(&self) -> bool {
         self.0
@@ -427,7 +432,7 @@ pub fn writers_may_read(
 }
 
 /// Returns the defaults in `$settings`.
-fn defaults(store: &Store) -> Result<Defaults, Error> {
+pub(crate) fn defaults(store: &Store) -> Result<Defaults, Error> {
     let settings = StreamName::new(SETTINGS).expect("our own names are valid");
     let head = store.head(&settings)?;
     let State::Live(last) = head.state() else {

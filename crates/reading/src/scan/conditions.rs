@@ -109,6 +109,13 @@ impl Conditions {
 
     /// True if a record meets all conditions. Its visibility is not checked.
     pub(super) fn matches(&self, record: &Record, rule: CategoryRule) -> bool {
+        let is_by_author = |name: &str| self.created_by.contains(name);
+        (self.created_by.is_empty() || record.created_by().is_some_and(is_by_author))
+            && self.may_match(record, rule)
+    }
+
+    /// True if a record meets the conditions that its stub can meet too. A stub has no author.
+    pub(super) fn may_match(&self, record: &Record, rule: CategoryRule) -> bool {
         let stream = record.stream();
         let is_among = |names: &BTreeSet<String>, name: Option<&str>| {
             name.is_some_and(|name| names.contains(name))
@@ -121,7 +128,6 @@ impl Conditions {
             && (self.streams.is_empty() || self.streams.contains(stream))
             && (self.types.is_empty() || self.types.contains(record.event_type()))
             && (self.categories.is_empty() || is_among(&self.categories, rule.category_of(stream)))
-            && (self.created_by.is_empty() || is_among(&self.created_by, record.created_by()))
             && self.tags.iter().all(has_tag)
             && (self.correlations.is_empty()
                 || is_among(&self.correlations, record.correlation_id().as_deref()))

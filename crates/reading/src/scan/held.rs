@@ -60,10 +60,6 @@ impl HeldEvents {
         let first = store.stream_len_at(&redactions, checked)?;
         let end = store.stream_len_at(&redactions, tail)?;
 
-        // A stub has no author.
-        let mut conditions = self.conditions.clone();
-        conditions.created_by.clear();
-
         let mut examined = 0;
         for revision in first..end {
             let Some(record) = store.record_at(&redactions, Revision::saturating(revision))? else {
@@ -74,7 +70,7 @@ impl HeldEvents {
             };
             for position in redacted.positions() {
                 if let Some(stub) = store.stored_record(position)?
-                    && self.may_include(store, scope, &conditions, &stub)?
+                    && self.may_include(store, scope, &stub)?
                 {
                     return Ok(Checked::Erased);
                 }
@@ -87,19 +83,13 @@ impl HeldEvents {
         Ok(Checked::Fully(tail))
     }
 
-    fn may_include(
-        &self,
-        store: &Store,
-        scope: &ReadScope,
-        conditions: &Conditions,
-        stub: &Record,
-    ) -> Result<bool, Error> {
+    fn may_include(&self, store: &Store, scope: &ReadScope, stub: &Record) -> Result<bool, Error> {
         let stream = stub.stream_name();
         if !scope.includes(store, &stream)? {
             return self.may_have_lost_permission(store, &stream);
         }
         let is_in_range = self.after < stub.position() && stub.position() <= self.until;
-        Ok(is_in_range && conditions.matches(stub, store.category_rule()))
+        Ok(is_in_range && self.conditions.may_match(stub, store.category_rule()))
     }
 
     /// True if something that decides the permission to read a stream has changed since the scan started.

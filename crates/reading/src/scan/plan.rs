@@ -16,9 +16,10 @@ use std::collections::BTreeSet;
 use annals_core::conventions::CategoryRule;
 use annals_core::system_streams::names;
 use annals_core::tag::Tag;
-use annals_core::{Position, State, StreamName};
+use annals_core::{Position, StreamName};
 use annals_store::{Direction, IndexName, ListName, Store};
 
+use super::past::{Moment, first_shown};
 use super::{Conditions, ScanRange};
 use crate::cursor::{Slice, tag_positions};
 use crate::merged::Part;
@@ -254,7 +255,7 @@ fn index_slice(store: &Store, range: ScanRange, index: IndexName) -> Result<Slic
     })
 }
 
-/// Returns the events of a stream that can be rows. `None` if there certainly are none.
+/// Returns the events of a stream that can be rows, or that overtake the scan. `None` if there certainly are none.
 fn stream_slice(
     store: &Store,
     scope: &ReadScope,
@@ -273,13 +274,16 @@ fn stream_slice(
     first = first.max(*conditions.revisions.start());
     end = end.min(conditions.revisions.end().saturating_add(1));
 
-    // Skip a hidden beginning without reading it.
+    // Skip a beginning that is hidden now and was hidden at the scan's position, without reading it.
     if !conditions.hidden {
-        let view = view(store, &name, store.now())?;
-        let State::Live(_) = view.state else {
+        let now = store.now();
+        let current = view(store, &name, now)?;
+        let past = Moment::new(store, range.as_of, now)?.view(store, &current)?;
+        let firsts = [first_shown(store, &current)?, first_shown(store, &past)?];
+        let Some(shown) = firsts.into_iter().flatten().min() else {
             return Ok(None);
         };
-        first = first.max(store.first_shown(&view)?.get());
+        first = first.max(shown.get());
     }
     Ok(Some(Slice::Numbered {
         list: Part::Stream(name),

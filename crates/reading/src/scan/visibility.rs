@@ -5,16 +5,17 @@
 //! logs have few streams with metadata or a tombstone. A long scan therefore lists those, and treats
 //! all other streams alike, unless a rule in `$policies` matches them ([`Shortcut`]).
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::access::policies::Policies;
-use annals_core::{Position, Revision, State, StreamName, Timestamp, query};
+use annals_core::{Revision, State, StreamName, Timestamp, query};
 use annals_store::{Record, Store, StreamView};
 
-use crate::{Error, ReadScope, shows, view};
+use super::past::{FirstPermissions, Moment};
+use crate::{Error, ReadScope, is_erased, shows, view};
 
 /// A scan lists the restricted streams once it has examined this many entries, and has at least as
 /// many left.
@@ -127,11 +128,12 @@ pub(super) struct Visibility<'a> {
     scope: &'a ReadScope,
     includes_hidden: bool,
     shortcut: &'a Shortcut,
+    /// The time of the scan, against which `$maxAge` is applied.
     now: Timestamp,
     /// The streams that were looked up in this step; `None` if the caller cannot read them.
     views: HashMap<StreamName, Option<StreamView>>,
-    /// The streams for which [`Visibility::may_be_hidden_since`] was false in this step.
-    unchanged: HashSet<StreamName>,
+    /// The streams with omitted matches, at the scan's position; `None` if the caller must not learn about them.
+    past_views: HashMap<StreamName, Option<StreamView>>,
 }
 
 impl<'a> Visibility<'a> {
@@ -140,15 +142,16 @@ impl<'a> Visibility<'a> {
         scope: &'a ReadScope,
         includes_hidden: bool,
         shortcut: &'a Shortcut,
+        now: Timestamp,
     ) -> Self {
         Visibility {
             store,
             scope,
             includes_hidden,
             shortcut,
-            now: store.now(),
+            now,
             views: HashMap::new(),
-            unchanged: HashSet::new(),
+            past_views: HashMap::new(),
         }
     }
 
@@ -170,10 +173,7 @@ impl<'a> Visibility<'a> {
         let Some(view) = &self.views[&stream] else {
             return Ok(false);
         };
-
-        // The view of a snapshot stream ends with its furthest snapshot, which need not be the last.
-        let is_within_view = matches!(view.state, State::Live(last) if record.revision() <= last);
-        Ok(self.includes_hidden || (is_within_view && shows(view, record)))
+        Ok(self.includes(view, record))
     }
 
     /// True if the caller may not read the record's stream, and those who may would get the record. Blocking.
@@ -182,31 +182,68 @@ impl<'a> Visibility<'a> {
         if self.scope.includes(self.store, &stream)? {
             return Ok(false);
         }
-        Ok(self.includes_hidden || shows(&view(self.store, &stream, self.now)?, record))
+        Ok(self.includes_hidden || shows(&self.view(&stream)?, record))
     }
 
-    /// For a record that is not [shown](Visibility::shows): true if the caller may read its stream, and that has
-    /// got metadata or a tombstone after a position. Blocking.
-    pub(super) fn may_be_hidden_since(
+    /// For a record that is not [shown](Visibility::shows), or a stub: true if it may have been visible at a
+    /// moment, and the caller may read its stream or could at the first step. Blocking.
+    pub(super) fn may_have_shown(
         &mut self,
         record: &Record,
-        since: Position,
+        moment: Moment,
+        first: Option<&FirstPermissions>,
     ) -> Result<bool, Error> {
-        let stream = record.stream_name();
-        let is_readable = matches!(self.views.get(&stream), Some(Some(_)));
-        if !is_readable || stream.is_system() || self.unchanged.contains(&stream) {
+        if record.revision() == Revision::TOMBSTONE {
+            return Ok(false);
+        }
+        if self.shortcut.decide(record.stream_slice()) == Some(false)
+            && first.is_none_or(|first| first.exclude_plain(record.stream()))
+        {
             return Ok(false);
         }
 
-        // A soft deletion is a change of the metadata.
-        let metastream = stream.metastream();
-        let changes = Revision::after(self.store.head(&metastream)?.last).get();
-        let tombstone = self.store.position_at(&stream, Revision::TOMBSTONE)?;
-        if tombstone > Some(since) || self.store.stream_len_at(&metastream, since)? < changes {
-            return Ok(true);
+        let stream = record.stream_name();
+        if !self.past_views.contains_key(&stream) {
+            let view = self.past_view(&stream, moment, first)?;
+            self.past_views.insert(stream.clone(), view);
         }
-        self.unchanged.insert(stream);
-        Ok(false)
+        let Some(view) = &self.past_views[&stream] else {
+            return Ok(false);
+        };
+        // An erased event is meant to be absent from every result.
+        Ok(self.includes(view, record) && !is_erased(self.store, record)?)
+    }
+
+    fn past_view(
+        &self,
+        stream: &StreamName,
+        moment: Moment,
+        first: Option<&FirstPermissions>,
+    ) -> Result<Option<StreamView>, Error> {
+        let current = match self.views.get(stream) {
+            Some(view) => view.clone(),
+            None => self.readable_view(stream)?,
+        };
+        let current = match (current, first) {
+            (Some(view), _) => view,
+            (None, Some(first)) if first.include(self.store, stream)? => self.view(stream)?,
+            (None, _) => return Ok(None),
+        };
+        moment.view(self.store, &current).map(Some)
+    }
+
+    fn includes(&self, view: &StreamView, record: &Record) -> bool {
+        // The view of a snapshot stream ends with its furthest snapshot, which need not be the last.
+        let is_within_view = matches!(view.state, State::Live(last) if record.revision() <= last);
+        self.includes_hidden || (is_within_view && shows(view, record))
+    }
+
+    fn view(&self, stream: &StreamName) -> Result<StreamView, Error> {
+        // The store would advance the time to that of its latest event.
+        let mut view = view(self.store, stream, self.now)?;
+        let max_age = view.head.metadata.max_age_seconds;
+        view.not_before = max_age.map(|seconds| self.now.minus_seconds(seconds));
+        Ok(view)
     }
 
     fn readable_view(&self, stream: &StreamName) -> Result<Option<StreamView>, Error> {
@@ -214,6 +251,6 @@ impl<'a> Visibility<'a> {
         if query::is_index(stream) || !self.scope.includes(self.store, stream)? {
             return Ok(None);
         }
-        view(self.store, stream, self.now).map(Some)
+        self.view(stream).map(Some)
     }
 }

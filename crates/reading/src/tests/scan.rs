@@ -528,68 +528,171 @@ fn only_a_reader_of_a_tag_learns_that_its_scan_omits_an_unreadable_event() {
     assert!(!omits("a", &[]));
 }
 
-#[test]
-fn a_scan_reports_a_stream_that_is_deleted_while_it_runs() {
-    let is_overtaken = |change: fn(&Store)| {
-        let (store, _directory) = started_store();
-        for stream in ["a-1", "old-1", "a-1", "secret-1"] {
-            write(&store, stream, "", "{}");
-        }
-        write(&store, "$$secret-1", "", r#"{"$acl":{"$r":"bob"}}"#);
-        write(&store, "$$old-1", "", r#"{"$tb":1}"#);
+/// The time at which a test changes the log. The position of the scan is fixed before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum When {
+    BeforePlan,
+    AfterFirstRow,
+}
 
-        let scope = scope_of_ann();
-        let conditions = Conditions::default();
-        let range = whole_range(&store);
-        let plan = Plan::shortest(&store, &scope, &conditions, range).expect("planned");
-        let scan = Scan::new(
-            &store,
-            conditions,
-            range,
-            plan,
-            Direction::Forward,
-            u64::MAX,
-        );
-        let mut scan = scan.expect("begun");
-        let mut found = Found {
-            positions: Vec::new(),
-            rows_max: 1,
-        };
+/// Scans these streams, or the log, as `ann`. Returns whether a change overtakes the scan.
+fn is_overtaken(streams: &[&str], when: When, change: fn(&Store)) -> bool {
+    let (store, _directory) = started_store();
+    write(&store, "$$secret-1", "", r#"{"$acl":{"$r":"bob"}}"#);
+    write(&store, "$$old-1", "", r#"{"$tb":1}"#);
+    write(&store, "$$cam-1", "", r#"{"$maxCount":1}"#);
+    for stream in ["a-1", "old-1", "cam-1", "a-1", "secret-1", "cam-1"] {
+        write(&store, stream, "", "{}");
+    }
+    let range = whole_range(&store);
+    if when == When::BeforePlan {
+        change(&store);
+    }
+
+    let scope = scope_of_ann();
+    let conditions = Conditions {
+        streams: set_of(streams),
+        ..Conditions::default()
+    };
+    let plan = Plan::shortest(&store, &scope, &conditions, range).expect("planned");
+    let scan = Scan::new(
+        &store,
+        conditions,
+        range,
+        plan,
+        Direction::Forward,
+        u64::MAX,
+    );
+    let mut scan = scan.expect("begun");
+    let mut found = Found {
+        positions: Vec::new(),
+        rows_max: 1,
+    };
+    if when == When::AfterFirstRow {
         while found.positions.is_empty() {
             scan.read(&store, &scope, ANY_STEP, &mut found)
                 .expect("read");
         }
-
         change(&store);
-        found.rows_max = usize::MAX;
-        while !scan.is_done() {
-            scan.read(&store, &scope, ANY_STEP, &mut found)
-                .expect("read");
-        }
-        scan.is_overtaken()
-    };
+    }
 
-    assert!(!is_overtaken(|store| write(store, "$$a-1", "", "{}")));
-    assert!(
-        !is_overtaken(|store| write(store, "$$secret-1", "", r#"{"$acl":{"$r":"bob"},"$tb":1}"#)),
-        "it would reveal the change of a stream that the caller may not read"
+    found.rows_max = usize::MAX;
+    while !scan.is_done() {
+        scan.read(&store, &scope, ANY_STEP, &mut found)
+            .expect("read");
+    }
+    scan.is_overtaken()
+}
+
+/// The streams of the scans of [`is_overtaken`]. The first reads the log, and the second reads streams.
+const SELECTIONS: [&[&str]; 2] = [&[], &["a-1", "old-1", "cam-1", "secret-1"]];
+
+#[test]
+fn a_scan_is_overtaken_if_it_omits_a_match_that_was_visible_at_its_position() {
+    let changes: [fn(&Store); 5] = [
+        |store| write(store, "cam-1", "", "{}"),
+        |store| write(store, "$$a-1", "", r#"{"$tb":2}"#),
+        |store| {
+            perform(
+                store,
+                Write::Delete("a-1".to_owned()),
+                Timestamp::from_ticks(1),
+            )
+        },
+        |store| {
+            perform(
+                store,
+                Write::Tombstone("a-1".to_owned()),
+                Timestamp::from_ticks(1),
+            )
+        },
+        |store| {
+            write(store, "cam-1", "", "{}");
+            scavenge(store);
+        },
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        for when in [When::BeforePlan, When::AfterFirstRow] {
+            for streams in SELECTIONS {
+                assert!(
+                    is_overtaken(streams, when, change),
+                    "{number} {when:?} {streams:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_scan_is_not_overtaken_by_events_that_were_hidden_at_its_position() {
+    let changes: [fn(&Store); 5] = [
+        |_| {},
+        |store| write(store, "a-1", "", "{}"),
+        |store| write(store, "$$cam-1", "", r#"{"$tb":1}"#),
+        |store| write(store, "$$secret-1", "", r#"{"$acl":{"$r":"bob"},"$tb":1}"#),
+        scavenge,
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        for when in [When::BeforePlan, When::AfterFirstRow] {
+            for streams in SELECTIONS {
+                assert!(
+                    !is_overtaken(streams, when, change),
+                    "{number} {when:?} {streams:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_lost_permission_overtakes_only_a_scan_that_had_it() {
+    let changes: [fn(&Store); 2] = [
+        |store| write(store, "$$a-1", "", r#"{"$acl":{"$r":"bob"}}"#),
+        |store| write(store, "$settings", "", r#"{"$userStreamAcl":{"$r":"bob"}}"#),
+    ];
+    for change in changes {
+        for streams in SELECTIONS {
+            assert!(is_overtaken(streams, When::AfterFirstRow, change));
+            assert!(
+                !is_overtaken(streams, When::BeforePlan, change),
+                "a scan of the past would reveal the events of a stream that is closed now"
+            );
+        }
+    }
+}
+
+#[test]
+fn an_event_does_not_expire_during_a_scan() {
+    let (store, _directory) = started_store();
+    let append = || Write::Append("a-1".to_owned(), vec![("T".to_owned(), None)]);
+    write(&store, "$$a-1", "", r#"{"$maxAge":3600}"#);
+    let now = store.now();
+    perform(&store, append(), now);
+
+    let range = whole_range(&store);
+    let plan = Plan::of_log(range);
+    let scan = Scan::new(
+        &store,
+        Conditions::default(),
+        range,
+        plan,
+        Direction::Forward,
+        u64::MAX,
     );
-    assert!(is_overtaken(|store| write(
-        store,
-        "$$a-1",
-        "",
-        r#"{"$tb":2}"#
-    )));
-    assert!(is_overtaken(|store| {
-        let stream = name("a-1");
-        let expected = Expected::Any;
-        next(store, Command::Delete { stream, expected });
-    }));
-    assert!(is_overtaken(|store| {
-        let stream = name("a-1");
-        let expected = Expected::Any;
-        next(store, Command::Tombstone { stream, expected });
-    }));
+    let mut scan = scan.expect("begun");
+    let later = Timestamp::from_ticks(now.ticks() + 7_200 * Timestamp::TICKS_PER_SECOND);
+    perform(&store, append(), later);
+
+    let mut found = Found {
+        positions: Vec::new(),
+        rows_max: usize::MAX,
+    };
+    while !scan.is_done() {
+        scan.read(&store, &ReadScope::ALL, ANY_STEP, &mut found)
+            .expect("read");
+    }
+    assert_eq!(found.positions, [range.as_of.get()]);
+    assert!(!scan.is_overtaken());
 }
 
 #[test]
