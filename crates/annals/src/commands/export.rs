@@ -154,12 +154,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         None => u64::MAX,
     };
 
-    // Find out whether a scavenge affects the range. Only Annals servers support this request.
-    let located = client.events().locate(Place::Position(0), None).await;
-    let located = if_offered(located.map_err(annals_backup::Error::from))?;
-    let scavenged = located
-        .and_then(|located| located.scavenged)
-        .filter(|through| *through > after.unwrap_or(0));
+    // Find out whether a scavenge affects the range.
+    let mut scavenged = scavenged_through(&client, after).await?;
 
     // The same for erasures and legal holds. A caller that may not read them gets no warning.
     let last_redaction = if_offered(history::last_redaction(&client).await)?.flatten();
@@ -269,6 +265,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             file.complete()?;
         }
     }
+
+    // A scavenge may have started meanwhile. The unread events of the reader can block its connection.
+    if result.is_ok() {
+        let latest = scavenged_through(&client.with_own_connection(), after).await?;
+        scavenged = scavenged.max(latest);
+    }
     match arguments.connection.format() {
         Format::Json => {
             let exported = Exported {
@@ -327,6 +329,16 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         }
     }
     Ok(result?)
+}
+
+/// Returns the position up to which scavenges may have removed events, if it is beyond `after`. Only Annals
+/// servers support this request.
+async fn scavenged_through(client: &Client, after: Option<u64>) -> Result<Option<u64>, Failure> {
+    let located = client.events().locate(Place::Position(0), None).await;
+    let located = if_offered(located.map_err(annals_backup::Error::from))?;
+    Ok(located
+        .and_then(|located| located.scavenged)
+        .filter(|through| *through > after.unwrap_or(0)))
 }
 
 /// Returns the result of a request, or `None` if the server does not offer it to this caller.
