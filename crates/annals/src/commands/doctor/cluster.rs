@@ -488,7 +488,10 @@ fn projections(all: &[ProjectionInfo]) -> Finding {
             continue;
         };
         let first_line = cause.lines().next().unwrap_or("no reason");
-        let reason: String = first_line.chars().take(REASON_CHARS_MAX).collect();
+        let mut reason: String = first_line.chars().take(REASON_CHARS_MAX).collect();
+        if reason.len() < first_line.len() {
+            reason.push('…');
+        }
         failed.push(format!("{} ({reason})", info.name));
     }
     if failed.is_empty() {
