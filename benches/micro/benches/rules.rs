@@ -42,6 +42,8 @@ impl Heads for OneStream {
             ..Head::default()
         })
     }
+    // Otherwise the count depends on how the compiler divides this benchmark into units.
+    #[inline]
     fn event_at(
         &self,
         _: &StreamName,
