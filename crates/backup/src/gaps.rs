@@ -299,10 +299,10 @@ impl<'a> GapFinder<'a> {
             self.stream(name).ids_ahead = HashMap::new();
         }
 
-        // A source that continues or repeats the stream is the same history, and has hidden the same events. After a
-        // gap, that is known only if an earlier run of this import wrote the stream.
+        // A source that repeats events of the stream is the same history, and has hidden the same events. A revision
+        // that fits does not show that, unless an earlier run of this import wrote the stream.
         let mut is_unrelated = self.renumbered.contains(name);
-        if is_first && !missing.is_empty() {
+        if is_first && !may_repeat {
             is_unrelated = !self.overlap.has_written_latest(name).await?;
         }
         if is_unrelated && self.stream(name).appendable.is_none() {
@@ -320,7 +320,8 @@ impl<'a> GapFinder<'a> {
             return Err(Error::Invalid(format!(
                 "stream {name:?} has a $maxCount in this cluster, so the imported events and stubs would hide the \
                  events that it had before; import it under another name with --rename, or raise the limit with \
-                 `annals stream meta set`"
+                 `annals stream meta set`. If both are the same stream, start the source with an event that this \
+                 cluster has"
             )));
         }
         stream.appendable = Some(appendable - appended);

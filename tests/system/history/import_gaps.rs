@@ -232,16 +232,20 @@ fn a_truncation_hides_the_same_events_wherever_the_gap_is() {
 fn appended_events_do_not_push_unrelated_ones_out_of_a_max_count() {
     let node = Node::start();
     let limit = metadata("a", 0, json!({ "$maxCount": 2 }));
-    import(&node, &[limit, event("a", 0), event("a", 1)], &[]).exits(0);
+    let latest = event("a", 1);
+    import(&node, &[limit, event("a", 0), latest.clone()], &[]).exits(0);
 
-    let unrelated = [event("a", 0)];
-    let rejected = import(&node, &unrelated, &["--append"]).exits(2);
-    assert!(rejected.err.contains("$maxCount"), "{rejected:#?}");
-    import_piped(&node, &unrelated, &["--append"]).exits(2);
-    assert_eq!(visible(&node, "a"), [0, 1]);
+    // An event is not related because it has the next revision.
+    for revision in [0, 2] {
+        let unrelated = [event("a", revision)];
+        let rejected = import(&node, &unrelated, &["--append"]).exits(2);
+        assert!(rejected.err.contains("$maxCount"), "{rejected:#?}");
+        import_piped(&node, &unrelated, &["--append"]).exits(2);
+        assert_eq!(visible(&node, "a"), [0, 1]);
+    }
 
     // The same history has hidden the same events in the source.
-    import(&node, &[event("a", 2)], &["--append"]).exits(0);
+    import(&node, &[latest, event("a", 2)], &["--append"]).exits(0);
     assert_eq!(visible(&node, "a"), [1, 2]);
 
     // Stubs count too.
