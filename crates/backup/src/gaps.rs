@@ -143,6 +143,23 @@ impl<'a> GapFinder<'a> {
         &self.unknown_ends
     }
 
+    /// Returns the application streams whose earlier events the metadata or the tombstone of the source governs,
+    /// although only a revision says that the source continues them. In alphabetical order.
+    pub fn assumed_continuations(&self) -> BTreeSet<&str> {
+        let mut names = BTreeSet::new();
+        for (name, first_revision) in &self.late_starts {
+            let Some(stream) = self.streams.get(name) else {
+                continue;
+            };
+            let is_governed = stream.has_metadata || stream.has_tombstone;
+            let is_continued = stream.events_in_target == Some(*first_revision);
+            if self.expects_other_events && is_governed && is_continued && is_of_application(name) {
+                names.insert(name.as_str());
+            }
+        }
+        names
+    }
+
     /// Returns true if an application stream needs stubs, or was truncated or deleted and has no event left.
     pub(crate) fn lacks_events(&self) -> bool {
         self.streams.iter().any(|(name, stream)| {

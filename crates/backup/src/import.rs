@@ -236,6 +236,11 @@ impl<'a> Import<'a> {
         self.gaps.unknown_ends()
     }
 
+    /// See [`GapFinder::assumed_continuations`].
+    pub fn assumed_continuations(&self) -> BTreeSet<&str> {
+        self.gaps.assumed_continuations()
+    }
+
     /// Returns true if the source lacks events of the application streams that were imported.
     pub fn lacks_events(&self) -> bool {
         self.placeholders > 0 || self.gaps.lacks_events()

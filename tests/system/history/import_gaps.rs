@@ -178,8 +178,10 @@ fn stubs_that_would_fill_the_disk_are_not_written() {
 fn a_stream_keeps_its_revisions_when_it_is_continued() {
     let node = Node::start();
     import(&node, &[event("a", 0), event("a", 1)], &[]).exits(0);
-    import(&node, &[truncation("a", 1), event("a", 2)], &["--append"]).exits(0);
-    import(&node, &[event("a", 4)], &["--append"]).exits(0);
+    let governed = import(&node, &[truncation("a", 1), event("a", 2)], &["--append"]).exits(0);
+    assert!(governed.err.contains("earlier events too"), "{governed:#?}");
+    let plain = import(&node, &[event("a", 4)], &["--append"]).exits(0);
+    assert!(!plain.err.contains("earlier events too"), "{plain:#?}");
     // This gap is longer than a batch.
     import_piped(&node, &[event("a", 5), event("a", 1_200)], &["--append"]).exits(0);
     assert_eq!(visible(&node, "a"), [1, 2, 4, 5, 1_200]);

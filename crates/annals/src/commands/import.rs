@@ -381,6 +381,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             import.unknown_ends().len()
         );
     }
+    let continued = import.assumed_continuations();
+    if let Some(example) = continued.first() {
+        eprintln!(
+            "warning: the source continues {} of the streams here, such as {example:?}, at their next revision. Its \
+             metadata and deletions for them therefore apply to their earlier events too",
+            continued.len()
+        );
+    }
     if import.lacks_events() {
         warn_about_lost_tags();
     }
