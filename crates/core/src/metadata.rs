@@ -103,7 +103,7 @@ pub enum Ineffective {
     },
     /// A key of retention is set on a stream that stores no events.
     #[error(
-        "{key} would have no effect on {stream}, which is computed from other streams; set it on those"
+        "{key} would have no effect on {stream}, which has no events of its own; set it on the streams that have them"
     )]
     Computed {
         /// The key.
@@ -127,9 +127,10 @@ pub enum Ineffective {
         /// The name of the system stream.
         stream: String,
     },
-    /// `$w` is set on the index of a tag or an event type, which only a policy rule reserves. Holds its name.
+    /// `$w` or `$d` is set on the log or an index, whose events belong to other streams. Holds its name.
     #[error(
-        "$w in $acl would not restrict who adds events to {0}; reserve it with a policy rule for that prefix"
+        "$w and $d in $acl would not restrict who adds events to {0} or deletes them; use a policy rule for \
+         the prefix of the streams, the tag or the event type"
     )]
     Reservation(String),
     /// A key starts with `$` and has no meaning. Holds at most its first 50 characters.
@@ -177,7 +178,8 @@ fn check_field(stream: &StreamName, key: &str, value: &str) -> Result<(), Ineffe
         return Ok(());
     }
     let key = key.to_owned();
-    if Retention::of(stream.as_str()) == Retention::Derived {
+    let is_never_written = check_source(stream.as_str()).is_err();
+    if is_never_written || Retention::of(stream.as_str()) == Retention::Derived {
         let stream = stream.to_string();
         return Err(Ineffective::Computed { key, stream });
     }
@@ -202,14 +204,13 @@ fn check_acl(stream: &StreamName, json: &str) -> Result<(), Ineffective> {
     }
 
     let acl = Acl::parse(json);
-    let is_reservable = [names::TAG, names::EVENT_TYPE]
-        .iter()
-        .any(|prefix| stream.as_str().starts_with(prefix));
-    if is_reservable && acl.names(Permission::Write).is_some() {
+    let restricts_changes =
+        acl.names(Permission::Write).is_some() || acl.names(Permission::Delete).is_some();
+    if row.retention == Retention::Derived && restricts_changes {
         return Err(Ineffective::Reservation(stream.to_string()));
     }
 
-    // A list with only the administrators grants nothing. The ACLs of connectors have such lists, and their
+    // A list with only the administrators says what holds anyway. The ACLs of connectors have such lists, and their
     // workers write them back with the rest of the metadata.
     for permission in Permission::ALL {
         let is_fixed = match permission {
@@ -431,6 +432,7 @@ mod tests {
             }
             assert_eq!(checked(stream, r#"{"$acl":{"$r":"ann"},"own":1}"#), Ok(()));
         }
+        assert!(checked("$category-k", r#"{"$maxAge":5}"#).is_err());
         assert_eq!(checked("$audit", r#"{"$maxAge":5}"#), Ok(()));
     }
 
@@ -450,7 +452,7 @@ mod tests {
     #[test]
     fn an_acl_cannot_name_anybody_for_a_permission_that_the_table_reserves() {
         let acl = |key: &str, names: &str| format!(r#"{{"$acl":{{"$r":"ann","{key}":{names}}}}}"#);
-        for (stream, key) in [("$ce-k", "$w"), ("$all", "$mw"), ("$connector-a", "$d")] {
+        for (stream, key) in [("$audit", "$w"), ("$all", "$mw"), ("$connector-a", "$d")] {
             let ignored = Ineffective::AclKey {
                 key,
                 stream: stream.to_owned(),
@@ -462,9 +464,11 @@ mod tests {
             assert_eq!(checked(stream, &acl(key, r#""$admins""#)), Ok(()));
             assert_eq!(checked(stream, &acl(key, "[]")), Ok(()));
         }
-        for stream in ["$tag-a", "$et-T"] {
-            let reservation = Ineffective::Reservation(stream.to_owned());
-            assert_eq!(checked(stream, &acl("$w", "[]")), Err(reservation));
+        for stream in ["$tag-a", "$et-T", "$ce-k", "$bc-1", "$streams", "$all"] {
+            for key in ["$w", "$d"] {
+                let reservation = Ineffective::Reservation(stream.to_owned());
+                assert_eq!(checked(stream, &acl(key, "[]")), Err(reservation));
+            }
         }
         let on_filter = Ineffective::Acl("$idx-all".to_owned());
         assert_eq!(checked("$idx-all", &acl("$mr", "[]")), Err(on_filter));

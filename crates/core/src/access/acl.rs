@@ -135,8 +135,12 @@ impl Acl {
                     "unknown permission `{key}`: valid permissions are $r, $w, $d, $mr and $mw"
                 ));
             }
-            if let Names::Other(_) = names {
-                return Err(format!("`{key}` must be a name or a list of names"));
+            match names {
+                Names::One(name) => check_names(&key, &[name])?,
+                Names::Many(names) => check_names(&key, &names)?,
+                Names::Other(_) => {
+                    return Err(format!("`{key}` must be a name or a list of names"));
+                }
             }
         }
         Ok(())
@@ -195,6 +199,16 @@ impl Acl {
         }
         Some(acl)
     }
+}
+
+/// Rejects a blank name in the list of a permission. It matches nobody, and is usually a variable that was not set.
+pub(super) fn check_names(key: &str, names: &[String]) -> Result<(), String> {
+    if names.iter().any(|name| name.trim().is_empty()) {
+        return Err(format!(
+            "`{key}` has a blank name; to admit only administrators, use []"
+        ));
+    }
+    Ok(())
 }
 
 /// Cannot fail: the whole list has at most [`Acl::BYTES_MAX`].
@@ -276,6 +290,8 @@ mod tests {
             r#"["shop"]"#,
             r#"{"$r":null}"#,
             r#"{"$r":7}"#,
+            r#"{"$r":""}"#,
+            r#"{"$w":["shop"," "]}"#,
             r#"{"r":"shop"}"#,
         ] {
             assert!(check(invalid).is_err(), "{invalid}");

@@ -61,14 +61,13 @@ pub const NAME_BYTES_MAX: usize = 128;
 ///
 /// This list is separate from the table of system streams, which `apply` must not depend on. The table
 /// still limits what a rule grants.
-pub const SYSTEM_PREFIXES: [&str; 10] = [
+pub const SYSTEM_PREFIXES: [&str; 9] = [
     names::ALL,
     names::CATEGORY,
     names::EVENT_TYPE,
     names::CORRELATION,
     names::TAG,
     names::STREAMS,
-    names::INDEX_FILTER,
     names::GROUP,
     names::PROJECTION,
     // Annals has no such streams, but KurrentDB's default document has a rule for them.

@@ -16,6 +16,7 @@ use super::{
     Rule, SYSTEM_PREFIXES, is_type_reservation, may_have_rule,
 };
 use crate::access::Acl;
+use crate::access::acl::check_names;
 use crate::limits::STREAM_NAME_BYTES_MAX;
 
 /// The reason why a document is rejected. Rules are numbered from 1.
@@ -182,6 +183,19 @@ fn parse_policy(name: &str, json: &str) -> Result<Policy, String> {
         return Err(format!("it must not exceed {} bytes", Acl::BYTES_MAX));
     }
     let policy: PolicyJson = object(json)?;
+    let lists = [
+        ("$r", Some(&policy.read)),
+        ("$w", Some(&policy.write)),
+        ("$d", Some(&policy.delete)),
+        ("$mr", Some(&policy.read_metadata)),
+        ("$mw", Some(&policy.write_metadata)),
+        ("$consume", policy.consumers.as_ref()),
+        ("$manage", policy.managers.as_ref()),
+        ("$erase", policy.erasers.as_ref()),
+    ];
+    for (key, names) in lists {
+        check_names(key, names.map_or(&[], Vec::as_slice))?;
+    }
     Ok(Policy {
         name: name.to_owned(),
         acl: Acl::complete([

@@ -136,6 +136,8 @@ fn a_part_that_would_be_ignored_is_rejected_and_named() {
         ("order-", "$$order-", "reserved"),
         ("order-", "$user-", "reserved"),
         ("order-", "$snapshot-", "reserved"),
+        ("order-", "$idx-ce-", "reserved"),
+        (r#""$mw":["ann"]"#, r#""$mw":[""]"#, "blank name"),
         (valid.as_str(), "[{}, []]", "expected a JSON object"),
     ] {
         let json = valid.replace(from, to);
