@@ -300,6 +300,9 @@ pub fn check_source(name: &str) -> Result<(), String> {
         "Use $ce-<category> for the events of a category, or $streams for the first event of each stream"
     } else if name.starts_with(names::INDEX_FILTER) {
         "Use $ce-<category>, $et-<type> or $tag-<tag>"
+    } else if is_progress_of_projection(name) {
+        "Call outputState() and use $projections-<name>-result. If this is the definition of a projection, read it \
+         instead"
     } else if name == "$scavengePoints" {
         "Use $scavenges"
     } else if name.starts_with("$stats-") || kind_of(name) == Some(StreamKind::Reserved) {
@@ -308,6 +311,16 @@ pub fn check_source(name: &str) -> Result<(), String> {
         return Ok(());
     };
     Err(format!("Annals never writes the stream {name}. {instead}"))
+}
+
+/// True for the names under which KurrentDB stores the checkpoints and states of a projection.
+fn is_progress_of_projection(name: &str) -> bool {
+    let Some(rest) = name.strip_prefix(names::PROJECTION) else {
+        return false;
+    };
+    ["-checkpoint", "-state", "-order"]
+        .iter()
+        .any(|suffix| rest.ends_with(suffix))
 }
 
 /// Returns the kind of a system stream; `None` if the name does not start with `$`.
@@ -356,6 +369,18 @@ pub fn is_hidden_from_projections(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_checkpoints_and_states_of_a_projection_are_not_a_source() {
+        for suffix in ["checkpoint", "state", "order"] {
+            assert!(check_source(&format!("$projections-a-{suffix}")).is_err());
+            assert_eq!(check_source(&format!("$projections-{suffix}")), Ok(()));
+            assert_eq!(
+                check_source(&format!("$projections-a-{suffix}-result")),
+                Ok(())
+            );
+        }
+    }
 
     #[test]
     fn no_row_is_hidden_by_an_earlier_one() {
