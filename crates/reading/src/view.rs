@@ -163,7 +163,7 @@ pub(crate) fn first_unerased(
 }
 
 /// Returns the position of the first stub that an import wrote for one of these revisions, which must not
-/// include 0. The search ends after [`REDACTED_MAX`] redacted events.
+/// include 0. After [`REDACTED_MAX`] redacted events it returns the next one in any case, because a stub may follow.
 pub(crate) fn first_imported_stub(
     store: &Store,
     view: &StreamView,
@@ -181,15 +181,14 @@ pub(crate) fn first_imported_stub(
         .min(store.stream_len_at(&view.stream, latest)?);
 
     let mut from = revisions.start;
-    for _ in 0..=REDACTED_MAX {
-        let Some(revision) = store.first_skipped(&view.stream, from..end)? else {
-            break;
-        };
+    let mut passed = 0;
+    while let Some(revision) = store.first_skipped(&view.stream, from..end)? {
         if let Some(stub) = store.stored_record_at(&view.stream, Revision::saturating(revision))?
-            && is_scavenged(&stub)
+            && (is_scavenged(&stub) || passed >= REDACTED_MAX)
         {
             return Ok(Some(stub.position()));
         }
+        passed += 1;
         from = revision + 1;
     }
     Ok(None)

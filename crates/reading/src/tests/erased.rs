@@ -200,14 +200,12 @@ fn an_imported_stub_takes_a_revision_and_the_time_of_the_event_before_it() {
     assert_eq!(with_content.err(), Some(InvalidCandidate::InvalidStub));
 }
 
-#[test]
-fn an_imported_stub_between_events_is_missing() {
-    let (store, _directory) = store(&["a-1"; 70]);
-    redact(&store, &[2, 66]);
+/// Imports a stub for the next revision of `a-1`, and appends an event after it. Returns the stub's position.
+fn import_gap(store: &Store, revision: u64) -> u64 {
     let (stream, event) = candidate(777, "$scavenged", "{}").check().expect("valid");
     let imported = Imported {
         stream,
-        revision: Revision::new(70),
+        revision: Revision::new(revision),
         created: Timestamp::default(),
         event,
     };
@@ -215,10 +213,27 @@ fn an_imported_stub_between_events_is_missing() {
         events: vec![imported],
         keeps_times: true,
     };
-    next(&store, Command::Import(import));
+    next(store, Command::Import(import));
     let stub = store.tail().get();
-    write(&store, "a-1", "", "{}");
+    write(store, "a-1", "", "{}");
+    stub
+}
+
+#[test]
+fn an_imported_stub_between_events_is_missing() {
+    let (store, _directory) = store(&["a-1"; 70]);
+    redact(&store, &[2, 66]);
+    let stub = import_gap(&store, 70);
     assert_eq!(first_missing(&store), Some(stub));
+}
+
+#[test]
+fn an_imported_stub_is_reported_after_more_redacted_events_than_are_searched() {
+    let (store, _directory) = store(&["a-1"; 1_100]);
+    let redacted: Vec<u64> = (2..=1_100).collect();
+    redact(&store, &redacted);
+    import_gap(&store, 1_100);
+    assert!(first_missing(&store).is_some());
 }
 
 #[test]
