@@ -151,6 +151,30 @@ def test_an_account_finds_nothing_of_a_stream_that_it_may_not_read(cluster, sql)
         assert outcome(analyst, statements[0])[0] == "28P01"
 
 
+def test_each_condition_on_tags_warns_of_unreadable_events(cluster, sql):
+    admin = cluster.client()
+    cluster.annals("user", "create", "tagger", "--password-stdin", stdin=PASSWORD)
+    admin.set_stream_metadata("seat-secret", metadata={"$acl": {"$r": "$admins"}})
+    for stream, tags in [("seat-open", ["seat:a", "seat:b"]), ("seat-secret", ["seat:b"])]:
+        event = NewEvent("Booked", b"{}", metadata=json.dumps({"$tags": tags}).encode())
+        admin.append_to_stream(stream, current_version=StreamState.ANY, events=[event])
+
+    conditions = [
+        "'seat:{}' = ANY (tags)",
+        "tags && ARRAY['seat:a', 'seat:{}']",
+        "'seat:{}' = ANY (tags) OR type = 'Other'",
+        "array_position(tags, 'seat:{}') IS NOT NULL",
+    ]
+    with sql.connect("tagger", PASSWORD) as tagger, sql.connect() as administrator:
+        for condition in conditions:
+            statement = "SELECT count(*) FROM events WHERE " + condition
+            rows, warnings = outcome(tagger, statement.format("b"))
+            assert rows == [(1,)] and len(warnings) == 1, condition
+            assert "may not read" in warnings[0]
+            assert outcome(tagger, statement.format("a")) == ([(1,)], []), condition
+            assert outcome(administrator, statement.format("b")) == ([(2,)], []), condition
+
+
 @pytest.mark.long
 def test_states_that_lose_their_node_fail_instead_of_ending_early():
     # 40 MB are more than all buffers between a node and the client.

@@ -37,13 +37,15 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
 /// The warning about a page that has `overtaken`.
 pub const OVERTAKEN: &str = "the result may be incomplete: events that were visible at its position have since been deleted, truncated or closed to you, or have expired";
 
+/// The warning for a page with `omits_unreadable`.
+pub const OMITS_UNREADABLE: &str =
+    "the result may be incomplete: events with these tags are in streams that you may not read";
+
 /// Returns the warnings that a page has for a user. Later pages repeat them.
 pub fn warnings(page: &ScanPage) -> Vec<&'static str> {
     let mut warnings = Vec::new();
     if page.omits_unreadable {
-        warnings.push(
-            "the result may be incomplete: events with these tags are in streams that you may not read",
-        );
+        warnings.push(OMITS_UNREADABLE);
     }
     if page.overtaken {
         warnings.push(OVERTAKEN);

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use annals_client::scan::{Field, HeldRows, Revisions, ScanPage, ScanQuery, Values};
+use annals_client::scan::{
+    Field, HeldRows, OMITS_UNREADABLE, Revisions, ScanPage, ScanQuery, Values,
+};
 use annals_client::{Direction as ReadDirection, Place};
 use arrow::array::ArrayRef;
 use futures::{StreamExt, stream};
@@ -11,7 +13,7 @@ use futures::{StreamExt, stream};
 use super::predicate::{Predicate, Test};
 use super::{Definition, Kind, Pages, Pushed, Snapshot, bigint, owned_columns, timestamp};
 use crate::engine::error::{Error, Result, excerpt};
-use crate::engine::plan::{Comparison, Direction};
+use crate::engine::plan::{ColumnId, Comparison, Direction, Expr};
 use crate::engine::settings::end_of_microsecond;
 use crate::engine::types::{Type, Value, arrays, json};
 
@@ -127,6 +129,8 @@ pub(super) struct EventScan {
     names: [Option<BTreeSet<String>>; 5],
     /// The tags of which an event must have all.
     tags: BTreeSet<String>,
+    /// The tags in conditions that the node does not evaluate. Their unreadable events are reported too.
+    mentioned_tags: BTreeSet<String>,
     stream_prefix: String,
     positions: Bounds,
     /// In microseconds. At each end, either this or `positions` is bounded, as in the request.
@@ -142,6 +146,7 @@ impl EventScan {
             is_system,
             names: Default::default(),
             tags: BTreeSet::new(),
+            mentioned_tags: BTreeSet::new(),
             stream_prefix: String::new(),
             positions: Bounds::ALL,
             times: Bounds::ALL,
@@ -162,6 +167,52 @@ impl EventScan {
             *self = narrowed;
             pushed
         })
+    }
+
+    /// Records the constants with which a condition that the node does not evaluate compares the tags.
+    pub(super) fn note_tags(&mut self, condition: &Expr, columns: &[ColumnId]) {
+        let is_tags = |expr: &Expr| {
+            let column = columns.iter().position(|id| expr.as_column() == Some(*id));
+            column.is_some_and(|column| COLUMNS[column].2 == Field::Tags)
+        };
+        for operation in condition.walk() {
+            if !operation.args.iter().any(is_tags) {
+                continue;
+            }
+            for constant in operation.args.iter().filter_map(Expr::as_constant) {
+                let values = match constant {
+                    Value::Array(elements) => &elements[..],
+                    value => std::slice::from_ref(value),
+                };
+                for value in values {
+                    if let Value::Text(tag) = value {
+                        self.mentioned_tags.insert(tag.to_string());
+                    }
+                }
+            }
+        }
+    }
+
+    /// Warns if an event with a mentioned tag may not be read. Only a scan by that tag reports this.
+    async fn check_mentioned_tags(&self, snapshot: &Snapshot, query: &ScanQuery) -> Result<()> {
+        for tag in &self.mentioned_tags {
+            let by_tag = ScanQuery {
+                tags: vec![tag.clone()],
+                after: query.after,
+                until: query.until,
+                as_of: query.as_of,
+                system: query.system,
+                ..ScanQuery::default()
+            };
+            let mut scanning = snapshot.client().events().scan(&by_tag).await?;
+            while let Some(page) = scanning.next().await? {
+                if page.omits_unreadable {
+                    snapshot.warnings.add(OMITS_UNREADABLE.to_owned());
+                    return Ok(());
+                }
+            }
+        }
+        Ok(())
     }
 
     fn restrict(&mut self, field: Field, test: &Test) -> Pushed {
@@ -299,6 +350,7 @@ impl EventScan {
         let Some(mut query) = self.query(as_of) else {
             return Ok(stream::empty().boxed());
         };
+        self.check_mentioned_tags(snapshot, &query).await?;
         let fields: BTreeSet<_> = indexes.iter().map(|index| COLUMNS[*index].2).collect();
         query.fields = fields.into_iter().collect();
 

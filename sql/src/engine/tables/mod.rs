@@ -138,6 +138,14 @@ impl Scan {
 
     /// Offers a condition. Returns true if every row of the scan now satisfies it.
     pub(crate) fn push_condition(&mut self, condition: &Expr, zone: Zone) -> bool {
+        let is_exact = self.push_predicate(condition, zone);
+        if !is_exact && let Request::Events(scan) = &mut self.request {
+            scan.note_tags(condition, &self.columns);
+        }
+        is_exact
+    }
+
+    fn push_predicate(&mut self, condition: &Expr, zone: Zone) -> bool {
         let Some(predicate) = Predicate::recognize(condition, &self.columns, zone) else {
             return false;
         };
