@@ -180,7 +180,8 @@ mod tests {
     #[test]
     fn a_mistake_in_the_option_does_not_silence_the_node() {
         assert!(check("degub").is_err());
-        for configured in ["rfat=debug", ""] {
+        assert!(check("rfat=debug").is_err());
+        for configured in ["raft=debug", ""] {
             let lines = kept(configured, |_| tracing::info!(target: "annals", "ready"));
             assert_eq!(lines, ["annals ready []"], "{configured}");
         }

@@ -46,16 +46,38 @@ const TRANSPORT_CRATES: [&str; 12] = [
     "want",
 ];
 
-/// The crates that a directive may name without the prefix `annals_`.
-const OWN_CRATES: [&str; 8] = [
+/// Our crates that log, without the prefix `annals_`, which a directive may omit.
+const OWN_CRATES: &[&str] = &[
     "access",
-    "core",
+    "connect",
+    "erasure",
     "groups",
+    "identity",
     "log",
+    "program",
     "projections",
     "raft",
     "server",
+    "sql",
     "store",
+];
+
+/// The start of the name of each library that logs, besides the [`TRANSPORT_CRATES`].
+const LIBRARIES: &[&str] = &[
+    "amq_protocol",
+    "async_nats",
+    "datafusion",
+    "deadpool",
+    "hickory",
+    "jaq",
+    "jiff",
+    "krafka",
+    "lapin",
+    "object_store",
+    "openraft",
+    "opentelemetry",
+    "sqlparser",
+    "tokio_postgres",
 ];
 
 /// The format of log lines.
@@ -144,11 +166,11 @@ pub fn filters<S: Subscriber>(
     configured: &str,
     overrides: Option<&str>,
 ) -> Result<impl Layer<S> + use<S>, String> {
-    check_levels(configured)?;
-    if let Some(overrides) = overrides {
-        check_levels(overrides)?;
+    for directives in [Some(configured), overrides].into_iter().flatten() {
+        check_levels(directives)?;
+        check_targets(directives)?;
     }
-    // Otherwise a misspelt target would silence the program.
+    // Otherwise a directive for one target would silence all others.
     let default = match bare_words(configured).next() {
         Some(_) => None,
         None => Some("info"),
@@ -189,6 +211,27 @@ fn check_levels(directives: &str) -> Result<(), String> {
         if directive.parse::<LevelFilter>().is_err() {
             return Err(format!(
                 "\"{directive}\" is not a valid log level: use error, warn, info, debug, trace, off or TARGET=LEVEL"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects a target in a crate that does not exist or does not log. Its directive would change nothing.
+fn check_targets(directives: &str) -> Result<(), String> {
+    for directive in directives.split(',') {
+        let Some((target, _)) = directive.trim().split_once('=') else {
+            continue;
+        };
+        // A directive for a span has no target.
+        let name = target.split([':', '[']).next().unwrap_or_default();
+        let short_name = name.strip_prefix("annals_").unwrap_or(name);
+        let is_own = matches!(name, "" | "annals") || OWN_CRATES.contains(&short_name);
+        let is_library = LIBRARIES.iter().any(|library| name.starts_with(library));
+        if !is_own && !is_library && !TRANSPORT_CRATES.contains(&name) {
+            return Err(format!(
+                "\"{name}\" is not a log target: use one of {}, or the name of a library such as openraft",
+                OWN_CRATES.join(", ")
             ));
         }
     }
@@ -356,11 +399,32 @@ mod tests {
     }
 
     #[test]
-    fn a_mistyped_level_is_rejected() {
+    fn each_crate_of_a_program_that_logs_is_a_target() {
+        let crates = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        for entry in std::fs::read_dir(crates).expect("the crates") {
+            let directory = entry.expect("an entry").path();
+            let manifest =
+                std::fs::read_to_string(directory.join("Cargo.toml")).unwrap_or_default();
+            let logs = manifest.lines().any(|line| line.starts_with("tracing"));
+            // The toolkit is a part of applications.
+            if logs && !directory.ends_with("toolkit") {
+                let name = directory.file_name().expect("a name").to_string_lossy();
+                assert_eq!(
+                    check_targets(&format!("{}=debug", name.replace('-', "_"))),
+                    Ok(())
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn a_mistyped_level_or_target_is_rejected() {
         for (wrong, named) in [
             ("debgu", "debgu"),
             ("info,raft", "raft"),
             ("raft=loud", "raft=loud"),
+            ("rfat=debug", "rfat"),
+            ("info,annals_rfat::node=debug", "annals_rfat"),
         ] {
             let Err(why) = filters::<tracing_subscriber::Registry>("info", Some(wrong)) else {
                 panic!("{wrong}")
