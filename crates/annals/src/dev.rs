@@ -94,7 +94,10 @@ pub(crate) async fn run(mut arguments: Arguments) -> Result<(), Failure> {
 
     // Keep the guard until the end: dropping it deletes the directory.
     let (data, _temporary) = match &arguments.data {
-        Some(data) => (std::path::absolute(data)?, None),
+        Some(data) => {
+            annals_backup::place::check_local(data)?;
+            (std::path::absolute(data)?, None)
+        }
         None => {
             let temporary = tempfile::Builder::new().prefix("annals-dev-").tempdir()?;
             (std::path::absolute(temporary.path())?, Some(temporary))

@@ -164,6 +164,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     };
     let figment = sources.read()?;
     let config = layers::config(&figment)?;
+    annals_backup::place::check_local(&config.data)?;
     if arguments.dry_run {
         crate::commands::config::warn_of_ignored_options(&config);
         return crate::commands::config::explain(&figment, None);
