@@ -73,6 +73,12 @@ pub(crate) fn from_fields(year: i64, month: i64, day: i64) -> Option<i64> {
 
 /// Parses a date with an optional time and zone. Returns the wall-clock time, and the zone.
 pub(crate) fn parse(text: &str, ty: Type) -> Result<(i64, Option<Zone>)> {
+    if let Some(([year, month, day], _)) = split_date(text.trim_ascii())
+        && from_fields(year, month, day).is_none()
+    {
+        let message = format!("date/time field value out of range: \"{}\"", excerpt(text));
+        return Err(Error::new(code::DATETIME_OVERFLOW, message));
+    }
     parse_fields(text.trim_ascii()).ok_or_else(|| {
         invalid(text, ty).with_hint(
             "Use ISO 8601, such as 2026-01-31 or 2026-01-31T10:15:00Z, with a year from 1 to 9999.",
@@ -104,7 +110,8 @@ pub(crate) fn invalid(text: &str, ty: Type) -> Error {
     Error::new(code::INVALID_DATETIME_FORMAT, message)
 }
 
-fn parse_fields(text: &str) -> Option<(i64, Option<Zone>)> {
+/// Returns the year, month and day at the start of a string, and the rest. That day may not exist.
+fn split_date(text: &str) -> Option<([i64; 3], &str)> {
     let (year, rest) = text.split_once('-')?;
     let (month, rest) = rest.split_once('-')?;
     let (day, rest) = rest.split_at(
@@ -114,7 +121,12 @@ fn parse_fields(text: &str) -> Option<(i64, Option<Zone>)> {
     if year.len() != 4 || month.len() > 2 || day.len() > 2 || rest.starts_with('-') {
         return None;
     }
-    let mut local = from_fields(unsigned(year)?, unsigned(month)?, unsigned(day)?)?;
+    Some(([unsigned(year)?, unsigned(month)?, unsigned(day)?], rest))
+}
+
+fn parse_fields(text: &str) -> Option<(i64, Option<Zone>)> {
+    let ([year, month, day], rest) = split_date(text)?;
+    let mut local = from_fields(year, month, day)?;
 
     let mut rest = rest
         .strip_prefix(['T', 't'])
