@@ -544,3 +544,6 @@ impl Drop for Rows {
         self.is_canceled.store(true, Ordering::Relaxed);
     }
 }
+
+#[cfg(test)]
+mod tests;

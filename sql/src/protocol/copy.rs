@@ -148,3 +148,6 @@ impl Lines {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

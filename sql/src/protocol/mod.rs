@@ -107,3 +107,6 @@ pub(crate) fn text(bytes: &[u8]) -> Result<String, Error> {
         )),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -390,3 +390,6 @@ fn parse_options(text: &str) -> Result<Vec<(String, String)>, Error> {
     }
     Ok(options)
 }
+
+#[cfg(test)]
+mod tests;

@@ -262,3 +262,6 @@ fn owned_columns(columns: &[(&str, Type)]) -> Vec<(String, Type)> {
         .map(|(name, ty)| ((*name).to_owned(), *ty))
         .collect()
 }
+
+#[cfg(test)]
+mod tests;

@@ -452,3 +452,6 @@ fn argument(tokens: &mut Tokens<'_>) -> Result<Option<String>, Error> {
         )),
     }
 }
+
+#[cfg(test)]
+mod tests;
