@@ -68,32 +68,36 @@ impl ReadPacer {
 
     /// Admits the next page of this cursor if it belongs to a short read. It never waits.
     pub fn admit_if_short(&mut self, cursor: &Cursor) -> Option<PagePermit> {
-        let pages_max = match cursor.backlog() {
-            Backlog::Counted {
-                remaining,
-                is_of_stream: true,
-            } => match remaining {
-                ..=SHORT_ENTRIES => SHORT_PAGES_OF_STREAM,
-                // A client that looks for the latest event of some type often sets no limit, and
-                // stops at the first match.
-                _ => 1,
-            },
-            Backlog::Counted { remaining, .. } if remaining <= SHORT_ENTRIES_OF_LOG => SHORT_PAGES,
-            // A live subscription needs none of its short pages.
-            Backlog::Following { next, end } if next < end && end - next <= SHORT_ENTRIES => {
-                if self.kind == Kind::Group {
-                    SHORT_PAGES_OF_GROUP
-                } else {
-                    SHORT_PAGES
-                }
-            }
-            Backlog::Counted { .. } | Backlog::Following { .. } | Backlog::Unknown => 0,
-        };
-        if self.short_pages >= pages_max {
+        if self.short_pages >= short_pages_max(self.kind, cursor.backlog()) {
             return None;
         }
         self.short_pages += 1;
         Some(PagePermit(Permit::foreground()))
+    }
+}
+
+/// Returns the number of pages that a reader with this backlog may read as foreground work.
+fn short_pages_max(kind: Kind, backlog: Backlog) -> u16 {
+    match backlog {
+        Backlog::Counted {
+            remaining,
+            is_of_stream: true,
+        } => match remaining {
+            ..=SHORT_ENTRIES => SHORT_PAGES_OF_STREAM,
+            // A client that looks for the latest event of some type often sets no limit, and
+            // stops at the first match.
+            _ => 1,
+        },
+        Backlog::Counted { remaining, .. } if remaining <= SHORT_ENTRIES_OF_LOG => SHORT_PAGES,
+        // A live subscription needs none of its short pages.
+        Backlog::Following { next, end } if next < end && end - next <= SHORT_ENTRIES => {
+            if kind == Kind::Group {
+                SHORT_PAGES_OF_GROUP
+            } else {
+                SHORT_PAGES
+            }
+        }
+        Backlog::Counted { .. } | Backlog::Following { .. } | Backlog::Unknown => 0,
     }
 }
 
@@ -118,3 +122,6 @@ impl PagePermit {
         self.0.run(|| read(step))
     }
 }
+
+#[cfg(test)]
+mod tests;
