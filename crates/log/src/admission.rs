@@ -238,3 +238,6 @@ impl Log {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

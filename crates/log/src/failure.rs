@@ -789,3 +789,6 @@ fn truncate_reason(mut why: String) -> String {
 #[derive(Debug, thiserror::Error)]
 #[error("the rejection contains no violation")]
 struct NoViolation;
+
+#[cfg(test)]
+mod tests;

@@ -207,3 +207,6 @@ async fn length_after(log: &Log, append: &Append, stream: &StreamName) -> Result
     let head = blocking(move || store.head(&stream)).await?;
     Ok(Revision::after(head.last).get() + added as u64)
 }
+
+#[cfg(test)]
+mod tests;

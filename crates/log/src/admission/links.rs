@@ -164,3 +164,6 @@ fn first_bad_link(
     }
     Ok(None)
 }
+
+#[cfg(test)]
+mod tests;

@@ -160,3 +160,6 @@ fn overriding_prefix(log: &Log, stream: &StreamName, acl: &Acl) -> Result<Option
     }
     Ok(Some(rule.prefix().to_owned()))
 }
+
+#[cfg(test)]
+mod tests;

@@ -55,31 +55,3 @@ fn check_event(number: usize, stream: &StreamName, event: &Event) -> Result<(), 
         Failure::invalid("metadata", why)
     })
 }
-
-#[cfg(test)]
-mod tests {
-    use annals_core::{Append, Content, EventId, EventType, Expected, Properties};
-    use uuid::Uuid;
-
-    use super::*;
-
-    fn append(event_type: &'static str) -> Command {
-        let event = Event::new(
-            EventId::new(Uuid::from_u128(1)).expect("not nil"),
-            EventType::new(event_type).expect("a type"),
-            Content::Json,
-            Properties::Opaque,
-            "".into(),
-            "{}".into(),
-        );
-        let stream = StreamName::new("account-1").expect("a name");
-        Command::Append(Append::single(stream, Expected::Any, vec![event]))
-    }
-
-    #[test]
-    fn a_placeholder_cannot_be_appended() {
-        assert!(check(&append("erased")).is_ok());
-        let forged = check(&append(ERASED_EVENT_TYPE));
-        assert!(matches!(forged, Err(Failure::Invalid { .. })));
-    }
-}

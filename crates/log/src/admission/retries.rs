@@ -95,6 +95,7 @@ pub(super) async fn confirm(
 }
 
 /// The events that a stream has under the ids of an append.
+#[derive(Debug, PartialEq, Eq)]
 enum Stored {
     /// They are the caller's.
     Own,
@@ -219,3 +220,6 @@ fn is_same(record: &Record, event: &Event) -> bool {
         && record.data_slice() == &event.data()[..]
         && record.tags().eq(tags_of(event).iter())
 }
+
+#[cfg(test)]
+mod tests;
