@@ -131,3 +131,6 @@ fn instruction(key: NodeKey) -> &'static str {
          this row. That closes it in all reports, also in later ones."
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -612,47 +612,4 @@ fn was_clean_in_old_cluster(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_backup_is_manual_until_its_retention_ends() {
-        let expires = Timestamp::from_ticks(0).plus_seconds(86_400);
-        let backup = Completed {
-            backup: "b1".to_owned(),
-            expires: Some(expires.ticks()),
-            ..Completed::default()
-        };
-        let before = backup_row(&backup, Position::new(5), expires.minus_seconds(1));
-        assert_eq!(before.state, CopyState::Manual);
-        assert_eq!(before.key, "backup:b1");
-        assert!(before.detail.contains("1970-01-02"), "{before:?}");
-        assert_eq!(
-            backup_row(&backup, Position::new(5), expires).state,
-            CopyState::Done
-        );
-    }
-
-    #[test]
-    fn a_halted_job_is_manual_and_needs_a_scrub_unless_it_is_only_paused() {
-        let halted = |halt| {
-            let mut progress = Progress {
-                clean_after: Some(3),
-                ..Progress::default()
-            };
-            let mut copies = [CopyStatus::new(
-                CopyKind::Snapshots,
-                "",
-                CopyState::Pending,
-                "",
-            )];
-            apply_halt(halt, Position::new(7), &mut progress, &mut copies);
-            let state = rows::overall_state(progress.is_finished, &copies);
-            (state, progress.scrub, progress.clean_after)
-        };
-        for halt in [Halt::Crashed, Halt::Failed, Halt::Cancelled] {
-            assert_eq!(halted(halt), (CopyState::Manual, Some(7), None));
-        }
-        assert_eq!(halted(Halt::Paused), (CopyState::Pending, None, Some(3)));
-    }
-}
+mod tests;

@@ -149,3 +149,6 @@ async fn last_report(erasures: &Erasures) -> Result<Position, Failure> {
     })
     .await
 }
+
+#[cfg(test)]
+mod tests;

@@ -342,3 +342,6 @@ async fn scrub_if_requested(erasures: &Erasures, scrubbed: &mut Position) -> Res
     let deadline = Instant::now() + journal::COMMAND_TIMEOUT;
     Ok(log.wait_for(position, deadline).await?)
 }
+
+#[cfg(test)]
+mod tests;
