@@ -31,6 +31,7 @@ pub mod first_admin;
 mod key_admin;
 pub mod ldap;
 pub mod local_token;
+pub mod operations;
 mod password_file;
 mod passwords;
 mod possible_identities;

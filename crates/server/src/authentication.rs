@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use annals_access::operations::Operation;
 use annals_access::session_token;
 use annals_log::{Caller, Failure};
 use annals_projections::permissions::permit_deployer;
@@ -39,7 +40,48 @@ impl AuthenticatedCaller {
     }
 }
 
+/// A call whose caller has the permission that its [`Operation`] declares.
+pub(crate) struct Authorized {
+    /// The authenticated caller.
+    pub(crate) caller: Caller,
+    /// The name of the operation in the audit trail.
+    pub(crate) operation: &'static str,
+}
+
 impl Context {
+    /// Authenticates the caller of a request, and checks the permission that its RPC declares.
+    ///
+    /// # Errors
+    /// As [`Context::caller`] and [`Operation::permit`].
+    pub(crate) async fn authorize<T>(&self, request: &Request<T>) -> Result<Authorized, Failure> {
+        self.authorize_parts(request.metadata(), request.extensions())
+            .await
+    }
+
+    /// As [`Context::authorize`], from the parts of a request.
+    pub(crate) async fn authorize_parts(
+        &self,
+        headers: &MetadataMap,
+        extensions: &Extensions,
+    ) -> Result<Authorized, Failure> {
+        let caller = self.caller_of(headers, extensions).await?;
+        let Some(operation) = extensions.get::<&'static Operation>() else {
+            return Err(self.log.deny(&caller, "unknown", "not declared"));
+        };
+        operation.permit(&self.log, &caller)?;
+        Ok(Authorized {
+            caller,
+            operation: operation.name,
+        })
+    }
+
+    /// Records in the audit trail that a call has changed `subject`.
+    pub(crate) async fn audit(&self, call: &Authorized, subject: &str) {
+        self.log
+            .audit_operation(&call.caller, call.operation, subject)
+            .await;
+    }
+
     /// Returns the caller of a request.
     ///
     /// # Errors
@@ -92,21 +134,6 @@ impl Context {
     ) -> Result<Caller, Failure> {
         let caller = self.caller(request).await?;
         self.log.permit_known(&caller, operation).map(|()| caller)
-    }
-
-    /// Returns the caller of a request that only operators may make.
-    ///
-    /// # Errors
-    /// As [`Context::caller`] and [`annals_log::Log::permit_operator`].
-    pub(crate) async fn operator<T>(
-        &self,
-        request: &Request<T>,
-        operation: &'static str,
-    ) -> Result<Caller, Failure> {
-        let caller = self.caller(request).await?;
-        self.log
-            .permit_operator(&caller, operation)
-            .map(|()| caller)
     }
 
     /// Returns the caller of a request that runs a script or changes a projection.

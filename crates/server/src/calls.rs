@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context as TaskContext, Poll};
 use std::time::{Duration, Instant};
 
+use annals_access::operations::Operation;
 use annals_log::Failure;
 use axum::BoxError;
 use axum::body::{Body, HttpBody};
@@ -58,10 +59,11 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
         })
 }
 
-/// Counts a call, and rejects requests to gRPC paths that are not gRPC calls.
+/// Counts a call, and passes its [`Operation`] to the handler. Rejects RPCs that are not declared, and
+/// requests to gRPC paths that are not gRPC calls.
 pub(crate) async fn observe(
     State(context): State<Arc<Context>>,
-    request: Request,
+    mut request: Request,
     next: Next,
 ) -> Response {
     if !is_grpc(request.headers()) {
@@ -75,6 +77,13 @@ pub(crate) async fn observe(
     call.enter();
     if let Some(peer) = RemotePeer::of(request.extensions()) {
         call = call.over(peer.clone());
+    }
+    let path = request.uri().path();
+    if let Some(operation) = Operation::of(path) {
+        request.extensions_mut().insert(operation);
+    } else if is_grpc_path(path) && !path.starts_with(BETWEEN_NODES) {
+        let denied = Status::permission_denied("this method has no declared permission");
+        return call.answered(status_alone(denied));
     }
     call.answered(next.run(request).await)
 }
@@ -417,6 +426,16 @@ fn code_name(code: Code) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_rpc_for_clients_is_declared() {
+        for path in methods().keys() {
+            assert!(
+                path.starts_with(BETWEEN_NODES) || Operation::of(path).is_some(),
+                "declare {path} in annals_access::operations"
+            );
+        }
+    }
 
     #[test]
     fn only_our_own_methods_become_labels() {

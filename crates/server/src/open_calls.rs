@@ -26,6 +26,7 @@ use std::sync::{Arc, Weak};
 use std::task::{Context as TaskContext, Poll, Waker};
 use std::time::{Duration, Instant, SystemTime};
 
+use annals_access::operations::Operation;
 use annals_log::{Caller, Failure, Log};
 use axum::body::{Body, HttpBody};
 use axum::response::Response;
@@ -75,7 +76,7 @@ impl Ending {
     fn of(path: &str, is_grpc: bool) -> Option<Ending> {
         match path {
             _ if !is_grpc => Some(Ending::Http),
-            "/event_store.client.streams.Streams/BatchAppend" | "/annals.v1.Backup/Import" => {
+            _ if Operation::of(path).is_some_and(|operation| operation.streams_writes) => {
                 Some(Ending::ByHandler)
             }
             _ if path.starts_with(calls::BETWEEN_NODES) => None,

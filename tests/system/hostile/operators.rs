@@ -5,12 +5,15 @@
 //! whole. A request with extreme numbers gets a response. A client that does not read its response
 //! delays neither other clients nor a drain.
 
+use std::collections::BTreeSet;
+
 use annals_proto::annals::v1::import_batch::Event;
 use annals_proto::annals::v1::{
     DrainRequest, ImportBatch, InfoReply, InfoRequest, LogLevelRequest, LogLinesRequest,
     RecordsRequest, ReportRequest, ResumeRequest, StopScavengeRequest,
 };
 use prost::Message;
+use prost_reflect::DescriptorPool;
 
 use super::Shape;
 use super::call::{Call, INVALID_ARGUMENT, OK, RESOURCE_EXHAUSTED, framed};
@@ -36,7 +39,7 @@ pub(crate) const SHAPES: &[Shape] = &[
 
 const UNAUTHENTICATED: &str = "16";
 
-/// Methods that only an operator may call.
+/// Methods that get invalid credentials here. The permission matrix covers every method.
 const OPERATORS: [&str; 53] = [
     "annals.v1.Cluster/AddNode",
     "annals.v1.Cluster/Promote",
@@ -93,27 +96,19 @@ const OPERATORS: [&str; 53] = [
     "event_store.client.projections.Projections/RestartSubsystem",
 ];
 
-/// Methods that others may call too.
-const OTHERS: [&str; 18] = [
-    "annals.v1.Cluster/Status",
-    "annals.v1.Cluster/ScavengeStatus",
-    "annals.v1.Cluster/ListStreams",
-    "annals.v1.Maintenance/Info",
-    "annals.v1.Projections/Describe",
-    "annals.v1.Projections/Partitions",
-    "annals.v1.Projections/Select",
-    "annals.v1.Projections/Tables",
-    "annals.v1.Projections/Wait",
-    "annals.v1.Projections/Failed",
-    "annals.v1.Events/Read",
-    "annals.v1.Events/Watch",
-    "annals.v1.Events/Find",
-    "annals.v1.Events/Search",
-    "annals.v1.Events/Scan",
-    "annals.v1.Events/CheckHeld",
-    "annals.v1.Events/GetConventions",
-    "annals.v1.Events/Locate",
-];
+/// Returns [`OPERATORS`] and every other method of `annals.v1`.
+fn methods() -> BTreeSet<String> {
+    let pool = DescriptorPool::decode(annals_proto::FILE_DESCRIPTOR_SET).expect("our descriptors");
+    let mut methods = BTreeSet::from(OPERATORS.map(str::to_owned));
+    for service in pool.services() {
+        if service.package_name() == "annals.v1" {
+            for method in service.methods() {
+                methods.insert(format!("{}/{}", service.full_name(), method.name()));
+            }
+        }
+    }
+    methods
+}
 
 fn to(method: &str) -> Call {
     Call::to(&format!("/{method}")).with("grpc-timeout", b"20S")
@@ -121,7 +116,7 @@ fn to(method: &str) -> Call {
 
 fn too_large(victim: &Victim) {
     let large = vec![0; 18 << 20];
-    for method in OPERATORS.iter().chain(&OTHERS) {
+    for method in &methods() {
         to(method)
             .raw(&large)
             .answer(victim.port)
@@ -136,7 +131,7 @@ fn too_large(victim: &Victim) {
 fn malformed(victim: &Victim) {
     // A number without an end, a field that ends early, and the end of a group without a beginning.
     let wrong: [&[u8]; 3] = [&[0xff; 1_000], &[0x0a, 0x20, 0x01], &[0x0c]];
-    for method in OPERATORS.iter().chain(&OTHERS) {
+    for method in &methods() {
         for message in wrong {
             to(method).raw(message).answer(victim.port).is_no_success();
         }

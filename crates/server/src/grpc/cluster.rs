@@ -10,7 +10,7 @@ use annals_background::{Kind, Permit, Task};
 use annals_core::head::State;
 use annals_core::scavenge::Phase;
 use annals_core::{Head, Position, Scavenge, StreamName, Timestamp};
-use annals_log::{Caller, Failure, blocking};
+use annals_log::{Failure, blocking};
 use annals_proto::annals::v1::cluster_server::{Cluster, ClusterServer};
 use annals_proto::annals::v1::{
     AddNodeRequest, Disk, HashReply, HashRequest, ListStreamsReply, ListStreamsRequest,
@@ -27,6 +27,7 @@ use futures::{Stream, stream};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
+use crate::authentication::Authorized;
 use crate::consistency::reject_v1;
 use crate::context::Context;
 use crate::limits::pools::key_of;
@@ -102,7 +103,7 @@ impl Cluster for Service {
         &self,
         request: Request<AddNodeRequest>,
     ) -> Result<Response<NodeReply>, Status> {
-        let caller = self.operator(&request, "cluster:addNode").await?;
+        let call = self.authorize(&request).await?;
         let AddNodeRequest { address, replaces } = request.into_inner();
         let replaces = Some(replaces).filter(|old| *old != 0);
         let port = address
@@ -116,8 +117,7 @@ impl Cluster for Service {
             )));
         }
         self.administer(
-            &caller,
-            "cluster:addNode",
+            &call,
             &address.clone(),
             AdminRequest::AddNode { address, replaces },
         )
@@ -125,28 +125,22 @@ impl Cluster for Service {
     }
 
     async fn promote(&self, request: Request<NodeRequest>) -> Result<Response<NodeReply>, Status> {
-        let caller = self.operator(&request, "cluster:promote").await?;
+        let call = self.authorize(&request).await?;
         if request.get_ref().force {
             return Err(Status::invalid_argument("a promotion cannot be forced"));
         }
         let node = named(request.into_inner())?;
-        self.administer(
-            &caller,
-            "cluster:promote",
-            &node.to_string(),
-            AdminRequest::Promote { node },
-        )
-        .await
+        self.administer(&call, &node.to_string(), AdminRequest::Promote { node })
+            .await
     }
 
     async fn remove(&self, request: Request<NodeRequest>) -> Result<Response<NodeReply>, Status> {
-        let caller = self.operator(&request, "cluster:remove").await?;
+        let call = self.authorize(&request).await?;
         let request = request.into_inner();
         let force = request.force;
         let node = named(request)?;
         self.administer(
-            &caller,
-            "cluster:remove",
+            &call,
             &node.to_string(),
             AdminRequest::Remove { node, force },
         )
@@ -157,32 +151,20 @@ impl Cluster for Service {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<NodeReply>, Status> {
-        let caller = self.operator(&request, "cluster:transferLeader").await?;
+        let call = self.authorize(&request).await?;
         let to = Some(request.into_inner().node).filter(|node| *node != 0);
         let on = to.map(|node| node.to_string()).unwrap_or_default();
-        self.administer(
-            &caller,
-            "cluster:transferLeader",
-            &on,
-            AdminRequest::TransferLeadership { to },
-        )
-        .await
+        self.administer(&call, &on, AdminRequest::TransferLeadership { to })
+            .await
     }
 
     async fn raise_cluster_version(
         &self,
         request: Request<RaiseClusterVersionRequest>,
     ) -> Result<Response<RaiseClusterVersionReply>, Status> {
-        let caller = self
-            .operator(&request, "cluster:raiseClusterVersion")
-            .await?;
+        let call = self.authorize(&request).await?;
         let raised = self
-            .administer(
-                &caller,
-                "cluster:raiseClusterVersion",
-                "",
-                AdminRequest::RaiseClusterVersion,
-            )
+            .administer(&call, "", AdminRequest::RaiseClusterVersion)
             .await?;
         let version =
             u32::try_from(raised.into_inner().node).expect("a cluster version has 16 bits");
@@ -191,7 +173,7 @@ impl Cluster for Service {
 
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashReply>, Status> {
         // A hash depends on events that the caller may not read, and takes up to a thousand of them to compute.
-        self.operator(&request, "node:hash").await?;
+        self.authorize(&request).await?;
         let store = self.context.log.store().clone();
         let views = request.get_ref().views;
         let projections = blocking(move || digests(&store, views))
@@ -224,7 +206,7 @@ impl Cluster for Service {
         &self,
         request: Request<StartScavengeRequest>,
     ) -> Result<Response<ScavengeReply>, Status> {
-        let caller = self.operator(&request, "operations:startScavenge").await?;
+        let caller = self.authorize(&request).await?.caller;
         let started = scavenge::start(&self.context, &caller, Uuid::new_v4()).await;
         let answer = started.map_err(|failure| consistency::reject_v1(&self.context, &failure))?;
         Ok(Response::new(
@@ -236,7 +218,7 @@ impl Cluster for Service {
         &self,
         request: Request<StopScavengeRequest>,
     ) -> Result<Response<ScavengeReply>, Status> {
-        let caller = self.operator(&request, "operations:stopScavenge").await?;
+        let caller = self.authorize(&request).await?.caller;
         let stopped = match scavenge::parse_id(&request.into_inner().scavenge) {
             Ok(id) => scavenge::stop(&self.context, &caller, id).await,
             Err(failure) => Err(failure),
@@ -250,7 +232,7 @@ impl Cluster for Service {
         &self,
         request: Request<ScavengeStatusRequest>,
     ) -> Result<Response<ScavengeReply>, Status> {
-        self.known(&request, "operations:scavengeStatus").await?;
+        self.authorize(&request).await?;
         Ok(Response::new(
             self.scavenge_to_proto(scavenge::last(&self.context), false),
         ))
@@ -262,7 +244,7 @@ impl Cluster for Service {
         &self,
         request: Request<ListStreamsRequest>,
     ) -> Result<Response<Streams>, Status> {
-        let caller = self.known(&request, "streams:list").await?;
+        let caller = self.authorize(&request).await?.caller;
         let scope = self
             .context
             .log
@@ -289,24 +271,9 @@ impl Cluster for Service {
 }
 
 impl Service {
-    /// Returns the caller of a request that any authenticated user may make.
-    async fn known<T>(
-        &self,
-        request: &Request<T>,
-        operation: &'static str,
-    ) -> Result<Caller, Status> {
-        let caller = self.context.known(request, operation).await;
-        caller.map_err(|failure| reject_v1(&self.context, &failure))
-    }
-
-    /// Returns the caller of a request that only operators may make.
-    async fn operator<T>(
-        &self,
-        request: &Request<T>,
-        operation: &'static str,
-    ) -> Result<Caller, Status> {
-        let caller = self.context.operator(request, operation).await;
-        caller.map_err(|failure| reject_v1(&self.context, &failure))
+    async fn authorize<T>(&self, request: &Request<T>) -> Result<Authorized, Status> {
+        let call = self.context.authorize(request).await;
+        call.map_err(|failure| reject_v1(&self.context, &failure))
     }
 
     fn scavenge_to_proto(&self, scavenge: Option<Scavenge>, carried_out: bool) -> ScavengeReply {
@@ -348,18 +315,14 @@ impl Service {
 
     async fn administer(
         &self,
-        caller: &Caller,
-        operation: &'static str,
+        call: &Authorized,
         on: &str,
         request: AdminRequest,
     ) -> Result<Response<NodeReply>, Status> {
         let deadline = Instant::now() + ADMIN_TIMEOUT;
         let done = self.context.node.administer(request, deadline).await;
         if done.is_ok() {
-            self.context
-                .log
-                .audit_operation(caller, operation, on)
-                .await;
+            self.context.audit(call, on).await;
         }
         match done {
             Ok(node) => Ok(Response::new(NodeReply { node })),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use annals_connectors::{Connectors, Entries};
 use annals_core::Position;
 use annals_core::system_streams::connectors::{ConnectorEntry, ConnectorInfo, ParkedEvents};
-use annals_log::{Caller, Failure};
+use annals_log::Failure;
 use annals_proto::annals::v1;
 use annals_proto::annals::v1::change_connector_request::Change;
 use annals_proto::annals::v1::connectors_server::{self, ConnectorsServer};
@@ -24,10 +24,6 @@ use crate::context::Context;
 
 /// The maximum size of a request, in bytes. Workers accept definitions of up to 32 KiB.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
-
-/// The names of the operations in the audit trail, for a caller that is denied.
-const READ: &str = "connectors:read";
-const CHANGE: &str = "connectors:change";
 
 /// The service.
 pub(crate) fn service(context: Arc<Context>) -> ConnectorsServer<Service> {
@@ -60,17 +56,6 @@ impl From<Status> for CallError {
 }
 
 impl Service {
-    /// Returns the caller, which must have an account.
-    async fn known<T>(
-        &self,
-        request: &Request<T>,
-        operation: &'static str,
-    ) -> Result<Caller, Failure> {
-        let caller = self.context.caller(request).await?;
-        self.context.log.permit_known(&caller, operation)?;
-        Ok(caller)
-    }
-
     /// Splits a request into its message, and the groups with its credentials.
     fn split<T>(&self, request: Request<T>) -> (T, Owners<'_>) {
         let (headers, extensions, message) = request.into_parts();
@@ -93,7 +78,7 @@ impl Service {
         &self,
         request: Request<v1::ListConnectorsRequest>,
     ) -> Result<v1::ListConnectorsReply, CallError> {
-        let caller = self.known(&request, READ).await?;
+        let caller = self.context.authorize(&request).await?.caller;
         let (request, owners) = self.split(request);
         let connectors = Connectors::open(&self.context.log, &caller).await?;
         let as_of = self.context.log.store().tail().get();
@@ -121,8 +106,7 @@ impl Service {
         &self,
         request: Request<v1::ChangeConnectorRequest>,
     ) -> Result<v1::ChangeConnectorReply, CallError> {
-        let caller = self.context.caller(&request).await?;
-        self.context.log.permit_admin(&caller, CHANGE)?;
+        let caller = self.context.authorize(&request).await?.caller;
         let (request, owners) = self.split(request);
         let name = request.name.as_str();
         let Some(change) = request.change else {
@@ -198,7 +182,7 @@ impl connectors_server::Connectors for Service {
         request: Request<v1::GetConnectorParkedRequest>,
     ) -> Result<Response<v1::ConnectorParked>, Status> {
         self.respond(async {
-            let caller = self.known(&request, READ).await?;
+            let caller = self.context.authorize(&request).await?.caller;
             let connectors = Connectors::open(&self.context.log, &caller).await?;
             let parked = connectors.parked(&request.get_ref().name).await?;
             Ok(parked_to_proto(parked))
@@ -211,7 +195,7 @@ impl connectors_server::Connectors for Service {
         request: Request<v1::DropConnectorParkedRequest>,
     ) -> Result<Response<v1::ConnectorParked>, Status> {
         self.respond(async {
-            let caller = self.known(&request, CHANGE).await?;
+            let caller = self.context.authorize(&request).await?.caller;
             let request = request.get_ref();
             let connectors = Connectors::open(&self.context.log, &caller).await?;
             let left = connectors

@@ -31,10 +31,6 @@ const REQUEST_BYTES_MAX: usize = 64 * 1024;
 const LISTED_DEFAULT: usize = 20;
 const LISTED_MAX: usize = 100;
 
-/// The names of the operations in the audit trail, for a caller that is denied.
-const READ: &str = "erasures:read";
-const CHANGE: &str = "erasures:change";
-
 /// The service.
 pub(crate) fn service(context: Arc<Context>) -> ErasuresServer<Service> {
     ErasuresServer::new(Service { context }).max_decoding_message_size(REQUEST_BYTES_MAX)
@@ -47,29 +43,19 @@ pub(crate) struct Service {
 impl Service {
     /// Returns the caller, which must be an administrator, once this node has applied every write that
     /// was acknowledged before the call.
-    async fn administrator<T>(
-        &self,
-        request: &Request<T>,
-        operation: &'static str,
-    ) -> Result<Caller, Failure> {
+    async fn administrator<T>(&self, request: &Request<T>) -> Result<Caller, Failure> {
         let log = &self.context.log;
-        let caller = self.context.caller(request).await?;
-        log.permit_admin(&caller, operation)?;
+        let caller = self.context.authorize(request).await?.caller;
         log.read_barrier(self.deadline()).await?;
         Ok(caller)
     }
 
     /// As [`Service::administrator`], for a caller that may also have `$erase` on some streams.
-    async fn eraser<T>(
-        &self,
-        request: &Request<T>,
-        operation: &'static str,
-    ) -> Result<Eraser, Failure> {
+    async fn eraser<T>(&self, request: &Request<T>) -> Result<Eraser, Failure> {
         let log = &self.context.log;
-        let caller = self.context.caller(request).await?;
-        log.permit_known(&caller, operation)?;
+        let call = self.context.authorize(request).await?;
         log.read_barrier(self.deadline()).await?;
-        log.permit_eraser(&caller, operation)
+        log.permit_eraser(&call.caller, call.operation)
     }
 
     fn deadline(&self) -> Instant {
@@ -169,7 +155,7 @@ impl Erasures for Service {
         request: Request<v1::StartErasureRequest>,
     ) -> Result<Response<v1::ErasurePreview>, Status> {
         self.respond(async {
-            let eraser = self.eraser(&request, READ).await?;
+            let eraser = self.eraser(&request).await?;
             let as_of = self.context.log.store().tail();
             let request = self
                 .parse_request(&eraser, Uuid::nil(), request.into_inner())
@@ -185,7 +171,7 @@ impl Erasures for Service {
         request: Request<v1::StartErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
         self.respond(async {
-            let eraser = self.eraser(&request, CHANGE).await?;
+            let eraser = self.eraser(&request).await?;
             let id = parse_id(&request.get_ref().id)?;
             let request = self
                 .parse_request(&eraser, id, request.into_inner())
@@ -206,7 +192,7 @@ impl Erasures for Service {
         request: Request<v1::GetErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
         self.respond(async {
-            let eraser = self.eraser(&request, READ).await?;
+            let eraser = self.eraser(&request).await?;
             self.report(&eraser, parse_id(&request.get_ref().id)?).await
         })
         .await
@@ -217,7 +203,7 @@ impl Erasures for Service {
         request: Request<v1::ListErasuresRequest>,
     ) -> Result<Response<v1::ListErasuresReply>, Status> {
         self.respond(async {
-            let eraser = self.eraser(&request, READ).await?;
+            let eraser = self.eraser(&request).await?;
             let request = request.into_inner();
             let limit = match request.limit as usize {
                 0 => LISTED_DEFAULT,
@@ -251,7 +237,7 @@ impl Erasures for Service {
         request: Request<v1::RetryErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
         self.respond(async {
-            let eraser = self.eraser(&request, CHANGE).await?;
+            let eraser = self.eraser(&request).await?;
             let request = request.into_inner();
             let id = parse_id(&request.id)?;
             let position = self
@@ -278,7 +264,7 @@ impl Erasures for Service {
         request: Request<v1::ConfirmErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
         self.respond(async {
-            let eraser = self.eraser(&request, CHANGE).await?;
+            let eraser = self.eraser(&request).await?;
             let request = request.into_inner();
             let id = parse_id(&request.id)?;
             let erasures = &self.context.erasures;
@@ -296,7 +282,7 @@ impl Erasures for Service {
         request: Request<v1::LegalHold>,
     ) -> Result<Response<v1::HoldReply>, Status> {
         self.respond(async {
-            let caller = self.administrator(&request, CHANGE).await?;
+            let caller = self.administrator(&request).await?;
             let hold = hold_from_proto(request.into_inner())?;
             let position = self.commit(&caller, Change::PlaceHold(hold)).await?.get();
             Ok(v1::HoldReply { position })
@@ -309,7 +295,7 @@ impl Erasures for Service {
         request: Request<v1::LiftHoldRequest>,
     ) -> Result<Response<v1::HoldReply>, Status> {
         self.respond(async {
-            let caller = self.administrator(&request, CHANGE).await?;
+            let caller = self.administrator(&request).await?;
             let name = request.into_inner().name;
             Hold::check_name(&name)
                 .map_err(|invalid| Failure::invalid("name", invalid.to_string()))?;
@@ -324,7 +310,7 @@ impl Erasures for Service {
         request: Request<v1::ListHoldsRequest>,
     ) -> Result<Response<v1::ListHoldsReply>, Status> {
         self.respond(async {
-            self.administrator(&request, READ).await?;
+            self.administrator(&request).await?;
             let store = self.context.log.store().clone();
             let as_of = store.tail().get();
             let holds = blocking(move || store.holds()).await?.holds;

@@ -112,15 +112,14 @@ impl Events for Service {
     }
 
     async fn find(&self, request: Request<FindRequest>) -> Result<Response<FindReply>, Status> {
-        self.searching(request, "log:find", search::find).await
+        self.searching(request, search::find).await
     }
 
     async fn search(
         &self,
         request: Request<SearchRequest>,
     ) -> Result<Response<SearchReply>, Status> {
-        self.searching(request, "streams:list", search::search)
-            .await
+        self.searching(request, search::search).await
     }
 }
 
@@ -137,12 +136,11 @@ impl Service {
     async fn searching<T: Sync, R, F: Future<Output = Result<R, Failure>>>(
         &self,
         request: Request<T>,
-        operation: &'static str,
         search: fn(search::Searcher, T) -> F,
     ) -> Result<Response<R>, Status> {
         let context = &self.context;
         let answer = async {
-            let caller = context.known(&request, operation).await?;
+            let caller = context.authorize(&request).await?.caller;
             let stamp = Freshness::from_headers(request.metadata())?
                 .reach(context)
                 .await?;
@@ -378,7 +376,7 @@ async fn conventions(
     request: Request<GetConventionsRequest>,
 ) -> Result<(Stamp, GetConventionsReply), Failure> {
     let wanted = Freshness::from_headers(request.metadata())?;
-    context.known(&request, "log:conventions").await?;
+    context.authorize(&request).await?;
     let stamp = wanted.reach(context).await?;
 
     let store = context.log.store().clone();
@@ -398,7 +396,7 @@ async fn locate(
     request: Request<LocateRequest>,
 ) -> Result<(Stamp, LocateReply), Failure> {
     let wanted = Freshness::from_headers(request.metadata())?;
-    let caller = context.known(&request, "log:locate").await?;
+    let caller = context.authorize(&request).await?.caller;
     let LocateRequest { at, stream: name } = request.into_inner();
     let moment = moment(at.ok_or_else(|| missing("at"))?, "at")?;
     let name = if name.is_empty() {

@@ -32,17 +32,6 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// Returns the caller, which must be an administrator. Nothing in the request is parsed before.
-    async fn administrator<T>(
-        &self,
-        request: &Request<T>,
-        operation: &'static str,
-    ) -> Result<Caller, Failure> {
-        let caller = self.context.caller(request).await?;
-        self.context.log.permit_admin(&caller, operation)?;
-        Ok(caller)
-    }
-
     /// Waits until this node has applied every write that was acknowledged before.
     async fn catch_up(&self) -> Result<(), Failure> {
         let deadline = Instant::now() + self.context.config.request_timeout();
@@ -164,7 +153,7 @@ impl Identities for Service {
         request: Request<v1::ApplyProviderRequest>,
     ) -> Result<Response<v1::ApplyProviderReply>, Status> {
         self.respond(async {
-            let caller = self.administrator(&request, "providers:apply").await?;
+            let caller = self.context.authorize(&request).await?.caller;
             let definition = Provider::from_toml(&request.get_ref().definition)
                 .map_err(|error| Failure::invalid(error.key, error.problem))?;
             let effect = match self
@@ -205,7 +194,7 @@ impl Identities for Service {
         request: Request<v1::ListProvidersRequest>,
     ) -> Result<Response<v1::ListProvidersReply>, Status> {
         self.respond(async {
-            self.context.operator(&request, "providers:list").await?;
+            self.context.authorize(&request).await?;
             self.catch_up().await?;
             let all = self.context.access.providers()?;
             let described = all.providers.iter().map(|provider| self.describe(provider));
@@ -220,7 +209,7 @@ impl Identities for Service {
         request: Request<v1::ChangeIdentityRequest>,
     ) -> Result<Response<v1::IdentityState>, Status> {
         self.respond(async {
-            let caller = self.administrator(&request, "identities:change").await?;
+            let caller = self.context.authorize(&request).await?.caller;
             let request = request.get_ref();
             let change = match request.change() {
                 Change::Disable => RevocationChange::Disable,

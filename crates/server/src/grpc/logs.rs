@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_core::Timestamp;
-use annals_log::{Caller, Failure};
+use annals_log::Failure;
 use annals_proto::annals::v1::logs_server::{Logs, LogsServer};
 use annals_proto::annals::v1::{
     LogField, LogLevelReply, LogLevelRequest, LogLine, LogLinesRequest,
@@ -15,6 +15,7 @@ use futures::stream::{self, BoxStream};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
+use crate::authentication::Authorized;
 use crate::consistency::reject_v1;
 use crate::context::Context;
 use crate::logs::{Level, LogRecord, Severity};
@@ -37,7 +38,7 @@ impl Logs for Service {
         &self,
         request: Request<LogLevelRequest>,
     ) -> Result<Response<LogLevelReply>, Status> {
-        let caller = self.operator(&request, "node:logLevel").await?;
+        let call = self.authorize(&request).await?;
         let LogLevelRequest {
             directives,
             for_seconds,
@@ -61,10 +62,7 @@ impl Logs for Service {
             ),
         };
         let level = changed.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        self.context
-            .log
-            .audit_operation(&caller, "node:logLevel", &level.directives)
-            .await;
+        self.context.audit(&call, &level.directives).await;
         tracing::info!(
             level = level.directives,
             for_seconds,
@@ -79,7 +77,7 @@ impl Logs for Service {
         &self,
         request: Request<LogLinesRequest>,
     ) -> Result<Response<Self::LinesStream>, Status> {
-        self.operator(&request, "node:logLines").await?;
+        self.authorize(&request).await?;
         let LogLinesRequest {
             last,
             follow,
@@ -109,13 +107,9 @@ impl Logs for Service {
 }
 
 impl Service {
-    async fn operator<T>(
-        &self,
-        request: &Request<T>,
-        operation: &'static str,
-    ) -> Result<Caller, Status> {
-        let caller = self.context.operator(request, operation).await;
-        caller.map_err(|failure| reject_v1(&self.context, &failure))
+    async fn authorize<T>(&self, request: &Request<T>) -> Result<Authorized, Status> {
+        let call = self.context.authorize(request).await;
+        call.map_err(|failure| reject_v1(&self.context, &failure))
     }
 
     fn to_proto(&self, level: Level) -> LogLevelReply {

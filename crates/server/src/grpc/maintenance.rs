@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use annals_core::lease::SECONDS_MAX;
 use annals_core::{Lease, Timestamp};
+use annals_log::Failure;
 use annals_log::resumable::{Halt, Work, WorkKind};
-use annals_log::{Caller, Failure};
 use annals_proto::annals::v1::drain_request::Mode;
 use annals_proto::annals::v1::info_reply::Check;
 use annals_proto::annals::v1::maintenance_server::{Maintenance, MaintenanceServer};
@@ -20,6 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use crate::authentication::Authorized;
 use crate::consistency::reject_v1;
 use crate::context::Context;
 use crate::maintenance::{self, NotDrained, ProgressReporter, WaitLimits, stopping};
@@ -38,13 +39,12 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// Returns the caller of a request, and the kind and name of its work, once this node knows of all earlier changes.
+    /// Authorizes a request, and returns it with the kind and name of its work, once this node knows of all earlier changes.
     async fn work_request(
         &self,
         request: Request<WorkRequest>,
-        operation: &'static str,
-    ) -> Result<(Caller, WorkKind, String), Failure> {
-        let caller = self.context.operator(&request, operation).await?;
+    ) -> Result<(Authorized, WorkKind, String), Failure> {
+        let call = self.context.authorize(&request).await?;
         let WorkRequest { kind, name } = request.into_inner();
         let Some(kind) = WorkKind::named(&kind) else {
             let kinds = WorkKind::ALL.map(WorkKind::as_str).join(", ");
@@ -53,7 +53,7 @@ impl Service {
         };
         let deadline = Instant::now() + self.context.config.request_timeout();
         self.context.log.read_barrier(deadline).await?;
-        Ok((caller, kind, name))
+        Ok((call, kind, name))
     }
 }
 
@@ -75,8 +75,8 @@ impl Maintenance for Service {
         &self,
         request: Request<DrainRequest>,
     ) -> Result<Response<Self::DrainStream>, Status> {
-        let caller = self.context.operator(&request, "node:drain").await;
-        let caller = caller.map_err(|failure| reject_v1(&self.context, &failure))?;
+        let call = self.context.authorize(&request).await;
+        let call = call.map_err(|failure| reject_v1(&self.context, &failure))?;
         let wait_limits = wait_limits(request.get_ref())?;
         let mode = Mode::try_from(request.get_ref().mode).map_err(|_| {
             Status::invalid_argument("this node does not know the mode of the drain")
@@ -87,10 +87,7 @@ impl Maintenance for Service {
             Mode::Force => "force",
             Mode::Removal => "removal",
         };
-        self.context
-            .log
-            .audit_operation(&caller, "node:drain", audited_mode)
-            .await;
+        self.context.audit(&call, audited_mode).await;
         let (steps, progress) = mpsc::channel(STEPS);
         let (ended, end) = oneshot::channel();
         let context = self.context.clone();
@@ -130,18 +127,15 @@ impl Maintenance for Service {
         &self,
         request: Request<ResumeRequest>,
     ) -> Result<Response<ResumeReply>, Status> {
-        let caller = self.context.operator(&request, "node:resume").await;
-        let caller = caller.map_err(|failure| reject_v1(&self.context, &failure))?;
+        let call = self.context.authorize(&request).await;
+        let call = call.map_err(|failure| reject_v1(&self.context, &failure))?;
         let was_drained = maintenance::resume(&self.context).await.ok_or_else(|| {
             Status::failed_precondition(
                 "a drain is in progress: cancel the command that waits for it, or resume after it \
                  has finished",
             )
         })?;
-        self.context
-            .log
-            .audit_operation(&caller, "node:resume", "")
-            .await;
+        self.context.audit(&call, "").await;
         Ok(Response::new(ResumeReply {
             node: self.context.node.status().node,
             was_drained,
@@ -153,8 +147,8 @@ impl Maintenance for Service {
         request: Request<ListWorkRequest>,
     ) -> Result<Response<ListWorkReply>, Status> {
         let reject = |failure: Failure| reject_v1(&self.context, &failure);
-        let caller = self.context.operator(&request, "work:list").await;
-        caller.map_err(reject)?;
+        let call = self.context.authorize(&request).await;
+        call.map_err(reject)?;
         let halts = self.context.log.halts().await.map_err(reject)?;
         let halted = halts.all().into_iter();
         Ok(Response::new(ListWorkReply {
@@ -171,8 +165,8 @@ impl Maintenance for Service {
     ) -> Result<Response<v1::Work>, Status> {
         let log = &self.context.log;
         let reject = |failure: Failure| reject_v1(&self.context, &failure);
-        let parsed = self.work_request(request, "work:retry").await;
-        let (caller, kind, name) = parsed.map_err(reject)?;
+        let parsed = self.work_request(request).await;
+        let (call, kind, name) = parsed.map_err(reject)?;
         let found = work::named(&self.context, kind, name).await;
         let halts = log.halts().await.map_err(reject)?;
         let halted = found
@@ -183,7 +177,7 @@ impl Maintenance for Service {
                 "no work of this kind and name is suspended or cancelled; see `annals work ls`",
             ));
         };
-        let released = log.release_work(Some(&caller), &work).await;
+        let released = log.release_work(Some(&call.caller), &work).await;
         released.map_err(reject)?;
         Ok(Response::new(work_to_proto(work, None)))
     }
@@ -192,12 +186,11 @@ impl Maintenance for Service {
         &self,
         request: Request<WorkRequest>,
     ) -> Result<Response<v1::Work>, Status> {
-        const OPERATION: &str = "work:cancel";
         let reject = |failure: Failure| reject_v1(&self.context, &failure);
-        let parsed = self.work_request(request, OPERATION).await;
-        let (caller, kind, name) = parsed.map_err(reject)?;
+        let parsed = self.work_request(request).await;
+        let (call, kind, name) = parsed.map_err(reject)?;
         if !kind.may_operators_cancel() {
-            let permitted = self.context.log.permit_admin(&caller, OPERATION);
+            let permitted = self.context.log.permit_admin(&call.caller, call.operation);
             permitted.map_err(reject)?;
         }
         let found = work::named(&self.context, kind, name).await;
@@ -206,7 +199,7 @@ impl Maintenance for Service {
                 "there is no unfinished work of this kind and name; `annals work ls` lists the suspended work",
             ));
         };
-        let cancelled = work::cancel(&self.context, &caller, &work).await;
+        let cancelled = work::cancel(&self.context, &call.caller, &work).await;
         cancelled.map_err(reject)?;
         Ok(Response::new(work_to_proto(work, Some(Halt::Cancelled))))
     }

@@ -37,7 +37,7 @@ impl Service {
     /// Counts a call as a subscription, because it stays open and causes work in every period.
     async fn seat(&self, request: &Request<StatsReq>) -> Result<Seat, Failure> {
         let context = &self.context;
-        let caller = context.known(request, "node:statistics").await?;
+        let caller = context.authorize(request).await?.caller;
         let quota = context.quota(&caller, request.extensions());
         let seat = context.seat(quota.as_ref())?;
         context.consumer_seat(seat, &caller)

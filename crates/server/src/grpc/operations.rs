@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use annals_log::Caller;
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::operations::operations_server::{
     Operations, OperationsServer,
@@ -21,6 +20,7 @@ use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
 use super::{cluster, persistent_subscriptions};
+use crate::authentication::Authorized;
 use crate::consistency::reject_v1;
 use crate::context::Context;
 use crate::scavenge;
@@ -41,21 +41,9 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    /// Returns the caller of a request that only operators may make.
-    async fn operator<T>(
-        &self,
-        request: &Request<T>,
-        operation: &'static str,
-    ) -> Result<Caller, Status> {
-        let caller = self.context.operator(request, operation).await;
-        caller.map_err(|failure| reject_v1(&self.context, &failure))
-    }
-
-    async fn note(&self, caller: &Caller, operation: &'static str, on: &str) {
-        self.context
-            .log
-            .audit_operation(caller, operation, on)
-            .await;
+    async fn authorize<T>(&self, request: &Request<T>) -> Result<Authorized, Status> {
+        let call = self.context.authorize(request).await;
+        call.map_err(|failure| reject_v1(&self.context, &failure))
     }
 }
 
@@ -67,7 +55,7 @@ impl Operations for Service {
         &self,
         request: Request<StartScavengeReq>,
     ) -> Result<Response<ScavengeResp>, Status> {
-        let caller = self.operator(&request, "operations:startScavenge").await?;
+        let caller = self.authorize(&request).await?.caller;
         if request
             .into_inner()
             .options
@@ -97,7 +85,7 @@ impl Operations for Service {
         &self,
         request: Request<StopScavengeReq>,
     ) -> Result<Response<ScavengeResp>, Status> {
-        let caller = self.operator(&request, "operations:stopScavenge").await?;
+        let caller = self.authorize(&request).await?.caller;
         let asked = request.into_inner().options.unwrap_or_default().scavenge_id;
         let stopped = match scavenge::parse_id(&asked) {
             Ok(id) => scavenge::stop(&self.context, &caller, id).await,
@@ -113,13 +101,10 @@ impl Operations for Service {
 
     /// Responds, then stops the process as SIGTERM does.
     async fn shutdown(&self, request: Request<Empty>) -> Result<Response<Empty>, Status> {
-        let caller = self.operator(&request, "operations:shutdown").await?;
-        self.note(
-            &caller,
-            "operations:shutdown",
-            &self.context.config.own_address(),
-        )
-        .await;
+        let call = self.authorize(&request).await?;
+        self.context
+            .audit(&call, &self.context.config.own_address())
+            .await;
         tracing::info!("shutdown requested by a client");
         self.context.shutdown_asked.cancel();
         Ok(Response::new(Empty {}))
@@ -127,13 +112,13 @@ impl Operations for Service {
 
     /// Does nothing: indexes are kept in order as they are written.
     async fn merge_indexes(&self, request: Request<Empty>) -> Result<Response<Empty>, Status> {
-        self.operator(&request, "operations:mergeIndexes").await?;
+        self.authorize(&request).await?;
         Ok(Response::new(Empty {}))
     }
 
     /// Returns when another node leads. Does nothing on a node that does not lead or is alone.
     async fn resign_node(&self, request: Request<Empty>) -> Result<Response<Empty>, Status> {
-        let caller = self.operator(&request, "operations:resignNode").await?;
+        let call = self.authorize(&request).await?;
         let status = self.context.node.status();
         if status.role == Role::Leader && status.members.len() > 1 {
             let request = AdminRequest::TransferLeadership { to: None };
@@ -143,12 +128,9 @@ impl Operations for Service {
                 .administer(request, Instant::now() + HAND_OVER)
                 .await;
             resigned.map_err(|error| cluster::rejected(&error))?;
-            self.note(
-                &caller,
-                "operations:resignNode",
-                &self.context.config.own_address(),
-            )
-            .await;
+            self.context
+                .audit(&call, &self.context.config.own_address())
+                .await;
         }
         Ok(Response::new(Empty {}))
     }
@@ -158,13 +140,10 @@ impl Operations for Service {
         &self,
         request: Request<SetNodePriorityReq>,
     ) -> Result<Response<Empty>, Status> {
-        let caller = self
-            .operator(&request, "operations:setNodePriority")
-            .await?;
+        let call = self.authorize(&request).await?;
         let priority = request.into_inner().priority;
         self.context.node.set_priority(priority);
-        self.note(&caller, "operations:setNodePriority", &priority.to_string())
-            .await;
+        self.context.audit(&call, &priority.to_string()).await;
         Ok(Response::new(Empty {}))
     }
 

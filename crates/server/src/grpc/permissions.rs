@@ -16,21 +16,18 @@ use annals_core::projection::{self, Name};
 use annals_core::system_streams::names;
 use annals_core::tag::Tag;
 use annals_core::{Permission, Principal, Revision, StreamName, moment, snapshot};
-use annals_log::{Caller, Failure, blocking, broken, is_closed_to_all};
+use annals_log::{Failure, blocking, broken, is_closed_to_all};
 use annals_proto::annals::v1;
 use annals_proto::annals::v1::permissions_server::{Permissions, PermissionsServer};
 use annals_store::Store;
 use tonic::{Request, Response, Status};
 
+use crate::authentication::Authorized;
 use crate::consistency::reject_v1;
 use crate::context::Context;
 
 /// The maximum size of a request, in bytes. Only the groups of an external identity can be long.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;
-
-/// The names of the operations in the audit trail, for a caller that is denied.
-const CHECK: &str = "permissions:check";
-const READ: &str = "policies:read";
 
 /// The service.
 pub(crate) fn service(context: Arc<Context>) -> PermissionsServer<Service> {
@@ -63,13 +60,13 @@ impl Service {
         &self,
         request: Request<v1::CheckPermissionRequest>,
     ) -> Result<v1::CheckPermissionReply, Failure> {
-        let caller = self.context.known(&request, CHECK).await?;
+        let call = self.context.authorize(&request).await?;
         let request = request.into_inner();
         let question = Question::parse(&request)?;
         self.catch_up().await?;
 
-        let own = self.context.log.principal(&caller)?;
-        let principal = match self.subject(&caller, own, &request)? {
+        let own = self.context.log.principal(&call.caller)?;
+        let principal = match self.subject(&call, own, &request)? {
             Explained::Principal(principal) => principal,
             Explained::CannotLogIn(why) => {
                 return Ok(v1::CheckPermissionReply {
@@ -98,7 +95,7 @@ impl Service {
     /// Returns the principal about which a request asks. `own` is the caller's.
     fn subject(
         &self,
-        caller: &Caller,
+        call: &Authorized,
         own: Arc<Principal>,
         request: &v1::CheckPermissionRequest,
     ) -> Result<Explained, Failure> {
@@ -106,7 +103,9 @@ impl Service {
         if is_about_caller && request.provider_groups.is_empty() {
             return Ok(Explained::Principal(own));
         }
-        self.context.log.permit_admin(caller, CHECK)?;
+        self.context
+            .log
+            .permit_admin(&call.caller, call.operation)?;
         self.context
             .access
             .principal_to_explain(&request.user, &request.provider_groups)
@@ -117,7 +116,7 @@ impl Service {
         request: Request<v1::GetPoliciesRequest>,
     ) -> Result<v1::GetPoliciesReply, Failure> {
         let log = &self.context.log;
-        let caller = self.context.known(&request, READ).await?;
+        let caller = self.context.authorize(&request).await?.caller;
         self.catch_up().await?;
         log.permit(&caller, Permission::Read, &policies::stream())?;
 

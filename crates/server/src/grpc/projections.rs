@@ -472,8 +472,8 @@ impl Projections for Service {
 
     /// Does nothing, because runners restart automatically. It exists for clients that expect it.
     async fn restart_subsystem(&self, request: Request<Empty>) -> Result<Response<Empty>, Status> {
-        let caller = self.0.operator(&request, "projections:restart").await;
-        caller.map_err(|failure| reject_v1(&self.0, &failure))?;
+        let call = self.0.authorize(&request).await;
+        call.map_err(|failure| reject_v1(&self.0, &failure))?;
         Ok(Response::new(Empty {}))
     }
 }

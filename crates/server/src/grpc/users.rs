@@ -22,6 +22,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
+use crate::authentication::Authorized;
 use crate::consistency::reject_v1;
 use crate::context::Context;
 
@@ -41,16 +42,13 @@ impl Service {
             .map_err(|failure| reject_v1(&self.context, &failure))
     }
 
-    /// Returns the caller of a change, who must be an administrator without an API key, and the request.
-    async fn admin<T>(
-        &self,
-        request: Request<T>,
-        operation: &'static str,
-    ) -> Result<(Caller, T), Failure> {
-        let caller = self.context.caller(&request).await?;
-        self.context.log.permit_admin(&caller, operation)?;
-        self.context.log.reject_key(&caller, operation, "")?;
-        Ok((caller, request.into_inner()))
+    /// Authorizes a change, which no API key may make, and returns it with its message.
+    async fn admin<T>(&self, request: Request<T>) -> Result<(Authorized, T), Failure> {
+        let call = self.context.authorize(&request).await?;
+        self.context
+            .log
+            .reject_key(&call.caller, call.operation, "")?;
+        Ok((call, request.into_inner()))
     }
 
     async fn find(&self, login: String) -> Result<StoredAccount, Failure> {
@@ -108,24 +106,24 @@ impl Service {
     }
 
     async fn create_user(&self, request: Request<CreateReq>) -> Result<CreateResp, Failure> {
-        let (caller, request) = self.admin(request, "users:create").await?;
+        let (call, request) = self.admin(request).await?;
         let options = request.options.ok_or_else(no_options)?;
         let mut account = Account::new(options.login_name, options.full_name, options.groups);
         // Checked before the expensive hashing of the password.
         register::check(&account)?;
-        account.hash = self.hashed(&caller, options.password).await?;
-        register::create(&self.context.log, &caller, &account).await?;
+        account.hash = self.hashed(&call.caller, options.password).await?;
+        register::create(&self.context.log, &call.caller, &account).await?;
         Ok(CreateResp {})
     }
 
     async fn update_user(&self, request: Request<UpdateReq>) -> Result<UpdateResp, Failure> {
-        let (caller, request) = self.admin(request, "users:update").await?;
+        let (call, request) = self.admin(request).await?;
         let options = request.options.ok_or_else(no_options)?;
         // Clients send the password, or an empty one to keep it.
         let hash = if options.password.is_empty() {
             None
         } else {
-            Some(self.hashed(&caller, options.password).await?)
+            Some(self.hashed(&call.caller, options.password).await?)
         };
         let change = |account: &mut Account| {
             account.full_name = options.full_name;
@@ -134,25 +132,25 @@ impl Service {
                 account.hash = hash;
             }
         };
-        self.change(&caller, "users:update", options.login_name, change)
+        self.change(&call.caller, call.operation, options.login_name, change)
             .await?;
         Ok(UpdateResp {})
     }
 
     async fn delete_user(&self, request: Request<DeleteReq>) -> Result<DeleteResp, Failure> {
-        let (caller, request) = self.admin(request, "users:delete").await?;
+        let (call, request) = self.admin(request).await?;
         let known = self
             .find(request.options.ok_or_else(no_options)?.login_name)
             .await?;
-        self.keep_one_admin(&caller, &known).await?;
-        register::remove(&self.context.log, &caller, &known).await?;
+        self.keep_one_admin(&call.caller, &known).await?;
+        register::remove(&self.context.log, &call.caller, &known).await?;
         Ok(DeleteResp {})
     }
 
     async fn disable_user(&self, request: Request<DisableReq>) -> Result<DisableResp, Failure> {
-        let (caller, request) = self.admin(request, "users:disable").await?;
+        let (call, request) = self.admin(request).await?;
         let login = request.options.ok_or_else(no_options)?.login_name;
-        self.change(&caller, "users:disable", login, |account| {
+        self.change(&call.caller, call.operation, login, |account| {
             account.disabled = true
         })
         .await?;
@@ -160,9 +158,9 @@ impl Service {
     }
 
     async fn enable_user(&self, request: Request<EnableReq>) -> Result<EnableResp, Failure> {
-        let (caller, request) = self.admin(request, "users:enable").await?;
+        let (call, request) = self.admin(request).await?;
         let login = request.options.ok_or_else(no_options)?.login_name;
-        self.change(&caller, "users:enable", login, |account| {
+        self.change(&call.caller, call.operation, login, |account| {
             account.disabled = false
         })
         .await?;
@@ -173,12 +171,12 @@ impl Service {
         &self,
         request: Request<ResetPasswordReq>,
     ) -> Result<ResetPasswordResp, Failure> {
-        let (caller, request) = self.admin(request, "users:resetPassword").await?;
+        let (call, request) = self.admin(request).await?;
         let options = request.options.ok_or_else(no_options)?;
-        let hash = self.hashed(&caller, options.new_password).await?;
+        let hash = self.hashed(&call.caller, options.new_password).await?;
         self.change(
-            &caller,
-            "users:resetPassword",
+            &call.caller,
+            call.operation,
             options.login_name,
             |account| account.hash = hash,
         )

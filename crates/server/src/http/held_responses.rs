@@ -18,6 +18,7 @@ use std::sync::{Arc, Weak};
 use std::task::{Context as TaskContext, Poll, Waker, ready};
 use std::time::{Duration, Instant};
 
+use annals_access::operations::{Operation, Quota};
 use annals_log::Failure;
 use annals_quota::{Guard, Key, Pool};
 use axum::body::{Body, HttpBody};
@@ -29,6 +30,7 @@ use parking_lot::Mutex;
 use tonic::Status;
 
 use crate::authentication::AuthenticatedCaller;
+use crate::calls::BETWEEN_NODES;
 use crate::limits::pools::key_of;
 use crate::status::ToStatus as _;
 
@@ -60,25 +62,17 @@ pub(super) enum ResponseKind {
 impl ResponseKind {
     /// Returns the kind of the response to a request, or none if it needs no limits here.
     pub(super) fn of(path: &str, is_grpc: bool) -> Option<ResponseKind> {
-        /// Reads are parked, the responses to appends are no larger than their requests and must
-        /// not be replaced, and backups are limited in number.
-        const EXEMPT: [&str; 7] = [
-            "/event_store.client.streams.Streams/",
-            "/kurrentdb.protocol.v2.streams.StreamsService/",
-            "/annals.v1.Events/Read",
-            "/annals.v1.Events/Watch",
-            "/annals.v1.Events/Scan",
-            "/annals.v1.Backup/",
-            "/annals.internal.",
-        ];
-        match path {
-            _ if !is_grpc => Some(ResponseKind::Http),
-            "/event_store.client.streams.Streams/BatchAppend" => Some(ResponseKind::Batch),
-            "/event_store.client.persistent_subscriptions.PersistentSubscriptions/Read" => {
-                Some(ResponseKind::Consumer)
-            }
-            _ if EXEMPT.iter().any(|prefix| path.starts_with(prefix)) => None,
-            _ => Some(ResponseKind::Grpc),
+        if !is_grpc {
+            return Some(ResponseKind::Http);
+        }
+        if path.starts_with(BETWEEN_NODES) {
+            return None;
+        }
+        match Operation::of(path).map(|operation| operation.quota) {
+            Some(Quota::Own) => None,
+            Some(Quota::Batch) => Some(ResponseKind::Batch),
+            Some(Quota::Consumer) => Some(ResponseKind::Consumer),
+            Some(Quota::Responses) | None => Some(ResponseKind::Grpc),
         }
     }
 }

@@ -18,6 +18,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::import::ImportAnswers;
 use self::records::Records;
+use crate::authentication::Authorized;
 use crate::backup::{self, KINDS};
 use crate::consistency::reject_v1;
 use crate::context::Context;
@@ -48,13 +49,10 @@ impl Backup for Service {
     type ImportStream = ImportAnswers;
 
     async fn records(&self, request: Request<RecordsRequest>) -> Result<Response<Records>, Status> {
-        let caller = self.operator(&request, "backup:read").await?;
-        let permit = permit(&self.context.pools.backups, &caller)?;
+        let call = self.authorize(&request).await?;
+        let permit = permit(&self.context.pools.backups, &call.caller)?;
         let wanted = records::resolve_range(&self.context, request.into_inner()).await?;
-        self.context
-            .log
-            .audit_operation(&caller, "backup:read", "")
-            .await;
+        self.context.audit(&call, "").await;
         Ok(Response::new(records::send(
             self.context.clone(),
             wanted,
@@ -66,7 +64,7 @@ impl Backup for Service {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportReply>, Status> {
-        let caller = self.operator(&request, "backup:report").await?;
+        let caller = self.authorize(&request).await?.caller;
         let ReportRequest {
             kind,
             backup,
@@ -122,18 +120,13 @@ impl Backup for Service {
         request: Request<Streaming<ImportBatch>>,
     ) -> Result<Response<ImportAnswers>, Status> {
         let (headers, extensions, batches) = request.into_parts();
-        let caller = self.context.caller_of(&headers, &extensions).await;
-        let caller = caller.map_err(|failure| reject_v1(&self.context, &failure))?;
-        let permitted = self.context.log.permit_admin(&caller, "backup:import");
-        permitted.map_err(|failure| reject_v1(&self.context, &failure))?;
-        let permit = permit(&self.context.pools.imports, &caller)?;
-        self.context
-            .log
-            .audit_operation(&caller, "backup:import", "")
-            .await;
+        let call = self.context.authorize_parts(&headers, &extensions).await;
+        let call = call.map_err(|failure| reject_v1(&self.context, &failure))?;
+        let permit = permit(&self.context.pools.imports, &call.caller)?;
+        self.context.audit(&call, "").await;
         Ok(Response::new(import::start_import(
             self.context.clone(),
-            caller,
+            call.caller,
             CredentialsEnded::of(&extensions),
             batches,
             permit,
@@ -157,13 +150,9 @@ impl Service {
         }
     }
 
-    async fn operator<T>(
-        &self,
-        request: &Request<T>,
-        operation: &'static str,
-    ) -> Result<Caller, Status> {
-        let caller = self.context.operator(request, operation).await;
-        caller.map_err(|failure| reject_v1(&self.context, &failure))
+    async fn authorize<T>(&self, request: &Request<T>) -> Result<Authorized, Status> {
+        let call = self.context.authorize(request).await;
+        call.map_err(|failure| reject_v1(&self.context, &failure))
     }
 }
 

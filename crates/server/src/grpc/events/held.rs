@@ -20,7 +20,7 @@ pub(super) async fn check(
     request: Request<CheckHeldRequest>,
 ) -> Result<(Stamp, CheckHeldReply), Failure> {
     let wanted = Freshness::from_headers(request.metadata())?;
-    let caller = context.known(&request, "log:scan").await?;
+    let caller = context.authorize(&request).await?.caller;
     let stamp = wanted.reach(context).await?;
     let request = request.into_inner();
     let from = Position::new(request.checked);

@@ -56,7 +56,7 @@ pub(super) async fn statistics(
     context: &Shared,
     request: Request<StatisticsReq>,
 ) -> Result<Vec<StatisticsResp>, Failure> {
-    let caller = context.known(&request, "projections:statistics").await?;
+    let caller = context.authorize(&request).await?.caller;
     let requested = request
         .into_inner()
         .options

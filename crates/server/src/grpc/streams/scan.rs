@@ -63,7 +63,7 @@ async fn open(
     request: Request<ScanRequest>,
 ) -> Result<Response<Messages>, Failure> {
     let wanted = Freshness::from_headers(request.metadata())?;
-    let caller = context.known(&request, "log:scan").await?;
+    let caller = context.authorize(&request).await?.caller;
     let query = ScanQuery::parse(request.into_inner())?;
     let memory = ReadMemory::open(context, &caller).await?;
 
