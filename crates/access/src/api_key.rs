@@ -23,10 +23,12 @@ use crate::credentials::Credentials;
 use crate::session_token::unix_seconds;
 use crate::{Access, Account, proofs};
 
-/// The maximum number of keys of one account, including expired ones.
+/// The maximum number of API keys of one account, including expired ones.
+/// Limit (credentials): INVALID_ARGUMENT.
 pub const KEYS_MAX: usize = 16;
 
-/// The maximum length of the description of a key, in bytes.
+/// The maximum length of the description of an API key, in bytes.
+/// Limit (credentials): INVALID_ARGUMENT.
 pub const DESCRIPTION_BYTES_MAX: usize = 256;
 
 /// The beginning of every key.

@@ -11,7 +11,8 @@ use zeroize::Zeroizing;
 use crate::{api_key, session_ticket};
 
 /// The maximum length of a password, in bytes.
-pub const PASSWORD_BYTES_MAX: usize = 1024;
+/// Limit (credentials): UNAUTHENTICATED.
+pub(crate) const PASSWORD_BYTES_MAX: usize = 1024;
 
 /// A name and a password.
 pub(crate) struct Credentials {

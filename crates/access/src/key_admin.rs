@@ -13,8 +13,9 @@ use crate::api_key::{self, ApiKey};
 use crate::providers::ATTEMPTS_MAX;
 use crate::{Access, Account, StoredAccount, register};
 
-/// The maximum lifetime of a key that expires, in days.
-pub const KEY_LIFETIME_DAYS_MAX: u64 = 3_650;
+/// The maximum lifetime of an API key that expires, in days.
+/// Limit (credentials): INVALID_ARGUMENT.
+pub(crate) const KEY_LIFETIME_DAYS_MAX: u64 = 3_650;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 

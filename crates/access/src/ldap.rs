@@ -37,7 +37,8 @@ use crate::session_token::unix_seconds;
 use crate::throttle::Throttle;
 use crate::{Access, api_key};
 
-/// The time that the directory has for one login. A login waits at most as long for its turn.
+/// The time that an LDAP directory has for one login. A login waits at most as long for its turn.
+/// Limit (credentials): UNAVAILABLE.
 pub const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What has happened since [`Access::take_ldap_statistics`] was last called.

@@ -47,13 +47,6 @@ mod throttle;
 pub mod tokens;
 pub mod users_file;
 
-/// The limits of passwords, of their checks, and of API keys.
-pub mod limits {
-    pub use crate::credentials::PASSWORD_BYTES_MAX;
-    pub use crate::key_admin::KEY_LIFETIME_DAYS_MAX;
-    pub use crate::throttle::{FREE_FAILURES, PAUSE_MAX};
-}
-
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

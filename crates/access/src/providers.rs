@@ -29,6 +29,7 @@ use serde::{Deserialize, Serialize};
 use crate::Access;
 
 /// The maximum number of identity providers.
+/// Limit (identity): INVALID_ARGUMENT.
 pub const PROVIDERS_MAX: usize = 16;
 
 /// The type of the events in `$providers`.

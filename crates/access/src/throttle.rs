@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 use annals_quota::Key;
 use parking_lot::Mutex;
 
-/// The number of consecutive wrong passwords before throttling starts.
-pub const FREE_FAILURES: u32 = 5;
+/// The number of consecutive distinct wrong passwords per account and address before the backoff starts.
+/// Limit (credentials): UNAUTHENTICATED.
+pub(crate) const FREE_FAILURES: u32 = 5;
 
 /// The maximum backoff after a wrong password.
-pub const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Limit (credentials): UNAUTHENTICATED.
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The maximum number of pairs of account and address whose failures are tracked.
 const CACHED_MAX: usize = 10_000;

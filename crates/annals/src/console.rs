@@ -55,7 +55,7 @@ fn options(config: &Config, figment: &Figment) -> ConsoleOptions {
         }),
         configuration: configuration.collect(),
         content_omitted: web::CONTENT_OMITTED,
-        limits: annals_server::limits::table::markdown(),
+        limits: include_str!("../../../docs/reference/limits.md").to_owned(),
         explanations: codes::PAGES,
     }
 }

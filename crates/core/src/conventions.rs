@@ -27,7 +27,8 @@ use crate::{Position, Revision, StreamName};
 /// The stream whose latest event has the conventions.
 pub const STREAM: &str = names::CONVENTIONS;
 
-/// The maximum size of a document, in bytes. `apply` parses it.
+/// The maximum size of an event in `$conventions`, in bytes. `apply` parses it.
+/// Limit (appends): INVALID_ARGUMENT.
 pub const DOCUMENT_BYTES_MAX: usize = 4096;
 
 /// The type under which the deletions of application streams are indexed.

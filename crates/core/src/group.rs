@@ -43,8 +43,9 @@ const PASSED_MIN: u64 = 1_000;
 /// The minimum interval between such checkpoints, if the group's settings have none.
 const PASSED_AFTER: Duration = Duration::from_secs(2);
 
-/// The additional messages that a group takes while some are withheld, so that these do not block
-/// the messages after them.
+/// The additional events that a group buffers while its consumers lack permission to read some. These then
+/// do not block the events after them.
+/// Limit (consumer groups): the oldest are parked (dead-lettered), as described below.
 pub const WITHHELD_MAX: usize = 10_000;
 
 /// A consumer, unique in its group for as long as the group is served.

@@ -31,8 +31,8 @@ use crate::scavenge::keeps_data;
 use crate::system_streams::{ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE, is_permanent};
 use crate::{Expected, Position, Revision, StreamName, Timestamp, stream_name};
 
-/// The maximum number of events in one command. With the byte limit, it bounds the work of one
-/// entry.
+/// The maximum number of events in one import batch. With the byte limit, it bounds the work of one entry.
+/// Limit (backups): INVALID_ARGUMENT.
 pub const EVENTS_MAX: usize = 10_000;
 
 /// Events to import, in the order in which they get their positions.

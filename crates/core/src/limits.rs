@@ -1,18 +1,23 @@
 //! All limits, each with its reason. A limit is enforced before memory is allocated for what it
 //! limits.
 
-/// Bytes of a stream's name. Names are keys in many places; half a KiB is far
-/// above what applications use and keeps keys small.
+/// The maximum size of a stream name (valid UTF-8 without control characters), in bytes. Names are keys in
+/// many places; half a KiB is far above what applications use and keeps keys small.
+/// Limit (appends): INVALID_ARGUMENT.
 pub const STREAM_NAME_BYTES_MAX: usize = 512;
 
-/// Bytes of an event's type: it is the key of an index.
+/// The maximum size of an event type, in bytes. It is the key of an index.
+/// Limit (appends): INVALID_ARGUMENT.
 pub const EVENT_TYPE_BYTES_MAX: usize = 1024;
 
-/// Bytes of one event as the protocol counts them (data, metadata, type).
-/// The protocol's own ceiling (docs/reference/protocol.md#append), on which clients rely.
+/// The maximum size of an event's data, type and metadata (or properties as JSON, if larger), in bytes. The
+/// protocol's own ceiling (docs/reference/protocol.md#append), on which clients rely.
+/// Limit (appends): INVALID_ARGUMENT `maximum-append-event-size-exceeded`.
 pub const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Bytes of a gRPC message that `Streams` accepts (docs/reference/protocol.md#transport).
+/// The maximum size of a message to `Streams`, v1 and v2, in bytes. See
+/// docs/reference/protocol.md#transport.
+/// Limit (requests): RESOURCE_EXHAUSTED.
 pub const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024 - 10_000;
 
 /// Bytes of all events of one append by default. The protocol allows 256 MiB;
@@ -23,18 +28,23 @@ pub const APPEND_BYTES_MAX_DEFAULT: usize = 64 * 1024 * 1024;
 /// The largest configurable size of one append, in bytes (docs/reference/protocol.md#append).
 pub const APPEND_BYTES_MAX_CEILING: usize = 256 * 1024 * 1024;
 
-/// Events of one append: with the byte limit it bounds the work of one entry.
+/// The maximum number of events of one append. With the byte limit, it bounds the work of one entry.
+/// Limit (appends): INVALID_ARGUMENT.
 pub const APPEND_EVENTS_MAX: usize = 100_000;
 
-/// The cost of one command, which counts the index entries of its events (`store/cost`). All other appends
-/// wait while a command is applied, so none may take much longer than the largest one with plain events.
+/// The maximum cost of an append, an import batch or a step of a projection. `store/cost` counts the index
+/// entries of its events. All other appends wait while a command is applied, so none may take much longer
+/// than the largest one with plain events.
+/// Limit (appends): INVALID_ARGUMENT; a projection takes a shorter step.
 pub const APPEND_COST_MAX: usize = 512_000;
 
 /// The index lookups that the accepting node spends on the condition of one append. They take about two
 /// seconds. A longer search would outlast its request, and every retry would start it again.
+/// Limit (tags): INVALID_ARGUMENT; read the query first, and pass its position as `after`.
 pub const CONDITION_LOOKUPS_MAX: usize = 100_000;
 
-/// Streams one append may write or check.
+/// The maximum number of streams that one append writes or checks.
+/// Limit (appends): INVALID_ARGUMENT.
 pub const APPEND_STREAMS_MAX: usize = 1_000;
 
 /// The size of the idempotency window, in events of the whole log. It detects retries of appends
@@ -42,21 +52,26 @@ pub const APPEND_STREAMS_MAX: usize = 1_000;
 /// the format version of the state.
 pub const REMEMBERED_IDS: u64 = 1_000_000;
 
-/// Bytes of one regular expression in a filter.
+/// The maximum size of a filter's regular expression, in bytes.
+/// Limit (reads): INVALID_ARGUMENT.
 pub const FILTER_REGEX_BYTES_MAX: usize = 1024;
 
-/// Bytes of a compiled regular expression, and of its cache while it runs: a short one can stand
-/// for a large one.
+/// The maximum size of a compiled regular expression, and of its cache while it runs, in bytes. A short one
+/// can stand for a large one.
+/// Limit (reads): INVALID_ARGUMENT.
 pub const FILTER_COMPILED_BYTES_MAX: usize = 1024 * 1024;
 
-/// Steps of backtracking for one text. Python's default filter takes a few
-/// dozen; a nested quantifier that explodes passes this within a millisecond.
+/// The maximum number of matching steps per name, for a regular expression with look-around. Python's
+/// default filter takes a few dozen; a nested quantifier that explodes passes this within a millisecond.
+/// Limit (reads): INVALID_ARGUMENT.
 pub const FILTER_STEPS_MAX: usize = 10_000;
 
-/// Prefixes in one filter.
+/// The maximum number of prefixes in a filter.
+/// Limit (reads): INVALID_ARGUMENT.
 pub const FILTER_PREFIXES_MAX: usize = 1_000;
 
-/// Bytes of all prefixes of one filter: it is kept as long as its subscription.
+/// The maximum size of all prefixes of a filter, in bytes. It is kept as long as its subscription.
+/// Limit (reads): INVALID_ARGUMENT.
 pub const FILTER_PREFIX_BYTES_MAX: usize = 64 * 1024;
 
 const _: () = assert!(APPEND_BYTES_MAX_DEFAULT <= APPEND_BYTES_MAX_CEILING);

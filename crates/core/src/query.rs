@@ -21,12 +21,16 @@ use crate::tag::Tag;
 use crate::{EventType, StreamName};
 
 /// The maximum number of items of a query.
+/// Limit (tags): INVALID_ARGUMENT.
 pub const ITEMS_MAX: usize = 64;
 /// The maximum number of types of one item.
+/// Limit (tags): INVALID_ARGUMENT.
 pub const TYPES_MAX: usize = 64;
-/// The maximum number of tags of one item.
+/// The maximum number of tags of one item, and of a scan.
+/// Limit (tags): INVALID_ARGUMENT.
 pub const TAGS_MAX: usize = 16;
 /// The maximum total length of the types and tags of a query, in bytes.
+/// Limit (tags): INVALID_ARGUMENT.
 pub const BYTES_MAX: usize = 16 * 1024;
 
 /// Matches the events that have any of the types, and all of the tags.

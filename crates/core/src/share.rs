@@ -15,6 +15,23 @@ use crate::projection::{PROJECTIONS_MAX, inline};
 use crate::wire::{DecodeError, Input};
 use crate::{Principal, Proof};
 
+/// The maximum number of consumer groups in a cluster. Each has a task and a buffer.
+/// Limit (consumer groups): INTERNAL.
+const GROUPS_MAX: usize = 1_000;
+/// The maximum number of consumer groups, and of projections, of an account that is no administrator.
+/// Limit (projections): RESOURCE_EXHAUSTED.
+const ACCOUNT_MAX: usize = 100;
+/// The maximum number of consumer groups, and of projections, of all accounts together, except
+/// administrators. The reserve has a group for each connector.
+/// Limit (projections): RESOURCE_EXHAUSTED.
+const ALL_ACCOUNTS_MAX: usize = 800;
+/// The maximum number of inline projections of an account that is no administrator.
+/// Limit (projections): RESOURCE_EXHAUSTED.
+const ACCOUNT_INLINE_MAX: usize = 4;
+/// The maximum number of inline projections of all accounts together, except administrators.
+/// Limit (projections): RESOURCE_EXHAUSTED.
+const ALL_ACCOUNTS_INLINE_MAX: usize = 12;
+
 /// A kind of object that accounts can create.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -53,10 +70,13 @@ impl Kind {
     /// Returns the limits. Those of projections are rules of `apply`.
     pub const fn limits(self) -> Limits {
         let (cluster, all_accounts, account) = match self {
-            // Each has a task and a buffer. The reserve has one for each connector.
-            Kind::Group => (1_000, 800, 100),
-            Kind::Projection => (PROJECTIONS_MAX, 800, 100),
-            Kind::InlineProjection => (inline::PROJECTIONS_MAX, 12, 4),
+            Kind::Group => (GROUPS_MAX, ALL_ACCOUNTS_MAX, ACCOUNT_MAX),
+            Kind::Projection => (PROJECTIONS_MAX, ALL_ACCOUNTS_MAX, ACCOUNT_MAX),
+            Kind::InlineProjection => (
+                inline::PROJECTIONS_MAX,
+                ALL_ACCOUNTS_INLINE_MAX,
+                ACCOUNT_INLINE_MAX,
+            ),
         };
         Limits {
             cluster,

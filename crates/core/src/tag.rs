@@ -23,9 +23,11 @@ use crate::StreamName;
 pub const KEY: &str = metadata_keys::TAGS;
 
 /// The maximum number of tags of one event.
+/// Limit (tags): INVALID_ARGUMENT.
 pub const PER_EVENT_MAX: usize = 32;
 
 /// The maximum length of a tag, in bytes.
+/// Limit (tags): INVALID_ARGUMENT.
 pub const BYTES_MAX: usize = 256;
 
 /// Separates the tags of a [`TagList`]. No tag has a control character.

@@ -53,7 +53,7 @@ pub use self::preview::Preview;
 pub use self::report::{Report, ReportPage};
 pub use self::running_backups::{BackupRead, QueryRead};
 pub use self::scrub::check_held_states;
-pub use self::shares::{Turn, UNFINISHED_MAX};
+pub use self::shares::Turn;
 
 /// The erasures of a cluster, as one node runs and reports them.
 pub struct Erasures {

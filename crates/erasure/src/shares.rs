@@ -24,8 +24,10 @@ use uuid::Uuid;
 use crate::leader::work_of;
 use crate::{Erasures, journal};
 
-/// The maximum number of an account's erasures whose jobs have not finished. A burst of requests fits.
-pub const UNFINISHED_MAX: usize = 32;
+/// The maximum number of unfinished erasures of an account that is no administrator. A burst of requests
+/// fits.
+/// Limit (requests): RESOURCE_EXHAUSTED.
+const UNFINISHED_MAX: usize = 32;
 
 /// The part of a pool that a call holds until this is dropped.
 #[must_use]

@@ -12,8 +12,9 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-/// The size of the loaded events of one account's groups at which they stop reading ahead.
-pub const ACCOUNT_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// The size of the events that all groups of an account that is no administrator may load, in bytes.
+/// Limit (consumer groups): its groups stop reading ahead of their consumers.
+const ACCOUNT_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// What a group with consumers may load beyond that, so that the account's other groups cannot stall it.
 const GUARANTEED_BYTES: usize = 1024 * 1024;

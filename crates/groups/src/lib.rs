@@ -47,7 +47,6 @@ mod stats;
 mod unread;
 mod visibility;
 
-pub use buffers::ACCOUNT_BYTES_MAX;
 pub use definition::{Definition, Selection};
 pub use handle::{ConsumerInfo, Deliveries, Delivery, Handle, Info, Who};
 pub use journal::written;
@@ -55,7 +54,6 @@ pub use permission::{
     consumer_verdict, leads_to, manager_verdict, may_consume, permit_consumer, permit_manager,
 };
 pub use registry::{Groups, Leading};
-pub use runner::LOADED_BYTES_WITHHOLDING;
 pub use source::{end, last_at, selected};
 pub use stats::GroupStats;
 pub use visibility::RemovalMark;

@@ -72,9 +72,10 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The size of the loaded events at which a group stops reading. The last batch may exceed it.
 const LOADED_BYTES: usize = 16 * 1024 * 1024;
 
-/// The size of the loaded events at which a group stops reading while it withholds events for lack
-/// of permission. It is higher than usual, so that one large withheld event cannot block the rest.
-pub const LOADED_BYTES_WITHHOLDING: usize = 4 * LOADED_BYTES;
+/// The size of the events that a group loads while its consumers lack permission to read some, in bytes. It
+/// is higher than usual, so that one large withheld event cannot block the rest.
+/// Limit (consumer groups): the oldest are parked (dead-lettered), as described below.
+const LOADED_BYTES_WITHHOLDING: usize = 4 * LOADED_BYTES;
 
 /// What the runners of one leader share.
 #[derive(Default)]

@@ -30,7 +30,8 @@ use serde::{Deserialize, Serialize};
 pub use self::ldap::Ldap;
 pub use self::oidc::{CliLogin, ConsoleLogin, Oidc, check_endpoint};
 
-/// The maximum size of a definition, in bytes.
+/// The maximum size of the definition of a provider, in bytes.
+/// Limit (identity): INVALID_ARGUMENT.
 pub const DEFINITION_BYTES_MAX: usize = 48 * 1024;
 
 /// An identity provider. It has either `oidc` or `ldap`.

@@ -11,6 +11,8 @@ use annals_raft::WaitLimits;
 
 /// The maximum time that a write waits for a leader. An election takes less, and a client that
 /// cannot reach the leader through this node should try another one.
+/// Limit (requests): UNAVAILABLE `Server Is Not Ready`; ABORTED `Operation timed out` if the write had
+/// reached a leader that was then lost.
 pub const LEADERLESS_MAX: Duration = Duration::from_secs(2);
 
 /// The time at which the client of a write stops waiting, if it has set a deadline.

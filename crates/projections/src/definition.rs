@@ -17,9 +17,12 @@ use serde::{Deserialize, Serialize};
 use crate::source::SourceFilter;
 
 /// The maximum size of a script, in bytes.
+/// Limit (projections): INVALID_ARGUMENT.
 pub const SCRIPT_BYTES_MAX: usize = 1024 * 1024;
 
-/// The maximum size of a script's encoded [`Source`], in bytes. Unlike the script, it is kept for ever.
+/// The maximum total size of the streams, categories, event types and options that a script names, in
+/// bytes. Unlike the script, it is kept for ever.
+/// Limit (projections): INVALID_ARGUMENT.
 pub const SOURCE_BYTES_MAX: usize = 64 * 1024;
 
 /// The definition of a projection. `query`, `mode`, `emit_enabled` and `track_emitted_streams` are stored as in

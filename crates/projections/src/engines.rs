@@ -23,11 +23,16 @@ use crate::supervisor::Supervisor;
 /// Engine processes that projections share. The quarantine, for projections that have crashed one, has as
 /// many again.
 const ENGINES_MAX: usize = 4;
-/// All engine processes of a node. A script is checked in a process of its own, so that one that hangs
-/// blocks no projection.
-pub const PROCESSES_MAX: usize = 2 * ENGINES_MAX
-    + SCRIPT_QUERIES.size.expect("it is fixed").node
-    + SCRIPT_CHECKS.size.expect("it is fixed").node;
+/// The maximum number of engine processes of a node. A script is checked in a process of its own, so that
+/// one that hangs blocks no projection.
+/// Limit (projections): projections share them.
+pub const PROCESSES_MAX: usize = 13;
+const _: () = assert!(
+    PROCESSES_MAX
+        == 2 * ENGINES_MAX
+            + SCRIPT_QUERIES.size.expect("it is fixed").node
+            + SCRIPT_CHECKS.size.expect("it is fixed").node
+);
 
 /// The projections that this node runs, and its engines.
 pub(crate) struct Engines {

@@ -29,23 +29,29 @@ use serde::Deserializer as _;
 use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
 
 /// The maximum length of a chain in which projections write each event in reaction to the previous one.
+/// Limit (projections): the event fails.
 pub const CHAIN_MAX: usize = 100;
 
-/// Events that a projection may emit for one origin in reaction to events of projections. Large enough
-/// for a later stage of a pipeline to emit several events for each of the 10,000 that one handler may.
+/// The events that a projection may emit for one appended event, in reaction to events of projections.
+/// Large enough for a later stage of a pipeline to emit several events for each of the 10,000 that one
+/// handler may.
+/// Limit (projections): the event fails.
 pub const INDIRECT_MAX: Volume = Volume {
     events: 50_000,
     bytes: 64 << 20,
 };
 
-/// Events of any kind that a projection may write for one origin in a loop. Large enough for a chain of
-/// [`CHAIN_MAX`] with some side effects in each round.
+/// The events of any kind that a projection may write for one appended event, in a loop. Large enough for a
+/// chain of [`CHAIN_MAX`] with some side effects in each round.
+/// Limit (projections): the event fails.
 pub const LOOP_MAX: Volume = Volume {
     events: 1_000,
     bytes: 16 << 20,
 };
 
-/// Events that a projection may write in wide loops, for all origins together, without catching up.
+/// The events that a projection may write in loops that fan out, for all origins together, without catching
+/// up.
+/// Limit (projections): the event fails.
 pub const WIDE_LOOPS_MAX: Volume = Volume {
     events: 20_000,
     bytes: 256 << 20,

@@ -24,10 +24,12 @@ use crate::owner::Reader;
 use crate::states::{StateSource, bytes_of, view_of};
 
 /// The longest time that a query may fold, without its waits for the background budget.
+/// Limit (projections): RESOURCE_EXHAUSTED.
 pub const TIME_MAX: Duration = Duration::from_secs(60);
 /// The longest time that a query may wait for the background budget. It holds an engine meanwhile.
 const THROTTLED_MAX: Duration = Duration::from_secs(600);
-/// The maximum size of a query's states in bytes. They are kept in the node's memory.
+/// The maximum size of a query's states, in bytes. They are kept in the node's memory.
+/// Limit (projections): RESOURCE_EXHAUSTED.
 pub const STATES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum number of latest events to which a query can be restricted.
 const LAST_MAX: usize = 100_000;

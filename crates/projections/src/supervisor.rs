@@ -23,8 +23,9 @@ use crate::settings::{SandboxPolicy, Settings};
 /// second mode.
 const PROGRAM: &str = "/proc/self/exe";
 
-/// The resident bytes above which a process is replaced. They are well below its address space, so that
+/// The maximum resident memory of one engine process, in bytes. It is well below its address space, so that
 /// the memory of one script does not make an allocation of another script fail.
+/// Limit (projections): the process is replaced; the event fails on the third attempt.
 pub const PROCESS_BYTES_MAX: u64 = sandbox::ADDRESS_SPACE_BYTES / 2;
 
 /// The interval at which the memory of the processes is measured.

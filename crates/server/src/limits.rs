@@ -1,7 +1,7 @@
 //! Quotas for callers.
 //!
 //! Limits bound untrusted input before memory or time is spent on it. All of them are listed in
-//! [`table`], from which docs/reference/limits.md is generated. What a call holds comes from [`pools`].
+//! docs/reference/limits.md. What a call holds comes from [`pools`].
 //! This module has the *callers*, for which connections, subscriptions and the request rate are counted.
 //!
 //! A caller is an address and, once a call is authenticated, a user. Connections and calls count
@@ -14,7 +14,6 @@ mod bucket;
 mod calls;
 pub(crate) mod pace;
 pub(crate) mod pools;
-pub mod table;
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};

@@ -62,6 +62,7 @@ impl Rejection {
 /// The number of connections that the kernel queues until this process accepts them, unless
 /// `net.core.somaxconn` is lower. The kernel drops additional ones, and their clients retry only
 /// after a second. A small backlog would cause that when thousands of clients fail over at once.
+/// Limit (connections): the client retries after a second.
 pub(crate) const BACKLOG_MAX: u32 = 4_096;
 
 /// Listens at an address.
@@ -103,6 +104,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// waiting in the next turn ([`crate::write_coalescing`]): it bounds memory but is never reached.
 /// Other mechanisms protect against a flood of resets: turns are short, reset calls count towards
 /// the rate limit, and clients that exceed it are read more slowly ([`Paced`]).
+/// Limit (http/2): GOAWAY `ENHANCE_YOUR_CALM`; simultaneous timeouts cannot reach this limit.
 pub(crate) const PENDING_RESETS_MAX: usize = 4_096;
 
 const _: () = {
@@ -111,11 +113,12 @@ const _: () = {
     assert!(PENDING_RESETS_MAX * SHORTEST >= READ_PER_TURN + READ_AT_ONCE_MAX);
 };
 
-/// The maximum number of streams that the HTTP/2 implementation resets on its own. It counts them
-/// as long as the connection lives. Most are a client's errors, but not all: when many calls are
-/// rejected in the middle of their messages, the rest of these messages counts too, and a
-/// connection may live for months. Each reset stream is held until the client has read the reset.
-/// So a hostile client can make us hold about 8 MiB, as much as `connection_window_bytes` allows.
+/// The maximum number of calls on a connection that the node resets because of client errors. The HTTP/2
+/// implementation counts them as long as the connection lives. Most are a client's errors, but not all:
+/// when many calls are rejected in the middle of their messages, the rest of these messages counts too, and
+/// a connection may live for months. Each reset stream is held until the client has read the reset. So a
+/// hostile client can make us hold about 8 MiB, as much as `connection_window_bytes` allows.
+/// Limit (http/2): GOAWAY `ENHANCE_YOUR_CALM`.
 pub(crate) const LOCAL_RESETS_MAX: usize = 16_384;
 
 /// Serves connections until `stop` is cancelled.

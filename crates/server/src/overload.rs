@@ -41,9 +41,13 @@ use self::detector::{Detector, Sample};
 /// The cost of an append in addition to its size. Costs are in bytes.
 const APPEND_COST: u64 = 1024;
 
-/// A backlog of fewer appends, or of a lower cost, is never limited. Its latency is that of the
+/// The number of appends in flight below which they never count as overload. Their latency is that of the
 /// disks and the network, which rejections would not reduce.
+/// Limit (appends): `append_latency_target_ms` applies.
 pub(crate) const BACKLOG_APPENDS_MIN: u64 = 64;
+/// The size of the appends in flight, with 1 KiB for each, below which they never count as overload, in
+/// bytes.
+/// Limit (appends): `append_latency_target_ms` applies.
 pub(crate) const BACKLOG_COST_MIN: u64 = 1024 * 1024;
 
 /// A node is overloaded only while appends of at least this cost wait for their commit. Slow or

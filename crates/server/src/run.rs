@@ -53,6 +53,7 @@ use crate::web::MakeSite;
 use crate::{http, listener, maintenance, memory, scavenge, seeds, version, waiting, work};
 
 /// The time that clients have to receive the end of their calls during shutdown.
+/// Limit (reads): the call is reset.
 pub(crate) const FINAL_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An error that prevents a node from running.

@@ -22,7 +22,9 @@ use crate::metadata_keys::{CAUSATION_ID, CAUSED_BY, CORRELATION_ID, ReservedKey}
 /// The type of the events that the server and its tools write to [`crate::names::CONVENTIONS`].
 pub const EVENT_TYPE: &str = "$conventions-updated";
 
-/// The maximum length of a metadata key, in bytes. The records of events repeat the correlation key.
+/// The maximum length of the correlation key and of the causation key in the naming conventions, in bytes.
+/// The records of events repeat the correlation key.
+/// Limit (appends): INVALID_ARGUMENT.
 pub const KEY_BYTES_MAX: usize = 64;
 
 /// The naming conventions of a log. The default applies to a log in which none were set.

@@ -18,7 +18,8 @@ use tokio::time::Instant;
 
 use crate::throttle::address_key;
 
-/// The share of one processor that failed checks can take, in percent.
+/// The share of one processor that invalid tokens can take, in percent.
+/// Limit (identity): tokens that are not cached wait.
 pub const FAILED_CPU_PERCENT_MAX: u32 = 10;
 
 /// The charges that may be outstanding before checks wait.

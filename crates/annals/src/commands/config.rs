@@ -51,7 +51,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         Command::Explain { option, file } => (option, file),
         Command::Limits => {
             return Ok(output::lines(
-                annals_server::limits::table::markdown().trim_end(),
+                include_str!("../../../../docs/reference/limits.md").trim_end(),
             )?);
         }
     };

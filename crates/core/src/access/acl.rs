@@ -37,6 +37,7 @@ enum Names {
 impl Acl {
     /// The maximum size of an ACL's JSON, in bytes. A larger ACL is treated as invalid, because
     /// each node keeps the ACLs of active streams in memory.
+    /// Limit (credentials): only administrators can access the stream.
     pub const BYTES_MAX: usize = 16 * 1024;
 
     /// Returns an ACL that admits only administrators.

@@ -44,13 +44,16 @@ pub const STREAM: &str = names::POLICIES;
 /// The type of those events.
 pub const EVENT_TYPE: &str = "$policy-updated";
 
-/// The maximum number of rules in a document.
+/// The maximum number of rules that give permissions by prefix.
+/// Limit (credentials): INVALID_ARGUMENT.
 pub const RULES_MAX: usize = 10_000;
 
 /// The maximum number of policies in a document: one for each rule, and two defaults.
 pub const POLICIES_MAX: usize = RULES_MAX + 2;
 
-/// The maximum size of a document, in bytes. Every node parses it and keeps it in memory.
+/// The maximum size of the document with the permissions by prefix, in bytes. Every node parses it and
+/// keeps it in memory.
+/// Limit (credentials): INVALID_ARGUMENT.
 pub const DOCUMENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The maximum length of a policy's name, in bytes. The name is part of each denial.

@@ -12,6 +12,7 @@ use crate::{Position, Revision};
 
 /// The maximum number of failed partitions in one projection. More failures indicate a bug in the
 /// script, so the projection faults.
+/// Limit (projections): the projection is faulted.
 pub const FAILED_PARTITIONS_MAX: usize = 1_000;
 
 /// A partition that lags behind the checkpoint of its generation because an event failed.

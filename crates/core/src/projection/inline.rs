@@ -35,7 +35,8 @@ use super::{Partition, Schema};
 use crate::command::put_bytes;
 use crate::wire::{DecodeError, Input};
 
-/// The maximum number of projections that `apply` folds. Each adds latency to every append.
+/// The maximum number of running inline projections. Each adds latency to every append.
+/// Limit (projections): RESOURCE_EXHAUSTED.
 pub const PROJECTIONS_MAX: usize = 16;
 /// The maximum number of operations for one event type.
 pub const OPERATIONS_MAX: usize = 8;

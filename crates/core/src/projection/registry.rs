@@ -17,6 +17,7 @@ use crate::{Position, Revision, StreamName};
 
 /// The maximum number of projections in a cluster. Each adds up to about a KiB to every snapshot,
 /// and its schemas.
+/// Limit (projections): RESOURCE_EXHAUSTED.
 pub const PROJECTIONS_MAX: usize = 1_000;
 
 /// The maximum length of a fault reason, in bytes.

@@ -30,14 +30,18 @@ use crate::command::put_bytes;
 use crate::wire::{DecodeError, Input};
 
 /// The maximum number of columns of a projection.
+/// Limit (columns): INVALID_ARGUMENT.
 pub const COLUMNS_MAX: usize = 64;
 /// The maximum number of indexes of a projection.
+/// Limit (columns): INVALID_ARGUMENT.
 pub const INDEXES_MAX: usize = 8;
 /// The maximum number of columns in an index.
+/// Limit (columns): INVALID_ARGUMENT.
 pub const INDEX_COLUMNS_MAX: usize = 4;
 /// The maximum length of a column name in bytes, as in PostgreSQL.
 pub const NAME_BYTES_MAX: usize = 63;
-/// The maximum size of a schema as compact JSON, in bytes. It is stored in the registry.
+/// The maximum size of the columns and indexes as compact JSON, in bytes. It is stored in the registry.
+/// Limit (columns): INVALID_ARGUMENT.
 pub const SCHEMA_BYTES_MAX: usize = 4 * 1024;
 /// The maximum size of a declaration with its whitespace, in bytes.
 const DECLARATION_BYTES_MAX: usize = 4 * SCHEMA_BYTES_MAX;

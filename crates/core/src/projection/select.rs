@@ -20,17 +20,23 @@ pub use self::ranges::KeyRanges;
 pub use self::token::Place;
 use super::schema::{RowTooLarge, Value};
 
-/// The maximum number of conditions in a request.
+/// The maximum number of conditions of a select.
+/// Limit (columns): INVALID_ARGUMENT.
 pub const CONDITIONS_MAX: usize = 64;
-/// The maximum number of values in all conditions of a request.
+/// The maximum number of values in all conditions of a select.
+/// Limit (columns): INVALID_ARGUMENT.
 pub const VALUES_MAX: usize = 1_000;
-/// The maximum total size of the strings in the conditions of a request, in bytes.
+/// The maximum total size of the strings in the conditions of a select, in bytes.
+/// Limit (columns): INVALID_ARGUMENT.
 pub const VALUES_BYTES_MAX: usize = 256 * 1024;
-/// The maximum number of columns in an order.
+/// The maximum number of columns in the order of a select.
+/// Limit (columns): INVALID_ARGUMENT.
 pub const ORDER_COLUMNS_MAX: usize = 8;
 /// The highest limit with which states can be sorted in an order that no index has.
+/// Limit (columns): FAILED_PRECONDITION.
 pub const SORTED_ROWS_MAX: u64 = 10_000;
 /// The maximum size of the values by which one state is sorted in memory, in bytes.
+/// Limit (columns): RESOURCE_EXHAUSTED.
 pub const SORT_KEY_BYTES_MAX: usize = 64 * 1024;
 
 /// A select as a caller has sent it. The default returns the names of all partitions.

@@ -18,10 +18,12 @@ use super::KeySetError;
 use crate::SecretError;
 use crate::definition::check_endpoint;
 
-/// The maximum duration of one request, from connecting to the end of the response.
+/// The maximum duration of a request to an OIDC provider, from connecting to the end of the response.
+/// Limit (identity): the node keeps its previous keys; without any, UNAVAILABLE.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The maximum size of the body of a response, in bytes.
+/// The maximum size of the response of an OIDC provider, in bytes.
+/// Limit (identity): the node keeps its previous keys; without any, UNAVAILABLE.
 pub const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 
 /// The number of characters of a provider's string that an error quotes.

@@ -26,7 +26,9 @@ use crate::definition::Oidc;
 /// The interval at which keys and the discovery document are fetched.
 pub const REFRESH_INTERVAL: Duration = Duration::from_secs(10 * 60);
 
-/// The minimum interval between fetches that tokens cause, and the delay after a failed fetch.
+/// The minimum interval between fetches of a provider's keys that unknown key ids cause. It is also the
+/// delay after a failed fetch.
+/// Limit (identity): UNAUTHENTICATED.
 pub const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
 /// For how long keys are used after the provider has last listed them.

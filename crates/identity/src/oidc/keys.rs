@@ -18,6 +18,7 @@ use serde::Deserialize;
 use super::{Token, TokenError, crypto};
 
 /// The maximum number of signing keys of one provider.
+/// Limit (identity): the node keeps its previous keys; without any, UNAVAILABLE.
 pub const KEYS_MAX: usize = 100;
 
 /// The sizes of an RSA modulus that are accepted: 2,048 to 8,192 bits.

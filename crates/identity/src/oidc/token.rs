@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 use super::Claims;
 
 /// The maximum length of a token, in bytes.
+/// Limit (identity): UNAUTHENTICATED.
 pub const TOKEN_BYTES_MAX: usize = 12 * 1024;
 
 /// The values of the header `typ` that are accepted. Others mark a token for another purpose, such as

@@ -46,6 +46,7 @@ use crate::state::snapshot::{Leader, Receiver, send_records};
 use crate::types::{TypeConfig, index_of};
 
 /// The most forwarded commands of one peer that are in progress at a time.
+/// Limit (internal): the node stops reading from the peer.
 pub const FORWARDED: usize = 8_192;
 
 /// The longest wait for the leader on behalf of a node that wants to join.

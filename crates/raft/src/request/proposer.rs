@@ -62,8 +62,9 @@ const BUSY_COMMANDS: usize = 16;
 const LINGER_MAX: Duration = Duration::from_millis(8);
 /// The capacity of the command queue. Its bytes are bounded by the memory budget.
 const QUEUE: usize = 65_536;
-/// The most commands that may wait for queue memory. Further ones are rejected immediately, because
-/// they would wait longer than any caller's timeout.
+/// The maximum number of appends that wait to enter the queue of proposals. Further ones are rejected
+/// immediately, because they would wait longer than any caller's timeout.
+/// Limit (appends): UNAVAILABLE `Server Is Too Busy` immediately, guaranteed not applied.
 pub const WAITING_MAX: usize = 4_096;
 /// The memory charged for a command in addition to its bytes.
 const OVERHEAD: usize = 256;

@@ -23,6 +23,7 @@ pub(crate) mod streams;
 pub(crate) mod streams_v2;
 pub(crate) mod users;
 
-/// The largest request to any service except the streams, which have their own limit. It is the
-/// framework's default, written out.
+/// The maximum size of a message to any service except `Streams`, in bytes. It is the framework's default,
+/// written out.
+/// Limit (requests): OUT_OF_RANGE.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;

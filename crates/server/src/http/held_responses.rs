@@ -41,7 +41,8 @@ const PIECE_BYTES: usize = 64 * 1024;
 /// The same for [`ResponseKind::Grpc`]. Larger messages are charged.
 const UNCHARGED_BYTES: usize = 16 * 1024;
 
-/// A client that keeps reading has this many times the stall timeout to take one large frame.
+/// The time in which a client must read one large frame of a response, in multiples of `stall_timeout_ms`.
+/// Limit (large events): ABORTED, or the HTTP response is truncated.
 pub(crate) const STALLS_PER_FRAME: u32 = 10;
 
 /// The kind of a response, which determines its limits.

@@ -14,8 +14,9 @@ use prost::Message as _;
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FileDescriptorSet};
 
-/// The largest weight of a message: its estimated bytes when decoded. The maximum number of small
+/// The maximum estimated size of a decoded message (its weight), in bytes. The maximum number of small
 /// events in an append weighs half of it.
+/// Limit (requests): RESOURCE_EXHAUSTED.
 pub(crate) const WEIGHT_MAX: usize = 128 * 1024 * 1024;
 
 /// The approximate size of a decoded value: a message or a map entry; a string or bytes, without

@@ -89,7 +89,7 @@ pub(crate) trait KeyLookup: Send + Sync {
 }
 
 /// Returns the size of any pool of the table under a configuration.
-pub(crate) fn size_for(row: &Row, config: &Config) -> Size {
+fn size_for(row: &Row, config: &Config) -> Size {
     let mut configured = configured_sizes(config).into_iter();
     let found = configured.find(|(other, _)| other.name == row.name);
     let size = found.map(|(_, size)| size).or(row.size);
@@ -172,6 +172,54 @@ mod tests {
                 let usage = pool.usage();
                 assert_eq!((usage.used, usage.waiting), (0, 0), "{pool:?}");
             }
+        }
+    }
+
+    #[test]
+    fn the_limits_reference_has_the_table_of_pools() {
+        let mut rows = String::new();
+        for row in table::TABLE {
+            if row.size.is_none() {
+                let exists = |name: &&str| Config::OPTIONS.iter().any(|known| known.name == *name);
+                assert!(row.options.iter().all(exists), "{row:?}");
+            }
+            let size = size_for(row, &Config::default());
+            let options = match row.options {
+                [] => "–".to_owned(),
+                options => format!("`{}`", options.join("`, `")),
+            };
+            rows += &format!(
+                "| `{}` | {} | {} | {} per {} | {options} | {} |\n",
+                row.name,
+                row.bounds,
+                amount(size.node, row.unit),
+                amount(size.share, row.unit),
+                row.per,
+                row.then
+            );
+        }
+        let page = include_str!(concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/reference/limits.md"
+        ));
+        assert!(
+            page.contains(&format!("---|\n{rows}\n")),
+            "stale: the quotas in docs/reference/limits.md must be\n{rows}"
+        );
+    }
+
+    /// Formats the size of a pool in the largest exact unit.
+    fn amount(amount: usize, unit: table::Unit) -> String {
+        let (number, suffix) = match unit {
+            _ if amount == Size::UNLIMITED => return "–".to_owned(),
+            table::Unit::Count => (amount, ""),
+            table::Unit::Bytes if amount.is_multiple_of(MIB) => (amount / MIB, " MiB"),
+            table::Unit::Bytes if amount.is_multiple_of(1024) => (amount / 1024, " KiB"),
+            table::Unit::Bytes => (amount, " bytes"),
+        };
+        match number {
+            ..1_000 => format!("{number}{suffix}"),
+            _ => format!("{},{:03}{suffix}", number / 1_000, number % 1_000),
         }
     }
 }

@@ -10,8 +10,9 @@ use tokio_rustls::server::TlsStream;
 
 use super::{ClientIdentity, Tls};
 
-/// The handshake timeout. Until the handshake completes, an unauthenticated client occupies a
-/// connection.
+/// The TLS handshake timeout, after which the first-byte timeout starts. Until the handshake completes, an
+/// unauthenticated client occupies a connection.
+/// Limit (connections): the connection is closed.
 pub(crate) const HANDSHAKE: Duration = Duration::from_secs(5);
 
 /// The first byte of every connection that speaks TLS (RFC 8446, 5.1).

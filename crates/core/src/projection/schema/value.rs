@@ -9,6 +9,7 @@ use crate::projection::inline::values_at;
 use crate::rfc3339;
 
 /// The maximum size of the strings and the state in one row, in bytes.
+/// Limit (columns): RESOURCE_EXHAUSTED.
 pub const ROW_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// A double represents every integer below this, 2^53.

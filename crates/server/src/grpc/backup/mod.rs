@@ -24,7 +24,8 @@ use crate::consistency::reject_v1;
 use crate::context::Context;
 use crate::open_calls::CredentialsEnded;
 
-/// The maximum size of a received message, in bytes: the largest event plus framing.
+/// The maximum size of an import message, in bytes. It is the largest event plus framing.
+/// Limit (backups): OUT_OF_RANGE.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 17 * 1024 * 1024;
 
 /// The longest id of a backup, in bytes.

@@ -19,7 +19,8 @@ use crate::context::Shared;
 const AWAIT: &str = "annals-await";
 const AWAITED: &str = "annals-awaited";
 
-/// Projections that one call may wait for.
+/// The maximum number of projections that one call waits for.
+/// Limit (projections): INVALID_ARGUMENT.
 pub(crate) const NAMES_MAX: usize = 16;
 /// The time that a response needs to reach a client before its deadline.
 const RESPONSE_MARGIN: Duration = Duration::from_millis(50);

@@ -31,6 +31,7 @@ use crate::context::Shared;
 
 /// The longest time for which a select may hold its snapshot, including the time that it waits for its
 /// client and for the background budget.
+/// Limit (columns): RESOURCE_EXHAUSTED.
 pub(crate) const TIME_MAX: Duration = Duration::from_secs(600);
 /// The interval at which a select that finds no rows reports its progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);

@@ -16,7 +16,9 @@ use annals_log::Failure;
 use bytes::BufMut as _;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-/// Bytes of a response with a state. Official clients accept no larger message.
+/// The maximum size of a state response for official clients, in bytes. Official clients accept no larger
+/// message.
+/// Limit (projections): RESOURCE_EXHAUSTED.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 17 * 1024 * 1024;
 
 /// The compression flag and the length that precede a gRPC message.

@@ -17,12 +17,14 @@ use super::page_budget::PageBudget;
 use super::read_memory::{LargeEventCharge, ReadMemory};
 use crate::web;
 
-/// The maximum number of events of one page: about a megabyte if they are small. With fewer, the
-/// cost of a page matters. With more, its first events have left the processor's caches when it is
-/// sent.
+/// The maximum number of events in a page of a counted read. They are about a megabyte if they are small.
+/// With fewer, the cost of a page matters. With more, its first events have left the processor's caches
+/// when it is sent.
+/// Limit (reads): –.
 pub(crate) const EVENTS_MAX: usize = 4_000;
 
-/// The largest page, in bytes. Only its last event exceeds it.
+/// The largest page of a counted read, in bytes. Only its last event exceeds it.
+/// Limit (reads): –.
 pub(crate) const BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The responses of one page.

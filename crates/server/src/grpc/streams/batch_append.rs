@@ -46,15 +46,16 @@ use crate::open_calls::CredentialsEnded;
 use crate::overload::{self, Flow};
 use crate::status::{self, ToStatus as _};
 
-/// The maximum number of appends of one call in flight. At this number, nothing more is read from
-/// the call.
+/// The maximum number of appends of one batch call in flight.
+/// Limit (appends): the server stops reading from the call.
 pub(crate) const IN_FLIGHT_MAX: usize = 4_096;
 
 /// The number of appends that a call may have in flight even on an overloaded node, so that the
 /// other calls of its account cannot starve it.
 const IN_FLIGHT_MIN: usize = 16;
 
-/// The maximum number of appends of one call that have started and are not final.
+/// The maximum number of incomplete appends of one batch call.
+/// Limit (appends): a `Server Is Too Busy` entry.
 pub(crate) const GATHERING_MAX: usize = 1_024;
 
 pub(super) async fn open(

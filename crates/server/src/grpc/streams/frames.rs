@@ -25,7 +25,8 @@ use uuid::Uuid;
 
 use super::convert::{self, CONTENT_TYPE, CREATED, CREATED_BY, Ids, TYPE};
 
-/// The largest response that all clients accept, in bytes.
+/// The maximum size of a response message, in bytes. All clients accept this much.
+/// Limit (reads): OUT_OF_RANGE.
 pub(crate) const ANSWER_BYTES_MAX: usize = 17 * 1024 * 1024;
 
 /// The largest response with an event, in bytes. Consumer groups add a retry count to it.

@@ -46,7 +46,6 @@ use futures::stream::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) use self::append::{EventBuffer, Writing};
-pub(crate) use self::batch_append::{GATHERING_MAX, IN_FLIGHT_MAX};
 use self::body::SendsPages;
 pub(crate) use self::frames::ANSWER_BYTES_MAX;
 use self::open::Messages;

@@ -26,7 +26,8 @@ pub(crate) struct Space {
 }
 
 impl PageBudget {
-    /// The bytes that every page may have, even if the budget is used up.
+    /// The size that the page of a reader may have even if the budget is used up, in bytes.
+    /// Limit (reads): –.
     pub(crate) const LEAST: usize = 64 * 1024;
 
     pub(super) fn new(pool: Pool, key: Key) -> Self {

@@ -54,8 +54,9 @@ const IN_MEMORY: u64 = 1_000;
 /// which its client can resume.
 const QUIET_MAX: Duration = Duration::from_secs(1);
 
-/// The largest page, in bytes. Larger ones are not quicker, and stay in memory when a client stops
-/// reading.
+/// The largest page of a subscription, in bytes. Larger ones are not quicker, and stay in memory when a
+/// client stops reading.
+/// Limit (reads): –.
 pub(crate) const PAGE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Starts a subscription. Errors that keep it from starting are returned before it is confirmed.

@@ -22,7 +22,8 @@ use crate::grpc::streams::frames::{ANSWER_BYTES_MAX, Frames, PREFIX};
 use crate::grpc::streams::page_budget::Space;
 use crate::grpc::streams::read_memory::{LargeEventCharge, ReadMemory};
 
-/// The most bytes of a page that has several rows.
+/// The maximum size of a page of a scan that has several rows, in bytes.
+/// Limit (reads): –.
 pub(crate) const PAGE_BYTES_MAX: usize = 1024 * 1024;
 
 /// The most bytes of a row's encoding besides its byte strings: its numbers, its id and the lengths.

@@ -10,10 +10,13 @@ use annals_store::Direction;
 use crate::grpc::events::moment;
 use crate::grpc::streams::span::{RequestedPlace, RequestedSpan};
 
-/// The most names in all lists of one request.
+/// The maximum number of names in all lists of a scan.
+/// Limit (reads): INVALID_ARGUMENT.
 pub(crate) const NAMES_MAX: usize = 1_000;
 
-/// The most bytes of those names and the prefix. They stay in memory as long as the scan.
+/// The maximum size of the names and the prefix of a scan, in bytes. They stay in memory as long as the
+/// scan.
+/// Limit (reads): INVALID_ARGUMENT.
 pub(crate) const NAME_BYTES_MAX: usize = 256 * 1024;
 
 /// Planning counts some thousand entries of each tag, which costs about as much as this many other names.
