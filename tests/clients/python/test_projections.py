@@ -863,7 +863,15 @@ def test_85_stream_by_category_is_stopped_and_says_why(client):
 def test_a_statistic_that_is_not_measured_is_not_zero(p):
     p.create(COUNT)
     statistics = p.statistics()
-    assert (statistics.partitions_cached, statistics.buffered_events) == (-1, -1)
+    for name in (
+        "reads_in_progress",
+        "writes_in_progress",
+        "partitions_cached",
+        "buffered_events",
+        "write_pending_events_before_checkpoint",
+        "write_pending_events_after_checkpoint",
+    ):
+        assert getattr(statistics, name) == -1, name
 
 
 def test_85_the_standard_projections_run_and_stay(p, client):
