@@ -547,15 +547,7 @@ impl Cursor {
                 }
                 return Ok(is_deleted);
             }
-            List::Index { index, len, .. } => *len = store.index_len(index)?,
-            List::All { tail, .. } | List::Merged { tail, .. } => *tail = page.tail(),
-            List::Selected { index, len, tail } => {
-                // Read the tail first, so that the index is certain to include everything up to it.
-                *tail = page.tail();
-                *len = store.index_len(index)?;
-            }
-            List::Matching(matching) => matching.end_at(store, page.tail())?,
-            List::Union(_) => unreachable!("a scan is not a subscription"),
+            list => list.end_at(store, page.tail())?,
         }
         Ok(false)
     }
@@ -869,6 +861,25 @@ impl Cursor {
             at_end: true,
             deleted: Some(name.clone()),
         })
+    }
+}
+
+impl List {
+    /// Lets the list end with the log at the position `last`. An index ends with its current length,
+    /// which is read after `last` was, and so includes everything up to it. Blocking.
+    fn end_at(&mut self, store: &Store, last: Position) -> Result<(), Error> {
+        match self {
+            List::Index { index, len, .. } => *len = store.index_len(index)?,
+            List::All { tail, .. } | List::Merged { tail, .. } => *tail = last,
+            List::Selected { index, len, tail } => {
+                *tail = last;
+                *len = store.index_len(index)?;
+            }
+            List::Matching(matching) => matching.end_at(store, last)?,
+            List::Stream { .. } => unreachable!("a stream ends with its view"),
+            List::Union(_) => unreachable!("a scan is not a subscription"),
+        }
+        Ok(())
     }
 }
 

@@ -81,11 +81,16 @@ impl Matching {
 
     /// Lets the list end with the log at this position. Blocking.
     pub(super) fn end_at(&mut self, store: &Store, tail: Position) -> Result<(), Error> {
-        self.tail = match &self.form {
+        self.tail = self.last_up_to(store, tail)?;
+        Ok(())
+    }
+
+    /// Returns the position at which the list ends if the log ends at `tail`. Blocking.
+    pub(super) fn last_up_to(&self, store: &Store, tail: Position) -> Result<Position, Error> {
+        Ok(match &self.form {
             Form::Visible { .. } | Form::Logged => tail,
             Form::Links { tag, .. } => store.newest_with_tag(tag, tail)?.unwrap_or(Position::START),
-        };
-        Ok(())
+        })
     }
 
     /// Returns the name of the stream of links, if that is what is read.
