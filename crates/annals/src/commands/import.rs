@@ -239,23 +239,38 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         ));
     }
     let target = arguments.connection.client()?;
-    let source = match (&arguments.from, &arguments.file) {
-        (Some(url), _) => annals_client::connection_string::without_credentials(url),
-        (None, Some(file)) => file.display().to_string(),
-        (None, None) => {
-            return Err(Failure::usage(
-                "specify the source of the events: --file or --from",
-            ));
-        }
-    };
+    let source = Source::of(&arguments)?;
     let findings = if arguments.dry_run {
         Some(dry_run::check(&arguments, &target).await?)
     } else {
         None
     };
-    let state = load_state(&arguments, &source)?;
+    let prepared = prepare(&arguments, source, &target).await?;
+
+    // Nothing has been written so far.
+    match &findings {
+        Some(findings) => dry_run::conclude(findings),
+        None => execute(&arguments, source, &target, prepared).await,
+    }
+}
+
+/// An import that has passed the checks that precede its first write.
+struct Prepared<'a> {
+    import: Import<'a>,
+    validator: EventValidator,
+    state: SavedState,
+    /// The value of [`SavedState::target_start`].
+    target_start: u64,
+}
+
+/// Loads the saved progress, and checks the source against the target. Writes nothing.
+async fn prepare<'a>(
+    arguments: &Arguments,
+    source: Source<'_>,
+    target: &'a Client,
+) -> Result<Prepared<'a>, Failure> {
+    let mut state = load_state(arguments, &source.name())?;
     let resumed = state.after > 0;
-    let can_be_read_twice = arguments.file.as_deref().is_none_or(Path::is_file);
     let placing = if resumed || arguments.append {
         Placing::Next
     } else {
@@ -267,69 +282,69 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Some(position) => position,
         None => last_position(&target.linearizable()).await.unwrap_or(0),
     };
-    let conventions = ConventionsFilter::for_target(&target).await?;
-    let erased = ErasedFilter::for_target(&target, placing, arguments.allow_erased_ids).await?;
+    let conventions = ConventionsFilter::for_target(target).await?;
+    let erased = ErasedFilter::for_target(target, placing, arguments.allow_erased_ids).await?;
+    let validator = EventValidator::new(arguments, state.after, conventions, erased)?;
+    state.source = source.name();
+    state.appends |= arguments.append;
+    state.target_start = Some(target_start);
 
     // Validate the whole source before anything is written, unless it is a pipe.
-    let appends = arguments.append || state.appends;
     let overlap = Overlap {
         placing,
-        appends,
+        appends: state.appends,
         foreign_through: if state.has_repeated { 0 } else { target_start },
         moved: state.moved.clone(),
     };
-    let mut gaps = if can_be_read_twice {
-        GapFinder::for_preview(&target, overlap)
-    } else {
-        GapFinder::new(&target, overlap)
-    };
-    if can_be_read_twice {
-        preview(&arguments, state.after, &conventions, &erased, &mut gaps).await?;
+    let gaps = if source.can_be_read_twice() {
+        let mut gaps = GapFinder::for_preview(target, overlap);
+        preview(arguments, source, state.after, &validator, &mut gaps).await?;
         if gaps.stubs().count > 0 {
             eprintln!("keeping the revisions takes {}", gaps.stubs());
         }
-        gaps = gaps.restart();
-    }
-
-    // Nothing has been written so far.
-    if let Some(findings) = &findings {
-        return dry_run::conclude(findings);
-    }
-
-    // Start reading the source after the last saved position.
-    let skipped = match &arguments.skip_rejected {
-        Some(path) => Some(Arc::new(Mutex::new(Skipped::open(path, resumed)?))),
-        None => None,
+        gaps.restart()
+    } else {
+        GapFinder::new(target, overlap)
     };
-    let holds = SourceHolds::default();
-    let importer = target.identities().who_am_i().await;
-    let authors = Authors::new(importer.map(|caller| caller.name).unwrap_or_default());
-    let has_providers = Arc::new(AtomicBool::new(false));
-    let unmatched = Unmatched::new(&arguments.prefix, &arguments.rename, state.after);
-    let validator = EventValidator {
-        unmatched: unmatched.clone(),
-        renames: Renames::parse(&arguments.rename)?,
-        skipped: skipped.clone(),
-        skips_silently: false,
-        holds: Arc::clone(&holds),
-        has_providers: Arc::clone(&has_providers),
-        authors: authors.clone(),
-        erased: erased.clone(),
-        conventions: conventions.clone(),
-    };
-    let SourceEvents { incoming, end } = read_source(&arguments, state.after, validator).await?;
-    let mut import = Import::new(&target, placing, state.moved.clone(), gaps);
+
+    let mut import = Import::new(target, placing, state.moved.clone(), gaps);
     if arguments.allow_new_times {
         import.allow_new_times();
     }
+    Ok(Prepared {
+        import,
+        validator,
+        state,
+        target_start,
+    })
+}
+
+/// Writes the events of the source, and reports the result.
+async fn execute(
+    arguments: &Arguments,
+    source: Source<'_>,
+    target: &Client,
+    prepared: Prepared<'_>,
+) -> Result<(), Failure> {
+    let Prepared {
+        mut import,
+        mut validator,
+        state,
+        target_start,
+    } = prepared;
+    let resumed = state.after > 0;
+
+    // Start reading the source after the last saved position.
+    if let Some(path) = &arguments.skip_rejected {
+        validator.skipped = Some(Mutex::new(Skipped::open(path, resumed)?));
+    }
+    let importer = target.identities().who_am_i().await;
+    validator.authors = Authors::new(importer.map(|caller| caller.name).unwrap_or_default());
+    let validator = Arc::new(validator);
+    let reading = source.read(selection(arguments), state.after, Arc::clone(&validator));
+    let SourceEvents { incoming, end } = reading.await?;
 
     // Run the import, and save its progress periodically.
-    let state = SavedState {
-        source,
-        appends,
-        target_start: Some(target_start),
-        ..state
-    };
     let mut state_writer = StateWriter {
         path: arguments.state.clone(),
         state,
@@ -353,12 +368,30 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     // Save the state and print the warnings even if the import failed.
     state_writer.state.moved.clone_from(import.moved());
     state_writer.write()?;
-    let skipped = skipped.as_deref().map(lock);
-    if let Some(skipped) = &skipped {
-        for reason in &skipped.reasons {
-            eprintln!("skipped {reason}");
-        }
+    let skipped = validator.report_skipped();
+    warn_about_written(&import);
+    let has_written = state_writer.state.events > before;
+    warn_about_read(&validator, source, has_written, result.as_ref().err());
+
+    // A failed import may have written erased events too.
+    let later_erasures = later_erasures::check(target, target_start).await;
+    if result.is_err()
+        && let Err(failure) = &later_erasures
+    {
+        eprintln!(
+            "warning: the check for erasures during the import has failed: {}",
+            failure.text()
+        );
     }
+
+    let report = result?;
+    print_report(&report, resumed, skipped, arguments.connection.format())?;
+    later_erasures?;
+    check_complete(arguments, &report, skipped)
+}
+
+/// Prints the warnings about the events that were written.
+fn warn_about_written(import: &Import<'_>) {
     if import.unusable_snapshots() > 0 {
         eprintln!(
             "warning: {} of the imported snapshots will be ignored: the last event that they cover is not part of \
@@ -392,39 +425,34 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     if import.lacks_events() {
         warn_about_lost_tags();
     }
-    if state_writer.state.events > before
-        && let Some(warning) = authors.warning()
-    {
+}
+
+/// Prints the warnings about what the validator has seen in the source. `error` has ended the import.
+fn warn_about_read(
+    validator: &EventValidator,
+    source: Source<'_>,
+    has_written: bool,
+    error: Option<&Error>,
+) {
+    if has_written && let Some(warning) = validator.authors.warning() {
         eprintln!("warning: {warning}");
     }
-    if result.is_ok() && !can_be_read_twice {
-        unmatched.report();
+    if error.is_none() && !source.can_be_read_twice() {
+        validator.unmatched.report();
     }
-    erased.report();
-    warn_about_holds(&lock(&holds));
-    conventions.report(result.as_ref().err());
-    if has_providers.load(Ordering::Relaxed) {
+    validator.erased.report();
+    warn_about_holds(&lock(&validator.holds));
+    validator.conventions.report(error);
+    if validator.has_providers.load(Ordering::Relaxed) {
         eprintln!(
             "warning: the identity providers of the source were not imported. Use `annals provider apply` in the \
              target, and repeat each `annals user revoke`"
         );
     }
+}
 
-    // A failed import may have written erased events too.
-    let later_erasures = later_erasures::check(&target, target_start).await;
-    if result.is_err()
-        && let Err(failure) = &later_erasures
-    {
-        eprintln!(
-            "warning: the check for erasures during the import has failed: {}",
-            failure.text()
-        );
-    }
-
-    let report = result?;
-    let skipped = skipped.map_or(0, |skipped| skipped.events);
-    print_report(&report, resumed, skipped, arguments.connection.format())?;
-    later_erasures?;
+/// Fails with exit code 4 if the target lacks events of the source, or has others.
+fn check_complete(arguments: &Arguments, report: &Report, skipped: u64) -> Result<(), Failure> {
     if !report.is_equal() {
         let error = anyhow::anyhow!("the imported events differ from those of the source");
         return Err(Failure::new(Code::Conflict, error));
@@ -448,41 +476,91 @@ struct SourceEvents {
     end: Option<u64>,
 }
 
-/// Starts reading the selected events after a position or line of the source.
-async fn read_source(
-    arguments: &Arguments,
-    after: u64,
-    validator: EventValidator,
-) -> Result<SourceEvents, Failure> {
-    let selection = EventSelection {
+/// Where the events come from. The rest of the import does not distinguish the kinds.
+#[derive(Clone, Copy)]
+enum Source<'a> {
+    /// A server, by its connection string.
+    Server(&'a str),
+    /// A file or a pipe with one event per line.
+    Lines(&'a Path),
+}
+
+impl Source<'_> {
+    fn of(arguments: &Arguments) -> Result<Source<'_>, Failure> {
+        match (&arguments.from, &arguments.file) {
+            (Some(url), _) => Ok(Source::Server(url)),
+            (None, Some(file)) => Ok(Source::Lines(file)),
+            (None, None) => Err(Failure::usage(
+                "specify the source of the events: --file or --from",
+            )),
+        }
+    }
+
+    /// Returns the name under which the state file knows it.
+    fn name(self) -> String {
+        match self {
+            Source::Server(url) => annals_client::connection_string::without_credentials(url),
+            Source::Lines(file) => file.display().to_string(),
+        }
+    }
+
+    /// Returns the word for the place of an event in it.
+    fn unit(self) -> &'static str {
+        match self {
+            Source::Server(_) => "position",
+            Source::Lines(_) => "line",
+        }
+    }
+
+    fn can_be_read_twice(self) -> bool {
+        match self {
+            Source::Server(_) => true,
+            Source::Lines(file) => file.is_file(),
+        }
+    }
+
+    /// Starts reading the selected events after a position or line.
+    async fn read(
+        self,
+        selection: EventSelection,
+        after: u64,
+        validator: Arc<EventValidator>,
+    ) -> Result<SourceEvents, Failure> {
+        let (sender, incoming) = mpsc::channel(BUFFER_EVENTS);
+        match self {
+            Source::Server(url) => {
+                let client = Client::from_connection_string(url).map_err(Failure::usage)?;
+                let end = last_position(&client).await;
+                // Only an administrator may read the holds.
+                let holds = history::holds_in_force(&client).await.unwrap_or_default();
+                *lock(&validator.holds) = holds;
+                let after = Some(after).filter(|after| *after > 0);
+                tokio::spawn(send_history(client, selection, after, validator, sender));
+                Ok(SourceEvents { incoming, end })
+            }
+            Source::Lines(file) => {
+                let end = count_lines(file);
+                let lines: Box<dyn BufRead + Send> = if file.as_os_str() == "-" {
+                    Box::new(BufReader::with_capacity(1024 * 1024, io::stdin()))
+                } else {
+                    Box::new(BufReader::with_capacity(1024 * 1024, open(file)?))
+                };
+                std::thread::spawn(move || {
+                    send_lines(lines, &selection, after, &validator, &sender)
+                });
+                Ok(SourceEvents { incoming, end })
+            }
+        }
+    }
+}
+
+/// Returns the streams that `--prefix` and `--system` select.
+fn selection(arguments: &Arguments) -> EventSelection {
+    EventSelection {
         prefixes: arguments.prefix.clone(),
         system: arguments.system,
         ..EventSelection::default()
-    };
-    let (sender, incoming) = mpsc::channel(BUFFER_EVENTS);
-    let mut end = None;
-    match (&arguments.from, &arguments.file) {
-        (Some(url), _) => {
-            let client = Client::from_connection_string(url).map_err(Failure::usage)?;
-            end = last_position(&client).await;
-            // Only an administrator may read the holds.
-            let holds = history::holds_in_force(&client).await.unwrap_or_default();
-            *lock(&validator.holds) = holds;
-            let after = Some(after).filter(|after| *after > 0);
-            tokio::spawn(send_history(client, selection, after, validator, sender));
-        }
-        (None, Some(file)) => {
-            end = count_lines(file);
-            let lines: Box<dyn BufRead + Send> = if file.as_os_str() == "-" {
-                Box::new(BufReader::with_capacity(1024 * 1024, io::stdin()))
-            } else {
-                Box::new(BufReader::with_capacity(1024 * 1024, open(file)?))
-            };
-            std::thread::spawn(move || send_lines(lines, &selection, after, &validator, &sender));
-        }
-        (None, None) => {}
     }
-    Ok(SourceEvents { incoming, end })
 }
 
 /// Reads the whole source before anything is written, and checks it for gaps and for timestamps
@@ -493,30 +571,15 @@ async fn read_source(
 /// `$tb` would apply to other events (exit code 2), or the source cannot be read.
 async fn preview(
     arguments: &Arguments,
+    source: Source<'_>,
     after: u64,
-    conventions: &ConventionsFilter,
-    erased: &ErasedFilter,
+    validator: &EventValidator,
     gaps: &mut GapFinder<'_>,
 ) -> Result<(), Failure> {
-    let skips_silently = arguments.skip_rejected.is_some();
-    let unmatched = Unmatched::new(&arguments.prefix, &arguments.rename, after);
-    let validator = EventValidator {
-        unmatched: unmatched.clone(),
-        renames: Renames::parse(&arguments.rename)?,
-        skipped: None,
-        skips_silently,
-        holds: SourceHolds::default(),
-        has_providers: Arc::default(),
-        authors: Authors::default(),
-        erased: erased.for_preview(),
-        conventions: conventions.clone(),
-    };
-    let SourceEvents { mut incoming, end } = read_source(arguments, after, validator).await?;
-    let unit = if arguments.from.is_some() {
-        "position"
-    } else {
-        "line"
-    };
+    let validator = Arc::new(validator.for_preview(arguments, after)?);
+    let reading = source.read(selection(arguments), after, Arc::clone(&validator));
+    let SourceEvents { mut incoming, end } = reading.await?;
+    let unit = source.unit();
     let mut progress = Progress::new();
     let mut latest = Timestamp::default();
     let rejected = |error: Error| match error {
@@ -562,7 +625,7 @@ async fn preview(
             })?;
         }
     }
-    unmatched.report();
+    validator.unmatched.report();
     gaps.finish().await.map_err(rejected)
 }
 
@@ -654,26 +717,65 @@ fn count_lines(path: &Path) -> Option<u64> {
     Some(lines)
 }
 
-/// The names of the legal holds that are in force in the source, as far as it has been read.
-type SourceHolds = Arc<Mutex<Vec<String>>>;
-
-/// Renames and validates each event before it is sent.
+/// Renames and validates each event before it is sent, and notes what [`warn_about_read`] reports.
 struct EventValidator {
     unmatched: Unmatched,
     renames: Renames,
     /// If `None`, an invalid event stops the import.
-    skipped: Option<Arc<Mutex<Skipped>>>,
+    skipped: Option<Mutex<Skipped>>,
     /// True during the preview of an import that will skip and report invalid events.
     skips_silently: bool,
-    holds: SourceHolds,
+    /// The names of the legal holds that are in force in the source, as far as it has been read.
+    holds: Mutex<Vec<String>>,
     /// Set when an event about an identity provider is omitted.
-    has_providers: Arc<AtomicBool>,
+    has_providers: AtomicBool,
     authors: Authors,
     erased: ErasedFilter,
     conventions: ConventionsFilter,
 }
 
 impl EventValidator {
+    /// Creates a validator for the events after the place `after`. It skips no invalid event.
+    fn new(
+        arguments: &Arguments,
+        after: u64,
+        conventions: ConventionsFilter,
+        erased: ErasedFilter,
+    ) -> Result<EventValidator, Failure> {
+        Ok(EventValidator {
+            unmatched: Unmatched::new(&arguments.prefix, &arguments.rename, after),
+            renames: Renames::parse(&arguments.rename)?,
+            skipped: None,
+            skips_silently: false,
+            holds: Mutex::default(),
+            has_providers: AtomicBool::new(false),
+            authors: Authors::default(),
+            erased,
+            conventions,
+        })
+    }
+
+    /// Returns a validator for another pass over the source, which takes its own notes.
+    fn for_preview(&self, arguments: &Arguments, after: u64) -> Result<EventValidator, Failure> {
+        let conventions = self.conventions.clone();
+        let erased = self.erased.for_preview();
+        let mut validator = EventValidator::new(arguments, after, conventions, erased)?;
+        validator.skips_silently = arguments.skip_rejected.is_some();
+        Ok(validator)
+    }
+
+    /// Prints the reasons for the first skipped events. Returns the number of all of them.
+    fn report_skipped(&self) -> u64 {
+        let Some(skipped) = &self.skipped else {
+            return 0;
+        };
+        let skipped = lock(skipped);
+        for reason in &skipped.reasons {
+            eprintln!("skipped {reason}");
+        }
+        skipped.events
+    }
+
     /// Returns the event to send, or `None` if it is skipped. `place` describes its location in the
     /// source, and `line` returns its original line.
     fn validate(
@@ -805,7 +907,7 @@ async fn send_history(
     client: Client,
     selection: EventSelection,
     after: Option<u64>,
-    validator: EventValidator,
+    validator: Arc<EventValidator>,
     sender: mpsc::Sender<Result<Incoming, Error>>,
 ) {
     let send = async {

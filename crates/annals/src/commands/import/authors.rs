@@ -1,21 +1,21 @@
 //! Notices that the source of an import has authors. They are lost, because the author of every imported
 //! event is the importer.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 
-/// The authors of the events that are sent. Clones share what they have seen.
-#[derive(Clone, Default)]
+/// The authors of the events that are sent.
+#[derive(Default)]
 pub(super) struct Authors {
     /// Empty if the target records no author, or if the importer is unknown.
     importer: String,
-    first_lost: Arc<OnceLock<String>>,
+    first_lost: OnceLock<String>,
 }
 
 impl Authors {
     pub(super) fn new(importer: String) -> Authors {
         Authors {
             importer,
-            first_lost: Arc::default(),
+            first_lost: OnceLock::new(),
         }
     }
 

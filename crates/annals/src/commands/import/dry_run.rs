@@ -4,7 +4,6 @@ use std::io;
 
 use annals_backup::admission::Renames;
 use annals_backup::compatibility::{self, Findings, Severity};
-use annals_backup::history::EventSelection;
 use annals_client::Client;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -45,11 +44,7 @@ pub(super) async fn check(arguments: &Arguments, target: &Client) -> Result<Find
     };
     let source = Client::from_connection_string(url).map_err(Failure::usage)?;
     let renames = Renames::parse(&arguments.rename)?;
-    let selection = EventSelection {
-        prefixes: arguments.prefix.clone(),
-        system: arguments.system,
-        ..EventSelection::default()
-    };
+    let selection = super::selection(arguments);
 
     let end = last_position(&source).await;
     let mut progress = Progress::new();

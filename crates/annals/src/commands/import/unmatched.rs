@@ -1,12 +1,11 @@
 //! Finds the values of `--prefix` and `--rename` that match no stream of the source.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use super::lock;
 
-/// The values that have not matched so far. Clones share them.
-#[derive(Clone)]
-pub(super) struct Unmatched(Arc<Mutex<Values>>);
+/// The values that have not matched so far.
+pub(super) struct Unmatched(Mutex<Values>);
 
 #[derive(Default)]
 struct Values {
@@ -25,7 +24,7 @@ impl Unmatched {
             values.renamed = pairs.map(|(old, _)| old.to_owned()).collect();
             values.prefixes = prefixes.to_vec();
         }
-        Unmatched(Arc::new(Mutex::new(values)))
+        Unmatched(Mutex::new(values))
     }
 
     /// Notes the stream of an event of the source.
