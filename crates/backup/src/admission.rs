@@ -152,22 +152,8 @@ pub(crate) fn shown(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
+    use crate::line::tests::event;
     use uuid::Uuid;
-
-    fn event(stream: &str, event_type: &str, data: &str) -> PortableEvent {
-        PortableEvent {
-            stream: stream.into(),
-            revision: Some(0),
-            id: Uuid::from_u128(1),
-            event_type: event_type.into(),
-            json: true,
-            created: None,
-            created_by: None,
-            metadata: Bytes::new(),
-            data: Bytes::copy_from_slice(data.as_bytes()),
-        }
-    }
 
     fn renames(texts: &[&str]) -> Result<Renames, Error> {
         Renames::parse(

@@ -113,25 +113,7 @@ fn rejects_script(error: &annals_client::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-    use uuid::Uuid;
-
     use super::*;
-
-    /// Returns an event for the tests of the rules.
-    pub(super) fn event(stream: &str, event_type: &str, data: &str) -> PortableEvent {
-        PortableEvent {
-            stream: stream.into(),
-            revision: Some(0),
-            id: Uuid::from_u128(1),
-            event_type: event_type.into(),
-            json: true,
-            created: None,
-            created_by: None,
-            metadata: Bytes::new(),
-            data: Bytes::copy_from_slice(data.as_bytes()),
-        }
-    }
 
     /// Returns the examples of one rule.
     pub(super) fn examples(findings: &Findings, rule: Rule) -> Vec<String> {

@@ -675,16 +675,10 @@ mod tests {
     use super::*;
 
     fn event(stream: &str, revision: u64, link: Option<&str>) -> Incoming {
+        let event_type = if link.is_some() { "$>" } else { "T" };
         let event = PortableEvent {
-            stream: stream.into(),
             revision: Some(revision),
-            id: uuid::Uuid::from_u128(1),
-            event_type: if link.is_some() { "$>" } else { "T" }.into(),
-            json: true,
-            created: None,
-            created_by: None,
-            metadata: bytes::Bytes::new(),
-            data: bytes::Bytes::copy_from_slice(link.unwrap_or_default().as_bytes()),
+            ..crate::line::tests::event(stream, event_type, link.unwrap_or_default())
         };
         Incoming { event, place: 1 }
     }

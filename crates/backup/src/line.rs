@@ -201,7 +201,7 @@ impl std::fmt::Display for Rolling {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
     use annals_client::Recorded;
@@ -211,7 +211,22 @@ mod tests {
 
     use super::*;
 
-    fn event(json: bool, metadata: &[u8], data: &[u8]) -> PortableEvent {
+    /// Returns the first event of a stream, with JSON data and without a timestamp.
+    pub(crate) fn event(stream: &str, event_type: &str, data: &str) -> PortableEvent {
+        PortableEvent {
+            stream: stream.into(),
+            revision: Some(0),
+            id: Uuid::from_u128(1),
+            event_type: event_type.into(),
+            json: true,
+            created: None,
+            created_by: None,
+            metadata: Bytes::new(),
+            data: Bytes::copy_from_slice(data.as_bytes()),
+        }
+    }
+
+    fn encodable(json: bool, metadata: &[u8], data: &[u8]) -> PortableEvent {
         PortableEvent {
             stream: "order-\"1".into(),
             revision: Some(3),
@@ -230,22 +245,22 @@ mod tests {
     fn an_export_from_before_the_first_release_is_read() {
         let head = r#"{"stream":"order-\"1","revision":3,"position":9,"id":"00000000-0000-0000-0000-000000000005","type":"T","created":"2023-11-14T22:13:20.1234567Z","createdBy":"ada","#;
         for (rest, expected) in [
-            (r#""json":true}"#, event(true, b"", b"")),
+            (r#""json":true}"#, encodable(true, b"", b"")),
             (
                 r#""json":true,"data":{"a": 1.50},"metadata":{"base64":"/wA="}}"#,
-                event(true, br#"{"base64":"/wA="}"#, br#"{"a": 1.50}"#),
+                encodable(true, br#"{"base64":"/wA="}"#, br#"{"a": 1.50}"#),
             ),
             (
                 r#""json":false,"dataBase64":"e30=","metadataBase64":"/wA="}"#,
-                event(false, b"\xff\x00", b"{}"),
+                encodable(false, b"\xff\x00", b"{}"),
             ),
             (
                 r#""json":true,"dataBase64":"ewp9","metadataBase64":"bnVsbA=="}"#,
-                event(true, b"null", b"{\n}"),
+                encodable(true, b"null", b"{\n}"),
             ),
             (
                 r#""json":true,"data":1,"metadata":{"$tags":"invalid"}}"#,
-                event(true, br#"{"$tags":"invalid"}"#, b"1"),
+                encodable(true, br#"{"$tags":"invalid"}"#, b"1"),
             ),
         ] {
             let line = format!("{head}{rest}");
@@ -300,8 +315,8 @@ mod tests {
 
     #[test]
     fn the_hash_covers_order_and_content_and_optionally_times() {
-        let first = event(true, b"", b"1");
-        let second = event(true, b"", b"2");
+        let first = encodable(true, b"", b"1");
+        let second = encodable(true, b"", b"2");
         let hash = |events: &[&PortableEvent], times| {
             let mut rolling = Rolling::new(times);
             events
@@ -320,11 +335,11 @@ mod tests {
         );
         assert_ne!(
             hash(&[&first], false),
-            hash(&[&event(false, b"", b"1")], false)
+            hash(&[&encodable(false, b"", b"1")], false)
         );
         assert_ne!(
-            hash(&[&event(true, b"1", b"")], false),
-            hash(&[&event(true, b"", b"1")], false)
+            hash(&[&encodable(true, b"1", b"")], false),
+            hash(&[&encodable(true, b"", b"1")], false)
         );
         let later = PortableEvent {
             created: None,

@@ -186,15 +186,8 @@ mod tests {
 
     fn incoming(stream: &str, event_type: &str, data: &'static str) -> Incoming {
         let event = PortableEvent {
-            stream: stream.into(),
             revision: Some(3),
-            id: Uuid::from_u128(1),
-            event_type: event_type.into(),
-            json: true,
-            created: None,
-            created_by: None,
-            metadata: Bytes::new(),
-            data: data.into(),
+            ..crate::line::tests::event(stream, event_type, data)
         };
         Incoming { event, place: 7 }
     }

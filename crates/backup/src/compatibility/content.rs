@@ -71,7 +71,7 @@ fn has_reserved_name(event: &PortableEvent) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compatibility::tests::event;
+    use crate::line::tests::event;
 
     fn rules_with(
         event: &PortableEvent,

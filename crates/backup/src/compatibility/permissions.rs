@@ -331,7 +331,8 @@ mod tests {
     use annals_core::access::OPS;
 
     use super::*;
-    use crate::compatibility::tests::{event, examples};
+    use crate::compatibility::tests::examples;
+    use crate::line::tests::event;
 
     fn account(login: &str, groups: &[&str]) -> User {
         User {

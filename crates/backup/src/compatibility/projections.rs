@@ -145,7 +145,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::compatibility::tests::event;
+    use crate::line::tests::event;
 
     fn defined(name: &str, query: &str, deleted: bool) -> PortableEvent {
         let data = json!({ "query": query, "emitEnabled": true, "deleted": deleted });
