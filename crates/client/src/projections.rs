@@ -141,13 +141,10 @@ pub struct ProjectionInfo {
 }
 
 impl ProjectionInfo {
-    /// Completes "events …" with every reason why the states of a projection can lack an event.
-    pub const OMISSION_CAUSES: &str = "were truncated, deleted, expired or scavenged, are links that cannot be followed, are marked as JSON but have invalid data, or were rejected";
-
     /// True if it has rejected events, which `warning` then describes.
     pub fn has_rejected_events(&self) -> bool {
         // The official protocol has no field for this. Only the server writes the start of a warning.
-        self.warning.starts_with("events were rejected")
+        self.warning.starts_with(annals_proto::REJECTION_WARNING)
     }
 
     /// True if it is running.

@@ -12,12 +12,6 @@ use crate::lineage::{Charges, Ledger, Lineage, WriteKind};
 use crate::settings::{ProjectionsOnError, Settings};
 use crate::step;
 
-/// Completes "events …" with every reason why the states of a projection can lack an event.
-pub const OMISSION_CAUSES: &str = "were truncated, deleted, expired or scavenged, are links that cannot be followed, are marked as JSON but have invalid data, or were rejected";
-
-/// The start of the warnings of a projection that has rejected events. Clients recognize it.
-pub const REJECTION_WARNING: &str = "events were rejected";
-
 /// Returns the effective policy for failed events, which is never [`OnError::Unset`].
 ///
 /// A partition can be isolated only if that cannot affect the others. Events that they emit would overtake

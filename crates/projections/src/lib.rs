@@ -52,7 +52,7 @@ mod used_names;
 pub mod waiting;
 
 pub use definition::Definition;
-pub use failures::{OMISSION_CAUSES, REJECTION_WARNING, last_rejection};
+pub use failures::last_rejection;
 pub use handle::Projections;
 pub use placement::node_of;
 pub use runner::work_of;

@@ -71,6 +71,12 @@ pub const HISTORY_WARNING: &str = "history warning: ";
 /// A header of `State` and `Result`. The call waits and fails as usual, but returns an empty object.
 pub const OMIT_STATE: &str = "annals-omit-state";
 
+/// Completes "events …" with every reason why the states of a projection can lack an event.
+pub const OMISSION_CAUSES: &str = "were truncated, deleted, expired or scavenged, are links that cannot be followed, are marked as JSON but have invalid data, or were rejected";
+
+/// The start of the warnings of a projection that has rejected events. Clients recognize it.
+pub const REJECTION_WARNING: &str = "events were rejected";
+
 /// A header of an append to a system stream or to metadata. Under overload, such appends have a share of
 /// their own, so that an account's other appends cannot keep it from changing permissions.
 pub const SYSTEM_APPEND: &str = "annals-system-append";

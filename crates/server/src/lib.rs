@@ -52,7 +52,7 @@ mod write_coalescing;
 pub use annals_access::api_key::generate as generate_api_key;
 pub use annals_access::local_token::read as read_local_token;
 pub use annals_core::projection::Schema as ProjectionSchema;
-pub use annals_projections::{OMISSION_CAUSES, REJECTION_WARNING, check_emitted};
+pub use annals_projections::check_emitted;
 pub use config::Config;
 pub use context::Context;
 #[cfg(feature = "micro")]

@@ -155,7 +155,7 @@ fn warn_incomplete(first: u64) {
 fn warn_incomplete_states(first: u64) {
     eprintln!(
         "warning: the history is incomplete: events {}, the first at position {first}",
-        annals_client::ProjectionInfo::OMISSION_CAUSES
+        annals_proto::OMISSION_CAUSES
     );
 }
 

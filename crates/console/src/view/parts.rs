@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use annals_client::ProjectionInfo;
+use annals_proto::OMISSION_CAUSES;
 use maud::{Markup, Render, html};
 
 use super::format::{clip, count, excerpt, time};
@@ -241,7 +241,7 @@ pub(crate) fn incomplete(first_missing: u64) -> Markup {
 pub(crate) fn incomplete_states(first_missing: u64) -> Markup {
     html! {
         p.notice.warning {
-            "The history is incomplete: events " (ProjectionInfo::OMISSION_CAUSES) ", "
+            "The history is incomplete: events " (OMISSION_CAUSES) ", "
             "the first at position " (first_missing) "."
         }
     }

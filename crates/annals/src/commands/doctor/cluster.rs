@@ -742,16 +742,8 @@ mod tests {
             };
             projections(&[running]).grade
         };
-        assert_eq!(grade_with(annals_server::REJECTION_WARNING), Grade::Warn);
-        assert_eq!(grade_with(annals_server::OMISSION_CAUSES), Grade::Pass);
-    }
-
-    #[test]
-    fn the_client_and_the_server_name_the_same_causes_of_incomplete_states() {
-        assert_eq!(
-            ProjectionInfo::OMISSION_CAUSES,
-            annals_server::OMISSION_CAUSES
-        );
+        assert_eq!(grade_with(annals_proto::REJECTION_WARNING), Grade::Warn);
+        assert_eq!(grade_with(annals_proto::OMISSION_CAUSES), Grade::Pass);
     }
 
     #[test]

@@ -9,12 +9,13 @@ use annals_log::{Failure, blocking};
 use annals_projections::permissions::{self, Visibility};
 use annals_projections::progress::{is_building, progress};
 use annals_projections::waiting::{halt_of, named};
-use annals_projections::{OMISSION_CAUSES, REJECTION_WARNING, last_rejection, unreadable};
+use annals_projections::{last_rejection, unreadable};
 use annals_proto::HISTORY_WARNING;
 use annals_proto::event_store::client::projections::statistics_req::options::Mode as Requested;
 use annals_proto::event_store::client::projections::{
     StatisticsReq, StatisticsResp, statistics_resp,
 };
+use annals_proto::{OMISSION_CAUSES, REJECTION_WARNING};
 use tonic::Request;
 
 use crate::context::{Context, Shared};
