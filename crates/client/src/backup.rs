@@ -42,10 +42,11 @@ impl Backups {
     /// # Errors
     /// The node cannot be reached, or its log is not the one that the request names.
     pub async fn records(&self, request: RecordsRequest) -> Result<Records, Error> {
-        let request = || self.client.request(request.clone(), Deadline::None);
         let messages = self
             .client
-            .call(|channel| async move { service(channel).records(request()).await })
+            .send(&request, Deadline::None, |channel, request| async move {
+                service(channel).records(request).await
+            })
             .await?;
         Ok(Records { messages })
     }
@@ -55,10 +56,11 @@ impl Backups {
     /// # Errors
     /// There is no leader.
     pub async fn report(&self, report: ReportRequest) -> Result<u64, Error> {
-        let request = || self.client.request(report.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).report(request()).await })
+            .send(&report, Deadline::Default, |channel, request| async move {
+                service(channel).report(request).await
+            })
             .await?;
         Ok(reply.position)
     }

@@ -493,6 +493,23 @@ impl Client {
         Projections::new(self.clone())
     }
 
+    /// Sends a message with the method that `rpc` calls, as [`Client::call`] does. Each attempt gets a
+    /// new request, which has the current credentials.
+    pub(crate) async fn send<M, T, F, Fut>(
+        &self,
+        message: &M,
+        deadline: Deadline,
+        rpc: F,
+    ) -> Result<T, Error>
+    where
+        M: Clone,
+        F: Fn(Channel, Request<M>) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>>,
+    {
+        self.call(|channel| rpc(channel, self.request(message.clone(), deadline)))
+            .await
+    }
+
     /// Sends a request, following redirects to the leader.
     pub(crate) async fn call<T, F, Fut>(&self, call: F) -> Result<T, Error>
     where

@@ -108,10 +108,11 @@ impl Cluster {
             address: address.to_owned(),
             replaces,
         };
-        let request = || self.client.request(message.clone(), Deadline::Long);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).add_node(request()).await })
+            .send(&message, Deadline::Long, |channel, request| async move {
+                service(channel).add_node(request).await
+            })
             .await?;
         Ok(reply.node)
     }
@@ -121,13 +122,13 @@ impl Cluster {
     /// # Errors
     /// No leader, no such learner, or it is too far behind.
     pub async fn promote(&self, node: u64) -> Result<u64, Error> {
-        let request = || {
-            self.client
-                .request(NodeRequest { node, force: false }, Deadline::Long)
-        };
         let reply = self
             .client
-            .call(|channel| async move { service(channel).promote(request()).await })
+            .send(
+                &NodeRequest { node, force: false },
+                Deadline::Long,
+                |channel, request| async move { service(channel).promote(request).await },
+            )
             .await?;
         Ok(reply.node)
     }
@@ -139,13 +140,13 @@ impl Cluster {
     /// There is no leader, the node does not exist, or the removal would lose the quorum and
     /// `force` is not set.
     pub async fn remove(&self, node: u64, force: bool) -> Result<u64, Error> {
-        let request = || {
-            self.client
-                .request(NodeRequest { node, force }, Deadline::Long)
-        };
         let reply = self
             .client
-            .call(|channel| async move { service(channel).remove(request()).await })
+            .send(
+                &NodeRequest { node, force },
+                Deadline::Long,
+                |channel, request| async move { service(channel).remove(request).await },
+            )
             .await?;
         Ok(reply.node)
     }
@@ -159,10 +160,11 @@ impl Cluster {
         let message = TransferLeaderRequest {
             node: to.unwrap_or(0),
         };
-        let request = || self.client.request(message, Deadline::Long);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).transfer_leader(request()).await })
+            .send(&message, Deadline::Long, |channel, request| async move {
+                service(channel).transfer_leader(request).await
+            })
             .await?;
         Ok(reply.node)
     }
@@ -172,14 +174,16 @@ impl Cluster {
     /// # Errors
     /// There is no leader, or a member is unreachable or does not support the leader's version.
     pub async fn raise_cluster_version(&self) -> Result<u32, Error> {
-        let request = || {
+        let reply =
             self.client
-                .request(RaiseClusterVersionRequest {}, Deadline::Long)
-        };
-        let reply = self
-            .client
-            .call(|channel| async move { service(channel).raise_cluster_version(request()).await })
-            .await?;
+                .send(
+                    &RaiseClusterVersionRequest {},
+                    Deadline::Long,
+                    |channel, request| async move {
+                        service(channel).raise_cluster_version(request).await
+                    },
+                )
+                .await?;
         Ok(reply.version)
     }
 
@@ -219,9 +223,10 @@ impl Cluster {
         message: HashRequest,
         deadline: Deadline,
     ) -> Result<HashReply, Error> {
-        let request = || self.client.request(message, deadline);
         self.client
-            .call(|channel| async move { service(channel).hash(request()).await })
+            .send(&message, deadline, |channel, request| async move {
+                service(channel).hash(request).await
+            })
             .await
     }
 
@@ -231,12 +236,12 @@ impl Cluster {
     /// # Errors
     /// There is no leader.
     pub async fn start_scavenge(&self) -> Result<ScavengeReply, Error> {
-        let request = || {
-            self.client
-                .request(StartScavengeRequest {}, Deadline::Default)
-        };
         self.client
-            .call(|channel| async move { service(channel).start_scavenge(request()).await })
+            .send(
+                &StartScavengeRequest {},
+                Deadline::Default,
+                |channel, request| async move { service(channel).start_scavenge(request).await },
+            )
             .await
     }
 
@@ -248,9 +253,10 @@ impl Cluster {
         let message = StopScavengeRequest {
             scavenge: id.unwrap_or_default().to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).stop_scavenge(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).stop_scavenge(request).await
+            })
             .await
     }
 
@@ -259,12 +265,12 @@ impl Cluster {
     /// # Errors
     /// The node cannot be reached.
     pub async fn scavenge_status(&self) -> Result<ScavengeReply, Error> {
-        let request = || {
-            self.client
-                .request(ScavengeStatusRequest {}, Deadline::Default)
-        };
         self.client
-            .call(|channel| async move { service(channel).scavenge_status(request()).await })
+            .send(
+                &ScavengeStatusRequest {},
+                Deadline::Default,
+                |channel, request| async move { service(channel).scavenge_status(request).await },
+            )
             .await
     }
 
@@ -286,10 +292,11 @@ impl Cluster {
             limit,
             system,
         };
-        let request = || self.client.request(message.clone(), Deadline::Long);
         let mut replies = self
             .client
-            .call(|channel| async move { service(channel).list_streams(request()).await })
+            .send(&message, Deadline::Long, |channel, request| async move {
+                service(channel).list_streams(request).await
+            })
             .await?;
         let mut streams = Vec::new();
         while let Some(reply) = replies.message().await? {

@@ -153,10 +153,11 @@ impl Connectors {
         let message = v1::ListConnectorsRequest {
             name: name.map(str::to_owned),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).list(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).list(request).await
+            })
             .await?;
         reply.connectors.into_iter().map(info_from_proto).collect()
     }
@@ -167,9 +168,10 @@ impl Connectors {
             change: Some(change),
         };
         // A change makes several writes.
-        let request = || self.client.request(message.clone(), Deadline::Long);
         self.client
-            .call(|channel| async move { service(channel).change(request()).await })
+            .send(&message, Deadline::Long, |channel, request| async move {
+                service(channel).change(request).await
+            })
             .await
             .map(drop)
     }

@@ -31,9 +31,12 @@ impl Client {
     /// # Errors
     /// The node cannot be reached, or the caller has no account.
     pub async fn conventions(&self) -> Result<InForce, Error> {
-        let request = || self.request(GetConventionsRequest {}, Deadline::Default);
         let reply = self
-            .call(|channel| async move { service(channel).get_conventions(request()).await })
+            .send(
+                &GetConventionsRequest {},
+                Deadline::Default,
+                |channel, request| async move { service(channel).get_conventions(request).await },
+            )
             .await;
         match reply {
             Ok(reply) => {

@@ -70,10 +70,11 @@ impl Erasures {
     /// The error that [`Erasures::start`] would return.
     pub async fn preview(&self, request: &Request) -> Result<Preview, Error> {
         let message = request.to_message();
-        let request = || self.client.request(message.clone(), Deadline::Long);
         let preview = self
             .client
-            .call(|channel| async move { service(channel).preview(request()).await })
+            .send(&message, Deadline::Long, |channel, request| async move {
+                service(channel).preview(request).await
+            })
             .await?;
         Ok(Preview::new(preview))
     }
@@ -87,10 +88,11 @@ impl Erasures {
     ///   recognizes its id.
     pub async fn start(&self, request: &Request) -> Result<Report, Error> {
         let message = request.to_message();
-        let request = || self.client.request(message.clone(), Deadline::Long);
         let erasure = self
             .client
-            .call(|channel| async move { service(channel).start(request()).await })
+            .send(&message, Deadline::Long, |channel, request| async move {
+                service(channel).start(request).await
+            })
             .await?;
         Report::new(erasure)
     }
@@ -101,10 +103,11 @@ impl Erasures {
     /// [`crate::Kind::NotFound`], or the cluster is unavailable.
     pub async fn status(&self, id: Uuid) -> Result<Report, Error> {
         let message = v1::GetErasureRequest { id: id.to_string() };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let erasure = self
             .client
-            .call(|channel| async move { service(channel).get(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).get(request).await
+            })
             .await?;
         Report::new(erasure)
     }
@@ -132,10 +135,11 @@ impl Erasures {
             before,
             open,
         };
-        let request = || self.client.request(message, Deadline::Long);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).list(request()).await })
+            .send(&message, Deadline::Long, |channel, request| async move {
+                service(channel).list(request).await
+            })
             .await?;
 
         let reports = reply.erasures.into_iter().map(Report::new);
@@ -156,10 +160,11 @@ impl Erasures {
             rebuild: retry.rebuild,
             emitted: retry.emitted,
         };
-        let request = || self.client.request(message.clone(), Deadline::Long);
         let erasure = self
             .client
-            .call(|channel| async move { service(channel).retry(request()).await })
+            .send(&message, Deadline::Long, |channel, request| async move {
+                service(channel).retry(request).await
+            })
             .await?;
         Report::new(erasure)
     }
@@ -177,10 +182,11 @@ impl Erasures {
             rows: rows.to_vec(),
             reason: reason.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Long);
         let erasure = self
             .client
-            .call(|channel| async move { service(channel).confirm(request()).await })
+            .send(&message, Deadline::Long, |channel, request| async move {
+                service(channel).confirm(request).await
+            })
             .await?;
         Report::new(erasure)
     }

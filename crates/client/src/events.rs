@@ -167,9 +167,10 @@ impl Events {
             id: id.map(|id| id.to_string()).unwrap_or_default(),
             position,
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).find(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).find(request).await
+            })
             .await
     }
 
@@ -179,9 +180,10 @@ impl Events {
     /// # Errors
     /// As [`Events::find`].
     pub async fn search(&self, search: &pb::SearchRequest) -> Result<pb::SearchReply, Error> {
-        let request = || self.client.request(search.clone(), Deadline::Long);
         self.client
-            .call(|channel| async move { service(channel).search(request()).await })
+            .send(search, Deadline::Long, |channel, request| async move {
+                service(channel).search(request).await
+            })
             .await
     }
 

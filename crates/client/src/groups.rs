@@ -84,9 +84,10 @@ impl Groups {
         let message = CreateReq {
             options: Some(definition(group, new)),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).create(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).create(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -108,10 +109,11 @@ impl Groups {
         let message = GetInfoReq {
             options: Some(options),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).get_info(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).get_info(request).await
+            })
             .await?;
         reply
             .subscription_info
@@ -137,10 +139,11 @@ impl Groups {
         let message = ListReq {
             options: Some(list_req::Options { list_option }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).list(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).list(request).await
+            })
             .await?;
         Ok(reply.subscriptions)
     }
@@ -161,9 +164,10 @@ impl Groups {
                 group_name: group.name.clone(),
             }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).delete(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).delete(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -189,9 +193,10 @@ impl Groups {
         let message = ReplayParkedReq {
             options: Some(options),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).replay_parked(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).replay_parked(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -216,9 +221,10 @@ impl Groups {
         let message = TruncateParkedReq {
             options: Some(options),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).truncate_parked(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).truncate_parked(request).await
+            })
             .await
             .map(|_| ())
     }

@@ -152,11 +152,16 @@ impl Identities {
     /// # Errors
     /// [`Error::Unauthenticated`]: the node rejects the credentials.
     pub async fn who_am_i(&self) -> Result<WhoAmI, Error> {
-        let request = || self.client.request(v1::WhoAmIRequest {}, Deadline::Default);
-        let reply = self
-            .client
-            .call(|channel| async move { IdentitiesClient::new(channel).who_am_i(request()).await })
-            .await?;
+        let reply =
+            self.client
+                .send(
+                    &v1::WhoAmIRequest {},
+                    Deadline::Default,
+                    |channel, request| async move {
+                        IdentitiesClient::new(channel).who_am_i(request).await
+                    },
+                )
+                .await?;
 
         let credential = match v1::CredentialKind::try_from(reply.credential) {
             Ok(v1::CredentialKind::None) => CredentialKind::None,

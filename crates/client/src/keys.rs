@@ -82,9 +82,10 @@ impl Keys {
             full_name: full_name.to_owned(),
             groups: groups.to_vec(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).create_service_account(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).create_service_account(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -106,10 +107,11 @@ impl Keys {
             description: description.to_owned(),
             lifetime_seconds: lifetime.map(|lifetime| lifetime.as_secs()),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).create_key(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).create_key(request).await
+            })
             .await?;
         let key = reply
             .key
@@ -128,10 +130,11 @@ impl Keys {
         let message = ListKeysRequest {
             login: login.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).list_keys(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).list_keys(request).await
+            })
             .await?;
         Ok(AccountKeys {
             keys: reply.keys.into_iter().map(ApiKey::from).collect(),
@@ -149,9 +152,10 @@ impl Keys {
             login: login.to_owned(),
             id: id.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).revoke_key(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).revoke_key(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -165,9 +169,10 @@ impl Keys {
             login: login.to_owned(),
             groups: groups.to_vec(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).set_delegates(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).set_delegates(request).await
+            })
             .await
             .map(|_| ())
     }

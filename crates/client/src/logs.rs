@@ -87,9 +87,10 @@ impl Logs {
     }
 
     async fn request_level(&self, message: LogLevelRequest) -> Result<LogLevelReply, Error> {
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).level(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).level(request).await
+            })
             .await
     }
 }

@@ -76,10 +76,11 @@ impl Maintenance {
             mode: options.mode.into(),
             delay_seconds: u32::try_from(options.delay.as_secs()).unwrap_or(u32::MAX),
         };
-        let request = || self.client.request(message, Deadline::None);
         let mut steps = self
             .client
-            .call(|channel| async move { service(channel).drain(request()).await })
+            .send(&message, Deadline::None, |channel, request| async move {
+                service(channel).drain(request).await
+            })
             .await?;
         while let Some(step) = steps.message().await? {
             on_progress(&step);
@@ -92,9 +93,12 @@ impl Maintenance {
     /// # Errors
     /// The node could not be reached.
     pub async fn resume(&self) -> Result<ResumeReply, Error> {
-        let request = || self.client.request(ResumeRequest {}, Deadline::Long);
         self.client
-            .call(|channel| async move { service(channel).resume(request()).await })
+            .send(
+                &ResumeRequest {},
+                Deadline::Long,
+                |channel, request| async move { service(channel).resume(request).await },
+            )
             .await
     }
 
@@ -103,9 +107,12 @@ impl Maintenance {
     /// # Errors
     /// The node could not be reached, or the caller is not an operator.
     pub async fn list_work(&self) -> Result<ListWorkReply, Error> {
-        let request = || self.client.request(ListWorkRequest {}, Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).list_work(request()).await })
+            .send(
+                &ListWorkRequest {},
+                Deadline::Default,
+                |channel, request| async move { service(channel).list_work(request).await },
+            )
             .await
     }
 
@@ -126,9 +133,10 @@ impl Maintenance {
             kind: kind.to_owned(),
             name: name.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Long);
         self.client
-            .call(|channel| async move { service(channel).retry_work(request()).await })
+            .send(&message, Deadline::Long, |channel, request| async move {
+                service(channel).retry_work(request).await
+            })
             .await
     }
 
@@ -141,9 +149,10 @@ impl Maintenance {
             kind: kind.to_owned(),
             name: name.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Long);
         self.client
-            .call(|channel| async move { service(channel).cancel_work(request()).await })
+            .send(&message, Deadline::Long, |channel, request| async move {
+                service(channel).cancel_work(request).await
+            })
             .await
     }
 
@@ -152,9 +161,12 @@ impl Maintenance {
     /// # Errors
     /// The node could not be reached.
     pub async fn info(&self) -> Result<InfoReply, Error> {
-        let request = || self.client.request(InfoRequest {}, Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).info(request()).await })
+            .send(
+                &InfoRequest {},
+                Deadline::Default,
+                |channel, request| async move { service(channel).info(request).await },
+            )
             .await
     }
 }

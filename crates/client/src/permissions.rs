@@ -113,10 +113,11 @@ impl Permissions {
             provider_groups: question.provider_groups.clone(),
             group: question.group.clone().unwrap_or_default(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).check(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).check(request).await
+            })
             .await?;
         Ok(Answer {
             allowed: reply.allowed,
@@ -133,10 +134,11 @@ impl Permissions {
     /// [`Error::AccessDenied`] unless the caller may read `$policies`.
     pub async fn policies(&self) -> Result<Policies, Error> {
         let message = v1::GetPoliciesRequest {};
-        let request = || self.client.request(message, Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).get_policies(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).get_policies(request).await
+            })
             .await?;
         Ok(Policies {
             document: reply.document,

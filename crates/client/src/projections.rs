@@ -200,9 +200,10 @@ impl Projections {
         let message = CreateReq {
             options: Some(options),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).create(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).create(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -230,9 +231,10 @@ impl Projections {
                 ..Default::default()
             }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).update(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).update(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -263,9 +265,10 @@ impl Projections {
         let message = DeleteReq {
             options: Some(options),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).delete(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).delete(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -280,9 +283,10 @@ impl Projections {
                 name: name.to_owned(),
             }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).enable(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).enable(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -311,9 +315,10 @@ impl Projections {
                 write_checkpoint,
             }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).disable(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).disable(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -330,9 +335,10 @@ impl Projections {
                 write_checkpoint: true,
             }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).reset(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).reset(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -349,10 +355,11 @@ impl Projections {
                 partition: partition.to_owned(),
             }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).state(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).state(request).await
+            })
             .await;
         match reply {
             Ok(reply) => Ok(json(reply.state)),
@@ -437,10 +444,11 @@ impl Projections {
                 partition: partition.to_owned(),
             }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).result(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).result(request).await
+            })
             .await;
         match reply {
             Ok(reply) => Ok(json(reply.result)),
@@ -512,10 +520,11 @@ impl Projections {
                 mode: Some(selection),
             }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let mut replies = self
             .client
-            .call(|channel| async move { service(channel).statistics(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).statistics(request).await
+            })
             .await?;
         let mut found = Vec::new();
         while let Some(reply) = replies.message().await? {

@@ -57,9 +57,10 @@ impl Users {
         let message = CreateReq {
             options: Some(options),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).create(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).create(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -83,9 +84,10 @@ impl Users {
         let message = UpdateReq {
             options: Some(options),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).update(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).update(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -100,9 +102,10 @@ impl Users {
                 login_name: login.to_owned(),
             }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).delete(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).delete(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -117,9 +120,10 @@ impl Users {
                 login_name: login.to_owned(),
             }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).disable(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).disable(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -134,9 +138,10 @@ impl Users {
                 login_name: login.to_owned(),
             }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).enable(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).enable(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -153,9 +158,10 @@ impl Users {
         let message = ResetPasswordReq {
             options: Some(options),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).reset_password(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).reset_password(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -178,9 +184,10 @@ impl Users {
         let message = ChangePasswordReq {
             options: Some(options),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).change_password(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).change_password(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -194,10 +201,11 @@ impl Users {
         let message = DetailsReq {
             options: Some(details_req::Options { login_name }),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let details = self
             .client
-            .call(|channel| async move { service(channel).details(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).details(request).await
+            })
             .await?;
         let details: Vec<_> = details.try_collect().await?;
         Ok(details

@@ -48,10 +48,11 @@ impl Connectors {
         let message = v1::GetConnectorParkedRequest {
             name: name.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).get_parked(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).get_parked(request).await
+            })
             .await?;
         Ok(parked_from_proto(reply))
     }
@@ -140,9 +141,10 @@ impl Connectors {
             before,
             revision: single,
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).drop_parked(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).drop_parked(request).await
+            })
             .await
             .map(drop)
     }

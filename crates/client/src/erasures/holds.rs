@@ -105,10 +105,11 @@ impl Holds {
         let message = v1::LiftHoldRequest {
             name: name.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).lift_hold(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).lift_hold(request).await
+            })
             .await?;
         Ok(reply.position)
     }
@@ -128,10 +129,11 @@ impl Holds {
     /// As [`Holds::list`].
     pub async fn list_as_of(&self) -> Result<(Vec<Hold>, u64), Error> {
         let message = v1::ListHoldsRequest {};
-        let request = || self.client.request(message, Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).list_holds(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).list_holds(request).await
+            })
             .await?;
         let holds = reply.holds.into_iter().map(Hold::from_message);
         Ok((holds.collect::<Result<_, _>>()?, reply.as_of))

@@ -22,10 +22,11 @@ impl Erasures {
             let message = v1::DescribeRedactedRequest {
                 positions: chunk.to_vec(),
             };
-            let request = || self.client.request(message.clone(), Deadline::Default);
             let reply = self
                 .client
-                .call(|channel| async move { service(channel).describe_redacted(request()).await })
+                .send(&message, Deadline::Default, |channel, request| async move {
+                    service(channel).describe_redacted(request).await
+                })
                 .await?;
             if reply.stubs.len() != chunk.len() {
                 return Err(Error::Protocol("the stub of a redacted event is missing"));

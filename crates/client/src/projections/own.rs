@@ -89,9 +89,10 @@ impl Projections {
             script: script.to_owned(),
             mode: Some(mode),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).create_as(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).create_as(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -113,9 +114,10 @@ impl Projections {
             script: script.to_owned(),
             emit,
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).update_as(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).update_as(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -128,9 +130,10 @@ impl Projections {
         let message = ProjectionRequest {
             name: name.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).describe(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).describe(request).await
+            })
             .await
     }
 
@@ -152,9 +155,10 @@ impl Projections {
             after,
             limit,
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).partitions(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).partitions(request).await
+            })
             .await
     }
 
@@ -165,10 +169,11 @@ impl Projections {
     /// or a limit, or the projection has not reached the position that this client waits for.
     pub async fn select(&self, name: &str, query: &StateQuery) -> Result<Selecting, Error> {
         let message = query.request(name);
-        let request = || self.client.request(message.clone(), Deadline::None);
         let replies = self
             .client
-            .call(|channel| async move { service(channel).select(request()).await })
+            .send(&message, Deadline::None, |channel, request| async move {
+                service(channel).select(request).await
+            })
             .await?;
         Selecting::open(replies).await
     }
@@ -178,10 +183,13 @@ impl Projections {
     /// # Errors
     /// The node cannot be reached, or the caller has no account.
     pub async fn tables(&self) -> Result<Vec<Table>, Error> {
-        let request = || self.client.request(TablesRequest {}, Deadline::Default);
         let mut replies = self
             .client
-            .call(|channel| async move { service(channel).tables(request()).await })
+            .send(
+                &TablesRequest {},
+                Deadline::Default,
+                |channel, request| async move { service(channel).tables(request).await },
+            )
             .await?;
         let mut tables = Vec::new();
         while let Some(table) = replies.message().await? {
@@ -201,9 +209,10 @@ impl Projections {
             names: names.iter().map(|name| (*name).to_owned()).collect(),
             position,
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).wait(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).wait(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -296,10 +305,11 @@ impl Projections {
             script: script.map(str::to_owned),
             events_per_second: events_per_second.map_or(0, NonZero::get),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).rebuild(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).rebuild(request).await
+            })
             .await?;
         Ok(reply.generation)
     }
@@ -315,9 +325,10 @@ impl Projections {
             name: name.to_owned(),
             generation,
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).confirm_rebuild(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).confirm_rebuild(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -330,9 +341,10 @@ impl Projections {
         let message = ProjectionRequest {
             name: name.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         self.client
-            .call(|channel| async move { service(channel).cancel_rebuild(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).cancel_rebuild(request).await
+            })
             .await
             .map(|_| ())
     }
@@ -345,10 +357,11 @@ impl Projections {
         let message = ProjectionRequest {
             name: name.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).failed(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).failed(request).await
+            })
             .await?;
         Ok(reply.failures)
     }
@@ -363,10 +376,11 @@ impl Projections {
             name: name.to_owned(),
             partition: partition.map(str::to_owned),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).retry(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).retry(request).await
+            })
             .await?;
         Ok(reply.positions)
     }
@@ -381,10 +395,11 @@ impl Projections {
             name: name.to_owned(),
             partition: partition.map(str::to_owned),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).skip(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).skip(request).await
+            })
             .await?;
         Ok(reply.positions)
     }
@@ -397,10 +412,11 @@ impl Projections {
         let message = ProjectionRequest {
             name: name.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
         let reply = self
             .client
-            .call(|channel| async move { service(channel).versions(request()).await })
+            .send(&message, Deadline::Default, |channel, request| async move {
+                service(channel).versions(request).await
+            })
             .await?;
         Ok(reply.versions)
     }
