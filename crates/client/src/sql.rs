@@ -2,8 +2,8 @@
 //! PostgreSQL driver instead.
 //!
 //! It implements the small part of the PostgreSQL protocol that these need: TLS, a password, simple
-//! queries with results as text, and cancellation. A driver would add about 25 crates to the first
-//! build, and would not limit the size of a row before it allocates memory for it.
+//! queries with results as text, and cancellation. A driver would not limit the size of a row before
+//! it allocates memory for it.
 //!
 //! # Invariants
 //!
@@ -24,7 +24,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 
 pub use self::column::Column;
 pub use self::error::{Diagnostic, Error};
-use self::messages::Backend;
+use self::messages::{Backend, CancelKey};
 use self::transport::Transport;
 use crate::{Client, Place};
 
@@ -180,7 +180,7 @@ impl Connection {
         let mut transport = Transport::connect(endpoint).await?;
         transport.send(&startup).await?;
 
-        let mut key = Vec::new();
+        let mut key = CancelKey::default();
         loop {
             match transport.receive(LOGIN_MESSAGE_BYTES_MAX).await? {
                 Backend::PasswordRequested => {
@@ -275,8 +275,7 @@ impl Connection {
 #[derive(Clone)]
 pub struct Canceller {
     endpoint: Endpoint,
-    /// The process id and the secret of the session.
-    key: Vec<u8>,
+    key: CancelKey,
 }
 
 impl Canceller {
@@ -288,7 +287,7 @@ impl Canceller {
     pub async fn cancel(&self) -> Result<(), Error> {
         let request = async {
             let mut transport = Transport::connect(&self.endpoint).await?;
-            transport.send(&messages::cancel(&self.key)).await?;
+            transport.send(&messages::cancel(self.key)).await?;
             transport.wait_until_closed().await;
             Ok(())
         };

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -79,7 +80,7 @@ impl Transport {
     pub(super) async fn receive(&mut self, bytes_max: usize) -> Result<Backend, Error> {
         let mut header = [0; 5];
         self.read(&mut header).await?;
-        let [tag, length @ ..] = header;
+        let [_tag, length @ ..] = header;
 
         // The length includes its own four bytes.
         let length = (u32::from_be_bytes(length) as usize).checked_sub(size_of::<u32>());
@@ -87,9 +88,11 @@ impl Transport {
         if length > bytes_max {
             return Err(Error::TooLarge(bytes_max));
         }
-        let mut body = vec![0; length];
-        self.read(&mut body).await?;
-        messages::decode(tag, &body)
+        let mut message = BytesMut::zeroed(header.len() + length);
+        let (start, body) = message.split_at_mut(header.len());
+        start.copy_from_slice(&header);
+        self.read(body).await?;
+        messages::decode(message)
     }
 
     /// Waits until the server sends anything or closes the connection.
