@@ -893,8 +893,8 @@ fn only_the_upgrade_mechanism_uses_the_cluster_version() {
     ];
     const MECHANISM: [&str; 17] = [
         // The log records the version, and the store rejects one that it does not support.
-        "core/src/cluster_version.rs",
-        "core/src/registers.rs",
+        "core/src/cluster/cluster_version.rs",
+        "core/src/cluster/registers.rs",
         "store/src/catch_up.rs",
         "store/src/effects.rs",
         "store/src/options.rs",

@@ -70,7 +70,7 @@ pub(crate) use self::step::decide_step;
 pub use self::step::{NEW_PARTITION, OwnStream, ResultEvent, Step, View};
 
 use crate::share::Exhausted;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Position, command::put_bytes};
 
 /// Returns the login name of the owner in the JSON of a definition. `None` if it was made without

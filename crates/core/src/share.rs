@@ -12,7 +12,7 @@ use std::fmt;
 use bytes::{BufMut, BytesMut};
 
 use crate::projection::{PROJECTIONS_MAX, inline};
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Principal, Proof};
 
 /// A kind of object that accounts can create.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::command::{put_bytes, put_len};
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Principal, Proof, Revision, share};
 
 /// A party that can request erasures.

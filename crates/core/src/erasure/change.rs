@@ -12,7 +12,7 @@ use crate::command::{put_bytes, put_len, read_stream};
 use crate::decide::{Decision, Heads, Placing, own_event};
 use crate::event::{Content, EventType};
 use crate::head::State;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Outcome, Position, Revision, StreamName};
 
 /// A command about an erasure or a hold.

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{HOLDS_MAX, SNAPSHOT_PAUSE_SECONDS};
 use crate::Position;
 use crate::command::put_bytes;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 
 /// The outcome of a [`super::Change`], or of another command that a hold or an erasure forbids.
 #[derive(Clone, Debug, PartialEq, Eq)]

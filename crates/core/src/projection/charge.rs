@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::{Inline, Projection, Registry};
 use crate::command::put_bytes;
 use crate::share::{Exhausted, Kind};
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 
 /// The account against whose shares a projection counts.
 #[derive(Clone, Debug, PartialEq, Eq)]

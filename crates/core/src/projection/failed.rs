@@ -7,7 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{Partition, Reason};
 use crate::command::{put_bytes, put_len};
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Position, Revision};
 
 /// The maximum number of failed partitions in one projection. More failures indicate a bug in the

@@ -33,7 +33,7 @@ pub use self::pointer::{InlineEvent, ScannedEvent};
 pub(super) use self::scan::values_at;
 use super::{Partition, Schema};
 use crate::command::put_bytes;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 
 /// The maximum number of projections that `apply` folds. Each adds latency to every append.
 pub const PROJECTIONS_MAX: usize = 16;

@@ -12,7 +12,7 @@ use bytestring::ByteString;
 
 use super::{Charge, Inline, Name, Partition, Schema};
 use crate::command::{put_bytes, put_len};
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Position, Revision, StreamName};
 
 /// The maximum number of projections in a cluster. Each adds up to about a KiB to every snapshot,

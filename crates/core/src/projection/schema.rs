@@ -27,7 +27,7 @@ use serde_json::value::RawValue;
 pub use self::index_key::{IndexKeys, KeyChange};
 pub use self::value::{ColumnReader, ColumnType, ROW_BYTES_MAX, RowTooLarge, StateValues, Value};
 use crate::command::put_bytes;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 
 /// The maximum number of columns of a projection.
 pub const COLUMNS_MAX: usize = 64;

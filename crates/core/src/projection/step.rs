@@ -17,7 +17,7 @@ use crate::command::{put_bytes, put_event, put_len, read_event, read_stream};
 use crate::decide::{Decision, Heads, Placed, Placing, own_id, rejection, state_of, violation};
 use crate::event::{Content, Event, EventType};
 use crate::head::State;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Append, Expected, Outcome, Position, Properties, Revision, Role, StreamName, Target};
 
 /// The type of the events that name new partitions. Their data is the key.

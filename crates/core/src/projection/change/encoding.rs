@@ -9,7 +9,7 @@ use crate::projection::registry::{
     put_optional, read_name, read_optional, read_partition, read_revision,
 };
 use crate::projection::{FailedPartition, Id, Mode, Name, REASON_BYTES_MAX, Reason, failed};
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 
 /// The tag of each change. Tags are stored in the log and must never change.
 const CREATE: u8 = 1;

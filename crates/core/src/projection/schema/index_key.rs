@@ -18,7 +18,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{INDEX_COLUMNS_MAX, INDEXES_MAX, Value};
 use crate::command::put_bytes;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 
 /// The number of bytes of a text that a key keeps.
 pub const TEXT_BYTES_MAX: usize = 256;

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::command::put_bytes;
 use crate::decide::{Heads, Placed};
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Position, Revision, StreamName};
 
 /// The stream whose latest event has the conventions.

@@ -7,7 +7,7 @@ use crate::command::{put_bytes, put_expected, put_len, read_expected, read_strea
 use crate::head::State;
 use crate::import::TimeConflict;
 use crate::query::Unsatisfied;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{
     Denied, Expected, Permission, Position, Revision, StreamName, Timestamp, conventions, erasure,
     lease, projection, scavenge,

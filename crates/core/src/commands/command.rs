@@ -10,7 +10,7 @@ use crate::housekeeping::Housekeeping;
 use crate::import::{self, Import, Imported};
 use crate::projection::Step;
 use crate::query::Condition;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Expected, Revision, StreamName, Timestamp};
 
 /// One decision to be made in `apply`.

@@ -33,7 +33,7 @@ use crate::decide::{Decision, Heads, Placing, own_event};
 use crate::erasure::Holds;
 use crate::event::{Content, EventType};
 use crate::head::State;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Head, Outcome, Position, Registers, Revision, StreamName, Timestamp, snapshot};
 
 /// The maximum number of events that one command reclaims. Each is read and rewritten while the

@@ -16,7 +16,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::cluster_version::ClusterVersion;
 use crate::command::put_bytes;
 use crate::conventions::{CategoryRule, InForce};
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Lease, Position, Scavenge};
 
 /// The values of all registers. In a decision, only the registers that change are `Some`.

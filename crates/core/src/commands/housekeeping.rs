@@ -14,7 +14,7 @@ use crate::erasure;
 use crate::lease::{self, Acquire};
 use crate::projection::{self, Change};
 use crate::scavenge::{self, Reclaim};
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Outcome, Position};
 
 /// A command of the cluster itself.

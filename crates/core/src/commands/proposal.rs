@@ -21,7 +21,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::command::{put_bytes, put_event, put_len, read_event};
 use crate::origin::SaltSeed;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{
     Append, Command, Event, Expected, Outcome, Principal, Proof, Revision, StreamName, Timestamp,
 };

@@ -11,7 +11,7 @@ use super::{ITEMS_MAX, Query, QueryItem, TAGS_MAX, TYPES_MAX};
 use crate::command::{Target, put_bytes, put_len};
 use crate::decide::Heads;
 use crate::tag::Tag;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{EventType, Expected, Position, Revision, State};
 
 /// The maximum number of seeks for one condition in `apply`, besides one for each type in its query. Part

@@ -20,7 +20,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use crate::decide::{Decision, Heads};
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{Outcome, Registers, Timestamp};
 
 /// The maximum duration of one grant: a day.

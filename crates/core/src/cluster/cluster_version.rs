@@ -22,7 +22,7 @@ use serde::Deserialize;
 
 use crate::decide::{Decision, Heads, Placing, own_event, own_id};
 use crate::event::Content;
-use crate::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input};
 use crate::{EventId, Outcome, Position, StreamName, Timestamp};
 
 /// The stream that records the cluster version. Clients cannot write to it.
