@@ -3,7 +3,7 @@
 
     tests/ageing/wrong_clock.py BINARY
 
-`store/clock` has the rules and their tests. This checks that appends, reads, scavenges, their schedule
+`store/store/clock` has the rules and their tests. This checks that appends, reads, scavenges, their schedule
 and the metrics all follow them.
 """
 

@@ -590,7 +590,7 @@ fn only_the_store_knows_the_present() {
     const READS: [&str; 3] = ["SystemTime::now", "UNIX_EPOCH.elapsed", "Utc::now"];
     // None of these measures the age of an event.
     const EXCEPTIONS: &[&str] = &[
-        "store/src/clock.rs",
+        "store/src/store/clock.rs",
         // Credentials and files, which other machines date too.
         "access/src/account.rs",
         "access/src/session_token.rs",
@@ -895,12 +895,12 @@ fn only_the_upgrade_mechanism_uses_the_cluster_version() {
         // The log records the version, and the store rejects one that it does not support.
         "core/src/cluster/cluster_version.rs",
         "core/src/cluster/registers.rs",
-        "store/src/catch_up.rs",
-        "store/src/effects.rs",
-        "store/src/options.rs",
+        "store/src/store/catch_up.rs",
+        "store/src/writes/effects.rs",
+        "store/src/disk/options.rs",
         "store/src/state.rs",
         "store/src/store.rs",
-        "store/src/verify/events.rs",
+        "store/src/offline/verify/events.rs",
         // Raising it, and the checks when a cluster forms or a node joins.
         "raft/src/membership/admin.rs",
         "raft/src/membership/bootstrap.rs",

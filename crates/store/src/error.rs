@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use annals_core::cluster_version::ClusterVersion;
 
-use crate::keys::Key;
-use crate::record::Corruption;
+use crate::format::keys::Key;
+use crate::format::record::Corruption;
 
 /// A storage failure. It is never a rejection. After a failed apply the process must stop; after a
 /// failed read the client gets an internal error.
@@ -73,7 +73,7 @@ impl Error {
     }
 
     /// True if the only problem is that the disk would be needed
-    /// ([`Reach::Memory`](crate::database::Reach)).
+    /// ([`Reach::Memory`](crate::disk::database::Reach)).
     pub(crate) fn is_out_of_reach(&self) -> bool {
         match self {
             Error::Database { source, .. } => source.kind() == rocksdb::ErrorKind::Incomplete,

@@ -13,12 +13,13 @@ use annals_core::{
 use bytes::{Bytes, BytesMut};
 use uuid::Uuid;
 
-use crate::applied_state::{AppliedState, Totals};
-use crate::heads::{IndexHead, StreamHead};
-use crate::keys::{self, Column, Key};
-use crate::record::{self, Corruption, Header, Marks, Record};
-use crate::runs::Run;
-use crate::{view_index, views};
+use crate::disk::runs::Run;
+use crate::disk::view_index;
+use crate::format::applied_state::{AppliedState, Totals};
+use crate::format::heads::{IndexHead, StreamHead};
+use crate::format::keys::{self, Column, Key};
+use crate::format::record::{self, Corruption, Header, Marks, Record};
+use crate::reads::views;
 
 /// A key of any column: what decodes, encodes to the same bytes.
 pub fn key(bytes: &[u8]) -> String {
@@ -140,7 +141,7 @@ pub fn samples() -> Vec<(&'static str, Vec<u8>)> {
         (1, Key::Record(Position::new(7))),
         (
             2,
-            Key::Head(crate::keys::ListKind::Stream, "orders-1".into()),
+            Key::Head(crate::format::keys::ListKind::Stream, "orders-1".into()),
         ),
         (4, Key::Chain(Position::new(1_000))),
         (8, Key::Tagged("course:1".into(), Position::new(7))),

@@ -22,27 +22,29 @@ use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
 use rocksdb::{Cache, DBPinnableSlice, WriteBatch};
 
-use crate::applied_state::{AppliedState, Totals};
-use crate::database::{Database, Reach};
-use crate::delta::Delta;
-use crate::directory::Home;
-use crate::effects::{BATCH_RECORD_BYTES_MAX, Sealed};
+use crate::disk::database::{Database, Reach};
+use crate::disk::directory::Home;
+use crate::disk::options::Options;
+use crate::disk::runs::{self, Entries, Run, Runs};
 use crate::error::{Error, OpenError};
-use crate::heads::{CACHED_INDEXES_MAX, CACHED_STREAMS_MAX, HeadsCache, IndexHead, StreamHead};
-use crate::idempotency_window::IdempotencyWindow;
-use crate::keys::{self, Column, Key, ListId, ListKind};
-use crate::known_runs::KnownRuns;
-use crate::list_watch::ListWatches;
-use crate::options::Options;
-use crate::policies::PoliciesCache;
-use crate::read::Direction;
-use crate::recent::RecentRecords;
-use crate::record::{Corruption, Record};
-use crate::runs::{self, Entries, Run, Runs};
-use crate::saved_ids::{self, NewestIds};
+use crate::format::applied_state::{AppliedState, Totals};
+use crate::format::heads::{
+    CACHED_INDEXES_MAX, CACHED_STREAMS_MAX, HeadsCache, IndexHead, StreamHead,
+};
+use crate::format::keys::{self, Column, Key, ListId, ListKind};
+use crate::format::record::{Corruption, Record};
+use crate::memory::delta::Delta;
+use crate::memory::idempotency_window::IdempotencyWindow;
+use crate::memory::known_runs::KnownRuns;
+use crate::memory::list_watch::ListWatches;
+use crate::memory::policies::PoliciesCache;
+use crate::memory::recent::RecentRecords;
+use crate::memory::saved_ids::{self, NewestIds};
+use crate::reads::read::Direction;
+use crate::reads::tags::{self, RecentTags};
+use crate::reads::views;
 use crate::store::Mark;
-use crate::tags::{self, RecentTags};
-use crate::views;
+use crate::writes::effects::{BATCH_RECORD_BYTES_MAX, Sealed};
 
 /// The version of the layout of keys and values described in this crate. Part of it:
 /// [`annals_core::limits::REMEMBERED_IDS`].
@@ -70,7 +72,7 @@ pub(crate) struct State {
     newest: RwLock<Newest>,
     /// Held while views change, until the matching registry is published.
     pub(crate) folding: RwLock<()>,
-    /// The log index from which the views are complete; see [`crate::views`].
+    /// The log index from which the views are complete; see [`crate::reads::views`].
     pub(crate) views_from: AtomicU64,
     /// Operations of inline projections that did nothing, since this state was opened.
     pub(crate) missed: RwLock<BTreeMap<projection::Id, u64>>,

@@ -3,6 +3,14 @@
 //! It holds the current state and the single writer. A reader keeps the state that it started with
 //! for one call, and a finished catch-up replaces the state between calls.
 
+pub(crate) mod candidates;
+pub mod catch_up;
+pub(crate) mod clock;
+pub(crate) mod cost;
+pub(crate) mod open;
+pub(crate) mod scanning;
+pub mod statistics;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::ControlFlow;
@@ -22,29 +30,29 @@ use parking_lot::Mutex;
 use rocksdb::Cache;
 use tokio::sync::watch;
 
-use crate::applied_state::Totals;
-use crate::apply::Writer;
+use crate::format::applied_state::Totals;
+use crate::writes::apply::Writer;
 
-use crate::catch_up::{CatchUp, CatchUpError};
-use crate::chain::ChainHash;
-use crate::clock::Clock;
-use crate::database::Reach;
-use crate::directory::Directory;
+use self::catch_up::{CatchUp, CatchUpError};
+use self::clock::Clock;
+use self::statistics::Statistics;
+use crate::disk::database::Reach;
+use crate::disk::directory::Directory;
+use crate::disk::options::Options;
 use crate::error::{Error, OpenError};
-use crate::index::{IndexName, Link};
-use crate::keys::{self, Column, ListKind};
-use crate::list_watch::{ListWatch, ListWatches};
-use crate::moments::Located;
-use crate::options::Options;
-use crate::read::{Direction, PageLimit, StreamPage, StreamView};
-use crate::reclaim::{Compacted, Gone, ScanLimit};
-use crate::record::Record;
-use crate::resent::Resent;
-use crate::select::{SelectError, Selection};
+use crate::format::chain::ChainHash;
+use crate::format::keys::{self, Column, ListKind};
+use crate::format::record::Record;
+use crate::memory::list_watch::{ListWatch, ListWatches};
+use crate::reads::index::{IndexName, Link};
+use crate::reads::moments::Located;
+use crate::reads::read::{Direction, PageLimit, StreamPage, StreamView};
+use crate::reads::reclaim::{Compacted, Gone, ScanLimit};
+use crate::reads::select::{SelectError, Selection};
+use crate::reads::stream_snapshot::StreamSnapshot;
+use crate::reads::views::{StoredViews, ViewAt, ViewError, ViewExport, ViewPage};
 use crate::state::State;
-use crate::statistics::Statistics;
-use crate::stream_snapshot::StreamSnapshot;
-use crate::views::{StoredViews, ViewAt, ViewError, ViewExport, ViewPage};
+use crate::writes::resent::Resent;
 
 /// A handle on the store. Clones share it.
 #[derive(Clone)]
@@ -111,7 +119,7 @@ impl Store {
     /// # Errors
     /// [`OpenError`]. Only `InUse` is retryable.
     pub fn open(dir: &Path, options: Options) -> Result<Store, OpenError> {
-        crate::open::open(dir, options)
+        self::open::open(dir, options)
     }
 
     /// Applies one entry of the replicated log; `None` for one that holds no commands. One caller

@@ -26,7 +26,7 @@ pub const APPEND_BYTES_MAX_CEILING: usize = 256 * 1024 * 1024;
 /// Events of one append: with the byte limit it bounds the work of one entry.
 pub const APPEND_EVENTS_MAX: usize = 100_000;
 
-/// The cost of one command, which counts the index entries of its events (`store/cost`). All other appends
+/// The cost of one command, which counts the index entries of its events (`store/store/cost`). All other appends
 /// wait while a command is applied, so none may take much longer than the largest one with plain events.
 pub const APPEND_COST_MAX: usize = 512_000;
 
