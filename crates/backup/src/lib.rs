@@ -17,31 +17,20 @@
 //! [`compatibility`] checks a KurrentDB cluster before it is imported.
 #![forbid(unsafe_code)]
 
-pub mod access;
-pub mod admission;
-mod boundary;
-pub mod compatibility;
-pub mod create;
-pub mod erasures;
+mod backups;
 mod error;
-pub mod gaps;
-pub mod history;
-pub mod import;
-pub mod line;
-pub mod manifest;
-pub mod overlap;
-pub mod place;
-pub mod restore;
-pub mod search;
-pub mod segment;
-mod states;
-pub mod stubs;
-pub mod verify;
+mod format;
+mod imports;
+
+// The folders are private: other crates import these modules from the root.
+pub use backups::{access, create, erasures, restore, search, verify};
+pub use format::{manifest, place, segment};
+pub use imports::{admission, compatibility, gaps, history, import, line, overlap, stubs};
 
 pub use annals_core::{Cut, Position, Timestamp, rfc3339};
 pub use error::Error;
-pub use manifest::{Kind, Manifest};
-pub use place::Place;
+pub use format::manifest::{Kind, Manifest};
+pub use format::place::Place;
 
 /// The permissions of a new file that has events, before the umask applies. The group can read it, so that a
 /// separate account can copy backups to another site.

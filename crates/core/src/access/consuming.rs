@@ -1,6 +1,6 @@
 //! Who may consume from the groups of a source that have no list of consumers of their own.
 //!
-//! A node (`groups/permission`) and the check before a migration (`backup/compatibility`) both use this rule.
+//! A node (`groups/permission`) and the check before a migration (`backup/imports/compatibility`) both use this rule.
 
 use super::policies::{Policies, Privilege};
 use super::{OPS, Principal, Source, Verdict};

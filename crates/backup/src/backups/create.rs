@@ -23,10 +23,10 @@ use backon::{BackoffBuilder as _, ExponentialBuilder};
 use uuid::Uuid;
 
 use crate::error::Error;
+use crate::format::states::StateWriter;
 use crate::manifest::{self, FORMAT, Kind, Manifest, Reclaimed, StateFile, parse_hash};
 use crate::place::{BackupState, Place, lineage};
 use crate::segment::{Builder, Reached, SEGMENT_BYTES};
-use crate::states::StateWriter;
 
 /// Consecutive attempts that receive no record before the backup fails.
 const ATTEMPTS: u32 = 8;

@@ -11,11 +11,12 @@ use annals_store::{Author, Record};
 use super::ledger::{Erasure, Ledger};
 use super::{LaterErasures, inherited};
 use crate::error::Error;
+use crate::format::states;
 use crate::history::snapshot_parts;
 use crate::manifest::Manifest;
 use crate::place::Place;
 use crate::restore::Until;
-use crate::{segment, states};
+use crate::segment;
 
 /// The erasures that a restore applies, and the events that they have met so far.
 #[derive(Debug)]

@@ -26,13 +26,13 @@ use annals_raft::restore::{Restoration, Restored};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use crate::boundary;
+use crate::backups::boundary;
 use crate::erasures::{Applied, LaterErasures, Plan};
 use crate::error::Error;
+use crate::format::states;
 use crate::manifest::{Manifest, Segment};
 use crate::place::Place;
 use crate::segment::{self, Reached};
-use crate::states;
 use crate::verify::fetch;
 
 /// Bytes of records that are ingested at once.

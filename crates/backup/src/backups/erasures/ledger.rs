@@ -11,8 +11,8 @@ use annals_core::{Revision, Timestamp};
 use annals_store::Record;
 use uuid::Uuid;
 
-use super::unrestored::{Unrestored, UnrestoredEvent};
 use crate::error::Error;
+use crate::format::unrestored::{Unrestored, UnrestoredEvent};
 use crate::manifest::{LastPositions, Manifest};
 use crate::place::Place;
 use crate::segment;

@@ -22,9 +22,9 @@ use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use super::ledger::Erasure;
-use super::unrestored::{Unrestored, UnrestoredEvent};
 use super::{Applied, AppliedErasure, Plan};
 use crate::error::Error;
+use crate::format::unrestored::{Unrestored, UnrestoredEvent};
 
 impl Plan {
     /// Adds to a restored log what the ledger has after its end. Blocks.

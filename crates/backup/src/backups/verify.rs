@@ -5,10 +5,10 @@
 //! ancestors form one log.
 
 use crate::error::Error;
+use crate::format::states;
 use crate::manifest::Manifest;
 use crate::place::Place;
 use crate::segment::{self, Reached};
-use crate::states;
 
 /// The result of a verification.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -25,13 +25,12 @@ mod inherited;
 mod ledger;
 mod plan;
 mod record;
-mod unrestored;
 
 use uuid::Uuid;
 
 pub(crate) use self::plan::Plan;
-pub(crate) use self::unrestored::Unrestored;
 use crate::error::Error;
+pub(crate) use crate::format::unrestored::Unrestored;
 use crate::manifest::Manifest;
 use crate::place::Place;
 

@@ -1,0 +1,10 @@
+//! Export and import of single events, through the public protocol.
+
+pub mod admission;
+pub mod compatibility;
+pub mod gaps;
+pub mod history;
+pub mod import;
+pub mod line;
+pub mod overlap;
+pub mod stubs;
