@@ -904,7 +904,7 @@ fn only_the_upgrade_mechanism_uses_the_cluster_version() {
         // Raising it, and the checks when a cluster forms or a node joins.
         "raft/src/membership/admin.rs",
         "raft/src/membership/bootstrap.rs",
-        "raft/src/network/service.rs",
+        "raft/src/service.rs",
         "raft/src/node/running.rs",
         "raft/src/state/event_store.rs",
         // Reports to operators.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::codec;
-use crate::membership::identity::Identity;
+use crate::identity::Identity;
 use crate::types::LogId;
 
 /// The data directory of one machine.

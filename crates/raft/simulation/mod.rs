@@ -68,8 +68,8 @@ use self::network::address;
 pub use self::plan::Mutation;
 use self::runtime::Process;
 use self::world::World;
-use crate::membership::identity::Identity;
-use crate::membership::lineage::Lineage;
+use crate::identity::Identity;
+use crate::identity::lineage::Lineage;
 use crate::state::event_store::EventStore;
 use crate::types::NodeInfo;
 

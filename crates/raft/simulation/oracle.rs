@@ -38,7 +38,7 @@ use super::disk::StoredProjections;
 use super::plan::Mutation;
 use super::projections::Causes;
 use crate::codec;
-use crate::membership::identity::Identity;
+use crate::identity::Identity;
 use crate::types::{Entry, LogId, Membership, Vote};
 
 /// Index, term and node of a log id.

@@ -1,4 +1,4 @@
-//! A simulated node's handlers for peer requests, as in [`crate::network::service`].
+//! A simulated node's handlers for peer requests, as in [`crate::service`].
 
 use std::sync::Arc;
 
@@ -19,11 +19,11 @@ use super::network::Puller;
 use super::node::SimulatedNode;
 use super::store::SimulatedStore;
 use crate::codec;
-use crate::membership::identity::Identity;
-use crate::membership::lineage::Lineage;
-use crate::network::service::{admit, admit_candidate, read_append};
+use crate::identity::Identity;
+use crate::identity::lineage::Lineage;
 use crate::node::running::Running;
 use crate::request::forward::encode_reply;
+use crate::service::{admit, admit_candidate, read_append};
 use crate::state::snapshot::{Receiver, send_records};
 use crate::types::index_of;
 

@@ -9,9 +9,9 @@ use std::time::Duration;
 use annals_background::Budget;
 use annals_core::Timestamp;
 
-use crate::membership::seeds::Seeds;
-use crate::network::transport::{ClearText, Connect};
 use crate::observer::Observer;
+use crate::seeds::Seeds;
+use crate::transport::{ClearText, Connect};
 
 /// The configuration of one node. The process that reads it is responsible for validating it.
 /// [`Config::validate`] only rejects settings that cannot work at all.

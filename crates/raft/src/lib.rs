@@ -6,12 +6,13 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `node` | the [`Node`] handle, startup and shutdown; read this first |
+//! | `node` | the [`Node`] handle, startup, shutdown, routing and log retention; read this first |
 //! | `request` | the path of an append or a linearizable read |
-//! | `log` | the Raft log on disk and in memory, and its retention |
+//! | `log` | the Raft log on disk and in memory |
 //! | `state` | applying committed entries, and snapshots |
-//! | `network` | node-to-node RPC |
-//! | `membership` | node identity, bootstrap, joining and membership changes |
+//! | `service`, `network`, `transport` | node-to-node RPC: its server, its client and its connections |
+//! | `identity` | who a node is, and whether it was started from an older copy of its disk |
+//! | `membership` | bootstrap, joining and membership changes |
 //! | `leadership` | failure detection, leader priority, leader-only tasks, the maintenance lease |
 //! | `stop` | whether this node may stop now, also without a quorum |
 //! | `offline` | [`verify`], [`search`], [`recover`] and [`restore`], for a stopped node |
@@ -28,6 +29,7 @@ mod error;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
+mod identity;
 mod leadership;
 mod log;
 mod membership;
@@ -40,7 +42,10 @@ mod observer;
 mod offline;
 mod request;
 mod runtime;
+mod seeds;
+mod service;
 mod state;
+mod transport;
 // The simulation is test code, so it is kept outside `src`. It is still a module of this crate
 // because it assembles nodes from private parts and replaces the consensus library's runtime.
 #[cfg(feature = "simulation")]
@@ -53,25 +58,25 @@ mod types;
 
 pub use config::{Config, InvalidConfig};
 pub use error::{AdminError, AppendError, BarrierError, OpenError};
+pub use identity::check_format;
 pub use leadership::lease::LeaseCondition;
 pub use leadership::task::{LeaderTask, Leadership};
-pub use log::scrub::ScrubError;
 pub use membership::admin::AdminRequest;
-pub use membership::identity::check_format;
-pub use membership::seeds::{Resolved, Seeds};
 pub use network::connector::Connector;
 pub use network::peer::MESSAGE_BYTES_MAX;
-pub use network::service::FORWARDED as FORWARDED_MAX;
-pub use network::service::NodeServices;
-pub use network::transport::{ByteStream, ClearText, Connect, NodeNames, Secured};
 pub use node::Node;
+pub use node::routing::Route;
+pub use node::scrub::ScrubError;
+pub use node::survey::StopSurvey;
 pub use observer::Observer;
 pub use offline::{recover, restore, search, verify};
 pub use request::deadline::WaitLimits;
 pub use request::pipeline::{Pipeline, Ticket};
 pub use request::proposer::WAITING_MAX as APPENDS_WAITING_MAX;
-pub use request::routing::Route;
+pub use seeds::{Resolved, Seeds};
+pub use service::FORWARDED as FORWARDED_MAX;
+pub use service::NodeServices;
 pub use status::{Contact, Disk, Member, Phase, Role, Status};
 pub use stop::decision::StopDecision;
 pub use stop::intent::{PendingDrain, StopIntent, StopState};
-pub use stop::survey::StopSurvey;
+pub use transport::{ByteStream, ClearText, Connect, NodeNames, Secured};

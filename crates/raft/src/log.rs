@@ -1,18 +1,16 @@
-//! The Raft log and vote: how entries become durable, and when they are purged.
+//! The Raft log and vote: how entries become durable.
 //!
 //! - [`store`] implements the consensus library's log storage. Its flusher is the only writer.
 //! - [`state`] is the in-memory view that readers and the flusher share, and [`cache`] holds the
 //!   latest entries.
 //! - [`segments`] is the file format: segments, frames and records, and recovery after a crash.
 //! - [`witness`] records what the node has acknowledged, so that a shortened log is detected.
-//! - [`retention`] flushes the state and purges the entries that are no longer needed.
-//! - [`scrub`] removes all applied entries from the disk, for an erasure.
 //! - [`disk_space`] rejects commands before the disk is full.
+//!
+//! [`crate::node::retention`] decides when entries are purged.
 
 pub(crate) mod cache;
 pub(crate) mod disk_space;
-pub(crate) mod retention;
-pub(crate) mod scrub;
 pub(crate) mod segments;
 pub(crate) mod state;
 pub(crate) mod store;

@@ -1,9 +1,8 @@
-//! Cluster membership: who a node is, how it enters a cluster, and how the membership changes.
+//! Cluster membership: how a node enters a cluster, and how the membership changes.
 //!
-//! - **Identity.** [`identity`] is a node's durable identity and the admission check for requests
-//!   from peers. [`lineage`], [`peer_boots`] and [`announce`] detect a node that was started from
-//!   an older copy of its own disk.
-//! - **Forming and joining.** An empty node contacts its [`seeds`] to [`join`] their cluster, or
+//! - **Starting.** With [`announce`], a node learns whether it was started from an older copy of its
+//!   own disk.
+//! - **Forming and joining.** An empty node contacts its seeds to [`join`] their cluster, or
 //!   forms a new one ([`bootstrap`], [`bootstrap_list`]). [`second_cluster`] stops a node that
 //!   formed a cluster although it belongs to another.
 //! - **Discovery.** [`discovery`] finds nodes whose names DNS does not resolve correctly yet.
@@ -17,13 +16,9 @@ pub(crate) mod announce;
 pub(crate) mod bootstrap;
 pub(crate) mod bootstrap_list;
 pub(crate) mod discovery;
-pub(crate) mod identity;
 pub(crate) mod join;
-pub(crate) mod lineage;
-pub(crate) mod peer_boots;
 pub(crate) mod poll;
 pub(crate) mod promotion;
 pub(crate) mod replica_reset;
 pub(crate) mod reports;
 pub(crate) mod second_cluster;
-pub(crate) mod seeds;

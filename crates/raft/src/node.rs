@@ -10,9 +10,13 @@
 pub(crate) mod monitors;
 mod open;
 mod report;
+pub(crate) mod retention;
+pub(crate) mod routing;
 pub(crate) mod running;
+pub(crate) mod scrub;
 mod shutdown;
 pub(crate) mod start;
+pub(crate) mod survey;
 mod waiting;
 
 use std::collections::BTreeMap;
@@ -34,13 +38,13 @@ use uuid::Uuid;
 
 use crate::config::Config;
 use crate::error::{AdminError, BarrierError};
+use crate::identity::peer_boots::PeerBoots;
+use crate::identity::{self, Identity};
 use crate::log::disk_space::DiskSpace;
 use crate::log::store::LogStore;
 use crate::membership::admin::{self, AdminRequest};
 use crate::membership::bootstrap_list::BootstrapList;
 use crate::membership::discovery::Census;
-use crate::membership::identity::{self, Identity};
-use crate::membership::peer_boots::PeerBoots;
 use crate::membership::reports::MemberReports;
 use crate::network::address_book::AddressBook;
 use crate::network::connector::Connector;

@@ -1,6 +1,6 @@
 //! The path of an append or a linearizable read, from any node to the leader.
 //!
-//! - [`routing`] finds the leader and retries until the request's [`deadline`].
+//! - [`crate::node::routing`] finds the leader and retries until the request's [`deadline`].
 //! - [`pipeline`] preserves the order of commands that one caller sends concurrently.
 //! - [`forward`] sends commands from a follower to the leader.
 //! - [`proposer`] batches commands into log entries, which [`wall_clock`] timestamps.
@@ -13,5 +13,4 @@ pub(crate) mod forward;
 pub(crate) mod pipeline;
 pub(crate) mod proposer;
 pub(crate) mod read_index;
-pub(crate) mod routing;
 pub(crate) mod wall_clock;

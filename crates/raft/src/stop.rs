@@ -6,7 +6,7 @@
 //!
 //! - [`intent`] records whether this node is being stopped.
 //! - [`heard`] records when this node last heard from each member.
-//! - [`survey`] collects both from the other voters.
+//! - [`crate::node::survey`] collects both from the other voters.
 //! - [`decision`] turns a survey into a decision. It is a pure function.
 //!
 //! Invariants
@@ -17,4 +17,3 @@
 pub(crate) mod decision;
 pub(crate) mod heard;
 pub(crate) mod intent;
-pub(crate) mod survey;

@@ -23,8 +23,8 @@ use uuid::Uuid;
 use crate::error::{AdminError, AppendError};
 use crate::membership::admin::{Actor, AdminRequest};
 use crate::node::Node;
+use crate::node::routing::Route;
 use crate::request::proposer::CommandKind;
-use crate::request::routing::Route;
 use crate::status::{Role, Status};
 use crate::types::TypeConfig;
 

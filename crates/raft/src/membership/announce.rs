@@ -2,7 +2,7 @@
 //!
 //! Consensus messages mostly travel between the leader and each follower. A follower may therefore
 //! never learn another follower's latest boot, and could not detect an older copy of that node's
-//! disk ([`crate::membership::lineage`]). So a starting node greets every member:
+//! disk ([`crate::identity::lineage`]). So a starting node greets every member:
 //!
 //! - *before it participates*, concurrently and for at most [`GREETING_TIMEOUT`]. If a member
 //!   remembers a boot that this node lacks, it rejects the greeting and the node does not start. No
@@ -23,8 +23,8 @@ use annals_proto::annals::internal::v1 as pb;
 use futures::future::join_all;
 use tonic::Status;
 
-use crate::membership::identity::{self, Identity};
-use crate::membership::peer_boots::PeerBoots;
+use crate::identity::peer_boots::PeerBoots;
+use crate::identity::{self, Identity};
 use crate::network::peer::{Channels, outdated_copy};
 use crate::node::Node;
 use crate::offline::recover;

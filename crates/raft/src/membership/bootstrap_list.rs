@@ -14,7 +14,7 @@ use std::path::Path;
 use parking_lot::Mutex;
 
 use crate::error::OpenError;
-use crate::membership::identity::write_durably;
+use crate::identity::write_durably;
 
 const FILE: &str = "founders";
 const FIRST_LINE: &str = "annals founders 1";

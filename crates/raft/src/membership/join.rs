@@ -35,8 +35,8 @@ use uuid::Uuid;
 use crate::membership::admin;
 use crate::membership::bootstrap::{self, Attempt};
 use crate::membership::bootstrap_list::joined;
-use crate::membership::seeds::Resolved;
 use crate::node::Node;
+use crate::seeds::Resolved;
 use crate::status::Phase;
 
 /// The initial delay between two rounds. The backoff restarts from it after every change.

@@ -21,7 +21,7 @@ use std::path::Path;
 
 use crate::config::Config;
 use crate::error::OpenError;
-use crate::membership::identity::write_durably;
+use crate::identity::write_durably;
 
 const FILE: &str = "leaving";
 

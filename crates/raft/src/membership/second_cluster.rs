@@ -16,7 +16,7 @@
 
 use tonic::metadata::MetadataMap;
 
-use crate::membership::identity;
+use crate::identity;
 use crate::node::Node;
 
 /// The role that a request proves its sender to have in the sender's cluster.

@@ -11,7 +11,7 @@
 //! that travelled on one stream while another stream filled the gap is not a loss.
 //!
 //! The acknowledgements are kept in memory only. A new leader does not know what was acknowledged
-//! to earlier leaders, so [`crate::membership::lineage`] has to detect those losses.
+//! to earlier leaders, so [`crate::identity::lineage`] has to detect those losses.
 
 use std::collections::BTreeMap;
 

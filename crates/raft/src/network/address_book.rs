@@ -25,7 +25,7 @@ use uuid::Uuid;
 
 use crate::config::{ADDRESS_BYTES_MAX, Config, is_address};
 use crate::network::socket::SocketHandle;
-use crate::network::transport::NodeNames;
+use crate::transport::NodeNames;
 use crate::types::Membership;
 
 /// The most addresses in the book, and the most hints that are read from one announcement.

@@ -34,7 +34,7 @@ use uuid::Uuid;
 use crate::config::{ADDRESS_BYTES_MAX, Config, is_address};
 use crate::network::address_book::{AddressBook, Match};
 use crate::network::socket::Socket;
-use crate::network::transport::{Connect, NodeNames, Secured};
+use crate::transport::{Connect, NodeNames, Secured};
 
 /// The timeout of each step: a DNS lookup, connecting including TLS, and a probe.
 const STEP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@
 //! and the consensus library opens another one after a backoff.
 //!
 //! Two kinds of responses never reach the consensus library: those of a peer that runs on an
-//! outdated copy of its disk ([`crate::membership::peer_boots`]), and those in which a follower
+//! outdated copy of its disk ([`crate::identity::peer_boots`]), and those in which a follower
 //! retracts an acknowledgement ([`crate::network::acks`]). The peer is notified, and exits.
 
 mod appends;
@@ -37,8 +37,8 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::codec;
-use crate::membership::identity::{self, Identity, REMOVED_HEADER};
-use crate::membership::peer_boots::{PeerBoots, PeerRejection};
+use crate::identity::peer_boots::{PeerBoots, PeerRejection};
+use crate::identity::{self, Identity, REMOVED_HEADER};
 use crate::network::acks::AckTracker;
 use crate::observer::Observer;
 use crate::state::machine::{Snapshot, SnapshotData};

@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 use futures::task::AtomicWaker;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::network::transport::ByteStream;
+use crate::transport::ByteStream;
 
 /// The state of a [`Socket`] that other tasks can access.
 #[derive(Debug, Default)]

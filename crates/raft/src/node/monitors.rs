@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::Node;
 use crate::error::OpenError;
-use crate::membership::identity;
+use crate::identity;
 use crate::state::machine::Raft;
 use crate::status::{Phase, Role};
 

@@ -18,9 +18,9 @@ use tokio::sync::{OnceCell, watch};
 use tokio_util::task::TaskTracker;
 
 use crate::error::{AdminError, AppendError, BarrierError};
+use crate::identity::Identity;
 use crate::log::store::LogStore;
 use crate::membership::admin::{Actor, Admin, AdminRequest, Peers};
-use crate::membership::identity::Identity;
 use crate::request::deadline::until;
 use crate::request::pipeline::Turn;
 use crate::request::proposer::{CommandKind, Deps, Proposer};

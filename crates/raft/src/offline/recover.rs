@@ -14,7 +14,7 @@
 //!   node cannot know what they were.
 //! - The cluster gets a new id. Nodes of the old cluster are rejected with instructions for
 //!   rejoining, because their logs may diverge from the recovered one
-//!   ([`crate::membership::identity`] checks the id of every request).
+//!   ([`crate::identity`] checks the id of every request).
 //! - The ids of the old members are reserved, so that no new node is mistaken for an old one.
 //! - An event of type [`EVENT_TYPE`] in the stream [`STREAM`] records the recovery.
 //!
@@ -40,9 +40,9 @@ use tonic::{Code, Status};
 use uuid::Uuid;
 
 use crate::codec::{self, LogIdForm, VoteForm};
+use crate::identity::{self, Identity, write_durably};
 use crate::log::segments::{self, Record, Segments, Values, Writer};
 use crate::log::witness::{Acknowledged, Witness};
-use crate::membership::identity::{self, Identity, write_durably};
 use crate::types::{EncodedBatch, Entry, LogId, Membership, NodeInfo, Vote};
 
 /// The stream that records the recovery.
@@ -526,7 +526,7 @@ fn abandoned_message(node: u64, cluster: Uuid) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::lineage::Lineage;
+    use crate::identity::lineage::Lineage;
 
     fn identity(cluster: u128) -> Identity {
         let cluster = Uuid::from_u128(cluster);

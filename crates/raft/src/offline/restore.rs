@@ -27,10 +27,10 @@ use uuid::Uuid;
 
 use crate::codec::{self, EncodedMembership, LogIdForm};
 use crate::error::OpenError;
+use crate::identity::lineage::Lineage;
+use crate::identity::{Identity, write_durably};
 use crate::log::store::LogStore;
 use crate::log::witness::Witness;
-use crate::membership::identity::{Identity, write_durably};
-use crate::membership::lineage::Lineage;
 use crate::types::{LogId, Membership, NodeInfo, SnapshotMeta, StoredMembership, Vote};
 
 const MARKER: &str = "restoring";

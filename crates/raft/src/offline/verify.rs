@@ -20,9 +20,9 @@ use uuid::Uuid;
 use self::log::LogFound;
 use crate::codec::{self, LogIdForm, VoteForm};
 use crate::error::OpenError;
+use crate::identity::peer_boots::PeerBoots;
+use crate::identity::{self, Identity};
 use crate::log::witness::{Acknowledged, Witness};
-use crate::membership::identity::{self, Identity};
-use crate::membership::peer_boots::PeerBoots;
 use crate::types::LogId;
 
 /// The result of verifying a data directory.

@@ -26,7 +26,7 @@ use tokio_util::task::TaskTracker;
 use tonic::{Status, Streaming};
 
 use crate::error::AppendError;
-use crate::membership::identity::Identity;
+use crate::identity::Identity;
 use crate::network::peer::Channels;
 use crate::observer::Observer;
 use crate::request::deadline::{unless, until};

@@ -34,7 +34,7 @@ use tonic::Status;
 
 use crate::blocking;
 use crate::codec;
-use crate::membership::identity::Identity;
+use crate::identity::Identity;
 use crate::network::peer::{Channels, Purpose};
 use crate::state::event_store::{CatchUp, EventStore, SnapshotStorage};
 use crate::state::machine::{Raft, Snapshot, SnapshotData, StateMachine};

@@ -35,7 +35,7 @@ pub enum StopDecision {
 
 /// What is known about another voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Presence {
+pub(crate) enum Presence {
     /// It responded to the latest probe.
     Responds(StopState),
     /// It did not respond, but this node or another voter has just heard from it.
@@ -48,44 +48,44 @@ pub(super) enum Presence {
 
 /// The observations about a voter that did not respond to the latest probe.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Evidence {
+pub(crate) struct Evidence {
     /// The number of consecutive probes of this hook that have failed.
-    pub(super) failed_probes: u32,
+    pub(crate) failed_probes: u32,
     /// The state that it last reported to this hook.
-    pub(super) last_state: Option<StopState>,
+    pub(crate) last_state: Option<StopState>,
     /// The time since any responding voter, or this node, heard from it. `None` if none ever has.
-    pub(super) silence: Option<Duration>,
+    pub(crate) silence: Option<Duration>,
 }
 
 /// The durations of silence that separate the kinds of [`Presence`].
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Thresholds {
-    pub(super) heard_within: Duration,
-    pub(super) down_after: Duration,
+pub(crate) struct Thresholds {
+    pub(crate) heard_within: Duration,
+    pub(crate) down_after: Duration,
 }
 
 /// Another voter. During a membership change, both the old and the new voters count.
 #[derive(Clone, Debug)]
-pub(super) struct Voter {
-    pub(super) id: u64,
-    pub(super) presence: Presence,
+pub(crate) struct Voter {
+    pub(crate) id: u64,
+    pub(crate) presence: Presence,
     /// If it is a leader: itself, and the members that have recently acknowledged it.
-    pub(super) followers: Vec<u64>,
+    pub(crate) followers: Vec<u64>,
 }
 
 /// The input of [`decide`].
 #[derive(Clone, Debug)]
-pub(super) struct Situation {
+pub(crate) struct Situation {
     /// The id of the node that is to stop.
-    pub(super) node: u64,
-    pub(super) is_voter: bool,
+    pub(crate) node: u64,
+    pub(crate) is_voter: bool,
     /// True if it has not reached a leader with a quorum for several seconds.
-    pub(super) is_cut_off: bool,
-    pub(super) others: Vec<Voter>,
+    pub(crate) is_cut_off: bool,
+    pub(crate) others: Vec<Voter>,
 }
 
 /// Classifies a voter that did not respond to the latest probe.
-pub(super) fn presence_without_response(evidence: Evidence, thresholds: Thresholds) -> Presence {
+pub(crate) fn presence_without_response(evidence: Evidence, thresholds: Thresholds) -> Presence {
     let silence = evidence.silence.unwrap_or(Duration::MAX);
     let down_after = match evidence.last_state {
         Some(StopState::Serving) => thresholds.down_after * UNEXPECTED_SILENCE_FACTOR,
@@ -104,7 +104,7 @@ pub(super) fn presence_without_response(evidence: Evidence, thresholds: Threshol
 }
 
 /// Decides whether a node may stop.
-pub(super) fn decide(situation: &Situation) -> StopDecision {
+pub(crate) fn decide(situation: &Situation) -> StopDecision {
     let Situation { node, others, .. } = situation;
     assert!(others.iter().all(|voter| voter.id != *node));
     if !situation.is_voter {

@@ -6,7 +6,7 @@ use annals_proto::annals::internal::v1 as pb;
 use futures::future::BoxFuture;
 use tonic::{Response, Status};
 
-use crate::membership::identity::Identity;
+use crate::identity::Identity;
 use crate::network::peer::Channels;
 use crate::types::NodeInfo;
 

@@ -7,10 +7,10 @@ use annals_store::Store;
 
 use crate::config::Config;
 use crate::error::OpenError;
+use crate::identity::Identity;
+use crate::identity::peer_boots::PeerBoots;
 use crate::log::store::LogStore;
 use crate::log::witness::Witness;
-use crate::membership::identity::Identity;
-use crate::membership::peer_boots::PeerBoots;
 use crate::offline::restore;
 
 /// How long to wait for another process to unlock the directory. A restart may overlap with the

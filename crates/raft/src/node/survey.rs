@@ -9,15 +9,14 @@ use std::time::Duration;
 use annals_proto::annals::internal::v1 as pb;
 use annals_proto::annals::internal::v1::stop_report::{Heard, State};
 use futures::future::join_all;
-use openraft::Instant as _;
-use openraft::ServerState;
+use openraft::{Instant as _, ServerState};
 use tokio::time::Instant;
 
-use super::decision::{self, Evidence, Presence, Situation, StopDecision, Thresholds, Voter};
-use super::intent::{StopIntent, StopState};
 use crate::membership::bootstrap;
 use crate::node::Node;
 use crate::status::{Contact, Member, Phase, Status};
+use crate::stop::decision::{self, Evidence, Presence, Situation, StopDecision, Thresholds, Voter};
+use crate::stop::intent::{StopIntent, StopState};
 
 /// How long a voter may take to respond to a probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

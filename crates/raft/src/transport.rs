@@ -4,7 +4,7 @@
 //! that runs the node is responsible for encryption and certificates: it provides a [`Connect`],
 //! and identifies callers by [`NodeNames`].
 //!
-//! A certificate cannot contain a node's [`crate::membership::identity`]. The cluster's id is
+//! A certificate cannot contain a node's [`crate::identity`]. The cluster's id is
 //! generated when the cluster forms, and node ids are allocated by its log, both after the
 //! certificates are issued. Only a node's address exists before that. So a certificate names
 //! *hosts*, and the membership maps each node to its address.

@@ -13,11 +13,14 @@
 //! | `annals-to` | the receiver's node id |
 //! | `annals-to-address` | the receiver's address, as the membership knows it |
 //! | `annals-to-incarnation` | the receiver's data directory, as the membership knows it |
-//! | `annals-boots` | the sender's boots ([`crate::membership::lineage`]); responses carry it too |
+//! | `annals-boots` | the sender's boots ([`self::lineage`]); responses carry it too |
 //!
 //! A receiver rejects a request that is meant for another node, or that comes from another cluster,
 //! from a different data directory than the membership records, or from an outdated copy of that
-//! directory ([`crate::membership::peer_boots`]).
+//! directory ([`self::peer_boots`]).
+
+pub(crate) mod lineage;
+pub(crate) mod peer_boots;
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -28,8 +31,8 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
+use self::lineage::{Boot, Lineage};
 use crate::error::OpenError;
-use crate::membership::lineage::{Boot, Lineage};
 use crate::types::{Membership, NodeInfo};
 
 const FILE: &str = "identity";

@@ -2,17 +2,16 @@
 //!
 //! A request is served, and a response is used, only after the boot that it comes from is on this
 //! node's disk. A peer that reverts to a state before that boot is therefore never admitted again
-//! ([`crate::membership::lineage`]). The file is written once per start of a peer's process.
+//! ([`crate::identity::lineage`]). The file is written once per start of a peer's process.
 //!
 //! Entries of removed nodes are kept: ids are never reused, and a removed node must not be trusted
 //! either.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use parking_lot::Mutex;
 use tonic::metadata::MetadataValue;
@@ -20,8 +19,8 @@ use tonic::{Code, Status};
 
 use crate::blocking;
 use crate::error::OpenError;
-use crate::membership::identity::{OUTDATED_HEADER, write_durably};
-use crate::membership::lineage::{Boot, Lineage};
+use crate::identity::lineage::{Boot, Lineage};
+use crate::identity::{OUTDATED_HEADER, write_durably};
 
 const FILE: &str = "peers";
 const FIRST_LINE: &str = "annals peers 1";

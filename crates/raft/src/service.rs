@@ -1,7 +1,7 @@
 //! The services that nodes offer to each other.
 //!
-//! Every request is first admitted ([`crate::membership::identity`],
-//! [`crate::membership::peer_boots`]), and every response carries this node's lineage. The
+//! Every request is first admitted ([`crate::identity`],
+//! [`crate::identity::peer_boots`]), and every response carries this node's lineage. The
 //! exceptions are `Probe`, `Join` and `Adopt`, through which nodes get an identity. The handlers
 //! decide nothing themselves: they delegate to the consensus library, the proposer or the admin
 //! actor.
@@ -29,12 +29,11 @@ use uuid::Uuid;
 use crate::codec;
 use crate::config::{ADDRESS_BYTES_MAX, is_address};
 use crate::error::BarrierError;
+use crate::identity::{self, Identity, REMOVED_HEADER};
 use crate::leadership::leader_loss;
 use crate::membership::admin::{self, AdminRequest};
-use crate::membership::identity::{self, Identity, REMOVED_HEADER};
 use crate::membership::second_cluster::{self, CallerRole};
 use crate::network::peer::{MESSAGE_BYTES_MAX, outdated_copy};
-use crate::network::transport::NodeNames;
 use crate::node::Node;
 use crate::node::running::Running;
 use crate::offline::recover;
@@ -43,6 +42,7 @@ use crate::request::forward::encode_reply;
 use crate::request::pipeline::Pipeline;
 use crate::state::machine::Raft;
 use crate::state::snapshot::{Leader, Receiver, send_records};
+use crate::transport::NodeNames;
 use crate::types::{TypeConfig, index_of};
 
 /// The most forwarded commands of one peer that are in progress at a time.
