@@ -10,7 +10,7 @@ use annals_core::projection::{
     Reason, Step, inline,
 };
 use annals_core::{Command, Expected, Housekeeping, Outcome, Position, Revision, Timestamp};
-use annals_log::{Author, Caller, Component, Deadline, Failure, IdentityKind, blocking};
+use annals_log::{Author, Caller, Component, Deadline, Failure, blocking};
 use annals_projector::messages::{Define, OnError, Source};
 use annals_raft::{Route, WaitLimits};
 use bytes::Bytes;
@@ -20,6 +20,7 @@ use crate::definition::{Definition, SCRIPT_BYTES_MAX, check_source_length};
 use crate::folder::{FoldError, Folder};
 use crate::handle::Projections;
 use crate::owner::owner;
+pub use crate::owner::run_as;
 use crate::permissions::ChangePermit;
 use crate::waiting::named;
 use crate::{emitted, failures, holds, progress, step};
@@ -132,29 +133,6 @@ pub(crate) fn check_length(definition: &Definition) -> Result<(), Failure> {
         ));
     }
     Ok(())
-}
-
-/// Returns the login name with whose permissions the scripts of a caller run by default. For an external
-/// caller it is the name of no account: see [`crate::delegation`].
-///
-/// `None` means that the cluster itself owns them, also after accounts are turned on. This is the case for
-/// administrators without an account: a caller of a node without accounts, and one that acts as a node.
-/// The caller must have passed
-/// [`crate::permissions::permit_deployer`].
-pub fn run_as(caller: &Caller) -> Option<String> {
-    match caller {
-        Caller::Node => None,
-        Caller::Known(identity)
-            if matches!(
-                identity.kind,
-                IdentityKind::NodeCertificate | IdentityKind::Open
-            ) =>
-        {
-            None
-        }
-        // The local token has no account either. Its name matches none, so its scripts are rejected.
-        Caller::Known(identity) => Some(identity.name.clone()),
-    }
 }
 
 /// Returns a definition with another script and the same owner.

@@ -13,8 +13,8 @@ use annals_core::projection::Projection;
 use annals_log::{Caller, Failure, blocking};
 use annals_reading::acts_for;
 
-use crate::changes::run_as;
 use crate::handle::Projections;
+use crate::owner::run_as;
 use crate::permissions::{NameUsage, check_name_is_free, permit_name};
 
 /// The name of the permission in errors and in the audit trail.

@@ -23,7 +23,6 @@
 //! # Limitations
 //! A script can carry data from one partition to another in a global variable. That is not traced.
 
-mod cache;
 mod exposure;
 mod history;
 mod inputs;
@@ -45,7 +44,6 @@ use annals_raft::{Route, WaitLimits};
 use annals_store::Store;
 use futures::future::try_join_all;
 
-pub(crate) use self::cache::LogCache;
 use self::exposure::Exposure;
 use self::history::{Histories, History};
 use self::inputs::Inputs;

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use annals_access::Access;
-use annals_core::projection::Id;
+use annals_core::projection::{Id, Projection};
 use annals_log::Log;
+use annals_log::resumable::{Work, WorkKind};
 use annals_quota::Pool;
 use annals_quota::table::{LONG_SELECTS, STARTING_SELECTS};
 
 use crate::engines::Engines;
-use crate::erasure::LogCache;
+use crate::log_cache::LogCache;
 use crate::settings::Settings;
 use crate::stats::Stats;
 use crate::supervisor::EngineUsage;
@@ -48,5 +49,14 @@ impl Projections {
     /// Returns the number, the memory and the sandbox of this node's engine processes.
     pub fn engine_usage(&self) -> EngineUsage {
         self.engines.supervisor.usage()
+    }
+}
+
+/// Returns the work as which a projection is suspended, cancelled and retried.
+pub fn work_of(projection: &Projection) -> Work {
+    Work {
+        kind: WorkKind::Projection,
+        name: projection.name.to_string(),
+        incarnation: uuid::Uuid::from_u128(projection.id.get().into()),
     }
 }

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use annals_core::Principal;
-use annals_log::{Caller, Failure};
+use annals_log::{Caller, Failure, IdentityKind};
 
-use crate::changes::run_as;
 use crate::handle::Projections;
 
 /// The party with whose permissions a script reads its source.
@@ -75,4 +74,27 @@ pub(crate) fn fault_reason(failure: &Failure) -> Option<String> {
     Some(format!(
         "the account of its owner {name} is deleted or disabled"
     ))
+}
+
+/// Returns the login name with whose permissions the scripts of a caller run by default. For an external
+/// caller it is the name of no account: see [`crate::delegation`].
+///
+/// `None` means that the cluster itself owns them, also after accounts are turned on. This is the case for
+/// administrators without an account: a caller of a node without accounts, and one that acts as a node.
+/// The caller must have passed
+/// [`crate::permissions::permit_deployer`].
+pub fn run_as(caller: &Caller) -> Option<String> {
+    match caller {
+        Caller::Node => None,
+        Caller::Known(identity)
+            if matches!(
+                identity.kind,
+                IdentityKind::NodeCertificate | IdentityKind::Open
+            ) =>
+        {
+            None
+        }
+        // The local token has no account either. Its name matches none, so its scripts are rejected.
+        Caller::Known(identity) => Some(identity.name.clone()),
+    }
 }

@@ -30,10 +30,9 @@ use annals_log::{Caller, Failure, blocking, broken};
 use annals_reading::{is_projection_reader, may_read_projection, owns_projection};
 use annals_store::Store;
 
-use crate::changes::run_as;
 use crate::definition::Definition;
 use crate::handle::Projections;
-use crate::owner::owner;
+use crate::owner::{owner, run_as};
 use crate::used_names;
 use crate::waiting::named;
 

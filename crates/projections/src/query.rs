@@ -14,13 +14,13 @@ use annals_projector::messages::{Change, Define, Fold, OnError, Only};
 use bytes::Bytes;
 
 use crate::blame::{BatchOutcome, EventFailure};
-use crate::changes::{check_categories, check_length, run_as};
+use crate::changes::{check_categories, check_length};
 use crate::definition::Definition;
 use crate::engines::EngineTurn;
 use crate::feed::Feed;
 use crate::folder::Folder;
 use crate::handle::Projections;
-use crate::owner::Reader;
+use crate::owner::{Reader, run_as};
 use crate::states::{StateSource, bytes_of, view_of};
 
 /// The longest time that a query may fold, without its waits for the background budget.

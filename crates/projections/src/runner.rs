@@ -42,7 +42,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_core::projection::{Change, Mode, Projection, RunStatus};
-use annals_log::resumable::{Work, WorkKind};
 use annals_log::{Failure, blocking};
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use futures::future::OptionFuture;
@@ -54,7 +53,7 @@ use self::proposer::Proposer;
 use self::rebuild::Rebuilder;
 use crate::definition::Definition;
 use crate::folder::FoldError;
-use crate::handle::Projections;
+use crate::handle::{Projections, work_of};
 use crate::owner;
 use crate::stats::Stats;
 
@@ -107,15 +106,6 @@ impl Interruption {
 impl From<Failure> for Interruption {
     fn from(failure: Failure) -> Self {
         Interruption::Infrastructure(failure)
-    }
-}
-
-/// Returns the work as which a projection is suspended, cancelled and retried.
-pub fn work_of(projection: &Projection) -> Work {
-    Work {
-        kind: WorkKind::Projection,
-        name: projection.name.to_string(),
-        incarnation: uuid::Uuid::from_u128(projection.id.get().into()),
     }
 }
 

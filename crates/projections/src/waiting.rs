@@ -13,9 +13,8 @@ use annals_log::resumable::Halt;
 use annals_log::{Failure, blocking};
 use annals_store::{PageLimit, Store, ViewAt, ViewError, ViewPage};
 
-use crate::handle::Projections;
+use crate::handle::{Projections, work_of};
 use crate::progress::done_through;
-use crate::runner::work_of;
 
 /// The interval at which views are polled until they reach the requested position.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -15,9 +15,10 @@ use annals_store::{Direction, IndexName, PageLimit, Record, Store};
 
 use super::history::{History, Script};
 use super::scan::{Scanner, Visitor};
-use super::{LogCache, with_store};
+use super::with_store;
 use crate::feed::NO_END;
 use crate::handle::Projections;
+use crate::log_cache::LogCache;
 
 /// The number of positions in a block of the log.
 const BLOCK_EVENTS: u64 = 65_536;

@@ -18,9 +18,9 @@ use annals_store::Store;
 use tokio::sync::watch;
 
 use super::round::Round;
-use super::{Interruption, Turn, work_of};
+use super::{Interruption, Turn};
 use crate::blame::{BatchOutcome, EventFailure, FailureKind};
-use crate::handle::Projections;
+use crate::handle::{Projections, work_of};
 use crate::stats::Stats;
 use crate::step;
 

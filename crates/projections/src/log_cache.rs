@@ -26,7 +26,7 @@ struct Redactions {
 impl LogCache {
     /// Returns the position of the redaction that names an event. `None` means that the event is intact,
     /// or that a scavenge has made its stub. Blocking.
-    pub(super) fn redacted_at(
+    pub(crate) fn redacted_at(
         &self,
         store: &Store,
         event: Position,
@@ -52,11 +52,11 @@ impl LogCache {
         Ok(known.events.get(&event).copied())
     }
 
-    pub(super) fn has_no_links(&self, block: u64) -> bool {
+    pub(crate) fn has_no_links(&self, block: u64) -> bool {
         self.blocks_without_links.lock().contains(&block)
     }
 
-    pub(super) fn record_no_links(&self, block: u64) {
+    pub(crate) fn record_no_links(&self, block: u64) {
         self.blocks_without_links.lock().insert(block);
     }
 }
