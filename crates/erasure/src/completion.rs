@@ -16,7 +16,7 @@ use annals_store::Store;
 use uuid::Uuid;
 
 use crate::confirmations::{self, Run};
-use crate::leader::work_of;
+use crate::journal::work_of;
 use crate::{Erasures, Report, journal, scrub};
 
 /// The time between two sweeps.

@@ -20,8 +20,7 @@ use std::time::{Duration, Instant};
 
 use annals_background::{Kind, Task};
 use annals_core::erasure::{
-    self, Change, CopyKind, CopyState, CopyStatus, EVENTS_MAX, ErasedStream, Progress,
-    RedactedEvent, Rejection,
+    self, Change, CopyKind, EVENTS_MAX, ErasedStream, Progress, RedactedEvent, Rejection,
 };
 use annals_core::{Position, Revision, StreamName};
 use annals_log::{Author, Component, Failure, blocking};
@@ -30,10 +29,9 @@ use annals_store::{Direction, Store};
 use uuid::Uuid;
 
 use self::findings::Findings;
-pub(crate) use self::findings::listed;
-use crate::journal::{self, COMMAND_TIMEOUT, Recorded};
+use crate::journal::{self, COMMAND_TIMEOUT, Recorded, work_of};
 use crate::kept::Staying;
-use crate::leader::work_of;
+use crate::rows::reaches_later_backups;
 use crate::search::{Purpose, Search, describe_at};
 use crate::{Erasures, actors, scrub};
 
@@ -397,17 +395,4 @@ fn without_stream_name(failure: Failure) -> Failure {
         }
         other => other,
     }
-}
-
-/// True if the row is about content that the cluster still has, and that new backups therefore include. Emitted
-/// events do not count, because they may be meant to stay. Redacting them later moves `clean_after`.
-pub(crate) fn reaches_later_backups(copy: &CopyStatus) -> bool {
-    let is_content = matches!(
-        copy.kind,
-        CopyKind::Events
-            | CopyKind::Snapshots
-            | CopyKind::ProjectionStates
-            | CopyKind::ResultStreams
-    );
-    is_content && copy.state == CopyState::Manual
 }

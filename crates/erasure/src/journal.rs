@@ -10,6 +10,7 @@ use annals_core::{
     Append, Appended, Command, Content, Event, EventId, EventType, Expected, Position, Properties,
     Revision, StreamName, Timestamp,
 };
+use annals_log::resumable::{Work, WorkKind};
 use annals_log::{Author, Failure, Log};
 use annals_raft::Route;
 use annals_reading::link_target;
@@ -179,4 +180,9 @@ pub(crate) fn json_event(event_type: &'static str, data: Bytes) -> Event {
 fn parse<T: serde::de::DeserializeOwned>(record: &Record) -> Result<T, Failure> {
     annals_json::from_slice(record.data_slice())
         .map_err(|error| Failure::broken("reading the record of an erasure", &error))
+}
+
+/// Returns the name of an erasure's job.
+pub(crate) fn work_of(id: Uuid) -> Work {
+    Work::new(WorkKind::Erasure, id)
 }

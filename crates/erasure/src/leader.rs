@@ -6,13 +6,14 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use annals_core::erasure;
-use annals_log::resumable::{Halt, Work, WorkKind};
+use annals_log::resumable::Halt;
 use annals_log::{Failure, blocking};
 use annals_raft::{LeaderTask, Leadership};
 use annals_store::Store;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
+use crate::journal::work_of;
 use crate::{Erasures, job, journal};
 
 /// The maximum number of jobs that run at once. A job that waits for a rebuild must not block the others.
@@ -135,11 +136,6 @@ fn unfinished_from(store: &Store, from: u64) -> Result<(Vec<Unfinished>, u64), F
         }
     }
     Ok((unfinished, length))
-}
-
-/// Returns the name of an erasure's job.
-pub(crate) fn work_of(id: Uuid) -> Work {
-    Work::new(WorkKind::Erasure, id)
 }
 
 /// Runs a job until it succeeds or is halted, with exponential backoff.

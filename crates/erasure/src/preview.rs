@@ -20,8 +20,8 @@ use annals_store::{Direction, Record, Store};
 use crate::confirmations::{self, Confirmations};
 use crate::disclosure::{self, Named};
 use crate::former_nodes::Departures;
-use crate::job::listed;
 use crate::kept::{Kept, Staying};
+use crate::rows::listed;
 use crate::search::{Purpose, Search, describe_at};
 use crate::{Erasures, derived, report, rows};
 

@@ -27,9 +27,8 @@ use uuid::Uuid;
 use crate::confirmations::{self, Confirmations, Run};
 use crate::connectors::Systems;
 use crate::former_nodes::Departures;
-use crate::job::reaches_later_backups;
-use crate::journal::{self, Recorded};
-use crate::leader::work_of;
+use crate::journal::{self, Recorded, work_of};
+use crate::rows::reaches_later_backups;
 use crate::scrub::{self, Scrubs};
 use crate::{Erasures, disclosure, rows};
 

@@ -1,6 +1,6 @@
 //! The rules about all rows of a report together: their keys, their number and their overall state.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use annals_core::erasure::{CopyKind, CopyScope, CopyState, CopyStatus, Rejection};
 use annals_core::{Timestamp, rfc3339};
@@ -147,6 +147,44 @@ fn describe_open(rows: &[CopyStatus]) -> String {
 
 fn clipped(key: &str) -> String {
     key.chars().take(NAMED_CHARS_MAX).collect()
+}
+
+/// True if the row is about content that the cluster still has, and that new backups therefore include. Emitted
+/// events do not count, because they may be meant to stay. Redacting them later moves `clean_after`.
+pub(crate) fn reaches_later_backups(copy: &CopyStatus) -> bool {
+    let is_content = matches!(
+        copy.kind,
+        CopyKind::Events
+            | CopyKind::Snapshots
+            | CopyKind::ProjectionStates
+            | CopyKind::ResultStreams
+    );
+    is_content && copy.state == CopyState::Manual
+}
+
+/// The maximum number of positions that one row lists.
+const POSITIONS_MAX: usize = 50;
+
+/// Returns `position 7`, or the first of several positions with the number of the others and the last one. A
+/// confirmation covers the detail of its row, so that must change when a position is added.
+pub(crate) fn listed(positions: &BTreeSet<u64>) -> String {
+    let first: Vec<String> = positions
+        .iter()
+        .take(POSITIONS_MAX)
+        .map(u64::to_string)
+        .collect();
+    let mut text = match first.len() {
+        1 => "position ".to_owned(),
+        _ => "positions ".to_owned(),
+    };
+    text += &first.join(", ");
+    if positions.len() > POSITIONS_MAX
+        && let Some(last) = positions.last()
+    {
+        let more = positions.len() - POSITIONS_MAX;
+        text += &format!(" and at least {more} more, up to position {last}");
+    }
+    text
 }
 
 #[cfg(test)]

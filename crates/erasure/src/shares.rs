@@ -21,7 +21,7 @@ use annals_quota::{Guard, Key, Pool};
 use annals_store::Store;
 use uuid::Uuid;
 
-use crate::leader::work_of;
+use crate::journal::work_of;
 use crate::{Erasures, journal};
 
 /// The maximum number of an account's erasures whose jobs have not finished. A burst of requests fits.

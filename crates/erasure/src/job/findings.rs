@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus, RedactedEvent, Rejection, Started};
 
 use crate::derived;
+use crate::rows::listed;
 
 /// The kinds of copies that consist of events, apart from those that the request names.
 const DERIVED_KINDS: [CopyKind; 4] = [
@@ -13,9 +14,6 @@ const DERIVED_KINDS: [CopyKind; 4] = [
     CopyKind::EmittedEvents,
     CopyKind::ParkedEvents,
 ];
-
-/// The maximum number of positions that one row lists.
-const LISTED_MAX: usize = 50;
 
 /// The maximum number of positions that a job remembers for one row.
 const REMEMBERED_MAX: usize = 100_000;
@@ -275,28 +273,6 @@ fn redacted(count: u64) -> String {
         1 => "1 event was redacted.".to_owned(),
         count => format!("{count} events were redacted."),
     }
-}
-
-/// Returns `position 7`, or the first of several positions with the number of the others and the last one. A
-/// confirmation covers the detail of its row, so that must change when a position is added.
-pub(crate) fn listed(positions: &BTreeSet<u64>) -> String {
-    let first: Vec<String> = positions
-        .iter()
-        .take(LISTED_MAX)
-        .map(u64::to_string)
-        .collect();
-    let mut text = match first.len() {
-        1 => "position ".to_owned(),
-        _ => "positions ".to_owned(),
-    };
-    text += &first.join(", ");
-    if positions.len() > LISTED_MAX
-        && let Some(last) = positions.last()
-    {
-        let more = positions.len() - LISTED_MAX;
-        text += &format!(" and at least {more} more, up to position {last}");
-    }
-    text
 }
 
 #[cfg(test)]
