@@ -32,11 +32,16 @@ pub struct Importing {
     responses: Streaming<ImportAnswer>,
 }
 
-impl Backups {
-    pub(crate) fn new(client: Client) -> Self {
-        Backups { client }
+impl Client {
+    /// Backups and imports. Annals only.
+    pub fn backups(&self) -> Backups {
+        Backups {
+            client: self.clone(),
+        }
     }
+}
 
+impl Backups {
     /// Starts streaming records.
     ///
     /// # Errors

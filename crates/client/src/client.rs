@@ -22,12 +22,8 @@ use tonic::{Code, Request, Response, Status};
 use crate::channel::Connector;
 use crate::event::{BINARY, JSON};
 use crate::password_file::basic_authorization;
-use crate::read::{Cursor, Direction, Item, ReadOptions, Source, WINDOW};
-use crate::subscribe::Wanted;
-use crate::{
-    Backups, Cluster, Error, Events, Expected, Groups, Logs, Maintenance, NewEvent, NodePreference,
-    Projections, Reading, Settings, Snapshots, Subscription, Users, error,
-};
+use crate::read::{Cursor, Direction, Item, ReadOptions, Source};
+use crate::{Error, Expected, NewEvent, NodePreference, Reading, Settings, error};
 
 /// The maximum number of redirects that a request follows. An election may move the leader while
 /// the client is looking for it.
@@ -108,7 +104,7 @@ impl Client {
     }
 
     /// Returns a client on the same connection whose subscriptions support
-    /// [`Subscription::is_behind`]. Annals only.
+    /// [`Subscription::is_behind`](crate::Subscription::is_behind). Annals only.
     #[must_use]
     pub fn with_fell_behind(&self) -> Client {
         self.with_header("annals-fell-behind", MetadataValue::from_static("true"))
@@ -367,28 +363,6 @@ impl Client {
         Ok(Reading::new(messages, stream))
     }
 
-    /// Starts a catch-up subscription: existing events first, then live ones. If a node fails, it
-    /// resumes after the last delivered event.
-    ///
-    /// # Errors
-    /// The node cannot be reached, or rejects the subscription.
-    pub async fn subscribe(&self, source: Source) -> Result<Subscription, Error> {
-        self.subscribe_with_checkpoints(source, WINDOW).await
-    }
-
-    /// Like [`Client::subscribe`]. With a filter, it delivers an [`Item::Checkpoint`] after each
-    /// `every` scanned events, instead of each 1,000.
-    ///
-    /// # Errors
-    /// As [`Client::subscribe`].
-    pub async fn subscribe_with_checkpoints(
-        &self,
-        source: Source,
-        every: u32,
-    ) -> Result<Subscription, Error> {
-        Subscription::open(self.clone(), Wanted::Source(source, every)).await
-    }
-
     pub(crate) async fn subscribe_once(
         &self,
         source: &Source,
@@ -446,51 +420,6 @@ impl Client {
     pub fn has_waited_for_leader(&self, started: Instant) -> bool {
         let wait = self.settings().leader_wait;
         !wait.is_zero() && started.elapsed() >= wait
-    }
-
-    /// The diagnostic log of the connected node. Annals only.
-    pub fn logs(&self) -> Logs {
-        Logs::new(self.clone())
-    }
-
-    /// Point-in-time reads, and reads of time ranges. Annals only.
-    pub fn events(&self) -> Events {
-        Events::new(self.clone())
-    }
-
-    /// Snapshots of application state, under a name such as `cart-3`. Annals only.
-    pub fn snapshots(&self, name: impl Into<String>) -> Snapshots {
-        Snapshots::new(self.clone(), name.into())
-    }
-
-    /// Operations on the cluster. Annals only.
-    pub fn cluster(&self) -> Cluster {
-        Cluster::new(self.clone())
-    }
-
-    /// Backups and imports. Annals only.
-    pub fn backups(&self) -> Backups {
-        Backups::new(self.clone())
-    }
-
-    /// Administration of accounts.
-    pub fn users(&self) -> Users {
-        Users::new(self.clone())
-    }
-
-    /// Maintenance of the connected node. Annals only.
-    pub fn maintenance(&self) -> Maintenance {
-        Maintenance::new(self.clone())
-    }
-
-    /// Operations on consumer groups.
-    pub fn groups(&self) -> Groups {
-        Groups::new(self.clone())
-    }
-
-    /// Operations on projections.
-    pub fn projections(&self) -> Projections {
-        Projections::new(self.clone())
     }
 
     /// Sends a request, following redirects to the leader.

@@ -23,11 +23,16 @@ pub struct Cluster {
     client: Client,
 }
 
-impl Cluster {
-    pub(crate) fn new(client: Client) -> Self {
-        Cluster { client }
+impl Client {
+    /// Operations on the cluster. Annals only.
+    pub fn cluster(&self) -> Cluster {
+        Cluster {
+            client: self.clone(),
+        }
     }
+}
 
+impl Cluster {
     /// Drops the connection, so that the next request chooses a node again. Use it when the
     /// connected node is leaving the cluster.
     pub async fn disconnect(&self) {

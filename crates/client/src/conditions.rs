@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use annals_proto::annals::v1 as pb;
 
 use crate::client::Deadline;
-use crate::events::service;
+use crate::read::service;
 use crate::{Client, Error, Expected, NewEvent};
 
 /// Matches the events of application streams that match any item. Without items it matches all of them.

@@ -10,7 +10,7 @@ use annals_system_streams::names;
 use tonic::Code;
 
 use crate::client::Deadline;
-use crate::events::service;
+use crate::read::service;
 use crate::{Appended, Client, Error, Expected, NewEvent};
 
 /// The conventions that are in force.

@@ -2,32 +2,20 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use annals_proto::annals::v1::events_client::EventsClient;
-use annals_proto::annals::v1::{self as pb, EventsRequest, LocateRequest, place};
-use tonic::transport::Channel;
+use annals_proto::annals::v1::{self as pb, EventsRequest, LocateRequest};
 use tonic::{Response, Status};
 
-use crate::client::{Deadline, MESSAGE_BYTES_MAX};
-use crate::read::WINDOW;
+use crate::client::Deadline;
+use crate::read::{WINDOW, service};
 use crate::scan::{ScanQuery, Scanning};
 use crate::subscribe::Wanted;
+use crate::when::Place;
 use crate::{Client, Direction, Error, EventQuery, Filter, Reading, Subscription, when};
 
 /// Point-in-time reads, and reads of time ranges.
 #[derive(Clone)]
 pub struct Events {
     client: Client,
-}
-
-/// A boundary between two events. The event that it names is before the boundary.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
-    /// Immediately after the event at this position of the log.
-    Position(u64),
-    /// Immediately after this revision of the stream that is read.
-    Revision(u64),
-    /// After all events that were created up to this time, inclusive.
-    Time(SystemTime),
 }
 
 /// A read of a stream, an index or the log.
@@ -62,6 +50,15 @@ pub struct Query {
     /// Include truncated, expired and deleted events that have not been scavenged. Requires
     /// permission to read `$all`.
     pub hidden: bool,
+}
+
+impl Client {
+    /// Point-in-time reads, and reads of time ranges. Annals only.
+    pub fn events(&self) -> Events {
+        Events {
+            client: self.clone(),
+        }
+    }
 }
 
 impl Default for Query {
@@ -105,10 +102,6 @@ pub struct Located {
 }
 
 impl Events {
-    pub(crate) fn new(client: Client) -> Self {
-        Events { client }
-    }
-
     /// Starts a read of existing events.
     ///
     /// # Errors
@@ -257,22 +250,4 @@ impl Query {
             snapshot: self.snapshot.clone().unwrap_or_default(),
         }
     }
-}
-
-impl From<Place> for pb::Place {
-    fn from(place: Place) -> Self {
-        let at = match place {
-            Place::Position(position) => place::At::Position(position),
-            Place::Revision(revision) => place::At::Revision(revision),
-            Place::Time(time) => {
-                let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-                place::At::Time(u64::try_from(since.as_nanos() / 100).unwrap_or(u64::MAX))
-            }
-        };
-        pb::Place { at: Some(at) }
-    }
-}
-
-pub(crate) fn service(channel: Channel) -> EventsClient<Channel> {
-    EventsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }

@@ -53,6 +53,15 @@ pub struct NewGroup {
     pub stream_prefixes: Vec<String>,
 }
 
+impl Client {
+    /// Operations on consumer groups.
+    pub fn groups(&self) -> Groups {
+        Groups {
+            client: self.clone(),
+        }
+    }
+}
+
 impl Default for NewGroup {
     fn default() -> Self {
         NewGroup {
@@ -68,10 +77,6 @@ impl Default for NewGroup {
 }
 
 impl Groups {
-    pub(crate) fn new(client: Client) -> Self {
-        Groups { client }
-    }
-
     /// Creates a group. Durable on return.
     ///
     /// # Errors

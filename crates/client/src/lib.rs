@@ -48,7 +48,7 @@ pub use conditions::{AppendedIf, Condition, ConditionalAppend, EventQuery, Query
 pub use connection_string::{Credentials, Host, InvalidConnectionString, NodePreference, Settings};
 pub use error::{Error, Kind};
 pub use event::{Expected, NewEvent, Recorded, Resolved};
-pub use events::{Events, Located, Place, Query};
+pub use events::{Events, Located, Query};
 pub use groups::consumer::{GroupConsumer, GroupMessage, NackAction};
 pub use groups::{Group, Groups, NewGroup};
 pub use keys::{AccountKeys, ApiKey, CreatedKey, Keys};
@@ -62,4 +62,5 @@ pub use snapshots::{Loading, Snapshots};
 pub use subscribe::Subscription;
 pub use token::{TOKEN_LOGIN, TokenError, TokenRequest, TokenSource};
 pub use users::{User, Users};
+pub use when::Place;
 pub use work::Halt;

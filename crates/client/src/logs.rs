@@ -16,11 +16,16 @@ pub struct Logs {
     client: Client,
 }
 
-impl Logs {
-    pub(crate) fn new(client: Client) -> Self {
-        Logs { client }
+impl Client {
+    /// The diagnostic log of the connected node. Annals only.
+    pub fn logs(&self) -> Logs {
+        Logs {
+            client: self.clone(),
+        }
     }
+}
 
+impl Logs {
     /// Returns the current log level.
     ///
     /// # Errors

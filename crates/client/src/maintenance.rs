@@ -34,11 +34,16 @@ pub struct Maintenance {
     client: Client,
 }
 
-impl Maintenance {
-    pub(crate) fn new(client: Client) -> Self {
-        Maintenance { client }
+impl Client {
+    /// Maintenance of the connected node. Annals only.
+    pub fn maintenance(&self) -> Maintenance {
+        Maintenance {
+            client: self.clone(),
+        }
     }
+}
 
+impl Maintenance {
     /// Drains the node for a restart, within `timeout`. `on_progress` is called for each step. If
     /// the node does not return, its maintenance lease expires after `lease`, or after the default
     /// time.

@@ -93,6 +93,15 @@ pub enum ProjectionState {
     Stopped,
 }
 
+impl Client {
+    /// Operations on projections.
+    pub fn projections(&self) -> Projections {
+        Projections {
+            client: self.clone(),
+        }
+    }
+}
+
 impl ProjectionState {
     fn of_status(status: &str) -> ProjectionState {
         let has = |wanted: &str| words_of(status).any(|word| word == wanted);
@@ -172,10 +181,6 @@ impl ProjectionInfo {
 }
 
 impl Projections {
-    pub(crate) fn new(client: Client) -> Self {
-        Projections { client }
-    }
-
     /// Creates a projection from a script and starts it. Durable on return.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! The options and the results of reads.
 
+use annals_proto::annals::v1::events_client::EventsClient;
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::streams::read_req::Options;
 use annals_proto::event_store::client::streams::read_req::options::filter_options::{
@@ -11,9 +12,10 @@ use annals_proto::event_store::client::streams::read_req::options::{
     uuid_option,
 };
 use annals_proto::event_store::client::streams::{ReadReq, ReadResp, read_resp};
+use tonic::transport::Channel;
 use tonic::{Response, Streaming};
 
-use crate::client::identifier;
+use crate::client::{MESSAGE_BYTES_MAX, identifier};
 use crate::{Error, Recorded, Resolved};
 
 /// The start of a read or a subscription. A read includes it (except backwards in `$all`), and a
@@ -354,4 +356,8 @@ impl Reading {
         }
         Ok(None)
     }
+}
+
+pub(crate) fn service(channel: Channel) -> EventsClient<Channel> {
+    EventsClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }

@@ -313,7 +313,7 @@ async fn start(
     let message = query.request();
     let call = |channel| {
         let request = client.request(message.clone(), Deadline::None);
-        async move { crate::events::service(channel).scan(request).await }
+        async move { crate::read::service(channel).scan(request).await }
     };
     let mut pages = client.call(call).await?;
     let first = pages.message().await?.ok_or_else(ended_early)?;

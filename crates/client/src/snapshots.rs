@@ -29,6 +29,13 @@ pub struct Loading {
     last: Option<u64>,
 }
 
+impl Client {
+    /// Snapshots of application state, under a name such as `cart-3`. Annals only.
+    pub fn snapshots(&self, name: impl Into<String>) -> Snapshots {
+        Snapshots::new(self.clone(), name.into())
+    }
+}
+
 impl Snapshots {
     pub(crate) fn new(client: Client, name: String) -> Self {
         Snapshots {

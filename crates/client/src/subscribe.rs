@@ -5,8 +5,9 @@ use std::time::Duration;
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 
 use crate::error::Kind;
-use crate::events::{Place, Query};
-use crate::read::{Cursor, Direction, Item, ReadOptions, Source};
+use crate::events::Query;
+use crate::read::{Cursor, Direction, Item, ReadOptions, Source, WINDOW};
+use crate::when::Place;
 use crate::{Client, Error, Reading};
 
 /// The delays before the attempts to resubscribe. Together they take about half a minute, which is longer than an
@@ -34,6 +35,30 @@ pub(crate) enum Wanted {
     Source(Source, u32),
     /// An Annals query.
     Query(Query),
+}
+
+impl Client {
+    /// Starts a catch-up subscription: existing events first, then live ones. If a node fails, it
+    /// resumes after the last delivered event.
+    ///
+    /// # Errors
+    /// The node cannot be reached, or rejects the subscription.
+    pub async fn subscribe(&self, source: Source) -> Result<Subscription, Error> {
+        self.subscribe_with_checkpoints(source, WINDOW).await
+    }
+
+    /// Like [`Client::subscribe`]. With a filter, it delivers an [`Item::Checkpoint`] after each
+    /// `every` scanned events, instead of each 1,000.
+    ///
+    /// # Errors
+    /// As [`Client::subscribe`].
+    pub async fn subscribe_with_checkpoints(
+        &self,
+        source: Source,
+        every: u32,
+    ) -> Result<Subscription, Error> {
+        Subscription::open(self.clone(), Wanted::Source(source, every)).await
+    }
 }
 
 impl Wanted {

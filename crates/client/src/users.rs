@@ -32,11 +32,16 @@ pub struct User {
     pub disabled: bool,
 }
 
-impl Users {
-    pub(crate) fn new(client: Client) -> Self {
-        Users { client }
+impl Client {
+    /// Administration of accounts.
+    pub fn users(&self) -> Users {
+        Users {
+            client: self.clone(),
+        }
     }
+}
 
+impl Users {
     /// Creates an account. Durable on return.
     ///
     /// # Errors

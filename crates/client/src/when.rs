@@ -1,12 +1,11 @@
 //! Parses points in time as of the current time. [`When`] defines their forms: a position (`4711`), a
 //! time with a zone (`2026-01-31T12:00:00Z`), a day or month (`2026-01`), or an age (`2h`).
 
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
 
+use annals_proto::annals::v1 as pb;
 pub use annals_time::{InvalidTime, When, parse_duration};
 use annals_time::{Point, Timestamp};
-
-use crate::Place;
 
 /// Parses a lower bound. Returns the place after which the range starts. A day or month means its start.
 ///
@@ -37,5 +36,30 @@ fn place(point: Point) -> Place {
     match point {
         Point::Position(position) => Place::Position(position),
         Point::Time(time) => Place::Time(time.into()),
+    }
+}
+
+/// A boundary between two events. The event that it names is before the boundary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// Immediately after the event at this position of the log.
+    Position(u64),
+    /// Immediately after this revision of the stream that is read.
+    Revision(u64),
+    /// After all events that were created up to this time, inclusive.
+    Time(SystemTime),
+}
+
+impl From<Place> for pb::Place {
+    fn from(place: Place) -> Self {
+        let at = match place {
+            Place::Position(position) => pb::place::At::Position(position),
+            Place::Revision(revision) => pb::place::At::Revision(revision),
+            Place::Time(time) => {
+                let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+                pb::place::At::Time(u64::try_from(since.as_nanos() / 100).unwrap_or(u64::MAX))
+            }
+        };
+        pb::Place { at: Some(at) }
     }
 }

@@ -68,7 +68,7 @@ impl HeldRows {
 async fn send(client: &Client, message: &CheckHeldRequest) -> Result<CheckHeldReply, Error> {
     let call = |channel| {
         let request = client.request(message.clone(), Deadline::Default);
-        async move { crate::events::service(channel).check_held(request).await }
+        async move { crate::read::service(channel).check_held(request).await }
     };
     client.call(call).await
 }
