@@ -4,7 +4,6 @@ use annals_core::Position;
 use annals_store::{ChainHash, Corruption};
 
 use crate::manifest::FORMAT;
-use crate::stubs::Stubs;
 
 /// An error of a backup, a restore or an import.
 #[derive(Debug, thiserror::Error)]
@@ -125,5 +124,33 @@ impl Error {
             file: file.into(),
             why: why.into(),
         }
+    }
+}
+
+pub(crate) const MIB: u64 = 1 << 20;
+
+/// The stubs that a source needs, as far as it has been read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Stubs {
+    /// Their number.
+    pub count: u64,
+    /// Their estimated size on the disk of each node.
+    pub bytes: u64,
+    /// The stream with the largest gap.
+    pub largest_stream: String,
+    /// The number of revisions in that gap.
+    pub largest_gap: u64,
+}
+
+impl std::fmt::Display for Stubs {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "{} stubs for missing events (about {} MiB on each node); the largest gap is {} events of stream {:?}",
+            self.count,
+            self.bytes.div_ceil(MIB),
+            self.largest_gap,
+            self.largest_stream
+        )
     }
 }

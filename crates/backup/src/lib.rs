@@ -10,6 +10,7 @@
 //! cluster's chain hash at the end of every file, recomputed from the records. The chain hash ties
 //! a backup to its log: no event is missing, changed or reordered.
 //!
+//! The folders `backups` and `imports` build on `format` and `error`.
 //! Reading order: [`manifest`], [`segment`], [`place`]; then the operations [`create`], [`verify`]
 //! and [`restore`], which applies later [`erasures`].
 //! Export and import of single events are in [`history`], [`line`], [`admission`],

@@ -30,7 +30,6 @@ use uuid::Uuid;
 
 pub(crate) use self::plan::Plan;
 use crate::error::Error;
-pub(crate) use crate::format::unrestored::Unrestored;
 use crate::manifest::Manifest;
 use crate::place::Place;
 

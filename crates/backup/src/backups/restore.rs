@@ -31,9 +31,8 @@ use crate::erasures::{Applied, LaterErasures, Plan};
 use crate::error::Error;
 use crate::format::states;
 use crate::manifest::{Manifest, Segment};
-use crate::place::Place;
+use crate::place::{Place, fetch};
 use crate::segment::{self, Reached};
-use crate::verify::fetch;
 
 /// Bytes of records that are ingested at once.
 const CHUNK: usize = 4 * 1024 * 1024;

@@ -480,6 +480,40 @@ fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
+/// The content of a file that a manifest names.
+pub(crate) async fn fetch(
+    place: &Place,
+    manifest: &Manifest,
+    segment: &crate::manifest::Segment,
+) -> Result<bytes::Bytes, Error> {
+    fetch_file(place, manifest, &segment.file, segment.file_bytes).await
+}
+
+/// The content of a file of a backup, which must have this many bytes.
+pub(crate) async fn fetch_file(
+    place: &Place,
+    manifest: &Manifest,
+    file: &str,
+    bytes: u64,
+) -> Result<bytes::Bytes, Error> {
+    let name = format!("{}/{file}", manifest.id);
+    match place.size(&name).await? {
+        None => return Err(Error::damaged(place.name(&name), "it is missing")),
+        // Check the size before the file is read into memory.
+        Some(size) if size != bytes => {
+            return Err(Error::damaged(
+                place.name(&name),
+                format!("it has {size} bytes instead of {bytes}"),
+            ));
+        }
+        Some(_) => {}
+    }
+    place
+        .get(&name)
+        .await?
+        .ok_or_else(|| Error::damaged(place.name(&name), "it is missing"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,8 +14,7 @@ use bytes::Bytes;
 
 use crate::error::Error;
 use crate::manifest::{LastPositions, Manifest, Segment, parse_hash};
-use crate::place::Place;
-use crate::verify::fetch;
+use crate::place::{Place, fetch};
 
 const MAGIC: [u8; 8] = *b"ANNBAK\0\x01";
 

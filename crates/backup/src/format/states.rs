@@ -14,9 +14,8 @@ use bytes::{Buf, Bytes};
 
 use crate::error::Error;
 use crate::manifest::{Manifest, StateFile};
-use crate::place::Place;
+use crate::place::{Place, fetch_file};
 use crate::segment::{LEVEL, SEGMENT_BYTES, sha256};
-use crate::verify::fetch_file;
 
 const MAGIC: [u8; 8] = *b"ANNSTA\0\x01";
 

@@ -11,8 +11,7 @@ use annals_core::system_streams::metadata_keys::PROPERTIES_ERROR;
 use annals_core::{Content, EventType, StreamName, snapshot};
 
 use crate::error::Error;
-use crate::history::{TOMBSTONE, snapshot_parts};
-use crate::line::PortableEvent;
+use crate::line::{PortableEvent, TOMBSTONE, snapshot_parts};
 
 /// The maximum number of characters of a name in an error message.
 const SHOWN_CHARS_MAX: usize = 80;

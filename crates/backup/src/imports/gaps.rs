@@ -18,12 +18,10 @@ use annals_core::Metadata;
 use annals_core::system_streams::is_permanent;
 use uuid::Uuid;
 
-use crate::error::Error;
-use crate::history::{TOMBSTONE, snapshot_parts};
-use crate::import::Placing;
-use crate::line::PortableEvent;
-use crate::overlap::{Overlap, OverlapCheck};
-use crate::stubs::{self, Stubs};
+use crate::error::{Error, Stubs};
+use crate::line::{PortableEvent, TOMBSTONE, snapshot_parts};
+use crate::overlap::{Overlap, OverlapCheck, Placing};
+use crate::stubs;
 
 /// The number of ids that one read fetches to compare a stream of the target with the source.
 const IDS_PER_READ: u64 = 256;

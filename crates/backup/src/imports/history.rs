@@ -16,18 +16,14 @@ use annals_core::{EventId, Position, Timestamp, metadata, snapshot};
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::erasures::Unrestored;
 use crate::error::Error;
+use crate::format::unrestored::Unrestored;
+pub use crate::line::{TOMBSTONE, TOMBSTONE_TYPE, snapshot_parts};
 use crate::stubs;
 
 /// The number of consecutive attempts without an event before the read fails.
 const ATTEMPTS: u32 = 8;
 const PAUSE: Duration = Duration::from_millis(250);
-
-/// The revision of the event that ends a stream.
-pub const TOMBSTONE: u64 = i64::MAX as u64;
-/// Its type.
-pub const TOMBSTONE_TYPE: &str = "$streamDeleted";
 
 /// A selection of events: those that match any of `streams`, `prefixes` and `correlations`, or all
 /// if these are empty.
@@ -108,12 +104,6 @@ impl EventSelection {
                 .collect(),
         ))
     }
-}
-
-/// Splits the name of a snapshot stream into the name of the snapshots and the stream that they
-/// cover.
-pub fn snapshot_parts(stream: &str) -> Option<(&str, &str)> {
-    snapshot::split(stream.strip_prefix(snapshot::PREFIX)?)
 }
 
 fn correlation_of(event: &Recorded, conventions: &Conventions) -> Option<String> {

@@ -26,8 +26,10 @@ use tokio::sync::mpsc;
 use crate::admission::link_target;
 use crate::error::Error;
 use crate::gaps::{GapFinder, subject_of, truncation_or_deletion};
-use crate::history::{EventSelection, Reader, TOMBSTONE, snapshot_parts};
-use crate::line::{PortableEvent, Rolling};
+use crate::history::{EventSelection, Reader};
+pub use crate::line::Incoming;
+use crate::line::{PortableEvent, Rolling, TOMBSTONE, snapshot_parts};
+pub use crate::overlap::{Moved, Placing};
 use crate::stubs::Upcoming;
 
 /// The maximum size of a batch, in events and in bytes.
@@ -45,28 +47,6 @@ const LINGER: Duration = Duration::from_millis(20);
 
 const ATTEMPTS: u32 = 12;
 const PAUSE: Duration = Duration::from_millis(200);
-
-/// An event to import, with its place in the source.
-#[derive(Clone, Debug)]
-pub struct Incoming {
-    /// The event.
-    pub event: PortableEvent,
-    /// Its position or line in the source. 0 for a stub, after which no import can be resumed.
-    pub place: u64,
-}
-
-/// For each stream whose events have other revisions in the target than in the source: the revision of
-/// its latest event in the target minus that in the source. This results from appending to other events.
-pub type Moved = HashMap<String, i64>;
-
-/// The revisions that events get.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Placing {
-    /// Each stream starts at revision 0. Events that already exist must be the same.
-    FromTheBeginning,
-    /// After the existing events.
-    Next,
-}
 
 /// The result of an import.
 #[derive(Clone, Debug, PartialEq, Eq)]

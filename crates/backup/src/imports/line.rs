@@ -5,12 +5,11 @@
 
 use annals_client::event_json::EventInput;
 use annals_core::system_streams::{ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE};
-use annals_core::{Timestamp, rfc3339};
+use annals_core::{Timestamp, rfc3339, snapshot};
 use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::error::Error;
-use crate::history::{TOMBSTONE, TOMBSTONE_TYPE};
 
 /// Bytes of one line: an event of the largest size in base64.
 pub const LINE_BYTES_MAX: usize = 48 * 1024 * 1024;
@@ -198,6 +197,27 @@ impl std::fmt::Display for Rolling {
             .iter()
             .try_for_each(|byte| write!(f, "{byte:02x}"))
     }
+}
+
+/// The revision of the event that ends a stream.
+pub const TOMBSTONE: u64 = i64::MAX as u64;
+
+/// Its type.
+pub const TOMBSTONE_TYPE: &str = "$streamDeleted";
+
+/// Splits the name of a snapshot stream into the name of the snapshots and the stream that they
+/// cover.
+pub fn snapshot_parts(stream: &str) -> Option<(&str, &str)> {
+    snapshot::split(stream.strip_prefix(snapshot::PREFIX)?)
+}
+
+/// An event to import, with its place in the source.
+#[derive(Clone, Debug)]
+pub struct Incoming {
+    /// The event.
+    pub event: PortableEvent,
+    /// Its position or line in the source. 0 for a stub, after which no import can be resumed.
+    pub place: u64,
 }
 
 #[cfg(test)]

@@ -22,9 +22,8 @@ use annals_core::system_streams::names;
 use uuid::Uuid;
 
 use crate::error::Error;
-use crate::history::{EventSelection, Reader, TOMBSTONE, snapshot_parts};
-use crate::import::{Moved, Placing};
-use crate::line::PortableEvent;
+use crate::history::{EventSelection, Reader};
+use crate::line::{PortableEvent, TOMBSTONE, snapshot_parts};
 
 /// How a run of an import relates to the events that its target already has.
 #[derive(Clone, Debug)]
@@ -285,3 +284,16 @@ impl OverlapCheck {
         }
     }
 }
+
+/// The revisions that events get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Placing {
+    /// Each stream starts at revision 0. Events that already exist must be the same.
+    FromTheBeginning,
+    /// After the existing events.
+    Next,
+}
+
+/// For each stream whose events have other revisions in the target than in the source: the revision of
+/// its latest event in the target minus that in the source. This results from appending to other events.
+pub type Moved = HashMap<String, i64>;

@@ -17,31 +17,15 @@ use annals_proto::annals::v1::Disk;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use crate::error::Error;
-use crate::history::TOMBSTONE;
-use crate::import::Incoming;
-use crate::line::PortableEvent;
+pub use crate::error::Stubs;
+use crate::error::{Error, MIB};
+use crate::line::{Incoming, PortableEvent, TOMBSTONE};
 
 /// The disk space of a stub with its index entries, without its stream name and its data.
 const STUB_BYTES: u64 = 100;
 
 /// The disk space that stubs may take if no node reports its disk.
 const UNKNOWN_DISK_BYTES: u64 = 1 << 30;
-
-const MIB: u64 = 1 << 20;
-
-/// The stubs that a source needs, as far as it has been read.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Stubs {
-    /// Their number.
-    pub count: u64,
-    /// Their estimated size on the disk of each node.
-    pub bytes: u64,
-    /// The stream with the largest gap.
-    pub largest_stream: String,
-    /// The number of revisions in that gap.
-    pub largest_gap: u64,
-}
 
 impl Stubs {
     /// Counts the stubs for a gap before an event.
@@ -70,19 +54,6 @@ impl Stubs {
             });
         }
         Ok(())
-    }
-}
-
-impl std::fmt::Display for Stubs {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "{} stubs for missing events (about {} MiB on each node); the largest gap is {} events of stream {:?}",
-            self.count,
-            self.bytes.div_ceil(MIB),
-            self.largest_gap,
-            self.largest_stream
-        )
     }
 }
 

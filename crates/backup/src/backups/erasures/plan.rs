@@ -12,7 +12,7 @@ use super::ledger::{Erasure, Ledger};
 use super::{LaterErasures, inherited};
 use crate::error::Error;
 use crate::format::states;
-use crate::history::snapshot_parts;
+use crate::line::snapshot_parts;
 use crate::manifest::Manifest;
 use crate::place::Place;
 use crate::restore::Until;

@@ -7,8 +7,8 @@ use annals_core::{EventType, metadata};
 
 use super::{Findings, Rule};
 use crate::admission::{Renames, shown};
-use crate::history::{EventSelection, is_never_imported, snapshot_parts};
-use crate::line::PortableEvent;
+use crate::history::{EventSelection, is_never_imported};
+use crate::line::{PortableEvent, snapshot_parts};
 
 /// Checks one event of the source. `selection` and `renames` are those of the import.
 pub(super) fn check(
