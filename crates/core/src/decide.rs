@@ -10,18 +10,35 @@
 //! - a command is applied entirely or not at all, over all its streams;
 //! - a retried command gets the same outcome as the first time.
 //!
+//! This file has the rules of appends and deletions, and what all rules share. Each other command, and each
+//! check that applies to all commands, has a module below it.
+//!
 //! The rules are in docs/reference/protocol.md#expected-state and the sections after it. They are
 //! tested against a small, independent model (`tests/core/model.rs`).
+
+mod access;
+mod condition;
+mod conventions;
+mod erasure;
+mod housekeeping;
+mod import;
+mod indexing;
+mod lease;
+mod protection;
+mod registry;
+mod scavenge;
+mod step;
+mod version;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use uuid::Uuid;
 
-use crate::access;
+pub use self::protection::stale_snapshot;
 use crate::access::policies::{self, Policies};
-use crate::erasure::{self, Holds};
+use crate::erasure::{Holds, holds_stream};
+pub use crate::event::own_id;
 use crate::event::{Content, Event, EventId, EventType, Properties};
 use crate::head::{Head, State};
 use crate::metadata::{self, Metadata};
@@ -31,7 +48,7 @@ use crate::{
     Actual, Append, Appended, Command, Expected, Outcome, Position, Proposal, Registers, Rejection,
     Revision, Role, StreamName, Target, Timestamp, Violation,
 };
-use crate::{cluster_version, conventions, housekeeping, import, projection, query, snapshot};
+use crate::{cluster_version, projection, query, snapshot};
 
 /// The state of the log that decisions depend on, as of the previous command.
 pub trait Heads {
@@ -80,7 +97,7 @@ pub trait Heads {
     fn id_and_type(&self, at: Position) -> Result<(EventId, String), Self::Error>;
     /// The legal holds that are in force. An implementation may cache them by the revision of `$holds`.
     fn holds(&self) -> Result<Arc<Holds>, Self::Error> {
-        let data = self.newest_data(&erasure::holds_stream())?;
+        let data = self.newest_data(&holds_stream())?;
         Ok(Arc::new(Holds::parse(&data)))
     }
     /// The permissions by prefix that are in force. An implementation may cache them by
@@ -212,7 +229,7 @@ pub fn decide<H: Heads>(heads: &H, proposal: &Proposal) -> Result<Decision, H::E
     if let Some(rejection) = conventions::forbids(heads, &decision.events)? {
         return Ok(Decision::of(Outcome::Conventions(rejection)));
     }
-    erasure::enforce(heads, command, decision)
+    protection::enforce(heads, command, decision)
 }
 
 fn decide_command<H: Heads>(heads: &H, command: &Command) -> Result<Decision, H::Error> {
@@ -221,7 +238,7 @@ fn decide_command<H: Heads>(heads: &H, command: &Command) -> Result<Decision, H:
         Command::Delete { stream, expected } => decide_delete(heads, stream, *expected),
         Command::Tombstone { stream, expected } => decide_tombstone(heads, stream, *expected),
         Command::Import(import) => import::decide_import(heads, import),
-        Command::Project(step) => projection::decide_step(heads, step),
+        Command::Project(step) => step::decide_step(heads, step),
         Command::Housekeeping(command) => housekeeping::decide(heads, command),
     }
 }
@@ -268,7 +285,7 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
     let mut checked = Vec::with_capacity(append.targets.len());
     for (index, target) in append.targets.iter().enumerate() {
         if target.role == Role::Check
-            && let Some(state) = query::index_state(heads, target)?
+            && let Some(state) = condition::index_state(heads, target)?
         {
             checked.push(check_index(target.expected, state));
             continue;
@@ -295,7 +312,7 @@ fn decide_append<H: Heads>(heads: &H, append: &Append) -> Result<Decision, H::Er
     }
 
     if let Some(condition) = &append.condition
-        && let Some(unsatisfied) = query::unsatisfied(heads, condition)?
+        && let Some(unsatisfied) = condition::unsatisfied(heads, condition)?
     {
         return Ok(Decision::of(Outcome::Unsatisfied(unsatisfied)));
     }
@@ -844,15 +861,4 @@ pub(crate) fn own_event(
         Bytes::new(),
         data,
     )
-}
-
-/// Returns the id of the event that the cluster itself writes at this position.
-pub fn own_id(stream: &str, position: Position) -> EventId {
-    let mut seed = Vec::with_capacity(stream.len() + 8);
-    seed.extend_from_slice(&position.get().to_le_bytes());
-    seed.extend_from_slice(stream.as_bytes());
-    let id = uuid::Builder::from_custom_bytes(xxhash_rust::xxh3::xxh3_128(&seed).to_be_bytes())
-        .into_uuid();
-    debug_assert_ne!(id, Uuid::nil());
-    EventId::new(id).expect("a UUID with its version bits set is not nil")
 }

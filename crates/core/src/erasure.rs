@@ -27,13 +27,11 @@ use annals_system_streams::names;
 use uuid::Uuid;
 
 pub use self::actor::Actor;
-pub(crate) use self::change::decide_change;
 pub use self::change::{Change, ErasedStream, Request, Started, Subject};
 pub use self::confirmed::{Claim, Confirmed};
 pub use self::hold::{HOLDS_MAX, Hold, Holds, InvalidHold, Scope};
 pub use self::progress::{CopyKind, CopyScope, CopyState, CopyStatus, Progress};
-pub(crate) use self::protection::enforce;
-pub use self::protection::{SNAPSHOT_PAUSE_SECONDS, has_server_state, obstacle, stale_snapshot};
+pub use self::protection::{SNAPSHOT_PAUSE_SECONDS, has_server_state, obstacle};
 pub use self::redacted::{Redacted, RedactedCopy, RedactedEvent};
 pub use self::rejection::{Answer, Protection, Rejection};
 use crate::StreamName;
@@ -86,7 +84,7 @@ fn own_stream(name: &'static str) -> StreamName {
 }
 
 /// Serializes the data of one of this module's events.
-fn to_json(data: &impl serde::Serialize) -> bytes::Bytes {
+pub(crate) fn to_json(data: &impl serde::Serialize) -> bytes::Bytes {
     serde_json::to_vec(data)
         .expect("plain structs are always JSON")
         .into()

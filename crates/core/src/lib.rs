@@ -4,13 +4,17 @@
 //! This is why replicas agree: each node runs [`decide::decide`] over the same commands in the same
 //! order and produces the same events.
 //!
-//! Reading order: the basic types ([`position`], [`revision`], [`stream_name`], [`event`]),
-//! commands ([`command`], [`expected`]), the state of a stream ([`head`], [`metadata`]), time
-//! formatting ([`rfc3339`]), access control ([`access`]), outcomes ([`outcome`]), and [`decide`],
-//! which ties them together. Then scavenging ([`scavenge`]), [`erasure`], imports ([`import`]), the maintenance
-//! lease ([`lease`]) and projections ([`projection`]). The cluster's internal commands are in
-//! [`housekeeping`], and most of them change [`registers`]. The log itself records from which event
-//! a new rule applies ([`cluster_version`]).
+//! The crate has these layers, from the lowest. A layer does not import the ones after it.
+//!
+//! | layer | contents |
+//! |---|---|
+//! | `values` | [`position`], [`revision`], [`stream_name`], [`event`] and their [`limits`] |
+//! | [`access`] | principals and their permissions |
+//! | `streams` | the [`head`] and [`metadata`] of a stream, [`conventions`], and [`query`] and [`filter`] |
+//! | `cluster` | the [`registers`]: [`cluster_version`], [`lease`] and [`scavenge`] |
+//! | [`group`], [`projection`], [`share`], [`erasure`] | the types of these features |
+//! | `commands` | a [`proposal`], its [`command`] and its [`outcome`] |
+//! | [`decide`], [`clock`] | the rules that turn a command into events; start reading here |
 #![forbid(unsafe_code)]
 
 pub mod access;

@@ -31,25 +31,24 @@
 //! - No decision depends on a view.
 
 mod change;
-mod charge;
+pub(crate) mod charge;
 mod emitted;
 mod failed;
 mod fault;
 pub mod inline;
 mod name;
 mod outline;
-mod published;
+pub(crate) mod published;
 mod registry;
 mod replay;
 pub mod schema;
 pub mod select;
-mod step;
+pub(crate) mod step;
 
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 
-pub(crate) use self::change::decide_change;
 pub use self::change::{Change, DELETED, Ending, UPDATED};
 pub use self::charge::Charge;
 pub use self::emitted::{RESULT_NUMBER, cause_of, claimed_cause, emitted_id, is_result_id};
@@ -66,12 +65,11 @@ pub use self::registry::{
 };
 pub use self::replay::RegistryReplay;
 pub use self::schema::{IndexKeys, KeyChange, Schema};
-pub(crate) use self::step::decide_step;
 pub use self::step::{NEW_PARTITION, OwnStream, ResultEvent, Step, View};
 
+use crate::Position;
 use crate::share::Exhausted;
-use crate::values::wire::{DecodeError, Input};
-use crate::{Position, command::put_bytes};
+use crate::values::wire::{DecodeError, Input, put_bytes};
 
 /// Returns the login name of the owner in the JSON of a definition. `None` if it was made without
 /// authentication.

@@ -11,8 +11,7 @@
 use annals_system_streams::names;
 use serde::{Deserialize, Serialize};
 
-use crate::decide::Heads;
-use crate::{Revision, StreamName};
+use crate::StreamName;
 
 /// The maximum length of a provider's name, in bytes.
 pub const PROVIDER_BYTES_MAX: usize = 32;
@@ -129,24 +128,6 @@ impl From<ExternalName> for String {
 /// Returns the stream whose latest event defines all identity providers.
 pub fn providers_stream() -> StreamName {
     StreamName::new(names::PROVIDERS).expect("our own names are valid")
-}
-
-/// True if neither the providers nor the revocations of an identity have changed since these
-/// revisions.
-pub(super) fn is_current<H: Heads>(
-    heads: &H,
-    name: &str,
-    providers: Revision,
-    revocation: Option<Revision>,
-) -> Result<bool, H::Error> {
-    let Ok(name) = ExternalName::parse(name) else {
-        return Ok(false);
-    };
-    if heads.head(&providers_stream())?.last != Some(providers) {
-        return Ok(false);
-    }
-    let last_revocation = heads.head(&name.revocation_stream())?.last;
-    Ok(last_revocation == revocation)
 }
 
 /// The facts that a provider has asserted about a caller, after the node has verified them. They

@@ -14,9 +14,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::cluster_version::ClusterVersion;
-use crate::command::put_bytes;
 use crate::conventions::{CategoryRule, InForce};
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes};
 use crate::{Lease, Position, Scavenge};
 
 /// The values of all registers. In a decision, only the registers that change are `Some`.

@@ -5,12 +5,14 @@
 
 use bytes::{BufMut, BytesMut};
 
-use crate::event::{self, Event, EventId, EventType};
+use crate::event::Event;
 use crate::housekeeping::Housekeeping;
 use crate::import::{self, Import, Imported};
 use crate::projection::Step;
 use crate::query::Condition;
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{
+    DecodeError, Input, put_bytes, put_event, put_len, read_event, read_stream,
+};
 use crate::{Expected, Revision, StreamName, Timestamp};
 
 /// One decision to be made in `apply`.
@@ -301,36 +303,6 @@ fn read_import(input: &mut Input, keeps_times: bool) -> Result<Import, DecodeErr
     })
 }
 
-pub(crate) fn put_event(out: &mut BytesMut, event: &Event) {
-    // The flags and the checksum are written together, because each write has a fixed cost.
-    let flags = event::flags(event.content, event.properties);
-    let crc = event.checksum.to_le_bytes();
-    out.put_slice(&[flags, crc[0], crc[1], crc[2], crc[3]]);
-    out.put_slice(event.id.uuid().as_bytes());
-    put_bytes(out, event.event_type.as_bytes());
-    put_bytes(out, &event.metadata);
-    put_bytes(out, &event.data);
-}
-
-pub(crate) fn read_event(input: &mut Input) -> Result<Event, DecodeError> {
-    let (content, properties) =
-        event::labels(input.u8()?).ok_or(DecodeError::Invalid("unknown event flags"))?;
-    let checksum = input.u32()?;
-    let id = EventId::new(input.uuid()?).ok_or(DecodeError::Invalid("nil event id"))?;
-    let event_type =
-        EventType::new(input.text()?).map_err(|_| DecodeError::Invalid("invalid event type"))?;
-    let metadata = input.bytes()?;
-    let data = input.bytes()?;
-    Event::verified(
-        id, event_type, content, properties, metadata, data, checksum,
-    )
-    .ok_or(DecodeError::Checksum { id })
-}
-
-pub(crate) fn read_stream(input: &mut Input) -> Result<StreamName, DecodeError> {
-    StreamName::from_utf8(input.bytes()?).map_err(|_| DecodeError::Invalid("invalid stream name"))
-}
-
 pub(crate) fn put_expected(out: &mut BytesMut, expected: Expected) {
     match expected {
         Expected::Any => out.put_u8(0),
@@ -357,15 +329,4 @@ pub(crate) fn read_expected(input: &mut Input) -> Result<Expected, DecodeError> 
         ),
         other => return Err(DecodeError::tag("expected state", other)),
     })
-}
-
-#[inline]
-pub(crate) fn put_len(out: &mut BytesMut, len: usize) {
-    out.put_u32_le(u32::try_from(len).expect("limits keep every length far below 4 GiB"));
-}
-
-#[inline]
-pub(crate) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
-    put_len(out, bytes.len());
-    out.put_slice(bytes);
 }

@@ -7,15 +7,14 @@
 use bytes::{BufMut, BytesMut};
 use uuid::Uuid;
 
-use crate::cluster_version::{self, ClusterVersion};
-use crate::command::{Command, put_len};
-use crate::decide::{Decision, Heads};
+use crate::Position;
+use crate::cluster_version::ClusterVersion;
+use crate::command::Command;
 use crate::erasure;
-use crate::lease::{self, Acquire};
-use crate::projection::{self, Change};
+use crate::lease::Acquire;
+use crate::projection::Change;
 use crate::scavenge::{self, Reclaim};
-use crate::values::wire::{DecodeError, Input};
-use crate::{Outcome, Position};
+use crate::values::wire::{DecodeError, Input, put_len};
 
 /// A command of the cluster itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,23 +85,6 @@ const RELEASE_LEASE: u8 = 33;
 const RAISE_CLUSTER_VERSION: u8 = 64;
 const CHANGE_PROJECTION: u8 = 80;
 const ERASURE: u8 = 96;
-
-pub(crate) fn decide<H: Heads>(heads: &H, command: &Housekeeping) -> Result<Decision, H::Error> {
-    match command {
-        Housekeeping::AllocateNode { above } => Ok(Decision::of(Outcome::Node(
-            heads.last_node().max(*above) + 1,
-        ))),
-        Housekeeping::StartScavenge { id } => scavenge::decide_start(heads, *id),
-        Housekeeping::Reclaim(step) => scavenge::decide_reclaim(heads, step),
-        Housekeeping::StopScavenge { id } => scavenge::decide_stop(heads, *id),
-        Housekeeping::Expire { positions } => scavenge::decide_expire(heads, positions),
-        Housekeeping::AcquireLease(request) => Ok(lease::decide_acquire(heads, request)),
-        Housekeeping::ReleaseLease { node, boot } => Ok(lease::decide_release(heads, *node, *boot)),
-        Housekeeping::RaiseClusterVersion { to } => cluster_version::decide_raise(heads, *to),
-        Housekeeping::ChangeProjection(change) => projection::decide_change(heads, change),
-        Housekeeping::Erasure(change) => erasure::decide_change(heads, change),
-    }
-}
 
 impl Housekeeping {
     pub(crate) fn put(&self, out: &mut BytesMut) {

@@ -3,11 +3,11 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::cluster_version::ClusterVersion;
-use crate::command::{put_bytes, put_expected, put_len, read_expected, read_stream};
+use crate::command::{put_expected, read_expected};
 use crate::head::State;
 use crate::import::TimeConflict;
 use crate::query::Unsatisfied;
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes, put_len, read_stream};
 use crate::{
     Denied, Expected, Permission, Position, Revision, StreamName, Timestamp, conventions, erasure,
     lease, projection, scavenge,

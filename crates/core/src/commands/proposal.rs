@@ -19,9 +19,8 @@ use std::sync::Arc;
 use annals_system_streams::names;
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::command::{put_bytes, put_event, put_len, read_event};
 use crate::origin::SaltSeed;
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes, put_event, put_len, read_event};
 use crate::{
     Append, Command, Event, Expected, Outcome, Principal, Proof, Revision, StreamName, Timestamp,
 };

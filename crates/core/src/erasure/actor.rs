@@ -7,8 +7,7 @@ use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::command::{put_bytes, put_len};
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes, put_len};
 use crate::{Principal, Proof, Revision, share};
 
 /// A party that can request erasures.

@@ -133,7 +133,7 @@ impl Holds {
         self.holds.iter().find(|hold| hold.name == name)
     }
 
-    pub(super) fn to_json(&self) -> Bytes {
+    pub(crate) fn to_json(&self) -> Bytes {
         super::to_json(self)
     }
 }

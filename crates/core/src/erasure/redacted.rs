@@ -4,7 +4,7 @@ use annals_system_streams::names;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::decide::own_id;
+use crate::event::own_id;
 use crate::{EventId, Position};
 
 /// The data of an event in `$redactions`. It repeats only what the stubs keep anyway.

@@ -5,8 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{HOLDS_MAX, SNAPSHOT_PAUSE_SECONDS};
 use crate::Position;
-use crate::command::put_bytes;
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes};
 
 /// The outcome of a [`super::Change`], or of another command that a hold or an erasure forbids.
 #[derive(Clone, Debug, PartialEq, Eq)]

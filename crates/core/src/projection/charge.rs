@@ -8,9 +8,8 @@ use bytestring::ByteString;
 use serde::Deserialize;
 
 use super::{Inline, Projection, Registry};
-use crate::command::put_bytes;
 use crate::share::{Exhausted, Kind};
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes};
 
 /// The account against whose shares a projection counts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +38,7 @@ impl Declared {
 
 impl Charge {
     /// Returns the charge of a projection whose live definition this JSON is.
-    pub(super) fn of(definition: &[u8]) -> Option<Charge> {
+    pub(crate) fn of(definition: &[u8]) -> Option<Charge> {
         let declared = Declared::parse(definition);
         if !declared.charged {
             return None;
@@ -52,12 +51,12 @@ impl Charge {
     }
 
     /// Records that a rebuild with this definition has started. A rebuild does not change the owner.
-    pub(super) fn start_rebuild(&mut self, definition: &[u8]) {
+    pub(crate) fn start_rebuild(&mut self, definition: &[u8]) {
         self.rebuilds_inline = Inline::is_definition(&Declared::parse(definition).query);
     }
 
     /// Records that the rebuild has replaced the live generation.
-    pub(super) fn switch(&mut self) {
+    pub(crate) fn switch(&mut self) {
         self.is_inline = self.rebuilds_inline;
     }
 
@@ -78,7 +77,7 @@ impl Charge {
 
 /// Checks the shares that a projection uses after a change and did not use before. Any other change is
 /// possible with a full share.
-pub(super) fn admit(registry: &Registry, changed: &Projection) -> Result<(), Exhausted> {
+pub(crate) fn admit(registry: &Registry, changed: &Projection) -> Result<(), Exhausted> {
     for kind in Kind::ALL {
         let Some(account) = account_charged(changed, kind) else {
             continue;
@@ -98,7 +97,7 @@ pub(super) fn admit(registry: &Registry, changed: &Projection) -> Result<(), Exh
 
 /// True if a new projection could have streams in common with one of another account. The node that
 /// accepts a request checks this more thoroughly, but cannot see a concurrent request.
-pub(super) fn overlaps_other_account(registry: &Registry, created: &Projection) -> bool {
+pub(crate) fn overlaps_other_account(registry: &Registry, created: &Projection) -> bool {
     let Some(account) = account_charged(created, Kind::Projection) else {
         return false;
     };

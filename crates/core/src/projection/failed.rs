@@ -6,8 +6,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{Partition, Reason};
-use crate::command::{put_bytes, put_len};
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes, put_len};
 use crate::{Position, Revision};
 
 /// The maximum number of failed partitions in one projection. More failures indicate a bug in the

@@ -15,7 +15,7 @@ impl Projection {
         }
     }
 
-    pub(super) fn fault_mut(&mut self, generation: u32) -> Option<&mut Reason> {
+    pub(crate) fn fault_mut(&mut self, generation: u32) -> Option<&mut Reason> {
         match (&mut self.status, &mut self.rebuild) {
             (RunStatus::Faulted(reason), _) if generation == self.live.number => Some(reason),
             (_, Some(rebuild)) if generation == rebuild.generation.number => rebuild.fault.as_mut(),
@@ -24,7 +24,7 @@ impl Projection {
     }
 
     /// Returns the same entry with empty reasons.
-    pub(super) fn without_reasons(&self) -> Projection {
+    pub(crate) fn without_reasons(&self) -> Projection {
         let mut entry = self.clone();
         for generation in self.generations() {
             if let Some(reason) = entry.fault_mut(generation.number) {

@@ -32,8 +32,7 @@ use self::pointer::Pointer;
 pub use self::pointer::{InlineEvent, ScannedEvent};
 pub(super) use self::scan::values_at;
 use super::{Partition, Schema};
-use crate::command::put_bytes;
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes};
 
 /// The maximum number of projections that `apply` folds. Each adds latency to every append.
 pub const PROJECTIONS_MAX: usize = 16;
@@ -43,7 +42,7 @@ pub const OPERATIONS_MAX: usize = 8;
 pub const DEFINITION_BYTES_MAX: usize = 16 * 1024;
 /// The maximum number of events that `apply` reads to attach a projection. It is more than a busy
 /// log receives during one commit.
-pub(super) const ATTACH_EVENTS_MAX: u64 = 10_000;
+pub(crate) const ATTACH_EVENTS_MAX: u64 = 10_000;
 
 /// The definition of an inline projection.
 #[derive(Clone, Debug, PartialEq, Eq)]

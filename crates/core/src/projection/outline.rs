@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Inline, STREAMS, UPDATED};
-use crate::decide::own_id;
+use crate::event::own_id;
 use crate::{EventId, Position};
 
 /// A definition without its script. As JSON, the keys that both have are the same.

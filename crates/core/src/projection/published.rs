@@ -13,7 +13,7 @@
 use bytes::Bytes;
 
 use super::{Projection, RunStatus, UPDATED};
-use crate::decide::own_id;
+use crate::event::own_id;
 use crate::{Content, Event, EventType, Position, Properties, Revision, StreamName};
 
 /// The key that follows the status in a restatement. Its value is the revision of the definition.
@@ -24,7 +24,7 @@ const RUN_AS: &[u8] = br#""runAs":"#;
 
 /// The status of a projection as KurrentDB records it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Status {
+pub(crate) enum Status {
     Enabled,
     Disabled,
     Deleted,
@@ -32,7 +32,7 @@ pub(super) enum Status {
 
 impl Status {
     /// A projection is enabled unless somebody has stopped it.
-    pub(super) fn of(projection: &Projection) -> Status {
+    pub(crate) fn of(projection: &Projection) -> Status {
         match projection.status {
             RunStatus::Running | RunStatus::Faulted(_) | RunStatus::Completed => Status::Enabled,
             RunStatus::Stopped | RunStatus::Aborted => Status::Disabled,
@@ -80,7 +80,7 @@ pub fn expand_restatement(restatement: &[u8], definition: &[u8]) -> Option<Bytes
 }
 
 /// Returns the event for a new definition. Its metadata is the string `properties` of the definition.
-pub(super) fn definition(
+pub(crate) fn definition(
     stream: &StreamName,
     position: Position,
     json: &Bytes,
@@ -95,7 +95,7 @@ pub(super) fn definition(
 }
 
 /// Returns the event that restates the definition `json`, which is stored at `revision`.
-pub(super) fn restatement(
+pub(crate) fn restatement(
     stream: &StreamName,
     position: Position,
     json: &[u8],

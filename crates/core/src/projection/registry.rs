@@ -11,8 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
 
 use super::{Charge, Inline, Name, Partition, Schema};
-use crate::command::{put_bytes, put_len};
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes, put_len};
 use crate::{Position, Revision, StreamName};
 
 /// The maximum number of projections in a cluster. Each adds up to about a KiB to every snapshot,
@@ -126,7 +125,7 @@ const HAS_MISSING: u8 = 2;
 const IS_RECOMPUTED: u8 = 4;
 
 impl Generation {
-    pub(super) fn new(number: u32) -> Generation {
+    pub(crate) fn new(number: u32) -> Generation {
         let checkpoint = Checkpoint::default();
         let quiet_through = Position::START;
         Generation {
@@ -434,7 +433,7 @@ impl Projection {
     }
 
     /// The same with a generation in place of the one with its number.
-    pub(super) fn with(&self, generation: Generation) -> Projection {
+    pub(crate) fn with(&self, generation: Generation) -> Projection {
         let mut next = self.clone();
         match &mut next.rebuild {
             Some(rebuild) if rebuild.generation.number == generation.number => {
@@ -682,7 +681,7 @@ impl Registry {
     }
 
     /// The same with a projection in place of the one with its id, or in addition.
-    pub(super) fn with(&self, projection: Arc<Projection>) -> Registry {
+    pub(crate) fn with(&self, projection: Arc<Projection>) -> Registry {
         let mut projections = Vec::with_capacity(self.projections.len() + 1);
         projections.extend_from_slice(&self.projections);
         let last_id = self.last_id.max(projection.id.0);
@@ -694,7 +693,7 @@ impl Registry {
     }
 
     /// The same without a projection.
-    pub(super) fn without(&self, id: Id) -> Registry {
+    pub(crate) fn without(&self, id: Id) -> Registry {
         let others = self
             .projections
             .iter()

@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::change::DELETED;
 use super::{Generation, Id, Projection, REGISTRY, Registry, RunStatus, cause_of};
-use crate::decide::own_id;
+use crate::event::own_id;
 use crate::{EventId, Position};
 
 /// Follows the events of a log from its start.

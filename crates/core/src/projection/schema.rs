@@ -26,8 +26,7 @@ use serde_json::value::RawValue;
 
 pub use self::index_key::{IndexKeys, KeyChange};
 pub use self::value::{ColumnReader, ColumnType, ROW_BYTES_MAX, RowTooLarge, StateValues, Value};
-use crate::command::put_bytes;
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes};
 
 /// The maximum number of columns of a projection.
 pub const COLUMNS_MAX: usize = 64;
@@ -139,7 +138,7 @@ impl Schema {
     }
 
     /// Returns the schema in the JSON of a projection's definition, where it is the string `schema`.
-    pub(super) fn in_definition(definition: &[u8]) -> Option<Arc<Schema>> {
+    pub(crate) fn in_definition(definition: &[u8]) -> Option<Arc<Schema>> {
         #[derive(Deserialize)]
         struct Declaring {
             schema: Option<String>,
@@ -185,7 +184,7 @@ impl Schema {
     }
 
     /// True if both schemas give every state the same index keys. The names of columns may differ.
-    pub(super) fn has_same_indexes(&self, other: &Schema) -> bool {
+    pub(crate) fn has_same_indexes(&self, other: &Schema) -> bool {
         self.index_layout() == other.index_layout()
     }
 

@@ -13,7 +13,6 @@ mod search;
 use annals_system_streams::names;
 
 pub use self::condition::{Condition, SEEKS_MAX, Unsatisfied};
-pub(crate) use self::condition::{index_state, unsatisfied};
 pub(crate) use self::search::NoIndexes;
 pub use self::search::{Indexes, Search, SearchStep};
 use crate::access::Grant;

@@ -6,6 +6,8 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use uuid::Uuid;
 
+use crate::Position;
+
 /// The id that a client assigns to an event. Never nil. Appending the same id to the same stream
 /// again is idempotent (docs/reference/protocol.md#idempotent-retries).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -247,4 +249,15 @@ pub fn labels(flags: u8) -> Option<(Content, Properties)> {
         Properties::Opaque
     };
     Some((content, properties))
+}
+
+/// Returns the id of the event that the cluster itself writes at this position.
+pub fn own_id(stream: &str, position: Position) -> EventId {
+    let mut seed = Vec::with_capacity(stream.len() + 8);
+    seed.extend_from_slice(&position.get().to_le_bytes());
+    seed.extend_from_slice(stream.as_bytes());
+    let id = uuid::Builder::from_custom_bytes(xxhash_rust::xxh3::xxh3_128(&seed).to_be_bytes())
+        .into_uuid();
+    debug_assert_ne!(id, Uuid::nil());
+    EventId::new(id).expect("a UUID with its version bits set is not nil")
 }

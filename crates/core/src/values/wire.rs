@@ -1,13 +1,14 @@
-//! Decoding of the project's own formats: little-endian numbers and length-prefixed bytes.
+//! Encoding and decoding of the project's own formats: little-endian numbers and length-prefixed bytes.
 //!
 //! The bytes come from a disk or the network and are not trusted. Every length is checked against
 //! the remaining input before anything is allocated.
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
 use uuid::Uuid;
 
-use crate::EventId;
+use crate::event::{Event, EventType};
+use crate::{EventId, StreamName, event};
 
 /// The reason why bytes cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -159,4 +160,48 @@ impl Input {
             extra => Err(DecodeError::Trailing { extra }),
         }
     }
+}
+
+#[inline]
+pub(crate) fn put_len(out: &mut BytesMut, len: usize) {
+    out.put_u32_le(u32::try_from(len).expect("limits keep every length far below 4 GiB"));
+}
+
+#[inline]
+pub(crate) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
+    put_len(out, bytes.len());
+    out.put_slice(bytes);
+}
+
+#[inline]
+pub(crate) fn read_stream(input: &mut Input) -> Result<StreamName, DecodeError> {
+    StreamName::from_utf8(input.bytes()?).map_err(|_| DecodeError::Invalid("invalid stream name"))
+}
+
+#[inline]
+pub(crate) fn put_event(out: &mut BytesMut, event: &Event) {
+    // The flags and the checksum are written together, because each write has a fixed cost.
+    let flags = event::flags(event.content, event.properties);
+    let crc = event.checksum.to_le_bytes();
+    out.put_slice(&[flags, crc[0], crc[1], crc[2], crc[3]]);
+    out.put_slice(event.id.uuid().as_bytes());
+    put_bytes(out, event.event_type.as_bytes());
+    put_bytes(out, &event.metadata);
+    put_bytes(out, &event.data);
+}
+
+#[inline]
+pub(crate) fn read_event(input: &mut Input) -> Result<Event, DecodeError> {
+    let (content, properties) =
+        event::labels(input.u8()?).ok_or(DecodeError::Invalid("unknown event flags"))?;
+    let checksum = input.u32()?;
+    let id = EventId::new(input.uuid()?).ok_or(DecodeError::Invalid("nil event id"))?;
+    let event_type =
+        EventType::new(input.text()?).map_err(|_| DecodeError::Invalid("invalid event type"))?;
+    let metadata = input.bytes()?;
+    let data = input.bytes()?;
+    Event::verified(
+        id, event_type, content, properties, metadata, data, checksum,
+    )
+    .ok_or(DecodeError::Checksum { id })
 }

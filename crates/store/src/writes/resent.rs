@@ -12,7 +12,7 @@
 //!   a conflict of an ordinary append on a live stream never causes one.
 //! - For imports and snapshots, the notice depends on what the command contains, and not on why it was rejected.
 
-use annals_core::decide::Heads;
+use annals_core::decide::{self, Heads};
 use annals_core::{
     Actual, Command, Outcome, Position, Rejection, Revision, Role, StreamName, erasure,
 };
@@ -191,7 +191,7 @@ fn notice_copies<H: Heads>(
 ) -> Result<(), H::Error> {
     for stream in written_streams(command).into_iter().flatten() {
         let original = match stream.snapshot_of() {
-            Some(covered) if erasure::stale_snapshot(heads, command, &covered)?.is_some() => {
+            Some(covered) if decide::stale_snapshot(heads, command, &covered)?.is_some() => {
                 covered
             }
             None if matches!(command, Command::Import(_)) => stream.clone(),

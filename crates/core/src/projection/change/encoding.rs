@@ -4,12 +4,11 @@ use bytes::{BufMut, BytesMut};
 
 use super::{Change, Ending};
 use crate::Position;
-use crate::command::{put_bytes, put_len};
 use crate::projection::registry::{
     put_optional, read_name, read_optional, read_partition, read_revision,
 };
 use crate::projection::{FailedPartition, Id, Mode, Name, REASON_BYTES_MAX, Reason, failed};
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes, put_len};
 
 /// The tag of each change. Tags are stored in the log and must never change.
 const CREATE: u8 = 1;

@@ -17,8 +17,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{INDEX_COLUMNS_MAX, INDEXES_MAX, Value};
-use crate::command::put_bytes;
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes};
 
 /// The number of bytes of a text that a key keeps.
 pub const TEXT_BYTES_MAX: usize = 256;

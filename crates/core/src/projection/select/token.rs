@@ -4,10 +4,9 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::command::put_bytes;
 use crate::projection::Id;
 use crate::projection::registry::{put_optional, read_optional};
-use crate::values::wire::{DecodeError, Input};
+use crate::values::wire::{DecodeError, Input, put_bytes};
 
 const VERSION: u8 = 1;
 

@@ -6,13 +6,10 @@
 
 use bytes::{BufMut, BytesMut};
 
-use super::search::{Search, SearchStep};
 use super::{ITEMS_MAX, Query, QueryItem, TAGS_MAX, TYPES_MAX};
-use crate::command::{Target, put_bytes, put_len};
-use crate::decide::Heads;
 use crate::tag::Tag;
-use crate::values::wire::{DecodeError, Input};
-use crate::{EventType, Expected, Position, Revision, State};
+use crate::values::wire::{DecodeError, Input, put_bytes, put_len};
+use crate::{EventType, Position};
 
 /// The maximum number of seeks for one condition in `apply`, besides one for each type in its query. Part
 /// of the rules of a cluster version.
@@ -148,65 +145,4 @@ impl Unsatisfied {
             other => Err(DecodeError::tag("result of a condition", other)),
         }
     }
-}
-
-/// Returns the reason why a condition does not hold, if there is one.
-pub(crate) fn unsatisfied<H: Heads>(
-    heads: &H,
-    condition: &Condition,
-) -> Result<Option<Unsatisfied>, H::Error> {
-    let as_of = heads.tail();
-    if condition.after > as_of {
-        return Ok(Some(Unsatisfied::AheadOfLog { as_of }));
-    }
-
-    let mut search = Search::new(condition.after, as_of);
-    // Each type can take a seek however few events are searched, so a search that is proposed again
-    // would not need fewer of those.
-    let items = condition.query.items();
-    let types: usize = items.iter().map(|item| item.types.len()).sum();
-    let step = search.run(&condition.query, heads.indexes(), SEEKS_MAX + types)?;
-    let newest_match = match (step, condition.known_match) {
-        (SearchStep::Done(found), known) => found.or(known),
-        (SearchStep::Paused, Some(known)) => Some(known),
-        (SearchStep::Paused, None) => return Ok(Some(Unsatisfied::Undecided { as_of })),
-    };
-    Ok(newest_match.map(|position| Unsatisfied::Matched { as_of, position }))
-}
-
-/// Returns the state that a check on an index is compared with, or `None` if the target is no index.
-///
-/// The last revision of an index is the number of its newest entry. In the index of a tag, a revision is
-/// a position, and a check with the revision P holds if no event after P has the tag. The state is then
-/// reported as P.
-pub(crate) fn index_state<H: Heads>(heads: &H, target: &Target) -> Result<Option<State>, H::Error> {
-    if !super::is_index(&target.stream) {
-        return Ok(None);
-    }
-
-    let Some(tag) = Tag::of_stream(&target.stream) else {
-        let entries = heads.indexes().entries(&target.stream)?;
-        return Ok(entries.map(|entries| match entries.checked_sub(1) {
-            Some(last) => State::Live(Revision::saturating(last)),
-            None => State::Empty,
-        }));
-    };
-
-    // A position above the tail is not from this log. It fails like any other wrong revision.
-    let tail = heads.tail();
-    let seen = match target.expected {
-        Expected::Exactly(seen) if seen.get() <= tail.get() => Some(Position::new(seen.get())),
-        Expected::Exactly(_)
-        | Expected::Any
-        | Expected::NoStream
-        | Expected::Exists
-        | Expected::SoftDeleted
-        | Expected::Tombstoned => None,
-    };
-    let after = seen.unwrap_or(Position::START);
-    let newest = heads.indexes().newest_with_tag(&tag, after, tail)?;
-    Ok(Some(match newest.or(seen) {
-        Some(position) => State::Live(Revision::saturating(position.get())),
-        None => State::Empty,
-    }))
 }
