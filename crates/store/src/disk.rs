@@ -7,5 +7,6 @@ pub(crate) mod pace;
 pub(crate) mod priority;
 pub(crate) mod runs;
 pub(crate) mod skip_map;
+pub(crate) mod stored_views;
 pub(crate) mod table;
 pub(crate) mod view_index;

@@ -14,12 +14,11 @@ use bytes::{Bytes, BytesMut};
 use uuid::Uuid;
 
 use crate::disk::runs::Run;
-use crate::disk::view_index;
+use crate::disk::{stored_views, view_index};
 use crate::format::applied_state::{AppliedState, Totals};
 use crate::format::heads::{IndexHead, StreamHead};
 use crate::format::keys::{self, Column, Key};
 use crate::format::record::{self, Corruption, Header, Marks, Record};
-use crate::reads::views;
 
 /// A key of any column: what decodes, encodes to the same bytes.
 pub fn key(bytes: &[u8]) -> String {
@@ -40,7 +39,7 @@ pub fn key(bytes: &[u8]) -> String {
 /// A record: first the bytes as they are, then with their checksums corrected.
 pub fn record(bytes: &[u8]) -> String {
     let as_it_came = look_at_record(bytes);
-    let with_valid_checksums = record::with_valid_checksums(bytes);
+    let with_valid_checksums = record::fuzzing::with_valid_checksums(bytes);
     format!(
         "{as_it_came}, mended {}",
         look_at_record(&with_valid_checksums)
@@ -114,12 +113,12 @@ pub fn value(bytes: &[u8]) -> String {
 /// The view of a projection, with its checksum corrected.
 pub fn view(bytes: &[u8]) -> String {
     let key = keys::view(Id::new(1), 1, b"a");
-    let value = [bytes, &views::checksum(&key, bytes).to_le_bytes()].concat();
-    match views::decode(&key, &value) {
+    let value = [bytes, &stored_views::checksum(&key, bytes).to_le_bytes()].concat();
+    match stored_views::decode(&key, &value) {
         Ok(stored) => {
             let keys = stored.index_keys();
             assert_eq!(
-                views::encode(&key, stored.position, &stored.to_view(), &keys),
+                stored_views::encode(&key, stored.position, &stored.to_view(), &keys),
                 value
             );
             for (index, index_key) in keys.iter() {
@@ -200,7 +199,7 @@ pub fn samples() -> Vec<(&'static str, Vec<u8>)> {
         state: Bytes::from_static(br#"{"a":"x","b":1}"#),
         result: None,
     };
-    let value = views::encode(
+    let value = stored_views::encode(
         &[],
         Position::new(7),
         &view,

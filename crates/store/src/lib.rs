@@ -3,12 +3,17 @@
 //! It knows no Raft: it applies one entry of the replicated log after another and returns the
 //! outcome of each command. All calls may block, except watches and those named `try_…`.
 //!
-//! Reading order: the handle ([`store`]) and its `clock`; the stored data (`keys`, [`record`], [`chain`], `runs`,
-//! `heads`, [`views`], `view_index`, `applied_state`) and its storage (`delta`, `database`, `directory`, `state`,
-//! `open`); writing (`effects`, `idempotency_window`, `saved_ids`, `apply`, [`catch_up`]) and
-//! removing data ([`reclaim`], `scrub`, `table`); reading (`recent`, [`read`], `stream_snapshot`, `moments`,
-//! [`index`], `skips`, `streams`, `scanning`, `list_watch`, [`select`]); and checking a directory offline
-//! ([`verify`], [`search`]).
+//! The crate has these layers, from the lowest. A layer does not import the ones after it.
+//!
+//! | layer | contents |
+//! |---|---|
+//! | `format`, [`error`] | the bytes of keys and values, such as a [`record`] and the [`chain`] hash |
+//! | `disk` | RocksDB, its directory and its files |
+//! | `memory` | buffers and caches |
+//! | `state`, `reads` | one database with its buffers, and lookups in it: [`read`], [`index`], [`views`] |
+//! | `writes` | applying an entry |
+//! | [`store`] | the handle, with its clock and [`catch_up`]; start reading here |
+//! | `maintenance`, `offline` | expiry and scrubs; [`verify`] and [`search`] for a closed directory |
 //!
 //! # Invariants
 //! - Positions are dense from 1, revisions of a stream and numbers of an index
@@ -43,26 +48,29 @@ pub use store::{catch_up, statistics};
 
 pub use disk::options::Options;
 pub use disk::pace::{CompactionHook, CompactionStep};
+pub use disk::runs::Direction;
 pub use error::{Error, OpenError};
+pub use format::applied_state::Mark;
 pub use format::chain::ChainHash;
 pub use format::keys::{Key, ListId, ListKind};
 pub use format::record::{Author, Corruption, Marks, Record, WriteMark};
 pub use format::reserved_keys::{InvalidMetadata, check_reserved_keys};
+pub use format::tags::tags_of;
 pub use maintenance::expiry::ExpirySearch;
 pub use maintenance::scrub::{Scrub, ScrubError, ScrubObstacle, ScrubStep};
 pub use memory::list_watch::ListWatch;
 pub use reads::index::{IndexName, Link};
 pub use reads::moments::Located;
-pub use reads::read::{Direction, PageLimit, StreamPage, StreamView};
+pub use reads::read::{PageLimit, StreamPage, StreamView};
 pub use reads::reclaim::{Compacted, Gone, ScanLimit};
 pub use reads::select::{Row, SelectError, SelectPage, SelectSummary, Selection};
 pub use reads::skips::ListName;
 pub use reads::stream_snapshot::StreamSnapshot;
-pub use reads::tags::{Candidates, tags_of};
 pub use reads::views::{StoredViews, ViewAt, ViewError, ViewExport, ViewPage};
+pub use store::candidates::Candidates;
 pub use store::catch_up::{CatchUp, CatchUpError};
 pub use store::clock::{ClockReading, ClockSource};
 pub use store::cost::{CostExceeded, CostMeter, EVENT_COST, UNMEASURED_EVENTS_MAX};
 pub use store::statistics::{ColumnStatistics, Statistics};
-pub use store::{Durable, Mark, Store};
+pub use store::{Durable, Store};
 pub use writes::resent::Resent;

@@ -9,3 +9,4 @@ pub(crate) mod policies;
 pub(crate) mod recent;
 pub(crate) mod recent_tags;
 pub(crate) mod saved_ids;
+pub(crate) mod sealed;

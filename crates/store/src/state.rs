@@ -25,9 +25,10 @@ use rocksdb::{Cache, DBPinnableSlice, WriteBatch};
 use crate::disk::database::{Database, Reach};
 use crate::disk::directory::Home;
 use crate::disk::options::Options;
-use crate::disk::runs::{self, Entries, Run, Runs};
+use crate::disk::runs::{self, Direction, Entries, Run, Runs};
+use crate::disk::stored_views;
 use crate::error::{Error, OpenError};
-use crate::format::applied_state::{AppliedState, Totals};
+use crate::format::applied_state::{AppliedState, Mark, Totals};
 use crate::format::heads::{
     CACHED_INDEXES_MAX, CACHED_STREAMS_MAX, HeadsCache, IndexHead, StreamHead,
 };
@@ -36,15 +37,12 @@ use crate::format::record::{Corruption, Record};
 use crate::memory::delta::Delta;
 use crate::memory::idempotency_window::IdempotencyWindow;
 use crate::memory::known_runs::KnownRuns;
-use crate::memory::list_watch::ListWatches;
+use crate::memory::list_watch::{self, ListWatches};
 use crate::memory::policies::PoliciesCache;
 use crate::memory::recent::RecentRecords;
+use crate::memory::recent_tags::RecentTags;
 use crate::memory::saved_ids::{self, NewestIds};
-use crate::reads::read::Direction;
-use crate::reads::tags::{self, RecentTags};
-use crate::reads::views;
-use crate::store::Mark;
-use crate::writes::effects::{BATCH_RECORD_BYTES_MAX, Sealed};
+use crate::memory::sealed::{BATCH_RECORD_BYTES_MAX, Sealed};
 
 /// The version of the layout of keys and values described in this crate. Part of it:
 /// [`annals_core::limits::REMEMBERED_IDS`].
@@ -144,7 +142,7 @@ impl State {
             None => write_format(&database).map_err(unreadable)?,
         }
         let applied = read_applied_state(&database).map_err(unreadable)?;
-        let views_from = views::read_views_from(&database).map_err(unreadable)?;
+        let views_from = stored_views::read_views_from(&database).map_err(unreadable)?;
         let version = applied.totals.registers.cluster_version();
         let known = options.newest_cluster_version;
         if version > known {
@@ -212,7 +210,7 @@ impl State {
             let read = |key: &Key| self.database.get_durable(key);
             let applied = decode_applied_state(read(&Key::AppliedState)?.as_deref())?;
             let registers = read_registers(read);
-            let projections = views::read_registry(read);
+            let projections = stored_views::read_registry(read);
             // All are of one flush if none came between them.
             if decode_applied_state(read(&Key::AppliedState)?.as_deref())?.mark == applied.mark {
                 return Ok(applied.with(registers?, projections?));
@@ -307,7 +305,7 @@ impl State {
         lists.add_to(&mut newest.delta, &self.watches);
         let mut watch_key = Vec::new();
         for (tag, _) in tags.iter() {
-            tags::watch_key(tag, &mut watch_key);
+            list_watch::watch_key(tag, &mut watch_key);
             self.watches.wake(&watch_key);
         }
         newest.applied.totals = totals;
@@ -386,7 +384,7 @@ impl State {
                 }
                 let before = &newest.settled_projections;
                 let now = &newest.applied.totals.projections;
-                views::put_registry(&columns, &mut batch, before, now);
+                stored_views::put_registry(&columns, &mut batch, before, now);
             }
         }
         let bytes = batch.size_in_bytes();
@@ -677,7 +675,7 @@ pub(crate) fn read_applied_state(database: &Database) -> Result<AppliedState, Er
     let bytes = database.get(Column::Meta, &Key::AppliedState.encode())?;
     let read = |key: &Key| database.get(key.column(), &key.encode());
     Ok(decode_applied_state(bytes.as_deref())?
-        .with(read_registers(read)?, views::read_registry(read)?))
+        .with(read_registers(read)?, stored_views::read_registry(read)?))
 }
 
 /// The registers, each of which has a key of its own.

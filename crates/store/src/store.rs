@@ -8,7 +8,11 @@ pub mod catch_up;
 pub(crate) mod clock;
 pub(crate) mod cost;
 pub(crate) mod open;
+mod queries;
+mod resent;
 pub(crate) mod scanning;
+mod settings;
+mod skips;
 pub mod statistics;
 
 use std::collections::BTreeMap;
@@ -30,7 +34,7 @@ use parking_lot::Mutex;
 use rocksdb::Cache;
 use tokio::sync::watch;
 
-use crate::format::applied_state::Totals;
+use crate::format::applied_state::{Mark, Totals};
 use crate::writes::apply::Writer;
 
 use self::catch_up::{CatchUp, CatchUpError};
@@ -39,6 +43,7 @@ use self::statistics::Statistics;
 use crate::disk::database::Reach;
 use crate::disk::directory::Directory;
 use crate::disk::options::Options;
+use crate::disk::runs::Direction;
 use crate::error::{Error, OpenError};
 use crate::format::chain::ChainHash;
 use crate::format::keys::{self, Column, ListKind};
@@ -46,7 +51,7 @@ use crate::format::record::Record;
 use crate::memory::list_watch::{ListWatch, ListWatches};
 use crate::reads::index::{IndexName, Link};
 use crate::reads::moments::Located;
-use crate::reads::read::{Direction, PageLimit, StreamPage, StreamView};
+use crate::reads::read::{PageLimit, StreamPage, StreamView};
 use crate::reads::reclaim::{Compacted, Gone, ScanLimit};
 use crate::reads::select::{SelectError, Selection};
 use crate::reads::stream_snapshot::StreamSnapshot;
@@ -85,16 +90,6 @@ impl fmt::Debug for Store {
             .field("tail", &self.tail())
             .finish_non_exhaustive()
     }
-}
-
-/// The place of a state in the replicated log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mark {
-    /// The index of the last applied entry.
-    pub index: u64,
-    /// Data that the replicated log wants kept with it. Stored as it is, in the same write as the
-    /// entry's effects.
-    pub opaque: Bytes,
 }
 
 /// A point in the replicated log, with everything that another node needs to reach it besides the

@@ -21,7 +21,6 @@ use crate::disk::database::{Database, Reach, RunIterator};
 use crate::error::Error;
 use crate::format::keys::{Key, ListId};
 use crate::format::record::Corruption;
-use crate::reads::read::Direction;
 
 /// A range of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -246,6 +245,15 @@ impl Iterator for Entries<'_> {
         };
         Some(self.position_of(number).map(|position| (number, position)))
     }
+}
+
+/// The direction of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Direction {
+    /// From lower to higher numbers.
+    Forward,
+    /// From higher to lower numbers.
+    Backward,
 }
 
 #[cfg(test)]

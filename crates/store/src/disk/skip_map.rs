@@ -21,10 +21,10 @@ use bytes::Bytes;
 use rocksdb::WriteBatch;
 
 use crate::disk::database::Database;
+use crate::disk::runs::Direction;
 use crate::error::Error;
 use crate::format::keys::{Column, Key, ListId};
 use crate::format::record::Corruption;
-use crate::reads::read::Direction;
 
 /// The number of levels. A word of the highest one stands for 2^36 numbers, and stays when it is full.
 pub(crate) const LEVELS: u8 = 6;

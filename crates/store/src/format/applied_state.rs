@@ -23,7 +23,6 @@ use bytes::{Buf, BufMut, Bytes};
 use crate::format::chain::ChainHash;
 use crate::format::keys::ListId;
 use crate::format::record::Corruption;
-use crate::store::Mark;
 
 /// The last applied entry and the totals after it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -161,6 +160,16 @@ impl Totals {
             projections: Registry::default(),
         }
     }
+}
+
+/// The place of a state in the replicated log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mark {
+    /// The index of the last applied entry.
+    pub index: u64,
+    /// Data that the replicated log wants kept with it. Stored as it is, in the same write as the
+    /// entry's effects.
+    pub opaque: Bytes,
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@
 
 use std::fmt;
 
+use annals_core::limits::STREAM_NAME_BYTES_MAX;
 use annals_core::projection::Id;
 use annals_core::{Position, Registers};
 use bytes::Bytes;
@@ -462,6 +463,25 @@ pub(crate) fn head(kind: ListKind, name: &[u8], out: &mut Vec<u8>) {
     out.clear();
     out.push(kind.byte());
     out.extend_from_slice(name);
+}
+
+/// True if the name fits into a stream name. Other indexes are not stored, because no client could
+/// read them.
+#[inline]
+pub(crate) fn is_valid_index_name(name: &str) -> bool {
+    /// The length of `$ce-`, `$et-` and `$bc-`.
+    const PREFIX: usize = 4;
+    if name.len() + PREFIX > STREAM_NAME_BYTES_MAX {
+        return false;
+    }
+
+    // Nearly all names are printable ASCII, and need not be decoded.
+    for &byte in name.as_bytes() {
+        if !matches!(byte, b' '..=b'~') {
+            return !name.chars().any(char::is_control);
+        }
+    }
+    true
 }
 
 #[cfg(test)]

@@ -48,6 +48,8 @@
 //! The header's checksum covers what apply added.
 
 mod fields;
+#[cfg(feature = "fuzzing")]
+pub(crate) mod fuzzing;
 
 use annals_core::decide::Placed;
 use annals_core::erasure::Redacted;
@@ -64,6 +66,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use self::fields::{Field, Fields};
+use crate::format::keys::is_valid_index_name;
 
 const VERSION: u8 = 1;
 const STUB_VERSION: u8 = 2;
@@ -370,7 +373,11 @@ impl Record {
     /// Returns the stub that a scavenge leaves of it.
     #[must_use]
     pub fn to_stub(&self) -> Record {
-        crate::writes::effects::stub_of(self)
+        // A stub must depend only on its record, because a node that catches up makes it at another
+        // point in the log than the others.
+        let correlation = self.correlation_id();
+        let indexed = correlation.as_deref().filter(|id| is_valid_index_name(id));
+        self.stub(indexed, self.snapshot_through())
     }
 
     /// True if this is the stub of an event that was reclaimed. Readers skip it.
@@ -941,57 +948,6 @@ fn salted(checksum: u32, fields: &Fields<'_>) -> u32 {
     }
 }
 
-/// The same bytes with correct checksums, so that the fuzz targets get past them.
-#[cfg(feature = "fuzzing")]
-pub(crate) fn with_valid_checksums(bytes: &[u8]) -> Vec<u8> {
-    let mut bytes = bytes.to_vec();
-    if bytes.len() < STREAM_AT {
-        return bytes;
-    }
-    if bytes[0] == VERSION_WITH_FIELDS || is_stub(&bytes) {
-        return with_valid_header_checksum(bytes);
-    }
-    bytes[0] = VERSION;
-    let stream_end = STREAM_AT + usize::from(u16_at(&bytes, STREAM_LEN_AT));
-    let data_at = stream_end
-        + usize::from(u16_at(&bytes, TYPE_LEN_AT))
-        + u32_at(&bytes, METADATA_LEN_AT) as usize;
-    if data_at > bytes.len() {
-        return bytes;
-    }
-    let data_len = u32::try_from(bytes.len() - data_at).expect("a short input");
-    bytes[DATA_LEN_AT..STREAM_AT].copy_from_slice(&data_len.to_le_bytes());
-    let type_end = stream_end + usize::from(u16_at(&bytes, TYPE_LEN_AT));
-    if let (Ok(event_type), Some((content, properties)), Some(id)) = (
-        std::str::from_utf8(&bytes[stream_end..type_end]),
-        labels(bytes[1]),
-        id_at(&bytes),
-    ) {
-        let metadata = &bytes[type_end..data_at];
-        let data = &bytes[data_at..];
-        let checksum = event::checksum(id, event_type, content, properties, metadata, data);
-        bytes[CHECKSUM_AT..STREAM_LEN_AT].copy_from_slice(&checksum.to_le_bytes());
-    }
-    let crc = header_crc(&bytes[..stream_end]);
-    bytes[CRC_AT..POSITION_AT].copy_from_slice(&crc.to_le_bytes());
-    bytes
-}
-
-/// The same stub, or record with optional fields, with a correct checksum of its header and fields.
-#[cfg(feature = "fuzzing")]
-fn with_valid_header_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
-    let type_at = STREAM_AT + usize::from(u16_at(&bytes, STREAM_LEN_AT));
-    let trailer_at = bytes.len().saturating_sub(fields::trailer_len(&bytes));
-    let crc = if is_stub(&bytes) {
-        header_crc(&bytes)
-    } else {
-        let header = &bytes[..type_at.min(bytes.len())];
-        crc32c::crc32c_append(header_crc(header), &bytes[trailer_at..])
-    };
-    bytes[CRC_AT..POSITION_AT].copy_from_slice(&crc.to_le_bytes());
-    bytes
-}
-
 /// The labels in the flags of a record. `None` if the flags name no known author.
 fn labels(flags: u8) -> Option<(Content, Properties)> {
     if flags & UNUSED != 0 || flags & (PROJECTED | IMPORTED) == PROJECTED | IMPORTED {
@@ -1033,132 +989,4 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
 mod origin_tests;
 
 #[cfg(test)]
-mod tests {
-    use annals_core::{Event, EventType};
-    use proptest::prelude::*;
-
-    use super::*;
-
-    pub(super) fn placed(stream: &str, revision: u64, metadata: Vec<u8>, data: Vec<u8>) -> Placed {
-        Placed {
-            stream: StreamName::new(stream.to_owned()).expect("a name"),
-            revision: Revision::saturating(revision),
-            position: Position::new(7),
-            event: Event::new(
-                EventId::new(Uuid::from_u128(0x1234)).expect("not nil"),
-                EventType::new("Größe").expect("a type"),
-                Content::Json,
-                Properties::Struct,
-                Bytes::from(metadata),
-                Bytes::from(data),
-            ),
-        }
-    }
-
-    pub(super) fn record(placed: &Placed) -> Record {
-        Record::encode(placed, Timestamp::from_ticks(99), &mut BytesMut::new())
-    }
-
-    proptest! {
-        #[test]
-        fn a_record_is_read_as_it_was_written(
-            stream in "[a-zäß/-]{1,20}",
-            revision in 0..=i64::MAX as u64,
-            metadata: Vec<u8>,
-            data: Vec<u8>,
-        ) {
-            let placed = placed(&stream, revision, metadata, data);
-            let record = record(&placed);
-            prop_assert_eq!(record.encoded().len(), Record::encoded_len(&placed));
-            prop_assert_eq!(Record::from_slice(record.encoded()), Ok(record.clone()));
-            prop_assert_eq!(record.position(), placed.position);
-            prop_assert_eq!(record.revision(), placed.revision);
-            prop_assert_eq!(record.created(), Timestamp::from_ticks(99));
-            prop_assert_eq!(record.id(), placed.event.id());
-            prop_assert_eq!(record.stream_name(), placed.stream);
-            prop_assert_eq!(record.event_type(), placed.event.event_type().as_str());
-            prop_assert_eq!(record.content(), placed.event.content());
-            prop_assert_eq!(record.properties(), placed.event.properties());
-            prop_assert_eq!(&record.metadata(), placed.event.metadata());
-            prop_assert_eq!(&record.data(), placed.event.data());
-            prop_assert_eq!(record.checksum(), placed.event.checksum());
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn a_stub_keeps_the_position_and_none_of_the_content(
-            stream in "(\\$\\$)?[a-zäß/-]{1,20}",
-            revision in 0..=i64::MAX as u64,
-            metadata: Vec<u8>,
-            data: Vec<u8>,
-            correlation in proptest::option::of("[a-zäß]{1,9}"),
-        ) {
-            let placed = placed(&stream, revision, metadata, data);
-            let record = record(&placed);
-            let stub = record.stub(correlation.as_deref(), None);
-            prop_assert!(stub.is_reclaimed() && !record.is_reclaimed());
-            prop_assert_eq!(Record::from_slice(stub.encoded()), Ok(stub.clone()));
-            prop_assert_eq!(stub.facts(), record.facts());
-            prop_assert_eq!(stub.position(), record.position());
-            prop_assert_eq!(stub.id(), record.id());
-            prop_assert_eq!(stub.checksum(), record.checksum());
-            prop_assert_eq!(stub.event_type(), record.event_type());
-            prop_assert_eq!(stub.stub_correlation(), correlation.as_deref());
-            prop_assert_eq!(stub.metadata(), Bytes::new());
-            let kept = if placed.stream.is_metastream() { record.data() } else { Bytes::new() };
-            prop_assert_eq!(stub.data(), kept);
-            prop_assert_eq!(stub.stub(None, None), stub.clone());
-            prop_assert!(stub.is_same_event(&record));
-        }
-    }
-
-    #[test]
-    fn every_flipped_bit_and_every_missing_byte_is_noticed() {
-        let record = record(&placed("order-1", 3, b"{}".to_vec(), b"some data".to_vec()));
-        damages(record.encoded());
-        damages(record.stub(Some("abc"), None).encoded());
-        let metadata = placed("$$order-1", 3, b"{}".to_vec(), b"some data".to_vec());
-        damages(self::record(&metadata).stub(None, None).encoded());
-    }
-
-    #[test]
-    fn a_redacted_stub_is_the_same_whether_or_not_a_scavenge_came_first() {
-        let record = record(&placed("order-1", 3, b"{}".to_vec(), b"some data".to_vec()));
-        let scavenged = record.to_stub();
-        let redacted = record.to_redacted_stub();
-        assert!(!record.is_redacted() && !scavenged.is_redacted());
-        assert!(redacted.is_redacted() && redacted.is_reclaimed());
-        assert_eq!(scavenged.to_redacted_stub(), redacted);
-        assert_eq!(redacted.to_stub(), redacted);
-        assert_eq!(Record::from_slice(redacted.encoded()), Ok(redacted.clone()));
-        damages(redacted.encoded());
-    }
-
-    #[test]
-    fn the_stub_of_a_snapshot_keeps_how_far_it_reaches() {
-        let snapshot = record(&placed(
-            "$snapshot-s@a",
-            3,
-            br#"{"$through":89}"#.to_vec(),
-            b"state".to_vec(),
-        ));
-        let stub = snapshot.stub(None, snapshot.snapshot_through());
-        assert_eq!(Record::from_slice(stub.encoded()), Ok(stub.clone()));
-        assert_eq!(stub.snapshot_through(), Revision::new(89));
-        assert_eq!(stub.data(), Bytes::new());
-        damages(stub.encoded());
-    }
-
-    pub(super) fn damages(bytes: &Bytes) {
-        for bit in 0..bytes.len() * 8 {
-            let mut flipped = bytes.to_vec();
-            flipped[bit / 8] ^= 1 << (bit % 8);
-            assert!(Record::from_slice(&flipped).is_err(), "bit {bit}");
-        }
-        for len in 0..bytes.len() {
-            assert!(Record::from_slice(&bytes[..len]).is_err(), "{len} bytes");
-        }
-        assert!(Record::from_slice(&[bytes, &b"x"[..]].concat()).is_err());
-    }
-}
+mod tests;

@@ -9,7 +9,7 @@ use annals_core::tag::TagError;
 use annals_core::{Event, StreamName, metadata};
 
 use crate::format::correlation::value_in;
-use crate::reads::tags::tags_of;
+use crate::format::tags::tags_of;
 
 /// The reason why the metadata of an event is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -106,6 +106,16 @@ impl Drop for ListWatch {
     }
 }
 
+/// The first byte of the key under which a tag is watched. No [`ListKind`](crate::format::keys::ListKind) has it.
+const WATCH_KIND: u8 = b'g';
+
+/// Writes the key under which a tag is watched into `out`.
+pub(crate) fn watch_key(tag: &str, out: &mut Vec<u8>) {
+    out.clear();
+    out.push(WATCH_KIND);
+    out.extend_from_slice(tag.as_bytes());
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

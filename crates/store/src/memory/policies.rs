@@ -9,8 +9,6 @@ use annals_core::Position;
 use annals_core::access::policies::Policies;
 use parking_lot::Mutex;
 
-use crate::Store;
-use crate::disk::database::Reach;
 use crate::error::Error;
 use crate::format::record::Record;
 
@@ -35,30 +33,5 @@ impl PoliciesCache {
         let policies = Arc::new(Policies::parse_stored(load()?.data_slice()));
         *cached = Some((at, Arc::clone(&policies)));
         Ok(policies)
-    }
-}
-
-impl Store {
-    /// The permissions by prefix that are in force; `None` if no document was ever written.
-    ///
-    /// # Errors
-    /// [`Error`].
-    pub fn policies(&self) -> Result<Option<Arc<Policies>>, Error> {
-        let state = self.state();
-        let Some(at) = state.policies_position() else {
-            return Ok(None);
-        };
-        let load = || state.record(at, Reach::Disk);
-        state.policies.get(at, load).map(Some)
-    }
-
-    /// The event that has those permissions, or its stub.
-    ///
-    /// # Errors
-    /// [`Error`].
-    pub fn policies_record(&self) -> Result<Option<Record>, Error> {
-        let state = self.state();
-        let position = state.policies_position();
-        position.map(|at| state.record(at, Reach::Disk)).transpose()
     }
 }

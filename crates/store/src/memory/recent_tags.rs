@@ -10,7 +10,7 @@
 use annals_core::Position;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::reads::tags::AddedTags;
+use crate::memory::added_tags::AddedTags;
 
 /// The number of slots, of 8 bytes each. After 2,600 other tags, 1 % of the lookups need a seek.
 const SLOTS: usize = 256 * 1024;

@@ -36,12 +36,12 @@ use annals_core::{Position, Timestamp};
 use crate::disk::database::Database;
 use crate::disk::directory::Directory;
 use crate::error::Error;
-use crate::format::applied_state::{AppliedState, Totals};
+use crate::format::applied_state::{AppliedState, Mark, Totals};
 use crate::format::chain::ChainHash;
 use crate::format::keys::Column;
 use crate::format::record::Record;
 use crate::state::{self, READAHEAD};
-use crate::store::{Mark, open};
+use crate::store::open;
 
 /// Receives the events and the progress of a verification.
 pub trait Audience {

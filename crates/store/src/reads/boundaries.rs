@@ -9,9 +9,10 @@
 use annals_core::{Cut, Position};
 
 use crate::disk::database::Reach;
+use crate::disk::runs::Direction;
 use crate::error::Error;
 use crate::format::record::WriteMark;
-use crate::reads::read::{Direction, PageLimit};
+use crate::reads::read::PageLimit;
 use crate::state::State;
 
 /// The limits of one read in the search for the ends of a write.

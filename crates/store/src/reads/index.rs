@@ -15,16 +15,17 @@
 //! stream name (too long, or with control characters) is not indexed, because no client could read
 //! it.
 
+use annals_core::conventions::CategoryRule;
 use annals_core::system_streams::names::{CATEGORY, CORRELATION, EVENT_TYPE, STREAMS};
-use annals_core::{EventType, StreamName};
+use annals_core::{EventType, Revision, StreamName};
 
 use crate::disk::database::Reach;
+use crate::disk::runs::Direction;
 use crate::error::Error;
-use crate::format::keys::{self, ListKind};
+use crate::format::keys::{self, ListKind, is_valid_index_name};
 use crate::format::record::Record;
-use crate::reads::read::{Direction, PageLimit};
+use crate::reads::read::PageLimit;
 use crate::state::State;
-use crate::writes::effects::is_valid_index_name;
 
 /// Names an index.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -140,6 +141,63 @@ impl State {
             .map(|(revision, record)| Link { revision, record })
             .collect())
     }
+}
+
+/// Calls `with` for each index that has an entry of this record, in the order in
+/// which they come into being. `stream` is the record's, and `categories` applies before it.
+#[inline]
+pub(crate) fn indexes_of(
+    record: &Record,
+    stream: &StreamName,
+    categories: CategoryRule,
+    mut with: impl FnMut(ListKind, &str) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut with = |kind, name: &str| {
+        if is_valid_index_name(name) {
+            with(kind, name)
+        } else {
+            Ok(())
+        }
+    };
+    if let Some(category) = categories.category_of(stream.as_str()) {
+        with(ListKind::Category, category)?;
+    }
+    if record.event_type() != EventType::LINK {
+        with(ListKind::EventType, record.event_type())?;
+    }
+    if let Some(correlation) = record.correlation_id()
+        && !is_projection_bookkeeping(record)
+    {
+        with(ListKind::Correlation, &correlation)?;
+    }
+    if record.revision() == Revision::FIRST && !stream.is_system() {
+        with(ListKind::Streams, "")?;
+    }
+    let may_delete = stream.is_system() || record.revision() == Revision::TOMBSTONE;
+    if may_delete
+        && let Some(deleted) = record.deleted_stream()
+        && !deleted.is_system()
+    {
+        // A tombstone is an event of the stream itself, so its category has it already.
+        if stream.is_metastream()
+            && let Some(category) = categories.category_of(deleted.as_str())
+        {
+            with(ListKind::Category, category)?;
+        }
+        if record.event_type() != DELETIONS {
+            with(ListKind::EventType, DELETIONS)?;
+        }
+    }
+    Ok(())
+}
+
+/// True if a projection wrote this record to one of its own streams or to a metastream. It has the
+/// correlation id of its cause, but readers of `$bc-…` expect only the events of their application.
+fn is_projection_bookkeeping(record: &Record) -> bool {
+    let stream = record.stream();
+    let is_internal =
+        stream.starts_with(annals_core::projection::STREAMS) || stream.starts_with("$$");
+    is_internal && record.id().uuid().get_version_num() == 8
 }
 
 #[cfg(test)]

@@ -11,20 +11,12 @@ use annals_core::{Head, Position, Revision, State as StreamState, StreamName, Ti
 use bytes::BytesMut;
 
 use crate::disk::database::{Reach, reading};
+use crate::disk::runs::Direction;
 use crate::error::Error;
 use crate::format::chain::{ChainHash, SAVED_EVERY};
 use crate::format::keys::{self, Column, Key, ListId};
 use crate::format::record::{Corruption, Record};
 use crate::state::{READAHEAD, State, record_among, record_at};
-
-/// The direction of a read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Direction {
-    /// From lower to higher numbers.
-    Forward,
-    /// From higher to lower numbers.
-    Backward,
-}
 
 /// The size limit of a page. A page always has at least one record if there is one, so a reader
 /// always makes progress.

@@ -22,11 +22,12 @@ use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
 use crate::disk::database::reading;
+use crate::disk::runs::Direction;
 use crate::disk::skip_map::{MapId, SkipMap};
 use crate::error::Error;
 use crate::format::keys::{self, Column, Key};
 use crate::format::record::{Corruption, Header};
-use crate::reads::read::{Direction, StreamView};
+use crate::reads::read::StreamView;
 use crate::state::State;
 
 /// The limit of one search for events that are gone.

@@ -24,17 +24,14 @@ use annals_core::{Position, Revision, StreamName};
 use rocksdb::WriteBatch;
 
 use crate::disk::database::{Reach, reading};
-use crate::disk::runs::Run;
+use crate::disk::runs::{Direction, Run};
 use crate::disk::skip_map::{MapId, SkipMap};
 use crate::error::Error;
 use crate::format::heads::IndexHead;
 use crate::format::keys::{self, Column, Key, ListId, ListKind};
 use crate::format::record::{Corruption, Record};
-use crate::reads::index::{DELETIONS, IndexName};
-use crate::reads::read::Direction;
+use crate::reads::index::{DELETIONS, IndexName, indexes_of};
 use crate::state::State;
-use crate::store::Store;
-use crate::writes::effects::indexes_of;
 
 /// A list whose stubs a reader can skip.
 #[derive(Clone, Copy, Debug)]
@@ -47,111 +44,6 @@ pub enum ListName<'a> {
     Index(&'a IndexName),
     /// The events with a tag. Its entries are numbered by position.
     Tag(&'a Tag),
-}
-
-impl Store {
-    /// Returns the first number from `from` on, inclusive, at which a list may have something to show. All
-    /// entries in between are stubs. The result may be beyond the end of the list. Blocking.
-    ///
-    /// # Errors
-    /// [`Error`].
-    pub fn skip_stubs(
-        &self,
-        list: ListName<'_>,
-        from: u64,
-        direction: Direction,
-    ) -> Result<u64, Error> {
-        let state = self.state();
-        let id = match list {
-            ListName::Log => MapId::Log,
-            ListName::Tag(tag) => MapId::Tag(tag.as_str().to_owned()),
-            ListName::Stream(_) | ListName::Index(_) => match state.numbered(list)? {
-                Some(head) => MapId::List(head.list),
-                None => return Ok(from),
-            },
-        };
-        SkipMap::new(&state.database, &id).skip(from, direction)
-    }
-
-    /// Returns how many of these revisions of a stream are not in its map. The stream must have them. Blocking.
-    ///
-    /// # Errors
-    /// [`Error`].
-    pub fn count_unskipped(
-        &self,
-        stream: &StreamName,
-        revisions: Range<u64>,
-    ) -> Result<u64, Error> {
-        let state = self.state();
-        let Some(head) = state.numbered(ListName::Stream(stream))? else {
-            return Ok(0);
-        };
-        SkipMap::new(&state.database, &MapId::List(head.list)).count_absent(revisions)
-    }
-
-    /// Returns the first of these revisions of a stream that is in its map. Blocking.
-    ///
-    /// # Errors
-    /// [`Error`].
-    pub fn first_skipped(
-        &self,
-        stream: &StreamName,
-        revisions: Range<u64>,
-    ) -> Result<Option<u64>, Error> {
-        let state = self.state();
-        let Some(head) = state.numbered(ListName::Stream(stream))? else {
-            return Ok(None);
-        };
-        SkipMap::new(&state.database, &MapId::List(head.list)).first_present(revisions)
-    }
-
-    /// Returns the position of the first entry of a list from `from` on, inclusive, that is not skipped.
-    /// `None` if there is none. `from` must be the position of an event. The result may be above a tail that
-    /// the caller has seen. Blocking.
-    ///
-    /// # Errors
-    /// [`Error`].
-    pub fn next_unskipped(
-        &self,
-        list: ListName<'_>,
-        from: Position,
-        direction: Direction,
-    ) -> Result<Option<Position>, Error> {
-        let state = self.state();
-        let skip = |id: MapId, from: u64| SkipMap::new(&state.database, &id).skip(from, direction);
-        match list {
-            ListName::Log => {
-                let found = Position::new(skip(MapId::Log, from.get())?);
-                let exists = found > Position::START && found <= state.tail();
-                Ok(exists.then_some(found))
-            }
-            ListName::Tag(tag) => {
-                let Some(entry) = state.next_with_tag(tag.as_str(), from, direction)? else {
-                    return Ok(None);
-                };
-                let after_stubs = skip(MapId::Tag(tag.as_str().to_owned()), entry.get())?;
-                state.next_with_tag(tag.as_str(), Position::new(after_stubs), direction)
-            }
-            ListName::Stream(_) | ListName::Index(_) => {
-                let Some(head) = state.numbered(list)? else {
-                    return Ok(None);
-                };
-                let len_at = |at| state.len_within(head.list, head.count, at, Reach::Disk);
-                let entry = match direction {
-                    Direction::Forward => Some(len_at(Position::new(from.get() - 1))?),
-                    Direction::Backward => len_at(from)?.checked_sub(1),
-                };
-                let Some(entry) = entry else {
-                    return Ok(None);
-                };
-                let number = skip(MapId::List(head.list), entry)?;
-                if number >= head.count {
-                    return Ok(None);
-                }
-                state.position_of(head.list, number, Reach::Disk).map(Some)
-            }
-        }
-    }
 }
 
 impl State {
@@ -259,7 +151,7 @@ impl State {
 
     /// Returns the id and the length of a stream or an index. `None` if it does not exist, and for lists
     /// that are numbered by position.
-    fn numbered(&self, list: ListName<'_>) -> Result<Option<IndexHead>, Error> {
+    pub(crate) fn numbered(&self, list: ListName<'_>) -> Result<Option<IndexHead>, Error> {
         match list {
             ListName::Index(index) => self.index_head(&index.key(), Reach::Disk),
             ListName::Stream(stream) => {
@@ -274,7 +166,7 @@ impl State {
     }
 
     /// Returns the first position from `from` on, inclusive, whose event has a tag.
-    fn next_with_tag(
+    pub(crate) fn next_with_tag(
         &self,
         tag: &str,
         from: Position,

@@ -15,11 +15,11 @@ use annals_core::query::{Query, QueryItem};
 use annals_core::tag::Tag;
 
 use crate::disk::database::{RawIterator, Reach, reading};
+use crate::disk::runs::Direction;
 use crate::error::Error;
 use crate::format::keys::{self, Column, Key};
 use crate::format::record::Corruption;
 use crate::reads::index::IndexName;
-use crate::reads::read::Direction;
 use crate::store::Store;
 
 /// The positions that may match a query, in a part of the log.

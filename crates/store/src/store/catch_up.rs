@@ -25,14 +25,15 @@ use annals_core::{Position, Revision, Scavenge, StreamName};
 use bytes::Bytes;
 
 use crate::disk::directory::Failed;
+use crate::disk::stored_views;
 use crate::error::{Error, OpenError};
-use crate::format::applied_state::Totals;
+use crate::format::applied_state::{Mark, Totals};
 use crate::format::chain::ChainHash;
 use crate::format::keys::{Column, Key};
 use crate::format::record::{Author, Corruption, Record};
-use crate::reads::views::{self, StoredViews};
+use crate::reads::views::StoredViews;
 use crate::state::State;
-use crate::store::{Inner, Mark, Store};
+use crate::store::{Inner, Store};
 use crate::writes::apply::Writer;
 use crate::writes::effects::Effects;
 
@@ -316,7 +317,7 @@ impl CatchUp {
             Views::Some(from) | Views::All(from) => from,
         };
         for (key, value) in &views {
-            views::verify_stored(key, value).map_err(CatchUpError::View)?;
+            stored_views::verify_stored(key, value).map_err(CatchUpError::View)?;
         }
         effects.put_stored_views(&views)?;
         self.state.commit(effects.seal(), None)?;
@@ -412,7 +413,7 @@ impl CatchUp {
         discarded: &[Id],
     ) -> Result<(), CatchUpError> {
         for (key, value) in &saved {
-            views::verify_stored(key, value).map_err(CatchUpError::View)?;
+            stored_views::verify_stored(key, value).map_err(CatchUpError::View)?;
         }
         let registry = self.restored_registry();
         saved.retain(|(key, _)| {

@@ -17,7 +17,7 @@ use annals_core::{Event, StreamName, tag};
 use hashbrown::{DefaultHashBuilder, HashSet};
 
 use crate::format::correlation;
-use crate::reads::tags::tags_of;
+use crate::format::tags::tags_of;
 use crate::store::Store;
 
 /// The cost of an event without its index entries.

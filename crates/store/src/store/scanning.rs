@@ -8,11 +8,12 @@ use std::ops::Range;
 use annals_core::{Position, Revision, StreamName};
 
 use crate::disk::database::{Reach, reading};
+use crate::disk::runs::Direction;
 use crate::error::Error;
 use crate::format::keys::{self, Column, ListId, ListKind};
 use crate::format::record::{Corruption, Record};
 use crate::reads::index::{DELETIONS, IndexName};
-use crate::reads::read::{Direction, Page, PageLimit};
+use crate::reads::read::{Page, PageLimit};
 use crate::state::{State, corrupt_head};
 use crate::store::Store;
 

@@ -32,12 +32,13 @@ use tokio::sync::watch;
 use crate::IndexName;
 use crate::disk::database::Reach;
 use crate::error::Error;
+use crate::format::applied_state::Mark;
 use crate::format::record::{Author, Marks, Record, WriteMark};
+use crate::format::tags::tags_of;
 use crate::memory::idempotency_window::IdempotencyWindow;
 use crate::memory::policies::PoliciesCache;
 use crate::reads::tags;
 use crate::state::State;
-use crate::store::Mark;
 use crate::writes::conventions::ConventionsCache;
 use crate::writes::effects::Effects;
 use crate::writes::resent::{self, Resent};
@@ -317,7 +318,7 @@ impl Writer {
             let tags = if placed.stream.is_system() {
                 TagList::default()
             } else {
-                tags::tags_of(&placed.event)
+                tags_of(&placed.event)
             };
             let key = self
                 .conventions
@@ -543,7 +544,7 @@ impl Heads for LogHeads<'_, '_> {
     }
 
     fn tags_of(&self, event: &annals_core::Event) -> TagList {
-        tags::tags_of(event)
+        tags_of(event)
     }
 
     fn id_and_type(&self, at: Position) -> Result<(EventId, String), Error> {

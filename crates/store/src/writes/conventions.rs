@@ -4,11 +4,9 @@
 //! which is never reclaimed. Readers of records do not need the correlation key, because each record that
 //! may use it names it.
 
-use annals_core::conventions::{self, CategoryRule, Conventions, InForce};
+use annals_core::conventions::{self, Conventions, InForce};
 use annals_core::{Event, Position, Revision, metadata};
 
-use crate::Store;
-use crate::disk::database::Reach;
 use crate::error::Error;
 use crate::format::keys::Key;
 use crate::format::record::{Corruption, Record};
@@ -57,31 +55,9 @@ pub(crate) fn set_by(record: &Record) -> Result<Option<InForce>, Error> {
 }
 
 /// Parses a document that `apply` has accepted. Falling back to the defaults would build other indexes.
-fn parse_stored(record: &Record) -> Result<Conventions, Error> {
+pub(crate) fn parse_stored(record: &Record) -> Result<Conventions, Error> {
     conventions::parse(record.data_slice()).map_err(|_| Error::Corrupt {
         key: Key::Record(record.position()),
         source: Corruption::Invalid("it does not have valid naming conventions"),
     })
-}
-
-impl Store {
-    /// Returns the rule for categories. It is final if the log had an application event or a projection
-    /// before this call.
-    pub fn category_rule(&self) -> CategoryRule {
-        let in_force = self.state().conventions_in_force();
-        in_force.map_or(CategoryRule::DEFAULT, |in_force| in_force.category)
-    }
-
-    /// Returns the conventions, and the revision of the event that has set them, if one has. Blocking.
-    ///
-    /// # Errors
-    /// [`Error`].
-    pub fn conventions(&self) -> Result<(Conventions, Option<Revision>), Error> {
-        let state = self.state();
-        let Some(in_force) = state.conventions_in_force() else {
-            return Ok((Conventions::default(), None));
-        };
-        let record = state.record(in_force.position, Reach::Disk)?;
-        Ok((parse_stored(&record)?, Some(record.revision())))
-    }
 }

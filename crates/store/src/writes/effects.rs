@@ -5,48 +5,37 @@
 //! it, so a node that caught up is indistinguishable from one that applied the log.
 //!
 //! Records, chain hashes and times go into a write batch. Heads and runs, read once and changed in
-//! memory, go into the [`Delta`]. Whatever follows from the log alone must be the same on every
+//! memory, go into the [`Delta`](crate::memory::delta::Delta). Whatever follows from the log alone must be the same on every
 //! node. So nothing here may depend on how events are grouped (except runs, see [`crate::disk::runs`]) or
 //! on the order of a hash map.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use annals_core::access::policies;
 use annals_core::cluster_version::{self, ClusterVersion};
-use annals_core::conventions::CategoryRule;
 use annals_core::erasure::{Redacted, Started};
-use annals_core::limits::STREAM_NAME_BYTES_MAX;
 use annals_core::projection::{self, IndexKeys, Registry};
-use annals_core::{
-    EventType, Head, Metadata, Position, Registers, Revision, StreamName, Timestamp,
-};
+use annals_core::{Head, Metadata, Position, Registers, Revision, StreamName, Timestamp};
 use bytes::Bytes;
-use hashbrown::HashMap;
 use rocksdb::WriteBatch;
 
 use crate::disk::database::{Columns, Reach};
 use crate::disk::runs::Run;
-use crate::disk::view_index;
+use crate::disk::{stored_views, view_index};
 use crate::error::Error;
 use crate::format::applied_state::Totals;
 use crate::format::chain::ChainHash;
 use crate::format::heads::{IndexHead, StreamHead};
 use crate::format::keys::{self, Column, ListId, ListKind};
 use crate::format::record::Record;
-use crate::memory::delta::Delta;
-use crate::memory::list_watch::ListWatches;
-use crate::reads::index::DELETIONS;
-use crate::reads::tags::AddedTags;
-use crate::reads::views;
+use crate::memory::added_tags::AddedTags;
+use crate::memory::sealed::{BATCH_RECORD_BYTES_MAX, IndexSlot, Lists, Sealed, StreamSlot};
+use crate::reads::index::indexes_of;
 use crate::state::State;
 use crate::writes::conventions;
 use crate::writes::view_writes::ViewWrites;
 
 mod indexes;
-
-/// The maximum bytes of records in one write batch, unless it has only one record. A write batch is
-/// a copy of its records, so those of a larger entry *overflow* and are written in several batches.
-pub(crate) const BATCH_RECORD_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The effects of some events, not written yet.
 pub(crate) struct Effects<'s> {
@@ -72,44 +61,6 @@ pub(crate) struct Effects<'s> {
     folds: bool,
     /// Scratch for keys.
     key: Vec<u8>,
-}
-
-/// Heads and runs as the events leave them.
-#[derive(Default)]
-pub(crate) struct Lists {
-    streams: HashMap<StreamName, StreamSlot>,
-    indexes: HashMap<Vec<u8>, IndexSlot>,
-}
-
-/// A stream as the events leave it.
-struct StreamSlot {
-    /// None as long as the stream was never touched.
-    list: Option<ListId>,
-    head: Head,
-    changed: bool,
-    runs: Vec<Run>,
-}
-
-/// An index as the events leave it.
-struct IndexSlot {
-    head: IndexHead,
-    runs: Vec<Run>,
-}
-
-/// The effects of some events, ready to be written.
-pub(crate) struct Sealed {
-    pub(crate) batch: WriteBatch,
-    pub(crate) lists: Lists,
-    pub(crate) tags: AddedTags,
-    pub(crate) records: Vec<Record>,
-    /// The number of records, at the end of `records`, that are not in `batch`.
-    pub(crate) overflow: usize,
-    pub(crate) stubs: Vec<Record>,
-    pub(crate) totals: Totals,
-    /// True if views change.
-    pub(crate) folds: bool,
-    /// Operations of inline projections that did nothing.
-    pub(crate) missed: BTreeMap<projection::Id, u64>,
 }
 
 impl<'s> Effects<'s> {
@@ -281,7 +232,7 @@ impl<'s> Effects<'s> {
         let no_keys = IndexKeys::default();
         for (key, value) in stored {
             self.batch.put_cf(column, key, value);
-            let keys = views::checked(key, value)?.index_keys();
+            let keys = stored_views::checked(key, value)?.index_keys();
             view_index::update(indexes, &mut self.batch, key, &no_keys, &keys);
         }
         Ok(())
@@ -300,7 +251,7 @@ impl<'s> Effects<'s> {
     pub(crate) fn reclaim(&mut self, record: &Record) {
         // A lookup may have missed a redaction in this entry, whose stub must keep its flag.
         if !record.is_reclaimed() && !self.redacted.contains(&record.position()) {
-            self.put_stub(stub_of(record));
+            self.put_stub(record.to_stub());
         }
     }
 
@@ -620,125 +571,10 @@ impl<'s> Effects<'s> {
     }
 }
 
-impl Sealed {
-    /// Returns the stubs that these effects store, of earlier events and of their own.
-    pub(crate) fn all_stubs(&self) -> Vec<Record> {
-        let mut stubs = self.stubs.clone();
-        for record in &self.records {
-            if record.is_reclaimed() {
-                stubs.push(record.clone());
-            }
-        }
-        stubs
-    }
-}
-
-impl Lists {
-    /// Replaces the stream names by copies. They are slices of the log entry, and would keep all of it
-    /// in memory while its records are written.
-    fn copy_names(&mut self) {
-        let with_copied_name = |(stream, slot): (StreamName, StreamSlot)| {
-            let copy = StreamName::new(stream.as_str().to_owned()).expect("a copy of a valid name");
-            (copy, slot)
-        };
-        self.streams = self.streams.drain().map(with_copied_name).collect();
-    }
-
-    /// Moves the heads and runs into the delta, and wakes their watchers.
-    pub(crate) fn add_to(self, delta: &mut Delta, watches: &ListWatches) {
-        let mut key = Vec::new();
-        for (stream, slot) in self.streams {
-            let StreamSlot {
-                list,
-                head,
-                changed,
-                runs,
-            } = slot;
-            if changed && let Some(list) = list {
-                delta.add_stream(&stream, StreamHead { list, head }, &runs, &mut key);
-                watches.wake(&key);
-            }
-        }
-        for (key, IndexSlot { head, runs }) in self.indexes {
-            delta.add_index(&key, head, &runs);
-            watches.wake(&key);
-        }
-    }
-}
-
-/// Returns the stub that remains of a record.
-pub(crate) fn stub_of(record: &Record) -> Record {
-    // A stub must depend only on its record, because a node that catches up makes it at another
-    // point in the log than the others.
-    record.stub(
-        record
-            .correlation_id()
-            .as_deref()
-            .filter(|id| is_valid_index_name(id)),
-        record.snapshot_through(),
-    )
-}
-
 fn take_list(totals: &mut Totals) -> ListId {
     let list = totals.next_list;
     totals.next_list = list.next();
     list
-}
-
-/// Calls `with` for each index that has an entry of this record, in the order in
-/// which they come into being. `stream` is the record's, and `categories` applies before it.
-pub(crate) fn indexes_of(
-    record: &Record,
-    stream: &StreamName,
-    categories: CategoryRule,
-    mut with: impl FnMut(ListKind, &str) -> Result<(), Error>,
-) -> Result<(), Error> {
-    let mut with = |kind, name: &str| {
-        if is_valid_index_name(name) {
-            with(kind, name)
-        } else {
-            Ok(())
-        }
-    };
-    if let Some(category) = categories.category_of(stream.as_str()) {
-        with(ListKind::Category, category)?;
-    }
-    if record.event_type() != EventType::LINK {
-        with(ListKind::EventType, record.event_type())?;
-    }
-    if let Some(correlation) = record.correlation_id()
-        && !is_projection_bookkeeping(record)
-    {
-        with(ListKind::Correlation, &correlation)?;
-    }
-    if record.revision() == Revision::FIRST && !stream.is_system() {
-        with(ListKind::Streams, "")?;
-    }
-    let may_delete = stream.is_system() || record.revision() == Revision::TOMBSTONE;
-    if may_delete
-        && let Some(deleted) = record.deleted_stream()
-        && !deleted.is_system()
-    {
-        // A tombstone is an event of the stream itself, so its category has it already.
-        if stream.is_metastream()
-            && let Some(category) = categories.category_of(deleted.as_str())
-        {
-            with(ListKind::Category, category)?;
-        }
-        if record.event_type() != DELETIONS {
-            with(ListKind::EventType, DELETIONS)?;
-        }
-    }
-    Ok(())
-}
-
-/// True if a projection wrote this record to one of its own streams or to a metastream. It has the
-/// correlation id of its cause, but readers of `$bc-…` expect only the events of their application.
-fn is_projection_bookkeeping(record: &Record) -> bool {
-    let stream = record.stream();
-    let is_internal =
-        stream.starts_with(annals_core::projection::STREAMS) || stream.starts_with("$$");
-    is_internal && record.id().uuid().get_version_num() == 8
 }
 
 /// Returns the cluster version that takes effect after a record, if the record raises it.
@@ -754,22 +590,4 @@ pub(crate) fn cluster_version_raised_by(record: &Record) -> Option<ClusterVersio
         record.event_type(),
         record.data_slice(),
     )
-}
-
-/// True if the name fits into a stream name. Other indexes are not stored, because no client could
-/// read them.
-pub(crate) fn is_valid_index_name(name: &str) -> bool {
-    /// The length of `$ce-`, `$et-` and `$bc-`.
-    const PREFIX: usize = 4;
-    if name.len() + PREFIX > STREAM_NAME_BYTES_MAX {
-        return false;
-    }
-
-    // Nearly all names are printable ASCII, and need not be decoded.
-    for &byte in name.as_bytes() {
-        if !matches!(byte, b' '..=b'~') {
-            return !name.chars().any(char::is_control);
-        }
-    }
-    true
 }

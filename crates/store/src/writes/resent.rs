@@ -12,19 +12,15 @@
 //!   a conflict of an ordinary append on a live stream never causes one.
 //! - For imports and snapshots, the notice depends on what the command contains, and not on why it was rejected.
 
-use annals_core::decide::{self, Heads};
-use annals_core::{
-    Actual, Command, Outcome, Position, Rejection, Revision, Role, StreamName, erasure,
-};
+use annals_core::decide::{Heads, stale_snapshot};
+use annals_core::{Actual, Command, Outcome, Position, Rejection, Revision, Role, StreamName};
 use bytes::{Buf, BufMut};
 use rocksdb::WriteBatch;
-use tokio::sync::watch;
 
 use crate::disk::database::{Database, Reach};
 use crate::error::Error;
 use crate::format::keys::{Column, Key};
 use crate::format::record::Corruption;
-use crate::store::Store;
 
 /// The size of a stored notice: three positions, each in little-endian order.
 const ENCODED_BYTES: usize = 24;
@@ -86,21 +82,6 @@ impl Resent {
             redacted_from: Position::new(bytes.get_u64_le()),
             redacted_through: Position::new(bytes.get_u64_le()),
         }))
-    }
-}
-
-impl Store {
-    /// Watches the commands that have sent erased content again, and were not [dismissed](Store::dismiss_resent).
-    /// It changes before their outcomes are returned.
-    pub fn watch_resent(&self) -> watch::Receiver<Option<Resent>> {
-        self.inner.resent.subscribe()
-    }
-
-    /// Dismisses a notice for which a scrub was requested, unless a further command has changed it.
-    pub fn dismiss_resent(&self, handled: Resent) {
-        self.inner
-            .resent
-            .send_if_modified(|notice| notice.take_if(|current| *current == handled).is_some());
     }
 }
 
@@ -191,9 +172,7 @@ fn notice_copies<H: Heads>(
 ) -> Result<(), H::Error> {
     for stream in written_streams(command).into_iter().flatten() {
         let original = match stream.snapshot_of() {
-            Some(covered) if decide::stale_snapshot(heads, command, &covered)?.is_some() => {
-                covered
-            }
+            Some(covered) if stale_snapshot(heads, command, &covered)?.is_some() => covered,
             None if matches!(command, Command::Import(_)) => stream.clone(),
             Some(_) | None => continue,
         };

@@ -21,11 +21,10 @@ use annals_core::projection::{Folded, Id, IndexKeys, Inline, Projection, Schema,
 use rocksdb::WriteBatch;
 
 use crate::disk::database::{Database, Reach};
-use crate::disk::view_index;
+use crate::disk::{stored_views, view_index};
 use crate::error::Error;
 use crate::format::keys::{self, Column};
 use crate::format::record::Record;
-use crate::reads::views;
 
 /// Views that are not written yet.
 pub(crate) struct ViewWrites<'d> {
@@ -253,7 +252,7 @@ impl<'d> ViewWrites<'d> {
             }
             match view {
                 Some(view) => {
-                    let value = views::encode(&key, pending.position, &view, &keys);
+                    let value = stored_views::encode(&key, pending.position, &view, &keys);
                     batch.put_cf(column, key, value);
                 }
                 None => batch.delete_cf(column, key),
@@ -272,7 +271,7 @@ fn stored(database: &Database, key: &[u8], reach: Reach) -> Result<Pending, Erro
             stored_keys: IndexKeys::default(),
         });
     };
-    let stored = views::checked(key, &value)?;
+    let stored = stored_views::checked(key, &value)?;
     let keys = stored.index_keys();
     Ok(Pending {
         position: stored.position,

@@ -18,9 +18,10 @@ use crate::format::chain::ChainHash;
 use crate::format::heads::{HeadsCache, IndexHead, StreamHead};
 use crate::format::keys::{self, Column, Key, ListId, ListKind};
 use crate::format::record::{Corruption, Record};
+use crate::reads::index::indexes_of;
 use crate::state::READAHEAD;
 use crate::writes::conventions;
-use crate::writes::effects::{cluster_version_raised_by, indexes_of};
+use crate::writes::effects::cluster_version_raised_by;
 
 /// Lists that are followed without being looked up.
 const FOLLOWED_MAX: usize = 200_000;

@@ -6,12 +6,11 @@ use annals_core::Position;
 
 use super::{END, Problems};
 use crate::disk::database::{Database, Reach, reading};
-use crate::disk::runs::{Entries, Runs};
+use crate::disk::runs::{Direction, Entries, Runs};
 use crate::disk::skip_map::{LEVELS, MapId, WORD_BITS, decode_word, numbers_per_bit};
 use crate::error::Error;
 use crate::format::keys::{self, Column, Key};
 use crate::format::record::{Corruption, Header};
-use crate::reads::read::Direction;
 use crate::state::READAHEAD;
 
 /// Verifies every word of every map.

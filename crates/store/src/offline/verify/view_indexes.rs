@@ -4,10 +4,10 @@ use annals_core::projection::Schema;
 
 use super::{Audience, Problems};
 use crate::disk::database::Database;
-use crate::disk::view_index;
+use crate::disk::stored_views::StoredView;
+use crate::disk::{stored_views, view_index};
 use crate::error::Error;
 use crate::format::keys::{self, Column, Key};
-use crate::reads::views::{self, StoredView};
 use crate::state::READAHEAD;
 
 /// Checks that the keys of a view follow from its state. `schema` is `None` if it has no indexes.
@@ -79,7 +79,7 @@ fn verify_entry(database: &Database, entry: &[u8], problems: &mut Problems) -> R
     };
 
     // A corrupt view was reported when the views were read.
-    if let Ok(view) = views::decode(&view_key, &value)
+    if let Ok(view) = stored_views::decode(&view_key, &value)
         && !view.index_keys().iter().any(|named| named == (index, key))
     {
         problems.add(format!("{name} has an outdated entry in index {index}"));

@@ -6,9 +6,9 @@ use annals_core::projection::Projection;
 
 use super::{Audience, Problems, view_indexes};
 use crate::disk::database::Database;
+use crate::disk::stored_views;
 use crate::format::applied_state::AppliedState;
 use crate::format::keys::{self, Column, Key};
-use crate::reads::views;
 use crate::state::READAHEAD;
 
 /// Verifies all views. Shortly after a catch-up, views may be ahead of the registry, so only their
@@ -30,7 +30,7 @@ pub(super) fn verify(
             }
         }
     }
-    let whole_from = match views::read_views_from(database) {
+    let whole_from = match stored_views::read_views_from(database) {
         Ok(index) => index,
         Err(error) => return problems.add_failure(&error),
     };
@@ -40,7 +40,7 @@ pub(super) fn verify(
     let mut done = 0;
     while let Some((key, value)) = items.item() {
         let found = Key::decode(Column::Views, key);
-        match (&found, views::decode(key, value)) {
+        match (&found, stored_views::decode(key, value)) {
             (
                 Some(name @ (Key::View(id, number, _) | Key::FailedPartition(id, number, _))),
                 Ok(view),

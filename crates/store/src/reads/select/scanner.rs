@@ -8,11 +8,10 @@ use bytes::Bytes;
 use rocksdb::ReadOptions;
 
 use crate::disk::database::{Database, Handle, RawIterator, Snapshot, reading};
-use crate::disk::view_index;
+use crate::disk::{stored_views, view_index};
 use crate::error::Error;
 use crate::format::keys::{self, Column, Key};
 use crate::format::record::Corruption;
-use crate::reads::views;
 
 /// The state of a partition.
 pub(super) struct StoredState {
@@ -91,7 +90,7 @@ impl<'s> Source<'s> {
     /// Returns the state to which a key of the column leads.
     fn state_at(&mut self, key: &[u8], value: &[u8]) -> Result<StoredState, Error> {
         let Some(index) = self.index else {
-            return self.decode(views::partition_of(key)?, key, value);
+            return self.decode(stored_views::partition_of(key)?, key, value);
         };
         let name = view_index::split(key).and_then(|(_, name)| std::str::from_utf8(name).ok());
         let Some(partition) = name.and_then(|name| Partition::new(name).ok()) else {
@@ -126,7 +125,7 @@ impl<'s> Source<'s> {
     ) -> Result<StoredState, Error> {
         self.examined += 1;
         self.bytes += value.len() as u64;
-        let view = views::checked(key, value)?;
+        let view = stored_views::checked(key, value)?;
         Ok(StoredState {
             partition,
             state: Bytes::copy_from_slice(view.state),
