@@ -2,6 +2,9 @@
 //! use a library that a single crate encapsulates. docs/architecture.md states the rules, and this
 //! test enforces them.
 
+#[path = "house/cycles.rs"]
+mod cycles;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -523,6 +526,18 @@ fn crate_directories() -> Vec<PathBuf> {
 }
 
 #[test]
+fn no_cycle_within_a_crate_has_more_than_five_modules() {
+    let mut found = Vec::new();
+    for directory in crate_directories() {
+        found.extend(cycles::in_package(&directory));
+    }
+    assert!(
+        found.is_empty(),
+        "move what these modules share down, and what coordinates them up: {found:#?}"
+    );
+}
+
+#[test]
 fn every_crate_forbids_unsafe_code() {
     for directory in crate_directories() {
         let src = directory.join("src");
@@ -891,10 +906,11 @@ fn only_the_upgrade_mechanism_uses_the_cluster_version() {
         "ClusterVersion::OLDEST",
         "ClusterVersion::new",
     ];
-    const MECHANISM: [&str; 17] = [
+    const MECHANISM: [&str; 18] = [
         // The log records the version, and the store rejects one that it does not support.
         "core/src/cluster/cluster_version.rs",
         "core/src/cluster/registers.rs",
+        "core/src/decide/version.rs",
         "store/src/store/catch_up.rs",
         "store/src/writes/effects.rs",
         "store/src/disk/options.rs",
