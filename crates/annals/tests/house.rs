@@ -2,6 +2,9 @@
 //! use a library that a single crate encapsulates. docs/architecture.md states the rules, and this
 //! test enforces them.
 
+#[path = "house/cycles.rs"]
+mod cycles;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -523,6 +526,18 @@ fn crate_directories() -> Vec<PathBuf> {
 }
 
 #[test]
+fn no_cycle_within_a_crate_has_more_than_five_modules() {
+    let mut found = Vec::new();
+    for directory in crate_directories() {
+        found.extend(cycles::in_package(&directory));
+    }
+    assert!(
+        found.is_empty(),
+        "move what these modules share down, and what coordinates them up: {found:#?}"
+    );
+}
+
+#[test]
 fn every_crate_forbids_unsafe_code() {
     for directory in crate_directories() {
         let src = directory.join("src");
@@ -590,7 +605,7 @@ fn only_the_store_knows_the_present() {
     const READS: [&str; 3] = ["SystemTime::now", "UNIX_EPOCH.elapsed", "Utc::now"];
     // None of these measures the age of an event.
     const EXCEPTIONS: &[&str] = &[
-        "store/src/clock.rs",
+        "store/src/store/clock.rs",
         // Credentials and files, which other machines date too.
         "access/src/account.rs",
         "access/src/session_token.rs",
@@ -891,20 +906,21 @@ fn only_the_upgrade_mechanism_uses_the_cluster_version() {
         "ClusterVersion::OLDEST",
         "ClusterVersion::new",
     ];
-    const MECHANISM: [&str; 17] = [
+    const MECHANISM: [&str; 18] = [
         // The log records the version, and the store rejects one that it does not support.
-        "core/src/cluster_version.rs",
-        "core/src/registers.rs",
-        "store/src/catch_up.rs",
-        "store/src/effects.rs",
-        "store/src/options.rs",
+        "core/src/cluster/cluster_version.rs",
+        "core/src/cluster/registers.rs",
+        "core/src/decide/version.rs",
+        "store/src/store/catch_up.rs",
+        "store/src/writes/effects.rs",
+        "store/src/disk/options.rs",
         "store/src/state.rs",
         "store/src/store.rs",
-        "store/src/verify/events.rs",
+        "store/src/offline/verify/events.rs",
         // Raising it, and the checks when a cluster forms or a node joins.
         "raft/src/membership/admin.rs",
         "raft/src/membership/bootstrap.rs",
-        "raft/src/network/service.rs",
+        "raft/src/service.rs",
         "raft/src/node/running.rs",
         "raft/src/state/event_store.rs",
         // Reports to operators.

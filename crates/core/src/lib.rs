@@ -4,69 +4,55 @@
 //! This is why replicas agree: each node runs [`decide::decide`] over the same commands in the same
 //! order and produces the same events.
 //!
-//! Reading order: the basic types ([`position`], [`revision`], [`stream_name`], [`event`]),
-//! commands ([`command`], [`expected`]), the state of a stream ([`head`], [`metadata`]), time
-//! formatting ([`rfc3339`]), access control ([`access`]), outcomes ([`outcome`]), and [`decide`],
-//! which ties them together. Then scavenging ([`scavenge`]), [`erasure`], imports ([`import`]), the maintenance
-//! lease ([`lease`]) and projections ([`projection`]). The cluster's internal commands are in
-//! [`housekeeping`], and most of them change [`registers`]. The log itself records from which event
-//! a new rule applies ([`cluster_version`]).
+//! The crate has these layers, from the lowest. A layer does not import the ones after it.
+//!
+//! | layer | contents |
+//! |---|---|
+//! | `values` | [`position`], [`revision`], [`stream_name`], [`event`] and their [`limits`] |
+//! | [`access`] | principals and their permissions |
+//! | `streams` | the [`head`] and [`metadata`] of a stream, [`conventions`], and [`query`] and [`filter`] |
+//! | `cluster` | the [`registers`]: [`cluster_version`], [`lease`] and [`scavenge`] |
+//! | [`group`], [`projection`], [`share`], [`erasure`] | the types of these features |
+//! | `commands` | a [`proposal`], its [`command`] and its [`outcome`] |
+//! | [`decide`], [`clock`] | the rules that turn a command into events; start reading here |
 #![forbid(unsafe_code)]
 
 pub mod access;
-pub mod backup;
 pub mod clock;
-pub mod cluster_version;
-pub mod command;
-pub mod conventions;
+mod cluster;
+mod commands;
 pub mod decide;
 pub mod erasure;
-pub mod event;
-pub mod expected;
-pub mod filter;
-pub mod former_nodes;
 pub mod group;
-pub mod head;
-pub mod housekeeping;
-pub mod import;
-pub mod lease;
-pub mod limits;
-pub mod metadata;
-pub mod moment;
-pub mod origin;
-pub mod outcome;
-pub mod position;
 pub mod projection;
-pub mod proposal;
-pub mod query;
-pub mod registers;
-pub mod reserve;
-pub mod revision;
-pub mod scavenge;
 pub mod share;
-pub mod snapshot;
-pub mod stream_name;
-pub mod tag;
-mod wire;
+mod streams;
+mod values;
+
+// The folders are private: other crates import these modules from the root.
+pub use cluster::{backup, cluster_version, former_nodes, lease, registers, scavenge};
+pub use commands::{command, housekeeping, import, origin, outcome, proposal, reserve};
+pub use streams::{conventions, filter, head, metadata, query};
+pub use values::{event, expected, limits, moment, position, revision, snapshot, stream_name, tag};
 
 pub use access::{Acl, Denied, Permission, Principal, Proof};
 pub use annals_system_streams as system_streams;
 pub use annals_time::{Timestamp, rfc3339};
-pub use command::{Append, Command, Role, Target};
-pub use event::{Content, Event, EventId, EventType, Properties};
-pub use expected::Expected;
-pub use head::{Head, State};
-pub use housekeeping::Housekeeping;
-pub use import::{Import, Imported};
-pub use lease::Lease;
-pub use metadata::Metadata;
-pub use moment::{Cut, Period, PointInTime};
-pub use outcome::{Actual, Appended, Outcome, Rejection, UnexpectedOutcome, Violation};
-pub use position::Position;
+pub use cluster::lease::Lease;
+pub use cluster::registers::Registers;
+pub use cluster::scavenge::{Reclaim, Scavenge};
+pub use commands::command::{Append, Command, Role, Target};
+pub use commands::housekeeping::Housekeeping;
+pub use commands::import::{Import, Imported};
+pub use commands::outcome::{Actual, Appended, Outcome, Rejection, UnexpectedOutcome, Violation};
+pub use commands::proposal::{AuditEntries, Batch, Proposal};
 pub use projection::Projection;
-pub use proposal::{AuditEntries, Batch, Proposal};
-pub use registers::Registers;
-pub use revision::Revision;
-pub use scavenge::{Reclaim, Scavenge};
-pub use stream_name::StreamName;
-pub use wire::DecodeError;
+pub use streams::head::{Head, State};
+pub use streams::metadata::Metadata;
+pub use values::event::{Content, Event, EventId, EventType, Properties};
+pub use values::expected::Expected;
+pub use values::moment::{Cut, Period, PointInTime};
+pub use values::position::Position;
+pub use values::revision::Revision;
+pub use values::stream_name::StreamName;
+pub use values::wire::DecodeError;

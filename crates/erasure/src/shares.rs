@@ -21,7 +21,7 @@ use annals_quota::{Guard, Key, Pool};
 use annals_store::Store;
 use uuid::Uuid;
 
-use crate::leader::work_of;
+use crate::journal::work_of;
 use crate::{Erasures, journal};
 
 /// The maximum number of unfinished erasures of an account that is no administrator. A burst of requests

@@ -3,12 +3,17 @@
 //! It knows no Raft: it applies one entry of the replicated log after another and returns the
 //! outcome of each command. All calls may block, except watches and those named `try_…`.
 //!
-//! Reading order: the handle ([`store`]) and its `clock`; the stored data (`keys`, [`record`], [`chain`], `runs`,
-//! `heads`, [`views`], `view_index`, `applied_state`) and its storage (`delta`, `database`, `directory`, `state`,
-//! `open`); writing (`effects`, `idempotency_window`, `saved_ids`, `apply`, [`catch_up`]) and
-//! removing data ([`reclaim`], `scrub`, `table`); reading (`recent`, [`read`], `stream_snapshot`, `moments`,
-//! [`index`], `skips`, `streams`, `scanning`, `list_watch`, [`select`]); and checking a directory offline
-//! ([`verify`], [`search`]).
+//! The crate has these layers, from the lowest. A layer does not import the ones after it.
+//!
+//! | layer | contents |
+//! |---|---|
+//! | `format`, [`error`] | the bytes of keys and values, such as a [`record`] and the [`chain`] hash |
+//! | `disk` | RocksDB, its directory and its files |
+//! | `memory` | buffers and caches |
+//! | `state`, `reads` | one database with its buffers, and lookups in it: [`read`], [`index`], [`views`] |
+//! | `writes` | applying an entry |
+//! | [`store`] | the handle, with its clock and [`catch_up`]; start reading here |
+//! | `maintenance`, `offline` | expiry and scrubs; [`verify`] and [`search`] for a closed directory |
 //!
 //! # Invariants
 //! - Positions are dense from 1, revisions of a stream and numbers of an index
@@ -20,83 +25,52 @@
 //!   them, re-applied them after a crash, or caught up.
 #![forbid(unsafe_code)]
 
-mod applied_state;
-mod apply;
-mod boundaries;
-pub mod catch_up;
-pub mod chain;
-mod clock;
-mod conventions;
-mod correlation;
-mod cost;
-mod database;
-mod delta;
-mod directory;
-mod effects;
+mod disk;
 pub mod error;
-mod expiry;
+mod format;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
-mod heads;
-mod idempotency_window;
-pub mod index;
-mod keys;
-mod known_runs;
-mod list_watch;
-mod moments;
-mod open;
-pub mod options;
-mod pace;
-mod policies;
-mod priority;
-pub mod read;
-mod recent;
-pub mod reclaim;
-pub mod record;
-mod resent;
-mod reserved_keys;
-mod runs;
-mod saved_ids;
-mod scanning;
-mod scrub;
-pub mod search;
-pub mod select;
-mod skips;
+mod maintenance;
+mod memory;
+mod offline;
+mod reads;
 mod state;
-pub mod statistics;
 pub mod store;
-mod stream_snapshot;
-mod streams;
-mod table;
-mod tags;
-pub mod verify;
-mod view_index;
-mod view_writes;
-pub mod views;
+mod writes;
 
-pub use catch_up::{CatchUp, CatchUpError};
-pub use chain::ChainHash;
-pub use clock::{ClockReading, ClockSource};
-pub use cost::{CostExceeded, CostMeter, EVENT_COST, UNMEASURED_EVENTS_MAX};
+// The folders are private: other crates import these modules from the root.
+pub use disk::options;
+pub use format::{chain, record};
+pub use offline::{search, verify};
+pub use reads::{index, read, reclaim, select, views};
+pub use store::{catch_up, statistics};
+
+pub use disk::options::Options;
+pub use disk::pace::{CompactionHook, CompactionStep};
+pub use disk::runs::Direction;
 pub use error::{Error, OpenError};
-pub use expiry::ExpirySearch;
-pub use index::{IndexName, Link};
-pub use keys::{Key, ListId, ListKind};
-pub use list_watch::ListWatch;
-pub use moments::Located;
-pub use options::Options;
-pub use pace::{CompactionHook, CompactionStep};
-pub use read::{Direction, PageLimit, StreamPage, StreamView};
-pub use reclaim::{Compacted, Gone, ScanLimit};
-pub use record::{Author, Corruption, Marks, Record, WriteMark};
-pub use resent::Resent;
-pub use reserved_keys::{InvalidMetadata, check_reserved_keys};
-pub use scrub::{Scrub, ScrubError, ScrubObstacle, ScrubStep};
-pub use select::{Row, SelectError, SelectPage, SelectSummary, Selection};
-pub use skips::ListName;
-pub use statistics::{ColumnStatistics, Statistics};
-pub use store::{Durable, Mark, Store};
-pub use stream_snapshot::StreamSnapshot;
-pub use tags::{Candidates, tags_of};
-pub use views::{StoredViews, ViewAt, ViewError, ViewExport, ViewPage};
+pub use format::applied_state::Mark;
+pub use format::chain::ChainHash;
+pub use format::keys::{Key, ListId, ListKind};
+pub use format::record::{Author, Corruption, Marks, Record, WriteMark};
+pub use format::reserved_keys::{InvalidMetadata, check_reserved_keys};
+pub use format::tags::tags_of;
+pub use maintenance::expiry::ExpirySearch;
+pub use maintenance::scrub::{Scrub, ScrubError, ScrubObstacle, ScrubStep};
+pub use memory::list_watch::ListWatch;
+pub use reads::index::{IndexName, Link};
+pub use reads::moments::Located;
+pub use reads::read::{PageLimit, StreamPage, StreamView};
+pub use reads::reclaim::{Compacted, Gone, ScanLimit};
+pub use reads::select::{Row, SelectError, SelectPage, SelectSummary, Selection};
+pub use reads::skips::ListName;
+pub use reads::stream_snapshot::StreamSnapshot;
+pub use reads::views::{StoredViews, ViewAt, ViewError, ViewExport, ViewPage};
+pub use store::candidates::Candidates;
+pub use store::catch_up::{CatchUp, CatchUpError};
+pub use store::clock::{ClockReading, ClockSource};
+pub use store::cost::{CostExceeded, CostMeter, EVENT_COST, UNMEASURED_EVENTS_MAX};
+pub use store::statistics::{ColumnStatistics, Statistics};
+pub use store::{Durable, Store};
+pub use writes::resent::Resent;

@@ -1,0 +1,732 @@
+//! The storage of backups: a directory, or a bucket of S3-compatible storage.
+//!
+//! Each backup is one folder without subfolders. A file is written atomically, and is durable when
+//! [`Place::put`] returns. In a directory, that means writing a temporary file, syncing it,
+//! renaming it and syncing the folder. In a bucket, a single PUT has these properties.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+#[cfg(feature = "s3")]
+mod bucket;
+
+use crate::FILE_MODE;
+use crate::error::Error;
+use crate::manifest::{self, Kind, Manifest};
+
+/// The maximum number of folders in one location.
+const BACKUPS_MAX: usize = 100_000;
+
+/// Bytes of a manifest: some hundred thousand files.
+const MANIFEST_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// A backup location: a directory or an S3-compatible bucket.
+#[derive(Debug)]
+pub struct Place {
+    inner: Inner,
+    text: String,
+}
+
+#[derive(Debug)]
+enum Inner {
+    Directory(PathBuf),
+    #[cfg(feature = "s3")]
+    Bucket(bucket::Bucket),
+}
+
+/// A folder of a place.
+#[derive(Debug)]
+pub struct FoundBackup {
+    /// Its name; that of a complete backup is the backup's id.
+    pub id: String,
+    /// The state of the backup in it.
+    pub state: BackupState,
+}
+
+/// The state of a backup.
+#[derive(Debug)]
+pub enum BackupState {
+    /// A complete backup.
+    Complete(Manifest),
+    /// An interrupted backup, with its progress.
+    Incomplete(Manifest),
+    /// A backup whose manifest cannot be read.
+    Unreadable(Error),
+}
+
+/// The backups of a location, without the interrupted ones.
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    pub(crate) complete: Vec<Manifest>,
+    /// The reason why each of the others cannot be read, by its id.
+    unreadable: BTreeMap<String, Error>,
+}
+
+impl Listing {
+    /// Returns the error of an unreadable backup that may be newer than the one with this id. Only
+    /// its own id is known, which starts with the second in which it began.
+    pub(crate) fn take_unreadable_since(&mut self, id: &str) -> Option<Error> {
+        let began = id.split_once('-').map_or(id, |(began, _)| began);
+        let (_, error) = self.unreadable.split_off(began).pop_last()?;
+        Some(error)
+    }
+}
+
+impl Place {
+    /// The place with this name: a path, or `s3://BUCKET/PREFIX`. Keys, region and
+    /// endpoint of a bucket come from the environment (`AWS_ACCESS_KEY_ID`,
+    /// `AWS_SECRET_ACCESS_KEY`, `AWS_REGION`, `AWS_ENDPOINT`, `AWS_ALLOW_HTTP` …).
+    ///
+    /// # Errors
+    /// [`Error::Invalid`].
+    pub fn open(text: &str) -> Result<Place, Error> {
+        let inner = match text.split_once("://") {
+            #[cfg(feature = "s3")]
+            Some(("s3", _)) => Inner::Bucket(bucket::Bucket::open(text)?),
+            #[cfg(not(feature = "s3"))]
+            Some(("s3", _)) => {
+                return Err(Error::Invalid(
+                    "this annals was built without S3 (feature s3): use a directory".into(),
+                ));
+            }
+            Some(("file", path)) => Inner::Directory(path.into()),
+            Some((scheme, _)) => {
+                return Err(Error::Invalid(format!(
+                    "{scheme}:// is not a supported backup location: use a directory or s3://…"
+                )));
+            }
+            None => {
+                check_local(Path::new(text))?;
+                Inner::Directory(text.into())
+            }
+        };
+        Ok(Place {
+            inner,
+            text: text.to_owned(),
+        })
+    }
+
+    /// Opens a place in order to read from it.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], or [`Error::NotFound`] for a directory that does not exist.
+    pub fn open_existing(text: &str) -> Result<Place, Error> {
+        let place = Place::open(text)?;
+        match &place.inner {
+            Inner::Directory(path) if matches!(path.try_exists(), Ok(false)) => Err(
+                Error::NotFound(format!("the directory {text} does not exist")),
+            ),
+            _ => Ok(place),
+        }
+    }
+
+    /// The names of all folders here, sorted.
+    pub(crate) async fn list(&self) -> Result<Vec<String>, Error> {
+        let mut names = match &self.inner {
+            Inner::Directory(path) => {
+                list_directory(path).map_err(|error| Error::place("list", self.name(""), error))?
+            }
+            #[cfg(feature = "s3")]
+            Inner::Bucket(bucket) => bucket.list().await?,
+        };
+        if names.len() > BACKUPS_MAX {
+            return Err(Error::Invalid(format!(
+                "{} holds more than {BACKUPS_MAX} folders",
+                self.text
+            )));
+        }
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// Returns the names of all entries of a folder, sorted.
+    ///
+    /// # Errors
+    /// The place cannot be read.
+    pub(crate) async fn files(&self, folder: &str) -> Result<Vec<String>, Error> {
+        let mut names = match &self.inner {
+            Inner::Directory(path) => list_entries(&path.join(folder))
+                .map_err(|error| Error::place("list", self.name(folder), error))?,
+            #[cfg(feature = "s3")]
+            Inner::Bucket(bucket) => bucket.files(folder).await?,
+        };
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// Returns all backups in this location, ordered by id and therefore by time.
+    ///
+    /// # Errors
+    /// The place cannot be read.
+    pub async fn backups(&self) -> Result<Vec<FoundBackup>, Error> {
+        let mut found = Vec::new();
+        for id in self.list().await? {
+            let state = match self.manifest(&id, manifest::FILE).await {
+                Ok(Some(manifest)) => BackupState::Complete(manifest),
+                Ok(None) => match self.manifest(&id, manifest::PROGRESS).await {
+                    Ok(Some(progress)) => BackupState::Incomplete(progress),
+                    // The folder is not a backup.
+                    Ok(None) => continue,
+                    Err(error @ Error::Place { .. }) => return Err(error),
+                    Err(error) => BackupState::Unreadable(error),
+                },
+                Err(error @ Error::Place { .. }) => return Err(error),
+                Err(error) => BackupState::Unreadable(error),
+            };
+            found.push(FoundBackup { id, state });
+        }
+        Ok(found)
+    }
+
+    /// Returns the complete and the unreadable backups in this location.
+    ///
+    /// # Errors
+    /// The place cannot be read.
+    pub(crate) async fn listing(&self) -> Result<Listing, Error> {
+        let mut listing = Listing::default();
+        for found in self.backups().await? {
+            match found.state {
+                BackupState::Complete(manifest) => listing.complete.push(manifest),
+                BackupState::Unreadable(error) => {
+                    listing.unreadable.insert(found.id, error);
+                }
+                BackupState::Incomplete(_) => {}
+            }
+        }
+        Ok(listing)
+    }
+
+    /// Returns a backup and its ancestors, starting with the full backup. Without an id, uses the
+    /// latest backup, and never an earlier one in its place.
+    ///
+    /// # Errors
+    /// [`Error::NotFound`] if one of them is missing; [`Error::Damaged`] if they are not
+    /// contiguous. [`Error::Damaged`] or [`Error::Format`] if the manifest of the backup cannot be
+    /// read, or without an id, that of a backup that may be the latest.
+    pub async fn lineage(&self, id: Option<&str>) -> Result<Vec<Manifest>, Error> {
+        let mut listing = self.listing().await?;
+        let newest = match id {
+            Some(id) => self.named(&mut listing, id)?,
+            None => self.latest(&mut listing)?,
+        };
+        lineage(&listing.complete, &newest)
+    }
+
+    fn named(&self, listing: &mut Listing, id: &str) -> Result<Manifest, Error> {
+        if let Some(error) = listing.unreadable.remove(id) {
+            return Err(error);
+        }
+        let found = listing.complete.iter().find(|manifest| manifest.id == id);
+        found.cloned().ok_or_else(|| {
+            Error::NotFound(format!("there is no complete backup {id} in {}", self.text))
+        })
+    }
+
+    fn latest(&self, listing: &mut Listing) -> Result<Manifest, Error> {
+        let latest = listing
+            .complete
+            .iter()
+            .max_by_key(|manifest| (manifest.ended_ticks(), manifest.through));
+        let Some(latest) = latest.cloned() else {
+            return Err(match listing.unreadable.pop_last() {
+                Some((_, error)) => error,
+                None => Error::NotFound(format!("there is no complete backup in {}", self.text)),
+            });
+        };
+        match listing.take_unreadable_since(&latest.id) {
+            None => Ok(latest),
+            Some(Error::Damaged { file, why }) => Err(Error::damaged(
+                file,
+                format!(
+                    "{why}. It may be the latest backup. To use an earlier one, name it by its id; the \
+                     latest readable one is {}",
+                    latest.id
+                ),
+            )),
+            Some(error) => Err(error),
+        }
+    }
+
+    async fn manifest(&self, id: &str, file: &str) -> Result<Option<Manifest>, Error> {
+        let name = format!("{id}/{file}");
+        let Some(size) = self.size(&name).await? else {
+            return Ok(None);
+        };
+        if size > MANIFEST_BYTES_MAX {
+            return Err(Error::damaged(
+                &name,
+                format!("{size} bytes is too large for a manifest"),
+            ));
+        }
+        let Some(bytes) = self.get(&name).await? else {
+            return Ok(None);
+        };
+        let manifest = Manifest::decode(&name, &bytes)?;
+        if manifest.id != id {
+            return Err(Error::damaged(
+                &name,
+                format!(
+                    "it belongs to backup {}: was the folder renamed?",
+                    manifest.id
+                ),
+            ));
+        }
+        Ok(Some(manifest))
+    }
+
+    /// Writes a file, whole and durable on return.
+    ///
+    /// # Errors
+    /// The place cannot be written.
+    pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
+        match &self.inner {
+            Inner::Directory(path) => {
+                let path = path.join(name);
+                let written =
+                    tokio::task::spawn_blocking(move || write_durably(&path, &bytes)).await;
+                let written = written.map_err(|_| Error::Cancelled)?;
+                written.map_err(|error| Error::place("write", self.name(name), error))
+            }
+            #[cfg(feature = "s3")]
+            Inner::Bucket(bucket) => bucket.put(name, bytes).await,
+        }
+    }
+
+    /// The content of a file; `None` if there is none.
+    ///
+    /// # Errors
+    /// The place cannot be read.
+    pub async fn get(&self, name: &str) -> Result<Option<Bytes>, Error> {
+        match &self.inner {
+            Inner::Directory(path) => {
+                let path = path.join(name);
+                let read = tokio::task::spawn_blocking(move || fs::read(path))
+                    .await
+                    .map_err(|_| Error::Cancelled)?;
+                if_exists(read)
+                    .map(|bytes| bytes.map(Bytes::from))
+                    .map_err(|error| Error::place("read", self.name(name), error))
+            }
+            #[cfg(feature = "s3")]
+            Inner::Bucket(bucket) => bucket.get(name).await,
+        }
+    }
+
+    /// The size of a file in bytes; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// The place cannot be read.
+    pub async fn size(&self, name: &str) -> Result<Option<u64>, Error> {
+        match &self.inner {
+            Inner::Directory(path) => {
+                let found = if_exists(fs::metadata(path.join(name)));
+                found
+                    .map(|found| found.map(|file| file.len()))
+                    .map_err(|error| Error::place("access", self.name(name), error))
+            }
+            #[cfg(feature = "s3")]
+            Inner::Bucket(bucket) => bucket.size(name).await,
+        }
+    }
+
+    /// Removes a file, if it is there.
+    ///
+    /// # Errors
+    /// The place cannot be written.
+    pub async fn remove(&self, name: &str) -> Result<(), Error> {
+        match &self.inner {
+            Inner::Directory(path) => if_exists(fs::remove_file(path.join(name)))
+                .map(|_| ())
+                .map_err(|error| Error::place("remove", self.name(name), error)),
+            #[cfg(feature = "s3")]
+            Inner::Bucket(bucket) => bucket.remove(name).await,
+        }
+    }
+
+    /// Returns the location in a form that does not depend on the working directory.
+    pub fn location(&self) -> String {
+        match &self.inner {
+            Inner::Directory(path) => match std::path::absolute(path) {
+                Ok(absolute) => absolute.display().to_string(),
+                Err(_) => self.text.clone(),
+            },
+            #[cfg(feature = "s3")]
+            Inner::Bucket(_) => self.text.clone(),
+        }
+    }
+
+    /// Returns the full name of a file, for messages.
+    pub fn name(&self, name: &str) -> String {
+        format!("{}/{name}", self.text.trim_end_matches('/'))
+            .trim_end_matches('/')
+            .to_owned()
+    }
+}
+
+/// Rejects a local path that was probably meant as a remote location, such as `s3:/bucket` or `host:/backups`.
+///
+/// # Errors
+/// [`Error::Invalid`].
+pub fn check_local(path: &Path) -> Result<(), Error> {
+    let text = path.to_string_lossy();
+    let lowercase = text.to_ascii_lowercase();
+    let first = text.split('/').next().unwrap_or_default();
+    let has_scheme = ["s3:", "s3;", "s3//", "file:"]
+        .iter()
+        .any(|start| lowercase.starts_with(start));
+    if has_scheme || first.ends_with(':') {
+        return Err(Error::Invalid(format!(
+            "{text} looks like a URL, but would be used as a local path. Only backups can be in a bucket, \
+             as s3://BUCKET/PREFIX. For a local path with this name, start it with ./"
+        )));
+    }
+    Ok(())
+}
+
+/// Returns a backup and its ancestors, starting with the full backup.
+pub(crate) fn lineage(complete: &[Manifest], newest: &Manifest) -> Result<Vec<Manifest>, Error> {
+    let mut line = vec![newest.clone()];
+    while let Some(parent) = line.last().and_then(|last| last.parent.clone()) {
+        let found = complete.iter().find(|manifest| manifest.id == parent);
+        let found = found.ok_or_else(|| {
+            Error::NotFound(format!(
+                "backup {parent}, which {} depends on, is missing, incomplete or unreadable",
+                newest.id
+            ))
+        })?;
+        let child = line.last().ok_or(Error::Cancelled)?;
+        let follows = found.cluster == child.cluster
+            && found.through == child.after
+            && found.through_hash == child.after_hash;
+        if !follows || line.len() > complete.len() {
+            return Err(Error::damaged(
+                &child.id,
+                format!("it does not start where {parent} ends"),
+            ));
+        }
+        line.push(found.clone());
+    }
+    debug_assert!(line.last().is_some_and(|first| first.kind == Kind::Full));
+    line.reverse();
+    Ok(line)
+}
+
+fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+fn list_directory(path: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    let Some(entries) = if_exists(fs::read_dir(path))? else {
+        return Ok(names);
+    };
+    for entry in entries {
+        let entry = entry?;
+        if entry.file_type()?.is_dir()
+            && let Ok(name) = entry.file_name().into_string()
+        {
+            names.push(name);
+        }
+    }
+    Ok(names)
+}
+
+fn list_entries(path: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(path)? {
+        names.push(entry?.file_name().to_string_lossy().into_owned());
+    }
+    Ok(names)
+}
+
+fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let no_folder = || {
+        io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "the path has no parent directory",
+        )
+    };
+    let folder = path.parent().ok_or_else(no_folder)?;
+    if !folder.is_dir() {
+        fs::create_dir_all(folder)?;
+        // A new folder is durable only once its parent is synced.
+        if let Some(around) = folder
+            .parent()
+            .filter(|around| !around.as_os_str().is_empty())
+        {
+            File::open(around)?.sync_all()?;
+        }
+    }
+    let temporary = path.with_extension("tmp");
+    let mut options = File::options();
+    options
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(FILE_MODE);
+    let mut file = options.open(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(&temporary, path)?;
+    File::open(folder)?.sync_all()
+}
+
+/// The content of a file that a manifest names.
+pub(crate) async fn fetch(
+    place: &Place,
+    manifest: &Manifest,
+    segment: &crate::manifest::Segment,
+) -> Result<bytes::Bytes, Error> {
+    fetch_file(place, manifest, &segment.file, segment.file_bytes).await
+}
+
+/// The content of a file of a backup, which must have this many bytes.
+pub(crate) async fn fetch_file(
+    place: &Place,
+    manifest: &Manifest,
+    file: &str,
+    bytes: u64,
+) -> Result<bytes::Bytes, Error> {
+    let name = format!("{}/{file}", manifest.id);
+    match place.size(&name).await? {
+        None => return Err(Error::damaged(place.name(&name), "it is missing")),
+        // Check the size before the file is read into memory.
+        Some(size) if size != bytes => {
+            return Err(Error::damaged(
+                place.name(&name),
+                format!("it has {size} bytes instead of {bytes}"),
+            ));
+        }
+        Some(_) => {}
+    }
+    place
+        .get(&name)
+        .await?
+        .ok_or_else(|| Error::damaged(place.name(&name), "it is missing"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::erasures::find_unapplied;
+    use crate::manifest::tests::manifest;
+
+    fn chain() -> Vec<Manifest> {
+        let full = manifest();
+        let next = |id: &str, parent: &Manifest| {
+            let mut next = Manifest {
+                id: id.into(),
+                kind: Kind::Incremental,
+                parent: Some(parent.id.clone()),
+                ..parent.clone()
+            };
+            next.after = parent.through;
+            next.through = parent.through + 3;
+            next.segments[0].first = next.after + 1;
+            next.segments[0].last = next.through;
+            next
+        };
+        let second = next("c", &full);
+        let third = next("d", &second);
+        vec![full, second, third]
+    }
+
+    #[test]
+    fn a_backup_is_found_with_its_ancestors() {
+        let all = chain();
+        let ids = |line: Vec<Manifest>| {
+            line.into_iter()
+                .map(|manifest| manifest.id)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(ids(lineage(&all, &all[2]).expect("whole")), ["b", "c", "d"]);
+        assert_eq!(ids(lineage(&all, &all[0]).expect("whole")), ["b"]);
+        assert!(matches!(
+            lineage(&all[1..], &all[2]),
+            Err(Error::NotFound(_))
+        ));
+        for change in [
+            (|manifest| manifest.through_hash = "0".repeat(31) + "1") as fn(&mut Manifest),
+            |manifest| manifest.cluster = "another".into(),
+            |manifest| manifest.through += 1,
+        ] {
+            let mut changed = chain();
+            change(&mut changed[0]);
+            assert!(matches!(
+                lineage(&changed, &changed[2]),
+                Err(Error::Damaged { .. })
+            ));
+        }
+        let mut circle = chain();
+        circle[0].parent = Some("d".into());
+        assert!(lineage(&circle, &circle[2]).is_err(), "a circle ends");
+    }
+
+    #[tokio::test]
+    async fn a_backup_of_another_format_is_rejected_and_not_passed_over() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let place = Place::open(directory.path().to_str().expect("UTF-8")).expect("a path");
+        let put = async |id: &str, format| {
+            let manifest = Manifest {
+                id: id.into(),
+                format,
+                ..manifest()
+            };
+            let bytes = manifest.encode().expect("it can be written");
+            let name = format!("{id}/manifest.json");
+            place.put(&name, bytes.into()).await.expect("written");
+        };
+        let is_rejected = async |id: Option<&str>| {
+            let found = place.lineage(id).await;
+            matches!(found, Err(Error::Format { .. }))
+        };
+
+        put("a", crate::manifest::FORMAT - 1).await;
+        assert!(is_rejected(None).await);
+
+        put("b", crate::manifest::FORMAT).await;
+        assert!(is_rejected(Some("a")).await);
+        assert_eq!(place.lineage(None).await.expect("readable")[0].id, "b");
+
+        put("c", crate::manifest::FORMAT + 1).await;
+        assert!(is_rejected(None).await);
+        assert!(place.lineage(Some("b")).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_damaged_manifest_is_not_passed_over() {
+        const OLDER: &str = "20260101T000000Z-full-1";
+        const READABLE: &str = "20260102T000000Z-full-5";
+        const SAME_SECOND: &str = "20260102T000000Z-full-2";
+        const NEWER: &str = "20260103T000000Z-full-3";
+        let directory = tempfile::tempdir().expect("a directory");
+        let place = Place::open(directory.path().to_str().expect("UTF-8")).expect("a path");
+        let put = async |id: &str, bytes: Vec<u8>| {
+            let name = format!("{id}/manifest.json");
+            place.put(&name, bytes.into()).await.expect("written");
+        };
+        let readable = Manifest {
+            id: READABLE.into(),
+            ..manifest()
+        };
+
+        put(OLDER, b"{".to_vec()).await;
+        let only = place.lineage(None).await;
+        assert!(matches!(only, Err(Error::Damaged { .. })), "{only:?}");
+
+        put(READABLE, readable.encode().expect("it can be written")).await;
+        assert_eq!(place.lineage(None).await.expect("readable")[0].id, READABLE);
+        let named = place.lineage(Some(OLDER)).await;
+        assert!(matches!(named, Err(Error::Damaged { .. })), "{named:?}");
+        let unapplied = find_unapplied(&place, &readable).await.expect("listed");
+        assert_eq!(unapplied.unreadable, None);
+
+        for damaged in [SAME_SECOND, NEWER] {
+            put(damaged, b"{".to_vec()).await;
+            let error = place.lineage(None).await.expect_err("it may be the latest");
+            let message = error.to_string();
+            assert!(message.starts_with(damaged), "{message}");
+            assert!(message.ends_with(READABLE), "{message}");
+            assert!(place.lineage(Some(READABLE)).await.is_ok());
+
+            let unapplied = find_unapplied(&place, &readable).await.expect("listed");
+            let problem = unapplied.unreadable.expect("it may record erasures");
+            assert!(problem.starts_with(damaged), "{problem}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_file_written_to_a_directory_can_be_read() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let place = Place::open(directory.path().join("new/place").to_str().expect("UTF-8"))
+            .expect("a path");
+        assert!(
+            place
+                .backups()
+                .await
+                .expect("nothing is there yet")
+                .is_empty()
+        );
+        place
+            .put(
+                "b/manifest.json",
+                manifest().encode().expect("written").into(),
+            )
+            .await
+            .expect("written");
+        place
+            .put(
+                "i/progress.json",
+                Manifest {
+                    id: "i".into(),
+                    ..manifest()
+                }
+                .encode()
+                .expect("written")
+                .into(),
+            )
+            .await
+            .expect("written");
+        place
+            .put("z/manifest.json", Bytes::from_static(b"{}"))
+            .await
+            .expect("written");
+        place
+            .put("other/file", Bytes::from_static(b"x"))
+            .await
+            .expect("written");
+        let found = place.backups().await.expect("readable");
+        let states: Vec<_> = found
+            .iter()
+            .map(|found| (found.id.as_str(), &found.state))
+            .collect();
+        assert!(matches!(
+            states.as_slice(),
+            [
+                ("b", BackupState::Complete(_)),
+                ("i", BackupState::Incomplete(_)),
+                ("z", BackupState::Unreadable(_))
+            ]
+        ));
+        assert_eq!(place.size("other/file").await.expect("readable"), Some(1));
+        place.remove("other/file").await.expect("removed");
+        place
+            .remove("other/file")
+            .await
+            .expect("it is gone already");
+        assert_eq!(place.get("other/file").await.expect("readable"), None);
+        assert!(Place::open("ftp://x").is_err());
+    }
+
+    #[test]
+    fn a_mistyped_url_is_not_a_directory() {
+        for text in ["s3:/b/x", "S3:b", "s3//b", "s3;//b", "file:/x", "host:/x"] {
+            assert!(
+                matches!(Place::open(text), Err(Error::Invalid(_))),
+                "{text}"
+            );
+        }
+        for text in ["s3", "s3/b", "./s3:/b", "/a:/b", "at-10:30/x", "file:///x"] {
+            assert!(Place::open(text).is_ok(), "{text}");
+        }
+        assert!(check_local(Path::new("s3://b/events.ndjson")).is_err());
+    }
+
+    #[test]
+    fn a_directory_that_is_read_must_exist() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let text = directory.path().to_str().expect("UTF-8");
+        assert!(Place::open_existing(text).is_ok());
+        let missing = Place::open_existing(&format!("{text}/missing"));
+        assert!(matches!(missing, Err(Error::NotFound(_))));
+    }
+}

@@ -1,0 +1,576 @@
+//! The events of a server, in the order of its log, read through the public protocol:
+//! from Annals as from any server that speaks it.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use annals_client::{
+    Client, Cursor, Direction, Filter, Item, Place, Query, ReadOptions, Reading, Recorded, Source,
+};
+use annals_core::conventions::{self, Conventions};
+use annals_core::erasure::{Holds, Redacted};
+use annals_core::system_streams::{
+    SCAVENGED_EVENT_TYPE, StreamKind, SystemStream, Writers, kind_of, names,
+};
+use annals_core::{EventId, Position, Timestamp, metadata, snapshot};
+use bytes::Bytes;
+use uuid::Uuid;
+
+use crate::error::Error;
+use crate::format::unrestored::Unrestored;
+pub use crate::line::{TOMBSTONE, TOMBSTONE_TYPE, snapshot_parts};
+use crate::stubs;
+
+/// The number of consecutive attempts without an event before the read fails.
+const ATTEMPTS: u32 = 8;
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// A selection of events: those that match any of `streams`, `prefixes` and `correlations`, or all
+/// if these are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EventSelection {
+    /// The streams with these names.
+    pub streams: Vec<String>,
+    /// The streams whose names start with one of these.
+    pub prefixes: Vec<String>,
+    /// The events with one of these correlation ids, in any stream.
+    pub correlations: Vec<String>,
+    /// Also what belongs to the server itself: streams that start with `$`.
+    pub system: bool,
+}
+
+impl EventSelection {
+    /// True if all events of a stream are selected. The metadata and the snapshots of a stream go with
+    /// it: a snapshot can be all that is left of truncated events.
+    pub fn includes(&self, stream: &str) -> bool {
+        // The naming conventions go with the log and with its parts by prefix, but not with single entities.
+        if stream == names::CONVENTIONS && self.streams.is_empty() && self.correlations.is_empty() {
+            return true;
+        }
+        let described = stream.strip_prefix("$$").unwrap_or(stream);
+        if snapshot_parts(described).is_some_and(|(_, covered)| self.includes(covered)) {
+            return true;
+        }
+        if !self.admits(stream) {
+            return false;
+        }
+        let selects_all =
+            self.streams.is_empty() && self.prefixes.is_empty() && self.correlations.is_empty();
+        let is_named = |name: &String| described == name || stream == name;
+        let is_prefix = |prefix: &String| described.starts_with(prefix.as_str());
+        selects_all || self.streams.iter().any(is_named) || self.prefixes.iter().any(is_prefix)
+    }
+
+    /// True if an event is selected, by its stream or by its correlation id.
+    fn includes_event(&self, event: &Recorded, conventions: &Conventions) -> bool {
+        if self.includes(&event.stream) {
+            return true;
+        }
+        if self.correlations.is_empty() || !self.admits(&event.stream) {
+            return false;
+        }
+        let correlation = correlation_of(event, conventions);
+        correlation.is_some_and(|correlation| self.correlations.contains(&correlation))
+    }
+
+    /// False for the system streams of which no event is selected.
+    fn admits(&self, stream: &str) -> bool {
+        let described = stream.strip_prefix("$$").unwrap_or(stream);
+        // Each cluster has its own copy of these streams, and clients cannot write them.
+        let is_of_cluster = [
+            annals_core::cluster_version::STREAM,
+            annals_core::projection::REGISTRY,
+        ]
+        .contains(&described);
+        !is_of_cluster && (self.system || !described.starts_with('$'))
+    }
+
+    /// The filter for the server, so that it sends less; `None` if any stream can have selected events.
+    fn filter(&self) -> Option<Filter> {
+        let mut wanted: Vec<&str> = self
+            .streams
+            .iter()
+            .chain(&self.prefixes)
+            .map(String::as_str)
+            .collect();
+        if wanted.is_empty() || !self.correlations.is_empty() {
+            return None;
+        }
+        wanted.extend([snapshot::PREFIX, names::CONVENTIONS]);
+        Some(Filter::StreamPrefix(
+            wanted
+                .iter()
+                .flat_map(|name| [(*name).to_owned(), format!("$${name}")])
+                .collect(),
+        ))
+    }
+}
+
+fn correlation_of(event: &Recorded, conventions: &Conventions) -> Option<String> {
+    let mut keys = conventions.correlation_keys();
+    keys.find_map(|key| metadata::id_under(&event.metadata, key))
+}
+
+/// Reads the selected events, and resumes after a server failure.
+pub struct Reader {
+    client: Client,
+    selection: EventSelection,
+    /// The conventions of the server. They are read only for a selection by correlation id.
+    conventions: Conventions,
+    after: Option<u64>,
+    reading: Option<Reading>,
+    failures: u32,
+    /// True once an event was received.
+    has_begun: bool,
+    /// True if the server is asked only for stream metadata.
+    reads_only_metadata: bool,
+}
+
+impl Reader {
+    /// A reader of the selected events after this position.
+    pub fn new(client: Client, selection: EventSelection, after: Option<u64>) -> Reader {
+        Reader {
+            client,
+            selection,
+            conventions: Conventions::default(),
+            after,
+            reading: None,
+            failures: 0,
+            has_begun: false,
+            reads_only_metadata: false,
+        }
+    }
+
+    /// The correlation id of the event that was last returned, in a selection by correlation id.
+    pub fn correlation_of(&self, event: &Recorded) -> Option<String> {
+        correlation_of(event, &self.conventions)
+    }
+
+    /// The next event; `None` at the end of the log.
+    ///
+    /// # Errors
+    /// The server rejects, or cannot be reached for some seconds.
+    pub async fn next(&mut self) -> Result<Option<Recorded>, Error> {
+        loop {
+            let started = Instant::now();
+            let error = match self.step().await {
+                Ok(Some(event)) if self.after.is_some_and(|after| event.position <= after) => {
+                    continue;
+                }
+                Ok(Some(event)) => {
+                    self.after = Some(event.position);
+                    self.failures = 0;
+                    self.has_begun = true;
+                    // The conventions may be set after the read has started.
+                    if let Some(set) = conventions_in(&event.stream, &event.data) {
+                        self.conventions = set;
+                    }
+                    if self.selection.includes_event(&event, &self.conventions) {
+                        return Ok(Some(event));
+                    }
+                    continue;
+                }
+                Ok(None) => return Ok(None),
+                Err(error) => error,
+            };
+            self.reading = None;
+            self.failures += 1;
+            let is_exhausted = self.failures >= ATTEMPTS
+                || (!self.has_begun && self.client.has_waited_for_leader(started));
+            if !self.client.can_resume_after(&error) || is_exhausted {
+                return Err(error.into());
+            }
+            tokio::time::sleep(PAUSE * self.failures).await;
+        }
+    }
+
+    async fn step(&mut self) -> Result<Option<Recorded>, annals_client::Error> {
+        let reading = match &mut self.reading {
+            Some(reading) => reading,
+            none @ None => {
+                if !self.selection.correlations.is_empty() {
+                    self.conventions = self.client.conventions().await?.conventions;
+                }
+                let from = self.after.map_or(Cursor::Start, Cursor::At);
+                let filter = if self.reads_only_metadata {
+                    Some(Filter::StreamPrefix(vec!["$$".to_owned()]))
+                } else {
+                    self.selection.filter()
+                };
+                let source = Source::All {
+                    from,
+                    filter,
+                    resolve_links: false,
+                };
+                let options = ReadOptions {
+                    source,
+                    direction: Direction::Forwards,
+                    count: u64::MAX,
+                };
+                none.insert(self.client.read(options).await?)
+            }
+        };
+        loop {
+            match reading.next().await? {
+                Some(Item::Event(resolved)) => {
+                    let resolved = *resolved;
+                    if let Some(event) = resolved.link.or(resolved.event) {
+                        return Ok(Some(event));
+                    }
+                }
+                Some(Item::Confirmed | Item::CaughtUp | Item::Checkpoint(_)) => {}
+                None => return Ok(None),
+            }
+        }
+    }
+}
+
+/// Returns a stub with the last revision of each selected stream whose last event a scavenge has removed. No
+/// event in the log shows where such a stream continues. The stubs have neither position nor time.
+///
+/// It examines the streams that have metadata after the position `after` and up to `until`. The result is empty
+/// for KurrentDB, whose scavenge keeps the last event of a stream.
+///
+/// # Errors
+/// The server cannot be reached.
+pub async fn scavenged_ends(
+    client: &Client,
+    selection: &EventSelection,
+    after: Option<u64>,
+    until: u64,
+) -> Result<Vec<Recorded>, Error> {
+    // Only Annals servers support this request.
+    let scavenged = match client.events().locate(Place::Position(0), None).await {
+        Ok(located) => located.scavenged.unwrap_or(0),
+        Err(error) if error.is_retryable() => return Err(error.into()),
+        Err(_) => 0,
+    };
+    let through = scavenged.min(until);
+    if through <= after.unwrap_or(0) {
+        return Ok(Vec::new());
+    }
+
+    // Only a stream with metadata can lose its last event.
+    let mut reader = Reader::new(client.clone(), selection.clone(), after);
+    reader.reads_only_metadata = true;
+    let mut streams = BTreeSet::new();
+    while let Some(event) = reader.next().await? {
+        if let Some(described) = event.stream.strip_prefix("$$")
+            && event.position <= until
+            && !described.starts_with('$')
+            && selection.includes(described)
+        {
+            streams.insert(described.to_owned());
+        }
+    }
+
+    let mut ends = Vec::new();
+    for stream in streams {
+        let revision = match scavenged_end(client, &stream, through).await {
+            Ok(Some(revision)) => revision,
+            Ok(None)
+            | Err(annals_client::Error::StreamDeleted(_) | annals_client::Error::AccessDenied(_)) =>
+            {
+                continue;
+            }
+            Err(error) => return Err(error.into()),
+        };
+        ends.push(Recorded {
+            id: stubs::id_of(&stream, revision),
+            stream,
+            revision,
+            position: 0,
+            event_type: SCAVENGED_EVENT_TYPE.to_owned(),
+            created: UNIX_EPOCH,
+            created_by: None,
+            content_type: annals_client::event::JSON.to_owned(),
+            metadata: Bytes::new(),
+            data: Bytes::from_static(b"{}"),
+        });
+    }
+    Ok(ends)
+}
+
+/// Returns the last revision that a stream had at a position, if no event from that one on is left.
+async fn scavenged_end(
+    client: &Client,
+    stream: &str,
+    through: u64,
+) -> Result<Option<u64>, annals_client::Error> {
+    let events = client.events();
+    let located = events
+        .locate(Place::Position(through), Some(stream))
+        .await?;
+    let Some(last) = located.revision.filter(|last| *last < TOMBSTONE) else {
+        return Ok(None);
+    };
+
+    let query = Query {
+        stream: Some(stream.to_owned()),
+        direction: Direction::Backwards,
+        limit: Some(1),
+        hidden: true,
+        ..Query::default()
+    };
+    let read = async { events.read(&query).await?.collect().await };
+    match read.await {
+        Ok(left) if left.iter().any(|event| event.revision >= last) => Ok(None),
+        Ok(_) | Err(annals_client::Error::StreamNotFound(_)) => Ok(Some(last)),
+        Err(error) => Err(error),
+    }
+}
+
+/// True for the streams that no import may write, and for their metadata: those that only the server
+/// writes, such as erasures, legal holds, sessions and identity providers. Also true for the records of a
+/// cluster's backups and former nodes, of which the target has its own.
+pub fn is_never_imported(stream: &str) -> bool {
+    let described = stream.strip_prefix("$$").unwrap_or(stream);
+    if [names::BACKUPS, names::RECOVERIES].contains(&described) {
+        return true;
+    }
+    SystemStream::of(described).is_some_and(|system| {
+        system.writers == Writers::Server || system.kind == StreamKind::Redactions
+    })
+}
+
+/// True for the streams that define identity providers or revoke their identities.
+pub fn configures_providers(stream: &str) -> bool {
+    kind_of(stream) == Some(StreamKind::Provider)
+}
+
+/// Returns the naming conventions that an event sets, if it is a valid one of `$conventions`.
+pub fn conventions_in(stream: &str, data: &[u8]) -> Option<Conventions> {
+    if stream != names::CONVENTIONS {
+        return None;
+    }
+    conventions::parse(data).ok()
+}
+
+/// Returns the names of the legal holds that are in force after an event, if it is one of `$holds`.
+pub fn holds_after(stream: &str, data: &[u8]) -> Option<Vec<String>> {
+    if stream != names::HOLDS {
+        return None;
+    }
+    let holds = Holds::parse(data).holds;
+    Some(holds.into_iter().map(|hold| hold.name).collect())
+}
+
+/// Returns the names of the legal holds that are in force on a server.
+///
+/// # Errors
+/// The server cannot be reached, or the caller is not an administrator.
+pub async fn holds_in_force(client: &Client) -> Result<Vec<String>, Error> {
+    let latest = latest_event(client, names::HOLDS).await?;
+    let holds = latest.and_then(|event| holds_after(&event.stream, &event.data));
+    Ok(holds.unwrap_or_default())
+}
+
+/// Returns the position of a server's latest redaction, if it has one.
+///
+/// # Errors
+/// The server cannot be reached, or the caller may not read `$redactions`.
+pub async fn last_redaction(client: &Client) -> Result<Option<u64>, Error> {
+    let latest = latest_event(client, names::REDACTIONS).await?;
+    Ok(latest.map(|event| event.position))
+}
+
+/// Ids of events, by the name of their stream.
+pub type IdsByStream = HashMap<String, HashSet<Uuid>>;
+
+/// The events that were erased in a cluster. Each takes some tens of bytes of memory.
+#[derive(Debug, Default)]
+pub struct ErasedEvents {
+    /// The events whose stubs are in its log.
+    pub redacted: IdsByStream,
+    /// The events that were erased in a cluster from which it was restored, and that the restore did not reach.
+    pub unrestored: IdsByStream,
+    /// The ids of the derived copies that the restore did not reach. Their streams are not recorded.
+    pub unrestored_copies: HashSet<Uuid>,
+}
+
+/// Returns all erased events that a server knows of.
+///
+/// # Errors
+/// The server cannot be reached, or the caller is not an administrator.
+pub async fn erased_events(client: &Client) -> Result<ErasedEvents, Error> {
+    let mut erased = ErasedEvents::default();
+
+    let mut copies = Vec::new();
+    for_each_event(client, names::REDACTIONS, |recorded| {
+        let Some(redaction) = redaction_in(recorded) else {
+            return;
+        };
+        for event in redaction.named {
+            let ids = erased.redacted.entry(event.stream).or_default();
+            ids.insert(event.id);
+        }
+        copies.extend(redaction.copies.iter().map(|copy| copy.position));
+    })
+    .await?;
+    let erasures = client.erasures();
+    for copy in erasures.describe_redacted(&copies).await? {
+        let ids = erased.redacted.entry(copy.stream).or_default();
+        ids.insert(copy.id);
+    }
+
+    for_each_event(client, names::UNRESTORED, |recorded| {
+        let list = Unrestored::in_event(&recorded.stream, &recorded.event_type, &recorded.data);
+        for event in list.into_iter().flat_map(|list| list.events) {
+            let ids = match event.stream {
+                Some(stream) => erased.unrestored.entry(stream).or_default(),
+                None => &mut erased.unrestored_copies,
+            };
+            ids.insert(event.id);
+        }
+    })
+    .await?;
+    Ok(erased)
+}
+
+/// Returns the ids of the events that a server has redacted after a position.
+///
+/// # Errors
+/// The server cannot be reached, or the caller may not read `$redactions`.
+pub async fn ids_redacted_after(client: &Client, position: u64) -> Result<HashSet<Uuid>, Error> {
+    let mut ids = HashSet::new();
+    for_each_event(client, names::REDACTIONS, |recorded| {
+        if recorded.position > position
+            && let Some(redaction) = redaction_in(recorded)
+        {
+            ids.extend(redaction.named.iter().map(|event| event.id));
+            ids.extend(redaction.copies.iter().map(|copy| copy.id));
+        }
+    })
+    .await?;
+    Ok(ids)
+}
+
+/// Calls `visit` for each event of a stream, which need not exist.
+async fn for_each_event(
+    client: &Client,
+    stream: &str,
+    mut visit: impl FnMut(&Recorded),
+) -> Result<(), Error> {
+    let options = ReadOptions {
+        source: Source::Stream {
+            name: stream.to_owned(),
+            from: Cursor::Start,
+            resolve_links: false,
+        },
+        direction: Direction::Forwards,
+        count: u64::MAX,
+    };
+    let read = async {
+        let mut reading = client.read(options).await?;
+        while let Some(item) = reading.next().await? {
+            if let Item::Event(resolved) = item
+                && let Some(event) = &resolved.event
+            {
+                visit(event);
+            }
+        }
+        Ok(())
+    };
+    match read.await {
+        Ok(()) | Err(annals_client::Error::StreamNotFound(_)) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+fn redaction_in(event: &Recorded) -> Option<Redacted> {
+    Redacted::in_event(
+        &event.stream,
+        Position::new(event.position),
+        EventId::new(event.id)?,
+        &event.event_type,
+        &event.data,
+    )
+}
+
+async fn latest_event(client: &Client, stream: &str) -> Result<Option<Recorded>, Error> {
+    let options = ReadOptions {
+        source: Source::Stream {
+            name: stream.to_owned(),
+            from: Cursor::End,
+            resolve_links: false,
+        },
+        direction: Direction::Backwards,
+        count: 1,
+    };
+    let read = async {
+        let mut reading = client.read(options).await?;
+        while let Some(item) = reading.next().await? {
+            if let Item::Event(resolved) = item {
+                return Ok(resolved.event);
+            }
+        }
+        Ok(None)
+    };
+    match read.await {
+        Ok(event) => Ok(event),
+        Err(annals_client::Error::StreamNotFound(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// When an event was recorded, in ticks.
+pub fn created(event: &Recorded) -> Timestamp {
+    Timestamp::from(event.created)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_selection_includes_stream_metadata_and_excludes_system_streams() {
+        let all = EventSelection::default();
+        for (stream, wanted) in [
+            ("a", true),
+            ("$$a", true),
+            ("$a", false),
+            ("$$$a", false),
+            ("$ce-a", false),
+            ("$settings", false),
+        ] {
+            assert_eq!(all.includes(stream), wanted, "{stream}");
+            assert!(
+                EventSelection {
+                    system: true,
+                    ..EventSelection::default()
+                }
+                .includes(stream),
+                "{stream}"
+            );
+        }
+        assert!(
+            !EventSelection {
+                system: true,
+                ..EventSelection::default()
+            }
+            .includes("$clusterVersion")
+        );
+        let some = EventSelection {
+            prefixes: vec!["order-".into(), "x".into()],
+            ..EventSelection::default()
+        };
+        for (stream, wanted) in [
+            ("order-1", true),
+            ("$$order-1", true),
+            ("xy", true),
+            ("orders", false),
+        ] {
+            assert_eq!(some.includes(stream), wanted, "{stream}");
+        }
+        let one = EventSelection {
+            streams: vec!["a".into()],
+            ..EventSelection::default()
+        };
+        assert!(one.includes("a") && one.includes("$$a") && !one.includes("ab"));
+        assert!(
+            one.includes("$snapshot-s@a")
+                && one.includes("$$$snapshot-s@a")
+                && !one.includes("$snapshot-s@ab")
+        );
+    }
+}
