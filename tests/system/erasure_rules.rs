@@ -114,7 +114,22 @@ fn every_type_of_file_in_a_data_directory_has_a_rule() {
 fn every_file_name_in_the_sources_has_a_type() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates");
     let mut names = BTreeSet::new();
-    for name in ["access", "log", "raft", "server", "store"] {
+    for name in [
+        "access",
+        "log",
+        "raft",
+        "server",
+        "server-admin",
+        "server-backup",
+        "server-common",
+        "server-config",
+        "server-groups",
+        "server-monitoring",
+        "server-projections",
+        "server-streams",
+        "server-transport",
+        "store",
+    ] {
         let sources = crates.join(name).join("src");
         for file in files_in(&sources) {
             let source = fs::read_to_string(sources.join(file)).unwrap_or_default();

@@ -15,9 +15,44 @@ fn root() -> PathBuf {
         .expect("the workspace is there")
 }
 
+/// The crates of the server, from the bottom. A crate may depend on the layers below its own, so no API
+/// depends on another, or on the transport.
+const SERVER_LAYERS: [&[&str]; 5] = [
+    &["annals-server-config"],
+    &["annals-server-monitoring"],
+    &["annals-server-common"],
+    &[
+        "annals-server-admin",
+        "annals-server-backup",
+        "annals-server-groups",
+        "annals-server-projections",
+        "annals-server-streams",
+        "annals-server-transport",
+    ],
+    &["annals-server"],
+];
+
+/// The crates on which every crate of the server may depend.
+const BELOW_SERVER: [&str; 14] = [
+    "annals-access",
+    "annals-background",
+    "annals-connectors",
+    "annals-core",
+    "annals-erasure",
+    "annals-groups",
+    "annals-log",
+    "annals-projections",
+    "annals-projector",
+    "annals-proto",
+    "annals-raft",
+    "annals-reading",
+    "annals-store",
+    "tonic",
+];
+
 /// Returns the crates on which each crate may depend, of our own and of the hidden ones.
 fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
-    BTreeMap::from([
+    let mut allowed = BTreeMap::from([
         ("annals-json", BTreeSet::from([])),
         ("annals-quota", BTreeSet::from([])),
         ("annals-system-streams", BTreeSet::from([])),
@@ -117,25 +152,6 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "annals-raft",
                 "annals-reading",
                 "annals-store",
-            ]),
-        ),
-        (
-            "annals-server",
-            BTreeSet::from([
-                "annals-access",
-                "annals-background",
-                "annals-connectors",
-                "annals-core",
-                "annals-erasure",
-                "annals-groups",
-                "annals-log",
-                "annals-projections",
-                "annals-projector",
-                "annals-proto",
-                "annals-raft",
-                "annals-reading",
-                "annals-store",
-                "tonic",
             ]),
         ),
         (
@@ -246,7 +262,13 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "annals-workload",
             ]),
         ),
-    ])
+    ]);
+    let mut below = BTreeSet::from(BELOW_SERVER);
+    for layer in SERVER_LAYERS {
+        allowed.extend(layer.iter().map(|name| (*name, below.clone())));
+        below.extend(layer);
+    }
+    allowed
 }
 
 const WATCHED: [&str; 12] = [
@@ -575,7 +597,7 @@ fn has_part(file: &Path, name: &str) -> bool {
 /// present from `Store::now`, and an age from `Store::age`.
 #[test]
 fn only_the_store_knows_the_present() {
-    const CRATES: [&str; 10] = [
+    const CRATES: [&str; 19] = [
         "access",
         "connectors",
         "erasure",
@@ -585,6 +607,15 @@ fn only_the_store_knows_the_present() {
         "raft",
         "reading",
         "server",
+        "server-admin",
+        "server-backup",
+        "server-common",
+        "server-config",
+        "server-groups",
+        "server-monitoring",
+        "server-projections",
+        "server-streams",
+        "server-transport",
         "store",
     ];
     const READS: [&str; 3] = ["SystemTime::now", "UNIX_EPOCH.elapsed", "Utc::now"];
@@ -596,26 +627,26 @@ fn only_the_store_knows_the_present() {
         "access/src/session_token.rs",
         "access/src/users_file.rs",
         "access/src/users_file/reconcile.rs",
-        "server/src/metrics/api_keys.rs",
-        "server/src/open_calls.rs",
+        "server-monitoring/src/metrics/api_keys.rs",
+        "server-transport/src/open_calls.rs",
         // Times in requests, which mean real times. `span::locate` resolves them.
-        "server/src/grpc/permissions.rs",
-        "server/src/grpc/persistent_subscriptions/parse.rs",
-        "server/src/grpc/streams/batch_append.rs",
-        "server/src/grpc/streams/convert.rs",
-        "server/src/grpc/streams/fuzzing.rs",
-        "server/src/grpc/streams/span.rs",
+        "server-admin/src/grpc/permissions.rs",
+        "server-groups/src/persistent_subscriptions/parse.rs",
+        "server-streams/src/streams/batch_append.rs",
+        "server-common/src/records/convert.rs",
+        "server-streams/src/streams/fuzzing.rs",
+        "server-common/src/records/span.rs",
         // Times that are only reported.
         "groups/src/journal.rs",
         "log/src/audit.rs",
         "log/src/audit/denials.rs",
         "projections/src/changes.rs",
-        "server/src/grpc/streams/answers.rs",
-        "server/src/grpc/streams/subscribe.rs",
-        "server/src/logs.rs",
-        "server/src/members.rs",
-        "server/src/telemetry/metrics.rs",
-        "server/src/time.rs",
+        "server-common/src/records/answers.rs",
+        "server-streams/src/streams/subscribe.rs",
+        "server-monitoring/src/logs.rs",
+        "server-monitoring/src/members.rs",
+        "server-monitoring/src/telemetry/metrics.rs",
+        "server-monitoring/src/time.rs",
         // An offline command, which timestamps its own event.
         "server/src/recover.rs",
     ];
@@ -908,7 +939,7 @@ fn only_the_upgrade_mechanism_uses_the_cluster_version() {
         "raft/src/node/running.rs",
         "raft/src/state/event_store.rs",
         // Reports to operators.
-        "server/src/grpc/cluster.rs",
+        "server-admin/src/grpc/cluster.rs",
         "annals/src/commands/cluster/status.rs",
         "annals/src/commands/doctor/cluster.rs",
         "annals/src/serve.rs",

@@ -2,7 +2,7 @@
 //!
 //! Groups use the same cursor as subscriptions ([`annals_reading`]), so truncation, links and
 //! filters are decided in one place. Events are kept as they were read. They become messages when
-//! they are delivered (`server/grpc/persistent_subscriptions`).
+//! they are delivered (`server-groups/persistent_subscriptions`).
 //!
 //! A group reads everything in its source. The permissions of a consumer are checked when an event is
 //! delivered to it.

@@ -7,7 +7,6 @@ use annals_proto::ErrorCode;
 use annals_raft::OpenError;
 use annals_store::OpenError as StateError;
 
-use crate::config::ConfigError;
 use crate::run::RunError;
 
 impl RunError {
@@ -21,23 +20,6 @@ impl RunError {
             RunError::LocalToken { .. } => ErrorCode::FileAccess,
             RunError::Outdated(_) => ErrorCode::OutdatedDisk,
             RunError::Open { source, .. } => open(source),
-        }
-    }
-}
-
-impl ConfigError {
-    /// Returns the code under which this error is explained.
-    pub fn code(&self) -> ErrorCode {
-        match self {
-            ConfigError::Insecure { .. } | ConfigError::InsecurePeer { .. } => {
-                ErrorCode::TlsRequired
-            }
-            ConfigError::HalfTls
-            | ConfigError::HalfPublicTls
-            | ConfigError::OnlyPublicTls
-            | ConfigError::OnlyCa
-            | ConfigError::NoCa { .. } => ErrorCode::TlsSetup,
-            _ => ErrorCode::InvalidConfiguration,
         }
     }
 }

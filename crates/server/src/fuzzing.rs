@@ -4,36 +4,14 @@
 
 use annals_core::projection::select::Plan;
 use annals_core::projection::{Id, Partition, Schema};
-use annals_log::Failure;
-use bytes::Bytes;
-
-use crate::inbound_budget::weight::Weigher;
-use crate::status::ToStatus as _;
-use crate::status::v2::Recipient;
+use annals_server_common::fuzzing::{describe, message};
+use annals_server_common::inbound_budget::weight::Weigher;
 
 pub use annals_groups::fuzzing::definitions;
 
-pub use crate::grpc::fuzzing::{groups, records};
-pub use crate::grpc::streams::fuzzing::{append, batch, delete, read};
-
-/// Describes the result of parsing a request.
-pub(crate) fn describe<T>(result: Result<T, Failure>) -> String {
-    match result {
-        Ok(_) => "accepted".to_owned(),
-        // Every failure must have a status for every generation of clients.
-        Err(failure) => {
-            let v1 = failure.v1();
-            let v2 = failure.v2(Recipient::default());
-            let _ = failure.entry();
-            format!(
-                "{} {} {}",
-                failure.label(),
-                v1.code() as i32,
-                v2.code() as i32
-            )
-        }
-    }
-}
+pub use annals_server_groups::persistent_subscriptions::fuzzed as groups;
+pub use annals_server_streams::streams::fuzzing::{append, batch, delete, read};
+pub use annals_server_streams::streams_v2::fuzzed as records;
 
 /// The weight of a message. The first byte chooses the call, the second how the message is cut.
 pub fn weight(bytes: &[u8]) -> String {
@@ -73,7 +51,7 @@ pub fn select(bytes: &[u8]) -> String {
         return "no message".to_owned();
     };
     let schema = Schema::from_json(SCHEMA).expect("valid");
-    let planned = crate::grpc::projections::select::parse(request)
+    let planned = annals_server_projections::projections::select::parse(request)
         .and_then(|request| Ok(Plan::new(Id::new(1), 1, &schema, &request)?));
     match planned {
         Ok(plan) => {
@@ -90,13 +68,8 @@ pub fn timeout(bytes: &[u8]) -> String {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return "no text".to_owned();
     };
-    match crate::deadline::timeout(text) {
+    match annals_server_common::deadline::timeout(text) {
         Some(time) => format!("{}", time.as_secs().checked_ilog2().unwrap_or_default()),
         None => "no time".to_owned(),
     }
-}
-
-/// Decodes a request.
-pub(crate) fn message<M: prost::Message + Default>(bytes: &[u8]) -> Option<M> {
-    M::decode(Bytes::copy_from_slice(bytes)).ok()
 }

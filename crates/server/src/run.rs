@@ -13,7 +13,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use annals_access::first_admin::FirstAdmin;
 use annals_access::identity::Secrets;
@@ -24,33 +24,33 @@ use annals_background::Budget;
 use annals_erasure::Erasures;
 use annals_groups::Groups;
 use annals_log::resumable::Resumable;
-use annals_log::{Caller, Failure, Log, ProposalTracer};
+use annals_log::{Log, ProposalTracer};
 use annals_projections::Projections;
 use annals_raft::{Connect, Contact, Node, OpenError};
+use annals_server_admin::{maintenance, scavenge, work};
+use annals_server_common::leaving::Leaving;
+use annals_server_common::limits::Quotas;
+use annals_server_common::limits::pools::Pools;
+use annals_server_common::overload::Overload;
+use annals_server_config::{Config, ConfigError};
+use annals_server_config::{memory, version};
+use annals_server_monitoring::health::{self, Health};
+use annals_server_monitoring::logs::Logs;
+use annals_server_monitoring::metrics::Metrics;
+use annals_server_monitoring::telemetry::spans::Tracing;
+use annals_server_monitoring::telemetry::{Prepared, Telemetry};
+use annals_server_transport::tls::{self, LoadError, Tls};
+use annals_server_transport::{http, listener};
+use axum::Router;
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
+use tonic::service::RoutesBuilder;
 
-use crate::config::{Config, ConfigError};
-use crate::consistency::reject_v1;
 use crate::context::Context;
-use crate::grpc::streams::slow_readers::SlowReaders;
-use crate::health::{self, Health};
-use crate::http::held_responses::HeldResponses;
-use crate::leaving::Leaving;
-use crate::limits::Quotas;
-use crate::limits::pools::Pools;
-use crate::logs::Logs;
-use crate::maintenance::state::Maintenance;
-use crate::metrics::Metrics;
-use crate::open_calls::{OpenCalls, have_credentials_ended};
-use crate::overload::Overload;
-use crate::telemetry::spans::Tracing;
-use crate::telemetry::{Prepared, Telemetry};
-use crate::tls::{self, LoadError, Tls};
 use crate::web::MakeSite;
-use crate::{http, listener, maintenance, memory, scavenge, seeds, version, waiting, work};
+use crate::{seeds, waiting};
 
 /// The time that clients have to receive the end of their calls during shutdown.
 pub(crate) const FINAL_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -117,6 +117,7 @@ pub enum RunError {
 /// A running node.
 pub struct Server {
     context: Arc<Context>,
+    admin: Arc<annals_server_admin::Context>,
     address: SocketAddr,
     listening: JoinHandle<()>,
     ticking: JoinHandle<()>,
@@ -131,6 +132,8 @@ pub struct Server {
     following_halts: JoinHandle<()>,
     maintaining: JoinHandle<()>,
     telemetry: Telemetry,
+    /// Cancelled when the node has stopped serving.
+    stopped: CancellationToken,
     stop_listening: CancellationToken,
     cut: CancellationToken,
 }
@@ -264,36 +267,61 @@ impl Server {
             access.clone(),
             projection_settings(&config),
         ));
-        let pools = Arc::new(Pools::new(&config));
-        let stall_timeout = Duration::from_millis(config.stall_timeout_ms);
-        let context = Arc::new(Context {
+        let groups = Arc::new(Groups::new(log.clone()));
+        let erasures = Arc::new(Erasures::new(log.clone(), projections.clone()));
+        let health = Arc::new(Health::new(access.clone(), log.clone()));
+        let overload = Overload::new(Duration::from_millis(config.append_latency_target_ms));
+        let common = Arc::new(annals_server_common::context::Context {
+            node: node.clone(),
+            log: log.clone(),
+            config: config.clone(),
+            metrics: metrics.clone(),
+            access: access.clone(),
+            pools: Arc::new(Pools::new(&config)),
+            callers: Quotas::new(&config),
+            leaving: Leaving::new(&stopping),
+            stopping,
+        });
+        let is_overloaded = {
+            let overload = overload.clone();
+            Box::new(move || overload.is_overloaded())
+        };
+        let monitoring = Arc::new(annals_server_monitoring::context::Context {
             node,
             log: log.clone(),
-            metrics,
-            tracing,
-            logs,
-            health: Health::new(access.clone(), log.clone()),
-            shutdown_asked: CancellationToken::new(),
-            leaving: Leaving::new(&stopping),
-            maintenance: Maintenance::default(),
-            stopping,
-            stopped: CancellationToken::new(),
-            access: access.clone(),
-            groups: Arc::new(Groups::new(log.clone())),
-            erasures: Arc::new(Erasures::new(log.clone(), projections.clone())),
-            projections,
-            callers: Quotas::new(&config),
-            overload: Overload::new(Duration::from_millis(config.append_latency_target_ms)),
-            slow_readers: SlowReaders::new(stall_timeout, pools.page_pieces.clone()),
-            open_calls: OpenCalls::new(&config),
-            held_responses: HeldResponses::new(stall_timeout, pools.responses.clone()),
-            pools,
             config: config.clone(),
+            metrics,
+            logs: logs.clone(),
+            health: health.clone(),
+            access: access.clone(),
+            groups: groups.clone(),
+            projections: projections.clone(),
+            erasures: erasures.clone(),
+            is_overloaded,
+            stopped: CancellationToken::new(),
         });
+
+        // Give each API the parts that it uses. The routes have no fallback, because the transport has one.
+        let streams = annals_server_streams::Context::new(&common, &projections, &overload);
+        let admin = annals_server_admin::Context::new(&common, &monitoring, &groups, &erasures);
+        let mut routes = RoutesBuilder::from(Router::new());
+        let streams_service = annals_server_streams::add_routes(&mut routes, &streams);
+        let restart_groups = annals_server_groups::add_routes(&mut routes, &common, &groups);
+        annals_server_projections::add_routes(&mut routes, &common, &projections, &erasures);
+        annals_server_backup::add_routes(&mut routes, &common, &erasures);
+        annals_server_admin::add_routes(&mut routes, &admin, restart_groups);
+        let transport =
+            annals_server_transport::Context::new(&common, &monitoring, overload, tracing);
+        let context = Arc::new(Context {
+            common,
+            logs,
+            health,
+        });
+
         // Start the background tasks and the listener. Nothing below can fail.
         context.health.tick();
         let telemetry = telemetry
-            .map(|prepared| prepared.start(&context))
+            .map(|prepared| prepared.start(&monitoring))
             .unwrap_or_default();
 
         tokio::spawn(annals_access::users_file::keep(access.clone()));
@@ -308,34 +336,31 @@ impl Server {
         }
         let stop_listening = CancellationToken::new();
         let cut = CancellationToken::new();
-        let server = listener::Listener {
-            app: http::App::new(&context, site.map(|make| make(&context))),
-            context: context.clone(),
-            tls: tls.clone(),
-            stop: stop_listening.clone(),
-            cut: cut.clone(),
-            mismatches: tls::mismatch::MismatchLog::default(),
-        };
+        let site = site.map(|make| make(&context));
+        let app = http::App::new(&transport, routes, streams_service, site);
+        let server = listener::Listener::new(app, &transport, tls.clone(), &stop_listening, &cut);
         Ok(Server {
-            listening: tokio::spawn(server.serve(listener)),
-            ticking: tokio::spawn(tick(context.clone())),
+            listening: server.spawn(listener),
+            ticking: tokio::spawn(tick(context.clone(), transport, streams)),
             following_contact: tokio::spawn(follow_contact(context.clone())),
             explaining: tokio::spawn(waiting::log_while_unready(context.clone())),
-            grouping: tokio::spawn(context.groups.clone().run(context.leaving.watch())),
-            projecting: tokio::spawn(context.projections.clone().run()),
+            grouping: tokio::spawn(groups.run(context.leaving.watch())),
+            projecting: tokio::spawn(projections.run()),
             auditing: tokio::spawn(async move { log.write_audit_trail().await }),
             reloading: tls.map(|tls| tokio::spawn(tls.reload(context.stopping.clone()))),
             scavenging: tokio::spawn(futures::future::join4(
-                scavenge::expiry::run(context.clone()),
-                scavenge::schedule::run(context.clone()),
-                scavenge::drive(context.clone()),
-                scavenge::compact_reclaimed(context.clone()),
+                scavenge::expiry::run(admin.clone()),
+                scavenge::schedule::run(admin.clone()),
+                scavenge::drive(admin.clone()),
+                scavenge::compact_reclaimed(admin.clone()),
             )),
-            erasing: tokio::spawn(context.erasures.clone().run()),
-            following_halts: tokio::spawn(work::keep(context.clone())),
-            maintaining: tokio::spawn(maintenance::keep(context.clone())),
+            erasing: tokio::spawn(erasures.run()),
+            following_halts: tokio::spawn(work::keep(admin.clone())),
+            maintaining: tokio::spawn(maintenance::keep(admin.clone())),
             telemetry,
+            stopped: monitoring.stopped.clone(),
             context,
+            admin,
             address,
             stop_listening,
             cut,
@@ -354,7 +379,7 @@ impl Server {
 
     /// Returns when a client has requested a shutdown. The caller then has to stop it.
     pub async fn shutdown_asked(&self) {
-        self.context.shutdown_asked.cancelled().await;
+        self.admin.shutdown_asked.cancelled().await;
     }
 
     /// Waits for a fatal error that requires this server to stop. Usually never returns.
@@ -367,7 +392,7 @@ impl Server {
         let timeout = self.context.config.shutdown_timeout();
         let deadline = tokio::time::Instant::now() + timeout;
         tracing::info!("stopping");
-        maintenance::before_stop(&self.context).await;
+        maintenance::before_stop(&self.admin).await;
         self.context.health.drain();
         self.context.stopping.cancel();
         // Stop the background tasks first: consumer groups append their final checkpoints, which
@@ -412,7 +437,7 @@ impl Server {
         if let Some(reloading) = self.reloading {
             reloading.abort();
         }
-        self.context.stopped.cancel();
+        self.stopped.cancel();
         self.telemetry.stop().await;
         tracing::info!("stopped");
     }
@@ -547,34 +572,18 @@ fn projection_settings(config: &Config) -> annals_projections::Settings {
 
 /// Reports progress to the liveness check, ends the calls whose credentials have ended, and releases
 /// the buffers of stalled clients.
-async fn tick(context: Arc<Context>) {
+async fn tick(
+    context: Arc<Context>,
+    transport: Arc<annals_server_transport::Context>,
+    streams: Arc<annals_server_streams::Context>,
+) {
     let mut interval = tokio::time::interval(health::TICK);
     interval.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         interval.tick().await;
         context.health.tick();
-        let has_ended = |caller: &Caller| have_credentials_ended(&context.log, caller);
-        let rejection = || reject_v1(&context, &Failure::Unauthenticated);
-        let now = Instant::now();
-        let ended = context.open_calls.sweep(now, has_ended, rejection).await;
-        if ended > 0 {
-            tracing::debug!(
-                ended,
-                "credentials expired or were revoked; ending their calls"
-            );
-        }
-        let dropped = context.held_responses.sweep();
-        if dropped > 0 {
-            tracing::info!(
-                dropped,
-                "clients stopped reading their responses; aborting their requests"
-            );
-        }
-        let parked = context.slow_readers.sweep();
-        if parked > 0 {
-            context.metrics.readers_parked(parked);
-            tracing::info!(parked, "slow readers stalled; releasing their buffers");
-        }
+        transport.sweep().await;
+        streams.sweep();
     }
 }
 
@@ -592,12 +601,9 @@ async fn follow_contact(context: Arc<Context>) {
 }
 
 /// Returns the path patterns of the HTTP routes that the node serves itself. All others go to its
-/// [`crate::web::Site`].
+/// [`annals_server_common::site::Site`].
 pub fn node_paths() -> Vec<&'static str> {
-    crate::http::node_routes()
-        .into_iter()
-        .map(|(path, _)| path)
-        .collect()
+    http::node_paths()
 }
 
 fn bytes(configured: u64) -> usize {

@@ -15,11 +15,10 @@ mod srv;
 use std::sync::Arc;
 
 use annals_raft::{Resolved, Seeds};
+use annals_server_config::Config;
+use annals_server_config::seed::Seed;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
-
-use crate::config::Config;
-use crate::config::seed::Seed;
 
 /// The maximum number of addresses that the option may resolve to. More indicates a
 /// misconfiguration, and each of them would be contacted.

@@ -6,8 +6,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use annals_server_monitoring::health::TICK;
+
 use crate::context::Context;
-use crate::health::TICK;
 
 /// How long a node may be unready before it logs why. A normal start takes less.
 const FIRST_DELAY: Duration = Duration::from_secs(5);

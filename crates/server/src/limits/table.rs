@@ -9,11 +9,10 @@ use std::time::Duration;
 use annals_core::limits as core;
 use annals_quota::Size;
 use annals_quota::table::{TABLE, Unit};
-
-use super::pools::size_for;
-use crate::config::Config;
-use crate::grpc::backup;
-use crate::listener::BACKLOG_MAX;
+use annals_server_backup::backup;
+use annals_server_common::limits::pools::size_for;
+use annals_server_config::Config;
+use annals_server_transport::listener::BACKLOG_MAX;
 
 /// One row of the limits reference.
 #[derive(Clone, Debug)]
@@ -131,14 +130,14 @@ fn connections(config: &Config) -> Vec<Limit> {
             "timeout for the first byte, and for the headers of an HTTP/1.1 request",
             milliseconds(config.first_byte_timeout_ms),
             "first_byte_timeout_ms",
-            "`server/listener`",
+            "`server-transport/listener`",
             "the connection is closed",
         ),
         limit(
             "TLS handshake timeout; the first-byte timeout starts after it",
-            seconds(crate::tls::accept::HANDSHAKE),
+            seconds(annals_server_transport::tls::accept::HANDSHAKE),
             None,
-            "`server/tls/accept`",
+            "`server-transport/tls/accept`",
             "the connection is closed",
         ),
         limit(
@@ -149,41 +148,41 @@ fn connections(config: &Config) -> Vec<Limit> {
                 milliseconds(config.keep_alive_timeout_ms)
             ),
             "keep_alive_interval_ms",
-            "`server/listener`; the second is `keep_alive_timeout_ms`",
+            "`server-transport/listener`; the second is `keep_alive_timeout_ms`",
             "the connection is closed",
         ),
         limit(
             "idle timeout (can take up to twice as long)",
             milliseconds(config.connection_idle_ms),
             "connection_idle_ms",
-            "`server/listener`",
+            "`server-transport/listener`",
             "GOAWAY; clients reconnect automatically",
         ),
     ]
 }
 
 fn http2(config: &Config) -> Vec<Limit> {
-    use crate::listener::{LOCAL_RESETS_MAX, PENDING_RESETS_MAX};
+    use annals_server_transport::listener::{LOCAL_RESETS_MAX, PENDING_RESETS_MAX};
     vec![
         limit(
             "concurrent requests per connection",
             count(u64::from(config.streams_per_connection_max)),
             "streams_per_connection_max",
-            "`server/listener`, SETTINGS",
+            "`server-transport/listener`, SETTINGS",
             "additional requests queue in the client; if it ignores the limit, they are reset",
         ),
         limit(
             "size of a request's headers",
             bytes(u64::from(config.header_list_bytes_max)),
             "header_list_bytes_max",
-            "`server/listener`, while they are decoded",
+            "`server-transport/listener`, while they are decoded",
             "HTTP 431",
         ),
         limit(
             "requests reset by the client before they started",
             count(PENDING_RESETS_MAX as u64),
             None,
-            "`server/listener`; `server/write_coalescing` reads no more than this many before they \
+            "`server-transport/listener`; `server-transport/write_coalescing` reads no more than this many before they \
              start",
             "GOAWAY `ENHANCE_YOUR_CALM`; simultaneous timeouts cannot reach this limit",
         ),
@@ -192,21 +191,21 @@ fn http2(config: &Config) -> Vec<Limit> {
              connection",
             count(LOCAL_RESETS_MAX as u64),
             None,
-            "`server/listener`",
+            "`server-transport/listener`",
             "GOAWAY `ENHANCE_YOUR_CALM`",
         ),
         limit(
             "flow control window per request",
             bytes(u64::from(config.stream_window_bytes)),
             "stream_window_bytes",
-            "`server/listener`, flow control",
+            "`server-transport/listener`, flow control",
             "GOAWAY `FLOW_CONTROL_ERROR`",
         ),
         limit(
             "flow control window per connection",
             bytes(u64::from(config.connection_window_bytes)),
             "connection_window_bytes",
-            "`server/listener`, flow control",
+            "`server-transport/listener`, flow control",
             "GOAWAY `FLOW_CONTROL_ERROR`",
         ),
     ]
@@ -219,35 +218,35 @@ fn requests(config: &Config) -> Vec<Limit> {
              loopback",
             count(config.calls_per_second_max),
             "calls_per_second_max",
-            "`server/http`, before the request is processed",
+            "`server-transport/http`, before the request is processed",
             "RESOURCE_EXHAUSTED, or HTTP 429",
         ),
         limit(
             "size of a message to `Streams`, v1 and v2",
             bytes(core::MESSAGE_BYTES_MAX as u64),
             None,
-            "`server/inbound_budget`, from its length prefix, before memory is allocated",
+            "`server-common/inbound_budget`, from its length prefix, before memory is allocated",
             "RESOURCE_EXHAUSTED",
         ),
         limit(
             "size of a message to any other service",
-            bytes(crate::grpc::MESSAGE_BYTES_MAX as u64),
+            bytes(annals_server_common::grpc::MESSAGE_BYTES_MAX as u64),
             None,
-            "`server/grpc`, from its length prefix",
+            "`server-common/grpc`, from its length prefix",
             "OUT_OF_RANGE",
         ),
         limit(
             "request compression",
             "not supported",
             None,
-            "`server/grpc`: no decoder is enabled",
+            "`server-common/grpc`: no decoder is enabled",
             "UNIMPLEMENTED",
         ),
         limit(
             "decoded size of a message",
-            bytes(crate::inbound_budget::weight::WEIGHT_MAX as u64),
+            bytes(annals_server_common::inbound_budget::weight::WEIGHT_MAX as u64),
             None,
-            "`server/inbound_budget/weight`, while it is received, before it is decoded",
+            "`server-common/inbound_budget/weight`, while it is received, before it is decoded",
             "RESOURCE_EXHAUSTED",
         ),
         limit(
@@ -261,7 +260,7 @@ fn requests(config: &Config) -> Vec<Limit> {
             "request deadline; longer deadlines are reduced to this",
             milliseconds(config.request_timeout_max_ms),
             "request_timeout_max_ms",
-            "`server/http`; only until the response starts, so subscriptions stay open",
+            "`server-transport/http`; only until the response starts, so subscriptions stay open",
             "DEADLINE_EXCEEDED",
         ),
         limit(
@@ -283,7 +282,7 @@ fn requests(config: &Config) -> Vec<Limit> {
             "time that a read waits for a leader or a position",
             milliseconds(config.request_timeout_ms),
             "request_timeout_ms",
-            "`server/consistency`",
+            "`server-common/consistency`",
             "UNAVAILABLE or DEADLINE_EXCEEDED",
         ),
     ]
@@ -467,21 +466,21 @@ fn appends(config: &Config) -> Vec<Limit> {
             "size of an event: data, type and metadata (or properties as JSON, if larger)",
             bytes(core::EVENT_BYTES_MAX as u64),
             None,
-            "`server/grpc/streams/convert`; the message size limit is lower",
+            "`server-common/records/convert`; the message size limit is lower",
             "INVALID_ARGUMENT `maximum-append-event-size-exceeded`",
         ),
         limit(
             "total size of the events in an append",
             bytes(config.append_bytes_max),
             "append_bytes_max",
-            "`server/grpc/streams/append`, event by event",
+            "`server-streams/streams/append`, event by event",
             "INVALID_ARGUMENT `maximum-append-size-exceeded`",
         ),
         limit(
             "events per append",
             count(core::APPEND_EVENTS_MAX as u64),
             None,
-            "`server/grpc/streams/append`, event by event",
+            "`server-streams/streams/append`, event by event",
             "INVALID_ARGUMENT",
         ),
         limit(
@@ -490,32 +489,32 @@ fn appends(config: &Config) -> Vec<Limit> {
              each time an inline projection folds an event. Any 1,500 events are within it",
             count(core::APPEND_COST_MAX as u64),
             None,
-            "`server/grpc/streams/append`, event by event; `log/admission/cost`",
+            "`server-streams/streams/append`, event by event; `log/admission/cost`",
             "INVALID_ARGUMENT; a projection takes a shorter step",
         ),
         limit(
             "streams that an append writes or checks",
             count(core::APPEND_STREAMS_MAX as u64),
             None,
-            "`server/grpc/streams_v2`",
+            "`server-streams/streams_v2`",
             "INVALID_ARGUMENT",
         ),
         limit(
             "incomplete appends per batch call; in-flight appends per batch call",
             format!(
                 "{}; {}",
-                count(crate::grpc::streams::GATHERING_MAX as u64),
-                count(crate::grpc::streams::IN_FLIGHT_MAX as u64)
+                count(annals_server_streams::streams::GATHERING_MAX as u64),
+                count(annals_server_streams::streams::IN_FLIGHT_MAX as u64)
             ),
             None,
-            "`server/grpc/streams/batch_append`",
+            "`server-streams/streams/batch_append`",
             "a `Server Is Too Busy` entry; the server stops reading from the call",
         ),
         limit(
             "latency of appends under sustained overload",
             milliseconds(config.append_latency_target_ms),
             "append_latency_target_ms",
-            "`server/overload`, before the request is decoded",
+            "`server-common/overload`, before the request is decoded",
             "UNAVAILABLE `Server Is Too Busy` within 2 s, guaranteed not applied; the server \
              stops reading from a batch call",
         ),
@@ -524,11 +523,11 @@ fn appends(config: &Config) -> Vec<Limit> {
              1 KiB of overhead for each",
             format!(
                 "{}; {}",
-                count(crate::overload::BACKLOG_APPENDS_MIN),
-                bytes(crate::overload::BACKLOG_COST_MIN)
+                count(annals_server_common::overload::BACKLOG_APPENDS_MIN),
+                bytes(annals_server_common::overload::BACKLOG_COST_MIN)
             ),
             None,
-            "`server/overload`",
+            "`server-common/overload`",
             "`append_latency_target_ms` applies",
         ),
         limit(
@@ -557,8 +556,11 @@ fn appends(config: &Config) -> Vec<Limit> {
 }
 
 fn reads(config: &Config) -> Vec<Limit> {
-    use crate::grpc::streams::scan::{columns, request};
-    use crate::grpc::streams::{ANSWER_BYTES_MAX, answers, page_budget::PageBudget, subscribe};
+    use annals_server_common::records::answers;
+    use annals_server_common::records::frames::ANSWER_BYTES_MAX;
+    use annals_server_common::records::page_budget::PageBudget;
+    use annals_server_streams::streams::scan::{columns, request};
+    use annals_server_streams::streams::subscribe;
     vec![
         limit(
             "page of a counted read: bytes, events",
@@ -568,7 +570,7 @@ fn reads(config: &Config) -> Vec<Limit> {
                 count(answers::EVENTS_MAX as u64)
             ),
             None,
-            "`server/grpc/streams/answers`; one page is prefetched",
+            "`server-common/records/answers`; one page is prefetched",
             "–",
         ),
         limit(
@@ -579,21 +581,21 @@ fn reads(config: &Config) -> Vec<Limit> {
                 bytes(request::NAME_BYTES_MAX as u64)
             ),
             None,
-            "`server/grpc/streams/scan/request`",
+            "`server-streams/streams/scan/request`",
             "INVALID_ARGUMENT",
         ),
         limit(
             "tags of a scan",
             count(annals_core::query::TAGS_MAX as u64),
             None,
-            "`server/grpc/streams/scan/request`",
+            "`server-streams/streams/scan/request`",
             "INVALID_ARGUMENT",
         ),
         limit(
             "page of a scan, unless it has only one row",
             bytes(columns::PAGE_BYTES_MAX as u64),
             None,
-            "`server/grpc/streams/scan/columns`; one page is prefetched",
+            "`server-streams/streams/scan/columns`; one page is prefetched",
             "–",
         ),
         limit(
@@ -604,14 +606,14 @@ fn reads(config: &Config) -> Vec<Limit> {
                 bytes(subscribe::PAGE_BYTES_MAX as u64)
             ),
             None,
-            "`server/grpc/streams/subscribe`; slow readers get smaller pages",
+            "`server-streams/streams/subscribe`; slow readers get smaller pages",
             "–",
         ),
         limit(
             "time for which the buffers of a stalled reader are kept",
             milliseconds(config.stall_timeout_ms),
             "stall_timeout_ms",
-            "`server/grpc/streams/slow_readers`",
+            "`server-streams/streams/slow_readers`",
             "the buffers are released, and the events are read again when the reader resumes",
         ),
         limit(
@@ -625,7 +627,7 @@ fn reads(config: &Config) -> Vec<Limit> {
             "size of one response message",
             bytes(ANSWER_BYTES_MAX as u64),
             None,
-            "`server/grpc/streams/frames`",
+            "`server-common/records/frames`",
             "OUT_OF_RANGE",
         ),
         limit(
@@ -661,14 +663,14 @@ fn reads(config: &Config) -> Vec<Limit> {
 }
 
 fn unread(config: &Config) -> Vec<Limit> {
-    use crate::http::held_responses::STALLS_PER_FRAME;
+    use annals_server_transport::http::held_responses::STALLS_PER_FRAME;
     let slowest = config.stall_timeout_ms * u64::from(STALLS_PER_FRAME);
     vec![
         limit(
             "time to send a message of more than 64 KiB",
             milliseconds(config.request_timeout_max_ms),
             "request_timeout_max_ms",
-            "`server/inbound_budget`",
+            "`server-common/inbound_budget`",
             "DEADLINE_EXCEEDED",
         ),
         limit(
@@ -680,7 +682,7 @@ fn unread(config: &Config) -> Vec<Limit> {
                 milliseconds(slowest)
             ),
             "stall_timeout_ms",
-            "`server/http/held_responses`; 1 s once the credentials have expired or were revoked",
+            "`server-transport/http/held_responses`; 1 s once the credentials have expired or were revoked",
             "ABORTED, or the HTTP response is truncated",
         ),
     ]
@@ -699,9 +701,9 @@ fn consumers() -> Vec<Limit> {
 fn projections(config: &Config) -> Vec<Limit> {
     use annals_projections::{limits, query};
 
-    use crate::grpc::projections::awaited;
     use annals_core::projection::{FAILED_PARTITIONS_MAX, PROJECTIONS_MAX, inline};
     use annals_core::share::Kind;
+    use annals_server_common::projection_wait;
     let exhausted = "RESOURCE_EXHAUSTED";
     let invalid = "INVALID_ARGUMENT";
     let fails = "the event fails";
@@ -812,14 +814,14 @@ fn projections(config: &Config) -> Vec<Limit> {
         ),
         limit(
             "projections that a request waits for",
-            count(awaited::NAMES_MAX as u64),
+            count(projection_wait::NAMES_MAX as u64),
             None,
             "the request",
             invalid,
         ),
         limit(
             "size of a state response for official clients",
-            bytes(crate::grpc::projections::values::RESPONSE_BYTES_MAX as u64),
+            bytes(annals_server_projections::projections::values::RESPONSE_BYTES_MAX as u64),
             None,
             "while it is encoded",
             exhausted,
@@ -943,7 +945,7 @@ fn selects() -> Vec<Limit> {
         ),
         exhausted(
             "duration of a select",
-            seconds(crate::grpc::projections::select::TIME_MAX),
+            seconds(annals_server_projections::projections::select::TIME_MAX),
             "a timer",
         ),
     ]
@@ -971,7 +973,7 @@ fn backups(config: &Config) -> Vec<Limit> {
             "bytes per second sent to one backup",
             optional_bytes(config.backup_bytes_per_second),
             "backup_bytes_per_second",
-            "`server/grpc/backup/records`",
+            "`server-backup/backup/records`",
             "waits",
         ),
         limit(
@@ -985,7 +987,7 @@ fn backups(config: &Config) -> Vec<Limit> {
             "events per import batch",
             count(annals_core::import::EVENTS_MAX as u64),
             None,
-            "`server/grpc/backup/import`",
+            "`server-backup/backup/import`",
             "INVALID_ARGUMENT",
         ),
     ]

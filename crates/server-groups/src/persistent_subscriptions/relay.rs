@@ -1,0 +1,373 @@
+//! Forwarding of calls to the leader.
+//!
+//! This node authenticates a call before it forwards it ([`place`]), so its throttles and rate limits
+//! apply as to any other call. The leader authenticates it again, with the client's address.
+//!
+//! A call is forwarded only once: if the receiving node is no longer the leader, it rejects the
+//! call. A consumer that requires the leader is redirected to it. Other calls are forwarded even if
+//! they require the leader, because "not leader" is NOT_FOUND in this protocol, which their clients
+//! interpret as "group not found".
+//!
+//! A partition between the two nodes closes no connection. So each end watches the cluster's
+//! status: the relaying node ends its calls when the leader changes, and the leader disconnects the
+//! consumers of a node that it no longer reaches.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use annals_groups::Leading;
+use annals_log::{Caller, Failure};
+use annals_proto::event_store::client::persistent_subscriptions::persistent_subscriptions_client::PersistentSubscriptionsClient;
+use annals_raft::{Connector, Phase, Role};
+use annals_server_common::authentication::{
+    AS_NODE, FOR_ADDRESS, FOR_USER, acts_as_node, proved_by_certificate,
+};
+use annals_server_common::consistency;
+use annals_server_common::grpc::MESSAGE_BYTES_MAX;
+use annals_server_common::limits::RemotePeer;
+use annals_server_common::records::frames::ANSWER_BYTES_MAX;
+use annals_server_common::status::ToStatus as _;
+use futures::stream::{self, BoxStream, Stream, StreamExt as _};
+use http::Extensions;
+use parking_lot::Mutex;
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Request, Status};
+
+use crate::context::Context;
+
+const REQUIRES_LEADER: &str = "requires-leader";
+
+/// The headers of a client that are forwarded unchecked. The leader believes [`FOR_USER`],
+/// [`FOR_ADDRESS`] and [`AS_NODE`] because of this node's certificate, so they must not be among them.
+const FORWARDED_HEADERS: [&str; 2] = ["connection-name", "authorization"];
+
+/// The time that a replaced leader has to finish a forwarded call. After a handover it still can.
+const HANDOVER_GRACE: Duration = Duration::from_secs(1);
+
+/// The interval between pings, which detect a connection that a partition has left half open.
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The time after which an unanswered ping closes the connection.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The header with the id of the node that forwards a call.
+const RELAYED_BY: &str = "annals-relayed-by";
+
+/// The header that marks forwarded calls: the caller is a node, which acts for many clients.
+pub(super) const RELAYED: &str = "annals-relayed";
+
+/// The number of consumers that share a connection. If it were above the number of concurrent calls
+/// on a connection, further ones would wait unnoticed.
+const CONSUMERS_PER_CONNECTION: usize = 100;
+
+/// The connections to the node that led last.
+#[derive(Default)]
+pub(super) struct Relay(Mutex<Option<LeaderConnections>>);
+
+struct LeaderConnections {
+    to: String,
+    /// For calls that end immediately.
+    calls: Channel,
+    /// For consumers. Each holds a clone of the `Arc`, which counts them.
+    consumers: Vec<(Channel, Arc<()>)>,
+}
+
+/// A connection to the leader, for a forwarded call.
+pub(super) struct Remote {
+    pub(super) client: PersistentSubscriptionsClient<Channel>,
+    /// Held as long as a consumer uses the connection.
+    pub(super) connection_guard: Option<Arc<()>>,
+    /// The id of the node at the other end.
+    pub(super) leader: u64,
+}
+
+/// The node that executes a call.
+pub(super) enum Owner {
+    Local(Arc<Leading>),
+    Remote(Box<Remote>),
+}
+
+/// Returns a client's request as this node forwards it.
+pub(super) fn request<T>(context: &Context, request: Request<T>) -> Request<T> {
+    let (headers, extensions, message) = request.into_parts();
+    let mut forwarded = MetadataMap::new();
+    // The leader sees this node's certificate, not the client's.
+    if let Some(user) = proved_by_certificate(&headers, &extensions)
+        && let Ok(user) = user.parse()
+    {
+        forwarded.insert(FOR_USER, user);
+    }
+    if acts_as_node(|name| headers.contains_key(name), &extensions) {
+        forwarded.insert(AS_NODE, MetadataValue::from_static("true"));
+    }
+    if let Some(peer) = RemotePeer::of(&extensions)
+        && let Ok(address) = peer.address().to_string().parse()
+    {
+        forwarded.insert(FOR_ADDRESS, address);
+    }
+    for name in FORWARDED_HEADERS {
+        if let Some(value) = headers.get(name) {
+            forwarded.insert(name, value.clone());
+        }
+    }
+    forwarded.insert(REQUIRES_LEADER, MetadataValue::from_static("true"));
+    forwarded.insert(RELAYED, MetadataValue::from_static("1"));
+    forwarded.insert(
+        RELAYED_BY,
+        MetadataValue::from(context.node.watch_status().borrow().node),
+    );
+    Request::from_parts(forwarded, Extensions::default(), message)
+}
+
+/// Returns the node that executes a call, and its caller. There is no other way to reach the leader, so
+/// no call is forwarded unauthenticated.
+///
+/// # Errors
+/// There is no leader, or the client requires it and this node is not the leader. Or as
+/// [`Context::caller`].
+pub(super) async fn place(
+    context: &Arc<Context>,
+    relay: &Relay,
+    headers: &MetadataMap,
+    extensions: &Extensions,
+    consumes: bool,
+) -> Result<(Owner, Caller), Failure> {
+    let owner = owner(context, relay, headers, consumes)?;
+    let caller = context.caller_of(headers, extensions).await?;
+    Ok((owner, caller))
+}
+
+fn owner(
+    context: &Arc<Context>,
+    relay: &Relay,
+    headers: &MetadataMap,
+    consumes: bool,
+) -> Result<Owner, Failure> {
+    if context.stopping.is_cancelled() {
+        return Err(Failure::ShuttingDown);
+    }
+    let (ready, role, leader) = {
+        let status = context.node.watch_status();
+        let status = status.borrow();
+        (
+            status.phase == Phase::Ready,
+            status.role,
+            status.leader.clone(),
+        )
+    };
+    if !ready {
+        return Err(Failure::NotReady);
+    }
+    if role == Role::Leader {
+        return context
+            .groups
+            .leading()
+            .map(Owner::Local)
+            .ok_or(Failure::NotReady);
+    }
+    let Some((node, address)) = leader else {
+        return Err(Failure::NotReady);
+    };
+    if headers.contains_key(RELAYED) {
+        return Err(Failure::NotReady);
+    }
+    if consumes && consistency::demands_leader(context, headers) {
+        return Err(Failure::NotLeader { node, address });
+    }
+    let (channel, connection_guard) =
+        relay.channel(context.node.connector(), &address, consumes)?;
+    let client = PersistentSubscriptionsClient::new(channel)
+        .max_decoding_message_size(ANSWER_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX);
+    Ok(Owner::Remote(Box::new(Remote {
+        client,
+        connection_guard,
+        leader: node,
+    })))
+}
+
+/// Waits for the response to a call that was forwarded to `leader`.
+///
+/// # Errors
+/// The leader's error, or [`super::relay_loss::failure`] if it cannot be reached or was replaced meanwhile.
+pub(super) async fn response<T: super::relay_loss::Forwarded>(
+    context: &Context,
+    leader: u64,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let cause = tokio::select! {
+        response = call => match response {
+            Err(status) if !is_by_the_leader(&status) => Some(status),
+            response => return response,
+        },
+        () = leader_replaced(context, leader) => None,
+    };
+    let failure = super::relay_loss::failure::<T>(cause.as_ref());
+    Err(consistency::reject_v1(context, &failure))
+}
+
+/// Passes on the messages of `leader` for a consumer. They end with UNAVAILABLE when that node no
+/// longer leads, or when long calls have to leave this node.
+pub(super) fn messages<T: Send + 'static>(
+    context: Arc<Context>,
+    leader: u64,
+    messages: impl Stream<Item = Result<T, Status>> + Send + 'static,
+) -> BoxStream<'static, Result<T, Status>> {
+    let leaving = context.leaving.token();
+    let interrupted = Box::pin(async move {
+        let failure = tokio::select! {
+            () = leaving.cancelled() => context.leaving.failure(),
+            () = leader_replaced(&context, leader) => Failure::NotReady,
+        };
+        consistency::reject_v1(&context, &failure)
+    });
+    let relayed = stream::unfold(Some((messages.boxed(), interrupted)), |state| async move {
+        let (mut messages, mut interrupted) = state?;
+        let message = tokio::select! {
+            biased; // a busy consumer is interrupted too
+            status = &mut interrupted => return Some((Err(status), None)),
+            message = messages.next() => message?,
+        };
+        Some((
+            message.map_err(to_client_status),
+            Some((messages, interrupted)),
+        ))
+    });
+    relayed.boxed()
+}
+
+/// Returns [`HANDOVER_GRACE`] after this node has stopped regarding `leader` as the leader.
+async fn leader_replaced(context: &Context, leader: u64) {
+    let mut status = context.node.watch_status();
+    // An error means that the node is gone, and with it its leader.
+    let _ = status
+        .wait_for(|status| status.leader.as_ref().is_none_or(|(id, _)| *id != leader))
+        .await;
+    tokio::time::sleep(HANDOVER_GRACE).await;
+}
+
+/// Returns the id of the node that forwarded a call, or `None` for a call from a client.
+pub(super) fn relayed_by(headers: &MetadataMap) -> Option<u64> {
+    headers.get(RELAYED_BY)?.to_str().ok()?.parse().ok()
+}
+
+/// Returns when this leader no longer reaches the member `relay`.
+pub(super) async fn relay_lost(context: &Context, relay: u64) {
+    let is_reachable = |status: &annals_raft::Status| {
+        status
+            .members
+            .iter()
+            .any(|member| member.id == relay && member.reachable)
+    };
+    let mut status = context.node.watch_status();
+    // A new leader may not have heard from the member yet. An error means that this node is gone.
+    let _ = status.wait_for(is_reachable).await;
+    let _ = status.wait_for(|status| !is_reachable(status)).await;
+}
+
+/// Returns the status for the client of a forwarded call that failed. If the leader cannot be
+/// reached, the client should look for a node that serves it.
+fn to_client_status(status: Status) -> Status {
+    if is_by_the_leader(&status) {
+        status
+    } else {
+        Failure::NotReady.v1()
+    }
+}
+
+fn is_by_the_leader(status: &Status) -> bool {
+    status.metadata().contains_key("annals-node")
+}
+
+impl Relay {
+    fn channel(
+        &self,
+        peers: &Connector,
+        address: &str,
+        consumes: bool,
+    ) -> Result<(Channel, Option<Arc<()>>), Failure> {
+        let mut connections = self.0.lock();
+        let connections = match &mut *connections {
+            Some(connections) if connections.to == address => connections,
+            other => {
+                let calls = connect(peers, address)?;
+                other.insert(LeaderConnections {
+                    to: address.to_owned(),
+                    calls,
+                    consumers: Vec::new(),
+                })
+            }
+        };
+        if !consumes {
+            return Ok((connections.calls.clone(), None));
+        }
+        let free = connections
+            .consumers
+            .iter()
+            .find(|(_, used)| Arc::strong_count(used) <= CONSUMERS_PER_CONNECTION);
+        if let Some((channel, used)) = free {
+            return Ok((channel.clone(), Some(used.clone())));
+        }
+        let channel = connect(peers, address)?;
+        let used = Arc::new(());
+        connections.consumers.push((channel.clone(), used.clone()));
+        Ok((channel, Some(used)))
+    }
+}
+
+fn connect(peers: &Connector, address: &str) -> Result<Channel, Failure> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|error| Failure::broken("connecting to the leader", &error))?;
+    let endpoint = endpoint
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT);
+    Ok(peers.channel(&endpoint))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_connection_is_shared_by_at_most_100_consumers() {
+        let relay = Relay::default();
+        let config = annals_raft::Config::new("unused", "127.0.0.1:9");
+        let connector = Connector::new(&config, uuid::Uuid::nil());
+        let connections = |relay: &Relay| {
+            relay
+                .0
+                .lock()
+                .as_ref()
+                .map_or(0, |connections| connections.consumers.len())
+        };
+        let consume = |address: &str| {
+            relay
+                .channel(&connector, address, true)
+                .expect("an address")
+                .1
+        };
+        let mut held: Vec<_> = (0..CONSUMERS_PER_CONNECTION)
+            .map(|_| consume("127.0.0.1:1"))
+            .collect();
+        assert_eq!(connections(&relay), 1);
+        held.push(consume("127.0.0.1:1"));
+        assert_eq!(connections(&relay), 2);
+        held.remove(0);
+        held.push(consume("127.0.0.1:1"));
+        assert_eq!(
+            connections(&relay),
+            2,
+            "the place that became free is taken"
+        );
+        assert!(
+            relay
+                .channel(&connector, "127.0.0.1:1", false)
+                .expect("an address")
+                .1
+                .is_none()
+        );
+        consume("127.0.0.1:2");
+        assert_eq!(connections(&relay), 1, "another leader");
+    }
+}
