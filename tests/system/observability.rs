@@ -1,13 +1,11 @@
 //! Logs and metrics of a running node, and the metric names of other products.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use crate::support::signed_in::metrics_with_names;
 use crate::support::{Running, Serve, annals, eventually, free_ports, get, http, signal};
 
 fn messages(lines: &[Value]) -> Vec<&str> {
@@ -191,188 +189,8 @@ fn the_level_is_read_again_on_sighup_and_what_is_wrong_changes_nothing() {
     assert!(metric(node.port, "annals_log_lines_total{level=\"error\"}") >= 1.0);
 }
 
-/// Names, types and label sets of the series with one prefix. A type belongs to the name itself; a
-/// histogram's series have suffixes.
-type Told = BTreeMap<String, (String, BTreeSet<String>)>;
-
-fn told(text: &str, prefix: &str) -> Told {
-    let mut found = Told::new();
-    let mut current = String::new();
-    for line in text.lines() {
-        if let Some(declared) = line.strip_prefix("# TYPE ") {
-            let (name, kind) = declared.split_once(' ').expect("a name and a type");
-            current = name.to_owned();
-            if name.starts_with(prefix) {
-                assert!(
-                    found
-                        .insert(name.to_owned(), (kind.to_owned(), BTreeSet::new()))
-                        .is_none(),
-                    "{name} twice"
-                );
-            }
-        } else if line.starts_with(prefix) {
-            let (series, value) = line.rsplit_once(' ').expect("a series and a value");
-            assert!(value.parse::<f64>().is_ok(), "{line}");
-            let (name, labels) = series.split_once('{').unwrap_or((series, ""));
-            assert!(name.starts_with(&current), "{name} under {current}");
-            let labels: Vec<_> = labels
-                .trim_end_matches('}')
-                .split("\",")
-                .map(|pair| pair.split("=").next().unwrap_or(""))
-                .collect();
-            found
-                .get_mut(&current)
-                .expect("declared")
-                .1
-                .insert(labels.join(","));
-        }
-    }
-    found
-}
-
-/// Promised metrics: name, type, labels. Counters without `_total`.
-const KURRENT: [(&str, &str, &str); 30] = [
-    ("statuses", "gauge", "name,status"),
-    ("checkpoints", "gauge", "name,read"),
-    ("elections_count", "counter", ""),
-    ("io_events", "counter", "activity"),
-    ("cache_hits_misses", "counter", "cache,kind"),
-    ("cache_resources_bytes", "gauge", "cache,kind"),
-    ("cache_resources_entries", "gauge", "cache,kind"),
-    ("current_incoming_grpc_calls", "gauge", ""),
-    ("incoming_grpc_calls", "counter", "kind"),
-    (
-        "grpc_method_duration_seconds",
-        "histogram",
-        "activity,status",
-    ),
-    ("kestrel_connections", "gauge", ""),
-    (
-        "persistent_sub_connections",
-        "gauge",
-        "event_stream_id,group_name",
-    ),
-    (
-        "persistent_sub_parked_messages",
-        "gauge",
-        "event_stream_id,group_name",
-    ),
-    (
-        "persistent_sub_in_flight_messages",
-        "gauge",
-        "event_stream_id,group_name",
-    ),
-    (
-        "persistent_sub_oldest_parked_message_seconds",
-        "gauge",
-        "event_stream_id,group_name",
-    ),
-    (
-        "persistent_sub_items_processed",
-        "counter",
-        "event_stream_id,group_name",
-    ),
-    (
-        "persistent_sub_last_known_event_number",
-        "gauge",
-        "event_stream_id,group_name",
-    ),
-    (
-        "persistent_sub_last_known_event_commit_position",
-        "gauge",
-        "event_stream_id,group_name",
-    ),
-    ("writer_flush_duration_max_seconds", "gauge", "range"),
-    ("writer_flush_size_max", "gauge", "range"),
-    ("queue_queueing_duration_max_seconds", "gauge", "name,range"),
-    ("proc_cpu", "gauge", ""),
-    ("proc_up_time_seconds", "counter", "pid"),
-    ("proc_thread_count", "gauge", ""),
-    ("proc_mem_bytes", "gauge", "kind"),
-    ("disk_io_bytes", "counter", "activity"),
-    ("disk_io_operations", "counter", "activity"),
-    ("sys_load_avg", "gauge", "period"),
-    ("sys_mem_bytes", "gauge", "kind"),
-    ("sys_disk_bytes", "gauge", "disk,kind"),
-];
-
 #[test]
-fn dashboards_of_other_products_find_their_names() {
-    let node = Running::dev(1, &["--set", "metrics_compat=kurrentdb,eventstore"]);
-    for _ in 0..3 {
-        node.run(&["stream", "append", "orders-1", "--type", "Placed"])
-            .exits(0);
-    }
-    node.run(&["psub", "create", "orders-1", "mailer"]).exits(0);
-    node.run(&["psub", "create", "$all", "audit"]).exits(0);
-    node.run(&["stream", "read", "orders-1"]).exits(0);
-    let text = eventually("groups tell where they stand", || {
-        let text = metrics_with_names(node.port);
-        let both = ["event_number{", "event_commit_position{"]
-            .map(|name| text.contains(&format!("last_known_{name}")));
-        (both == [true, true]).then_some(text)
-    });
-
-    let kurrent = told(&text, "kurrentdb_");
-    let old = told(&text, "eventstore_");
-    for (name, kind, labels) in KURRENT {
-        let labels: BTreeSet<_> = match kind {
-            "histogram" => [labels.to_owned(), format!("{labels},le")].into(),
-            _ => [labels.to_owned()].into(),
-        };
-        let new_name = format!(
-            "kurrentdb_{name}{}",
-            if kind == "counter" { "_total" } else { "" }
-        );
-        assert_eq!(
-            kurrent.get(&new_name),
-            Some(&(kind.to_owned(), labels.clone())),
-            "{new_name}"
-        );
-        let (old_name, old_kind) = match name {
-            "statuses" => ("eventstore_statuses".to_owned(), "counter"),
-            "proc_up_time_seconds" => ("eventstore_proc_up_time".to_owned(), kind),
-            name => (format!("eventstore_{name}"), kind),
-        };
-        assert_eq!(
-            old.get(&old_name),
-            Some(&(old_kind.to_owned(), labels)),
-            "{old_name}"
-        );
-    }
-    // The first checkpoints of groups come later. Nothing else is reported.
-    let others: Vec<_> = kurrent
-        .keys()
-        .filter(|name| !name.contains("checkpointed"))
-        .collect();
-    assert_eq!(others.len(), KURRENT.len(), "{others:#?}");
-
-    let value = |series: &str| -> f64 {
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
-        line.unwrap_or_else(|| panic!("no {series}"))
-            .parse()
-            .expect("a number")
-    };
-    let position = value("annals_position");
-    assert!(position >= 3.0);
-    assert!(
-        (value(r#"kurrentdb_checkpoints{name="writer",read="non-flushed"}"#) - position).abs()
-            < 0.1
-    );
-    assert!(value(r#"kurrentdb_incoming_grpc_calls_total{kind="total"}"#) >= 6.0);
-    assert!(value(r#"kurrentdb_statuses{name="Node",status="Leader"}"#) > 1_700_000_000.0);
-    assert!(
-        (value(r#"kurrentdb_persistent_sub_last_known_event_number{event_stream_id="orders-1",group_name="mailer"}"#)
-            - 2.0)
-            .abs()
-            < 0.1
-    );
-}
-
-#[test]
-fn other_names_are_told_only_to_who_asks_for_them() {
+fn metrics_have_the_content_type_that_prometheus_expects() {
     let node = Running::dev(1, &[]);
     // What Prometheus accepts. It parses the answer by its content type.
     let accept =
@@ -385,7 +203,4 @@ fn other_names_are_told_only_to_who_asks_for_them() {
         "{}",
         answer.head
     );
-    assert!(!answer.body.contains("kurrentdb_") && !answer.body.contains("eventstore_"));
-    let ran = crate::support::run(&["dev", "--set", "metrics_compat=kafka"]).exits(2);
-    assert!(ran.err.contains("kurrentdb"), "{ran:?}");
 }

@@ -42,6 +42,12 @@ const FLAGS: &[&str] = &[
     "log_format",
 ];
 
+/// Options that no longer exist, each with what to do instead.
+const REMOVED: &[(&[&str], &str)] = &[(
+    &["metrics_compat"],
+    "use the metrics and dashboards of Annals",
+)];
+
 /// Options that were given as flags.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Flags(Dict);
@@ -190,21 +196,28 @@ fn reject_unknown(figment: &Figment) -> Result<(), Failure> {
         .map_err(|error| Failure::usage(describe(error)))?;
     for name in data.values().flat_map(|dict| dict.keys()) {
         if !Config::OPTIONS.iter().any(|option| option.name == name) {
-            let nearest = Config::OPTIONS
-                .iter()
-                .map(|option| option.name)
-                // An abbreviated name is closer to its option than the number of edits suggests.
-                .min_by_key(|known| (!known.starts_with(name.as_str()), distance(known, name)));
-            let hint = nearest
-                .map(|known| format!("; did you mean `{known}`?"))
-                .unwrap_or_default();
             let origin = origin(figment, name);
             return Err(Failure::usage(format!(
-                "unknown option `{name}` ({origin}){hint}"
+                "unknown option `{name}` ({origin}); {}",
+                suggestion(name)
             )));
         }
     }
     Ok(())
+}
+
+/// Returns what to use instead of an unknown option.
+fn suggestion(name: &str) -> String {
+    if let Some((_, advice)) = REMOVED.iter().find(|(names, _)| names.contains(&name)) {
+        return format!("it was removed: {advice}");
+    }
+    let nearest = Config::OPTIONS
+        .iter()
+        .map(|option| option.name)
+        // An abbreviated name is closer to its option than the number of edits suggests.
+        .min_by_key(|known| (!known.starts_with(name), distance(known, name)))
+        .expect("there are options");
+    format!("did you mean `{nearest}`?")
 }
 
 fn describe(error: figment::Error) -> String {

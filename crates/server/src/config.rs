@@ -264,11 +264,6 @@ options! {
     /// lines are suppressed, and their number is logged. 0 disables the limit.
     log_lines_per_second_max: u64 = 100,
 
-    /// A list of products under whose metric names /metrics also exports, so that existing
-    /// dashboards work: `kurrentdb`, and `eventstore` for its older names.
-    #[serde(deserialize_with = "list")]
-    metrics_compat: Vec<MetricsCompat> = Vec::new(),
-
     /// A list of the signals to export to an OpenTelemetry collector with OTLP over gRPC: `traces`,
     /// `metrics`, or both. If empty, nothing is exported. The standard environment variables apply,
     /// such as `OTEL_EXPORTER_OTLP_ENDPOINT`, `OTEL_EXPORTER_OTLP_HEADERS`, `OTEL_SERVICE_NAME` and
@@ -526,16 +521,6 @@ pub enum RequiresLeader {
     Serve,
 }
 
-/// A product under whose names metrics are exported too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum MetricsCompat {
-    /// `kurrentdb_…`.
-    Kurrentdb,
-    /// `eventstore_…`, whose counters do not end in `_total`.
-    Eventstore,
-}
-
 /// A kind of data that can be sent by OTLP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -686,25 +671,6 @@ mod tests {
             url(r#"{"node_address":"annals-1:2113"}"#),
             "kurrentdb://annals-1:2113?tls=false&keepAliveInterval=10000&keepAliveTimeout=10000"
         );
-    }
-
-    #[test]
-    fn metrics_compat_accepts_only_known_products() {
-        let read = annals_json::from_str::<Config>;
-        let config = read(r#"{"metrics_compat":"kurrentdb, eventstore"}"#).expect("reads");
-        assert_eq!(
-            config.metrics_compat,
-            [MetricsCompat::Kurrentdb, MetricsCompat::Eventstore]
-        );
-        assert_eq!(
-            read(r#"{"metrics_compat":["kurrentdb"]}"#)
-                .expect("reads")
-                .metrics_compat
-                .len(),
-            1
-        );
-        let rejected = read(r#"{"metrics_compat":"kafka"}"#).expect_err("no such product");
-        assert!(rejected.to_string().contains("`kurrentdb`"), "{rejected}");
     }
 
     #[test]

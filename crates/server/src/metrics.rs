@@ -11,7 +11,6 @@
 mod api_keys;
 mod background;
 mod backups;
-mod compat;
 mod declare;
 mod disk;
 mod erasure;
@@ -24,7 +23,6 @@ mod projections;
 mod providers;
 mod quotas;
 mod raft;
-mod recent;
 mod redaction;
 mod scavenge;
 mod scrape;
@@ -47,7 +45,6 @@ use prometheus::{
 use self::api_keys::ApiKeyGauges;
 use self::background::Background;
 use self::backups::BackupGauges;
-use self::compat::Compat;
 pub use self::declare::Declaration;
 use self::declare::{Declarator, EVENTS};
 use self::disk::DiskMetrics;
@@ -121,7 +118,6 @@ struct Inner {
     otlp: Otlp,
     lease_held: IntGauge,
     drain_waiting: IntGauge,
-    compat: Compat,
 
     grpc_handled: IntCounterVec,
     grpc_seconds: HistogramVec,
@@ -353,7 +349,6 @@ impl Metrics {
             otlp,
             lease_held,
             drain_waiting,
-            compat: Compat::new(),
             grpc_handled,
             grpc_seconds,
             grpc_inflight,

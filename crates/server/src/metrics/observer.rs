@@ -11,15 +11,12 @@ use super::Metrics;
 impl Observer for Metrics {
     fn log_synced(&self, took: Duration, bytes: usize, entries: usize) {
         self.0.disk.fsync_duration.observe(took.as_secs_f64());
-        self.0.compat.flush_seconds.observe(took.as_secs_f64());
-        self.0.compat.flush_bytes.observe(bytes as f64);
         self.0.disk.log_bytes.inc_by(bytes as u64);
         self.0.disk.log_entries.inc_by(entries as u64);
     }
 
     fn log_appended(&self, took: Duration) {
         self.0.disk.append_duration.observe(took.as_secs_f64());
-        self.0.compat.queueing_seconds.observe(took.as_secs_f64());
     }
 
     fn committed(&self, took: Duration) {
