@@ -58,6 +58,7 @@ pub(crate) fn codes() -> Vec<CompletionCandidate> {
 pub(crate) fn options() -> Vec<CompletionCandidate> {
     Config::OPTIONS
         .iter()
+        .filter(|option| !option.is_hidden())
         .map(|option| CompletionCandidate::new(option.name))
         .collect()
 }

@@ -36,6 +36,26 @@ pub struct OptionDoc {
     pub doc: &'static str,
 }
 
+impl OptionDoc {
+    /// Returns true if the reference, completion and `annals config explain` do not offer this option.
+    pub fn is_hidden(&self) -> bool {
+        HIDDEN.contains(&self.name)
+    }
+}
+
+/// Options that tests need, and that an operator should rarely change.
+const HIDDEN: &[&str] = &[
+    "bootstrap_wait_heartbeats",
+    "header_list_bytes_max",
+    "stream_window_bytes",
+    "connection_window_bytes",
+    "keep_alive_interval_ms",
+    "keep_alive_timeout_ms",
+    "log_keep_bytes",
+    "log_keep_entries",
+    "scavenge_bytes_per_second",
+];
+
 macro_rules! options {
     ($(
         $(#[doc = $doc:literal])+
@@ -276,8 +296,7 @@ options! {
     otlp_endpoint: Option<String> = None,
 
     /// The maximum number of open connections. Additional connections are rejected with an error
-    /// message. Each uses some tens of KiB, plus up to `connection_window_bytes` while the client
-    /// sends.
+    /// message. Each uses some tens of KiB, plus up to 8 MiB while the client sends.
     connections_max: usize = 2_000,
 
     /// The maximum number of open connections from one IP address (for IPv6, from one /64 network).
@@ -676,6 +695,12 @@ mod tests {
     #[test]
     fn an_unknown_option_is_rejected() {
         assert!(annals_json::from_str::<Config>(r#"{"lisen":"127.0.0.1:1"}"#).is_err());
+    }
+
+    #[test]
+    fn every_hidden_option_exists() {
+        let hidden = Config::OPTIONS.iter().filter(|option| option.is_hidden());
+        assert_eq!(hidden.count(), HIDDEN.len());
     }
 
     #[test]

@@ -69,7 +69,7 @@ pub(crate) fn warn_of_ignored_options(config: &Config) {
     }
 }
 
-/// Prints all options, or one.
+/// Prints all options, or one. A hidden option is printed only if it is set or requested by name.
 pub(crate) fn explain(figment: &Figment, only: Option<&str>) -> Result<(), Failure> {
     let mut found = false;
     for option in Config::OPTIONS
@@ -77,12 +77,12 @@ pub(crate) fn explain(figment: &Figment, only: Option<&str>) -> Result<(), Failu
         .filter(|option| only.is_none_or(|only| option.name == only))
     {
         found = true;
+        let origin = layers::origin(figment, option.name);
+        if option.is_hidden() && only.is_none() && origin == "default" {
+            continue;
+        }
         let value = value(figment, option.name);
-        output::line(&format!(
-            "{} = {value}    ({})",
-            option.name,
-            layers::origin(figment, option.name)
-        ))?;
+        output::line(&format!("{} = {value}    ({origin})", option.name))?;
         for line in option
             .doc
             .lines()

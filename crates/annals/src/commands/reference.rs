@@ -97,7 +97,7 @@ fn options() -> String {
          prints\nthe values in effect and their sources.\n",
     );
     let defaults = serde_json::to_value(Config::default()).unwrap_or_default();
-    for option in Config::OPTIONS {
+    for option in Config::OPTIONS.iter().filter(|option| !option.is_hidden()) {
         let default = &defaults[option.name];
         let default = if default.is_null() {
             "none".to_owned()
