@@ -1,4 +1,4 @@
-//! Logs and metrics of a running node, and the metric names of other products.
+//! Logs and metrics of a running node.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
