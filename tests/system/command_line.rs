@@ -115,7 +115,7 @@ fn explain_tells_where_each_value_came_from() {
         ran.out
     );
     assert!(
-        ran.out.contains("ring_bytes = 67108864    (default)"),
+        ran.out.contains("memory_bytes = 671088640    (default)"),
         "{}",
         ran.out
     );

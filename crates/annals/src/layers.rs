@@ -43,10 +43,23 @@ const FLAGS: &[&str] = &[
 ];
 
 /// Options that no longer exist, each with what to do instead.
-const REMOVED: &[(&[&str], &str)] = &[(
-    &["metrics_compat"],
-    "use the metrics and dashboards of Annals",
-)];
+const REMOVED: &[(&[&str], &str)] = &[
+    (
+        &[
+            "memtable_bytes",
+            "block_cache_bytes",
+            "ring_bytes",
+            "pages_bytes_max",
+            "receive_bytes_max",
+            "append_queue_bytes",
+        ],
+        "use `memory_bytes`, which sizes all caches and buffers",
+    ),
+    (
+        &["metrics_compat"],
+        "use the metrics and dashboards of Annals",
+    ),
+];
 
 /// Options that were given as flags.
 #[derive(Clone, Debug, Default)]
@@ -268,6 +281,17 @@ mod tests {
     }
 
     #[test]
+    fn a_removed_option_is_rejected_with_its_replacement() {
+        let mut flags = Flags::default();
+        flags.set_pair("ring_bytes=1").expect("a pair");
+        let failure = layers(&[], flags).expect_err("removed");
+        assert!(
+            format!("{failure:?}").contains("use `memory_bytes`"),
+            "{failure:?}"
+        );
+    }
+
+    #[test]
     fn a_flag_overrides_a_file_and_both_origins_are_reported() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("a.toml");
@@ -285,6 +309,6 @@ mod tests {
         assert_eq!(config.bootstrap, ["127.0.0.1:8"]);
         assert!(origin(&figment, "heartbeat_ms").starts_with("file "));
         assert_eq!(origin(&figment, "listen"), "flag --listen");
-        assert_eq!(origin(&figment, "ring_bytes"), "default");
+        assert_eq!(origin(&figment, "memory_bytes"), "default");
     }
 }

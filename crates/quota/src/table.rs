@@ -149,7 +149,7 @@ rows! {
         unit: Unit::Bytes,
         per: "account",
         size: None,
-        options: &["receive_bytes_max", "account_memory_bytes"],
+        options: &["memory_bytes", "account_memory_bytes"],
         then: "UNAVAILABLE `Server Is Too Busy`",
     }
     APPENDS {
@@ -230,7 +230,7 @@ rows! {
         unit: Unit::Bytes,
         per: "account",
         size: None,
-        options: &["pages_bytes_max", "account_memory_bytes"],
+        options: &["memory_bytes", "account_memory_bytes"],
         then: "pages of 64 KiB",
     }
     PAGE_PIECES {
@@ -239,7 +239,7 @@ rows! {
         unit: Unit::Bytes,
         per: "account",
         size: None,
-        options: &["pages_bytes_max"],
+        options: &["memory_bytes"],
         then: "pieces of 16 KiB",
     }
     LARGE_EVENTS {
@@ -248,7 +248,7 @@ rows! {
         unit: Unit::Bytes,
         per: "account",
         size: None,
-        options: &["pages_bytes_max", "account_memory_bytes"],
+        options: &["memory_bytes", "account_memory_bytes"],
         then: "the reader waits; readers that stall for 1 s or need more than 10 s for a page lose their buffers",
     }
     RESPONSES {

@@ -346,10 +346,6 @@ options! {
     /// a single log entry, which every node holds in memory.
     append_bytes_max: u64 = limits::APPEND_BYTES_MAX_DEFAULT as u64,
 
-    /// The memory limit, in bytes, for partially received messages across all requests. When it is
-    /// reached, such requests are rejected as overloaded. Must fit at least one message (16 MiB).
-    receive_bytes_max: u64 = 128 * MIB,
-
     /// The timeout, in milliseconds, of a read-only, non-streaming request for which the client
     /// sets no deadline.
     request_timeout_ms: u64 = 10_000,
@@ -381,10 +377,6 @@ options! {
     /// ends with an error.
     stall_timeout_ms: u64 = 60_000,
 
-    /// The memory limit, in bytes, for events buffered for readers and subscribers, in addition to
-    /// 64 KiB for each. When it is reached, pages are limited to 64 KiB.
-    pages_bytes_max: u64 = 256 * MIB,
-
     /// The time limit, in milliseconds, for a graceful shutdown: ending subscriptions, transferring
     /// leadership and finishing running requests. Anything that remains is then aborted.
     shutdown_timeout_ms: u64 = 10_000,
@@ -411,11 +403,6 @@ options! {
     /// excess as overloaded. Keep it above the latency of a commit, and below the deadlines of
     /// clients. 0 disables the limit, so that appends wait until their deadline.
     append_latency_target_ms: u64 = 250,
-
-    /// The memory limit, in bytes, for appends waiting to be proposed. When it is reached,
-    /// additional appends wait (backpressure). At their deadline they are rejected as overloaded,
-    /// and are guaranteed not to be applied.
-    append_queue_bytes: u64 = 64 * MIB,
 
     /// The number of bytes of applied Raft log to retain, so that a lagging peer can catch up from
     /// the log.
@@ -504,18 +491,11 @@ options! {
     /// the background budget limits it.
     backup_bytes_per_second: u64 = 0,
 
-    /// The size, in bytes, of the RocksDB memtable, which buffers applied events before they are
-    /// flushed to disk. As with the other memory limits, the default is lower in a small container;
-    /// run `annals config explain` there to see it.
-    memtable_bytes: u64 = 64 * MIB,
-
-    /// The size of the RocksDB block cache, in bytes.
-    block_cache_bytes: u64 = 64 * MIB,
-
-    /// The size, in bytes, of the in-memory buffer of recent events. It serves live subscriptions
-    /// and reads of recently written streams. Other reads go to RocksDB, where reading a short
-    /// stream costs about twice as much.
-    ring_bytes: u64 = 64 * MIB,
+    /// The memory, in bytes, for the node's caches and buffers; at least 35 MiB. The node divides it
+    /// among them, and logs the result at startup (`memory budgets`). Memory above the default goes to
+    /// the read caches. Allow for large appends (`append_bytes_max`) and connections in addition. In a
+    /// container with less than 1.9 GiB, the defaults of this option and of `append_bytes_max` are lower.
+    memory_bytes: u64 = crate::memory::DEFAULT_BYTES,
 }
 
 /// A colour that distinguishes the consoles of different clusters.

@@ -1,8 +1,11 @@
-//! The memory limit of this process, and defaults that fit into it.
+//! The memory limit of this process, and the division of `memory_bytes` into budgets.
 //!
 //! A container has a memory limit (its *cgroup*), and the kernel kills a process that exceeds it.
-//! The defaults of the memory budgets are for a machine with some GiB. If the limit is too small
-//! for them, all budgets that are not configured are reduced. Configured ones are never changed.
+//! The defaults are for a machine with some GiB. If the limit is too small for them, they are
+//! reduced. Configured values are never changed.
+//!
+//! No budget shrinks when `memory_bytes` grows, and the largest event always fits into a message and
+//! into an append.
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
@@ -11,7 +14,8 @@ use annals_core::limits::MESSAGE_BYTES_MAX;
 
 use crate::config::Config;
 
-const MIB: u64 = 1024 * 1024;
+const KIB: u64 = 1024;
+const MIB: u64 = 1024 * KIB;
 
 /// The share of the limit that budgets may take, in percent. The rest is for the process itself,
 /// its connections, memory that no budget covers, and the kernel's file cache.
@@ -76,64 +80,106 @@ fn least(mounted: &Path, path: &str, file: &str) -> Option<u64> {
         .min()
 }
 
-/// An option that is a memory budget.
-struct Budget {
-    of: fn(&mut Config) -> &mut u64,
-    /// The smallest useful value, in bytes.
-    least: u64,
-    /// The number of times that this memory may be used.
-    times: u64,
+/// The sizes, in bytes, of the caches and buffers that share `memory_bytes`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Budgets {
+    /// Applied events that RocksDB has not flushed. Up to three more memtables wait for their flush
+    /// while the disk is slow. They fit into the rest of a container's limit.
+    pub(crate) memtable: u64,
+    /// RocksDB's cache of its files.
+    pub(crate) block_cache: u64,
+    /// The latest events, for live subscriptions and reads of recently written streams.
+    pub(crate) ring: u64,
+    /// Events that are buffered for readers and subscribers, in addition to 64 KiB for each.
+    pub(crate) pages: u64,
+    /// Partially received messages of all requests.
+    pub(crate) receive: u64,
+    /// Appends that wait to be proposed.
+    pub(crate) append_queue: u64,
 }
-
-/// All memory budgets. Even at their minimum, the largest event fits into a message and an append.
-const BUDGETS: [Budget; 7] = [
-    // Up to three more wait for their flush while the disk is slow. They fit into the rest of the limit.
-    Budget {
-        of: |config| &mut config.memtable_bytes,
-        least: 4 * MIB,
-        times: 1,
-    },
-    Budget {
-        of: |config| &mut config.block_cache_bytes,
-        least: 4 * MIB,
-        times: 1,
-    },
-    Budget {
-        of: |config| &mut config.ring_bytes,
-        least: 2 * MIB,
-        times: 1,
-    },
-    Budget {
-        of: |config| &mut config.pages_bytes_max,
-        least: 4 * MIB,
-        times: 1,
-    },
-    Budget {
-        of: |config| &mut config.receive_bytes_max,
-        least: MESSAGE_BYTES_MAX as u64,
-        times: 1,
-    },
-    Budget {
-        of: |config| &mut config.append_queue_bytes,
-        least: LARGEST,
-        times: 1,
-    },
-    // Several are received at a time, each with an overhead for its events, and one is copied while it is
-    // applied.
-    Budget {
-        of: |config| &mut config.append_bytes_max,
-        least: LARGEST,
-        times: 8,
-    },
-];
 
 /// The bytes of an append with one event of the largest size, in whole MiB.
 const LARGEST: u64 = (MESSAGE_BYTES_MAX as u64).next_multiple_of(MIB);
 
+/// The number of times that `append_bytes_max` is planned for. Several appends are received at a time,
+/// each with an overhead for its events, and one is copied while it is applied.
+const APPEND_COPIES: u64 = 8;
+
+/// The default of `memory_bytes` outside of a small container.
+pub(crate) const DEFAULT_BYTES: u64 = Budgets::DEFAULT.total();
+
+/// The smallest value of `memory_bytes`.
+pub(crate) const BYTES_MIN: u64 = Budgets::MINIMAL.total() / MIB * MIB;
+
+impl Budgets {
+    /// The least with which a node works, although slowly.
+    const MINIMAL: Budgets = Budgets {
+        memtable: 64 * KIB,
+        block_cache: MIB,
+        ring: MIB,
+        pages: MIB,
+        ..Budgets::SMALL
+    };
+
+    /// The least that a node gets by default, however small its container is.
+    const SMALL: Budgets = Budgets {
+        memtable: 4 * MIB,
+        block_cache: 4 * MIB,
+        ring: 2 * MIB,
+        pages: 4 * MIB,
+        receive: MESSAGE_BYTES_MAX as u64,
+        append_queue: LARGEST,
+    };
+
+    const DEFAULT: Budgets = Budgets {
+        memtable: 64 * MIB,
+        block_cache: 64 * MIB,
+        ring: 64 * MIB,
+        pages: 256 * MIB,
+        receive: 128 * MIB,
+        append_queue: 64 * MIB,
+    };
+
+    /// Divides this many bytes.
+    fn within(bytes: u64) -> Budgets {
+        if bytes < Budgets::SMALL.total() {
+            return Budgets::between(Budgets::MINIMAL, Budgets::SMALL, bytes, KIB);
+        }
+        if bytes < DEFAULT_BYTES {
+            return Budgets::between(Budgets::SMALL, Budgets::DEFAULT, bytes, MIB);
+        }
+
+        // Only the read caches gain from more than the default.
+        let quarter = (bytes - DEFAULT_BYTES) / 4;
+        Budgets {
+            block_cache: Budgets::DEFAULT.block_cache + 3 * quarter,
+            ring: Budgets::DEFAULT.ring + quarter,
+            ..Budgets::DEFAULT
+        }
+    }
+
+    /// Gives each budget its `low` size, and a proportional part of the remaining bytes in whole units.
+    fn between(low: Budgets, high: Budgets, bytes: u64, unit: u64) -> Budgets {
+        let left = bytes.saturating_sub(low.total());
+        let wanted = high.total() - low.total();
+        let size = |low: u64, high: u64| low + (high - low) * left / wanted / unit * unit;
+        Budgets {
+            memtable: size(low.memtable, high.memtable),
+            block_cache: size(low.block_cache, high.block_cache),
+            ring: size(low.ring, high.ring),
+            pages: size(low.pages, high.pages),
+            receive: size(low.receive, high.receive),
+            append_queue: size(low.append_queue, high.append_queue),
+        }
+    }
+
+    const fn total(&self) -> u64 {
+        self.memtable + self.block_cache + self.ring + self.pages + self.receive + self.append_queue
+    }
+}
+
 impl Config {
     /// Returns the defaults for a process with this memory limit. None: [`Config::default`].
-    ///
-    /// Each budget gets its minimum, and a proportional part of the rest.
     pub fn defaults_within(limit: Option<u64>) -> Config {
         let mut config = Config::default();
         let Some(limit) = limit else { return config };
@@ -144,26 +190,27 @@ impl Config {
         if planned <= may_take {
             return config;
         }
-        let least: u64 = BUDGETS
-            .iter()
-            .map(|budget| budget.least * budget.times)
-            .sum();
+
+        // The budgets and the largest append shrink in the same proportion.
+        let small = Budgets::SMALL.total();
+        let least = small + APPEND_COPIES * LARGEST;
         let left = may_take.saturating_sub(least);
-        let wanted = planned - least;
-        for Budget { of, least, .. } in BUDGETS {
-            let bytes = of(&mut config);
-            // `left` is below `wanted`, so this reduces the budget.
-            let part = u128::from(*bytes - least) * u128::from(left) / u128::from(wanted);
-            *bytes = least + u64::try_from(part).unwrap_or(0) / MIB * MIB;
-        }
+        config.memory_bytes = small + ((DEFAULT_BYTES - small) * left).div_ceil(planned - least);
+        config.append_bytes_max = Budgets::within(config.memory_bytes).append_queue;
         config
     }
 
-    /// Returns the bytes that all budgets may take together.
-    pub fn planned_bytes(&self) -> u64 {
-        let mut config = self.clone();
-        let taken = BUDGETS.map(|budget| (budget.of)(&mut config).saturating_mul(budget.times));
-        taken.into_iter().fold(0, u64::saturating_add)
+    /// Returns the parts of `memory_bytes`. The queue of appends is enlarged to hold the largest one.
+    pub(crate) fn budgets(&self) -> Budgets {
+        let mut budgets = Budgets::within(self.memory_bytes);
+        budgets.append_queue = budgets.append_queue.max(self.append_bytes_max);
+        budgets
+    }
+
+    /// Returns the bytes that the budgets and large appends may take together.
+    fn planned_bytes(&self) -> u64 {
+        let appends = self.append_bytes_max.saturating_mul(APPEND_COPIES);
+        self.budgets().total().saturating_add(appends)
     }
 }
 
@@ -171,16 +218,17 @@ impl Config {
 pub(crate) fn log_budgets(config: &Config) {
     let limit = limit();
     let planned = config.planned_bytes();
+    let budgets = config.budgets();
     let mib = |bytes: u64| bytes / MIB;
     tracing::info!(
         limit_mib = limit.map(mib),
         planned_mib = mib(planned),
-        memtable_mib = mib(config.memtable_bytes),
-        block_cache_mib = mib(config.block_cache_bytes),
-        ring_mib = mib(config.ring_bytes),
-        receive_mib = mib(config.receive_bytes_max),
-        append_queue_mib = mib(config.append_queue_bytes),
-        pages_mib = mib(config.pages_bytes_max),
+        memtable_mib = mib(budgets.memtable),
+        block_cache_mib = mib(budgets.block_cache),
+        ring_mib = mib(budgets.ring),
+        receive_mib = mib(budgets.receive),
+        append_queue_mib = mib(budgets.append_queue),
+        pages_mib = mib(budgets.pages),
         append_max_mib = mib(config.append_bytes_max),
         "memory budgets"
     );
@@ -189,7 +237,7 @@ pub(crate) fn log_budgets(config: &Config) {
             limit_mib = mib(limit),
             planned_mib = mib(planned),
             "the memory budgets exceed the container's limit, so the node may be killed under \
-             load; raise the limit, or reset the memory options to their defaults"
+             load; raise the limit, or lower `memory_bytes` and `append_bytes_max`"
         );
     }
 }
@@ -273,11 +321,31 @@ mod tests {
                 .unwrap_or_else(|error| panic!("{limit} MiB: {error}"));
             let planned = config.planned_bytes();
             assert!(planned <= limit * MIB / 10 * 6, "{limit} MiB: {planned}");
-            let with_all_memtables = planned + 3 * config.memtable_bytes;
+            let with_all_memtables = planned + 3 * config.budgets().memtable;
             assert!(with_all_memtables <= limit * MIB / 10 * 7, "{limit} MiB");
             assert!(planned > before, "{limit} MiB: more where there is more");
             before = planned;
         }
+    }
+
+    #[test]
+    fn memory_is_divided_among_the_budgets() {
+        assert_eq!(Config::default().budgets(), Budgets::DEFAULT);
+        assert_eq!(Budgets::within(BYTES_MIN), Budgets::MINIMAL);
+        for mib in 36..2_000 {
+            let total = Budgets::within(mib * MIB).total();
+            assert!(((mib - 6) * MIB..=mib * MIB).contains(&total), "{mib} MiB");
+        }
+    }
+
+    #[test]
+    fn the_largest_append_fits_into_the_queue() {
+        let config = Config {
+            memory_bytes: BYTES_MIN,
+            append_bytes_max: 256 * MIB,
+            ..Config::default()
+        };
+        assert_eq!(config.budgets().append_queue, 256 * MIB);
     }
 
     #[test]

@@ -33,7 +33,7 @@ fn main() -> Result<()> {
         Vec::new()
     };
     let small = [
-        ("memtable_bytes", "65536"),
+        ("memory_bytes", "36700160"), // the minimum: a memtable of 64 KiB
         ("log_keep_entries", "20"),
         ("log_keep_bytes", "65536"),
     ];

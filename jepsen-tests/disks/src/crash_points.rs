@@ -163,7 +163,7 @@ struct Sweep<'a> {
 
 fn small(options: Options) -> Options {
     options
-        .set("memtable_bytes", 65_536)
+        .set("memory_bytes", 35 << 20)
         .set("log_keep_entries", 20)
         .set("log_keep_bytes", 65_536)
 }

@@ -74,7 +74,7 @@ impl Shape {
         let settings = [
             ("log_keep_entries", "100"),
             ("log_keep_bytes", "262144"),
-            ("memtable_bytes", "262144"),
+            ("memory_bytes", "37300000"), // a memtable of about 256 KiB
         ]
         .map(|(name, value)| (name.to_owned(), value.to_owned()));
         Shape {

@@ -162,7 +162,7 @@ pub enum Move {
     /// F11: members come and go.
     Membership(Changing),
     /// F12: a node is down for so long that its peers purge the log that it lacks. Needs load, and
-    /// nodes with a short log retention: `log_keep_entries=100`, `memtable_bytes=65536`.
+    /// nodes with a short log retention: `log_keep_entries=100`, `memory_bytes=36700160`.
     LongOutage {
         /// The node.
         target: Target,

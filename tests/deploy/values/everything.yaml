@@ -1,5 +1,5 @@
 # Every feature at once, with TLS by cert-manager.
-config: { block_cache_bytes: 1000000000, allowed_hosts: [annals.example] }
+config: { memory_bytes: 1000000000, allowed_hosts: [annals.example] }
 tls:
   public:
     issuerRef: { name: letsencrypt, kind: ClusterIssuer }

@@ -29,7 +29,7 @@ externalAccess:
   hostnames: [events.example.net]
   from: [{ ipBlock: { cidr: 192.0.2.0/24 } }]
   service: { enabled: true, type: NodePort }
-readReplicas: { count: 1, autoscaled: true, config: { block_cache_bytes: 1073741824 } }
+readReplicas: { count: 1, autoscaled: true, config: { memory_bytes: 1073741824 } }
 bootstrap: false
 restore: { enabled: true, source: s3://backups/annals, toPosition: 10000000000 }
 sql:

@@ -435,7 +435,7 @@ fn an_account_that_reads_nothing_keeps_nobody_out_and_holds_nothing_once_it_is_d
 #[test]
 fn readers_of_large_events_take_turns_and_each_gets_every_event() {
     // The memory for large events is enough for one at a time.
-    let node = Running::dev(1, &["--set", "pages_bytes_max=1048576"]);
+    let node = Running::dev(1, &["--set", "memory_bytes=36700160"]);
     let sizes = [10, 700_000, 20, 30, 900_000, 800_000, 40];
     let key = Account::Application.key();
     let application = (Account::Application.login(), key.as_str());

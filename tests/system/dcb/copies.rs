@@ -7,8 +7,9 @@ use super::api::{Api, Item, Outcome, Pending, append_if, event, probe};
 use super::nodes::{self, api_without, leader_status, with_client};
 use crate::support::{Serve, TestCluster, address, eventually, free_ports, run};
 
-/// With these settings, a few thousand events make the nodes purge their Raft logs.
-const SMALL_LOG: &[&str] = &["memtable_bytes=262144", "log_keep_entries=1"];
+/// With these settings, a few thousand events make the nodes purge their Raft logs. The memtable
+/// gets about 256 KiB.
+const SMALL_LOG: &[&str] = &["memory_bytes=37300000", "log_keep_entries=1"];
 
 #[test]
 fn an_append_that_is_sent_to_two_nodes_is_written_once() {

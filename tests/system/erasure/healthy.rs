@@ -17,8 +17,9 @@ use crate::support::run;
 /// The size of a segment of the Raft log, in MiB.
 const SEGMENT_MIB: usize = 32;
 
-/// With these options, a node flushes its state and purges its Raft log after a few megabytes.
-const SMALL_LOG: [&str; 2] = ["memtable_bytes=2097152", "log_keep_bytes=262144"];
+/// With these options, a node flushes its state and purges its Raft log after a few megabytes. The
+/// memtable gets about 2 MiB.
+const SMALL_LOG: [&str; 2] = ["memory_bytes=42400000", "log_keep_bytes=262144"];
 
 /// Appends until every node has flushed the marker and purged the segment that has it. That segment
 /// then waits for reuse with its bytes.

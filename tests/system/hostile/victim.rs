@@ -41,9 +41,8 @@ impl Victim {
         let mut command = dev_command(port, 1);
         command.arg("--data").arg(data.path());
         // Caches that fill over time would look like memory that is not freed.
-        for cache in ["memtable_bytes", "block_cache_bytes", "ring_bytes"] {
-            command.args(["--set", &format!("{cache}=8388608")]);
-        }
+        // With 86 MiB, none has more than 8 MiB.
+        command.args(["--set", "memory_bytes=90177536"]);
         command
             .args(options)
             .stdout(Stdio::null())

@@ -164,10 +164,10 @@ impl Config {
             check(option, value as u64, value > 0, positive)?;
         }
         check(
-            "receive_bytes_max",
-            self.receive_bytes_max,
-            self.receive_bytes_max >= limits::MESSAGE_BYTES_MAX as u64,
-            "but must be at least 16767216: the largest message would never fit",
+            "memory_bytes",
+            self.memory_bytes,
+            self.memory_bytes >= crate::memory::BYTES_MIN,
+            "but must be at least 36700160 (35 MiB): the largest event would never fit",
         )?;
         check(
             "projections_memory_bytes",
@@ -211,12 +211,6 @@ impl Config {
             self.append_bytes_max,
             (1..=limits::APPEND_BYTES_MAX_CEILING as u64).contains(&self.append_bytes_max),
             "but must be between 1 and 268435456 (256 MiB)",
-        )?;
-        check(
-            "append_queue_bytes",
-            self.append_queue_bytes,
-            self.append_queue_bytes >= self.append_bytes_max,
-            "but must not be below `append_bytes_max`: the largest append would never fit",
         )?;
         check(
             "background_latency_increase_percent",
@@ -604,13 +598,6 @@ mod tests {
         );
         rejected(
             Config {
-                append_queue_bytes: 1,
-                ..Config::default()
-            },
-            "append_queue_bytes",
-        );
-        rejected(
-            Config {
                 connections_max: 0,
                 ..Config::default()
             },
@@ -618,10 +605,10 @@ mod tests {
         );
         rejected(
             Config {
-                receive_bytes_max: 1,
+                memory_bytes: 1,
                 ..Config::default()
             },
-            "receive_bytes_max",
+            "memory_bytes",
         );
         rejected(
             Config {

@@ -99,7 +99,7 @@ pub(crate) fn size_for(row: &Row, config: &Config) -> Size {
 fn configured_sizes(config: &Config) -> Vec<(&'static Row, Size)> {
     let bytes = |configured: u64| configured.min(u64::from(u32::MAX)) as usize;
     let account = bytes(config.account_memory_bytes);
-    let pages = bytes(config.pages_bytes_max);
+    let pages = bytes(config.budgets().pages);
     let size = |node: usize, share: usize| Size { node, share };
     let only_share = |share: usize| size(Size::UNLIMITED, share.max(1));
     // However the options relate to each other, an account leaves half for the others.
@@ -120,7 +120,7 @@ fn configured_sizes(config: &Config) -> Vec<(&'static Row, Size)> {
         config.subscriptions_max,
         config.subscriptions_per_caller_max,
     );
-    let incoming = at_most_half(bytes(config.receive_bytes_max), account / 4);
+    let incoming = at_most_half(bytes(config.budgets().receive), account / 4);
     let reads = (account / MIB).saturating_add(config.subscriptions_per_caller_max);
     let large_events = at_most_half(pages / 2, account / 16 * 3);
     let responses = at_most_half(RESPONSE_BYTES_MAX, account / 8);

@@ -533,8 +533,8 @@ fn appends(config: &Config) -> Vec<Limit> {
         ),
         limit(
             "memory for appends waiting to be proposed, with 256 bytes of overhead for each",
-            bytes(config.append_queue_bytes),
-            "append_queue_bytes",
+            bytes(config.budgets().append_queue),
+            "memory_bytes",
             "`raft/request/proposer`, before it is queued",
             "waits for the write timeout; then UNAVAILABLE `Server Is Too Busy`, guaranteed not \
              applied",

@@ -78,7 +78,7 @@ fn recovers(options: &Options, ledger: &Ledger) {
 
 fn plan(filesystem: Filesystem) -> Plan {
     let small = [
-        ("memtable_bytes", "65536"),
+        ("memory_bytes", "36700160"), // the minimum: a memtable of 64 KiB
         ("log_keep_entries", "20"),
         ("log_keep_bytes", "65536"),
     ];
@@ -226,7 +226,7 @@ fn a_file_system_without_direct_io_serves_as_well() {
     assert_eq!(direct.map(drop), Err(Errno::INVAL), "it has direct I/O");
     // The node itself reports that it has no space.
     let options = options(&mounted.0)
-        .set("memtable_bytes", 65_536)
+        .set("memory_bytes", 35 << 20)
         .set("disk_reserve_bytes", 0);
     let mut node = ready(&options);
     let mut ledger = Ledger::default();
@@ -469,7 +469,7 @@ fn a_device_that_failed_for_a_moment_ends_a_node_and_loses_nothing_acknowledged(
 fn a_full_disk_ends_a_node_or_rejects_appends_and_with_space_it_is_back() {
     let directory = tempfile::tempdir().expect("a directory");
     let volume = SmallVolume::ext4(directory.path(), "volume", BYTES).expect("made");
-    let mut options = options(directory.path()).set("memtable_bytes", 65_536);
+    let mut options = options(directory.path()).set("memory_bytes", 35 << 20);
     options.data = volume.data();
     let mut ledger = Ledger::default();
     let mut node = ready(&options);

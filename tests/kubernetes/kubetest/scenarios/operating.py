@@ -43,13 +43,13 @@ def bad_option(installation):
         with steps.all_pods_replaced(installation):
             guide.run("configure")
         configured = [steps.environment(pod) for pod in installation.pods()]
-        require(all("ANNALS_BLOCK_CACHE_BYTES" in variables for variables in configured), "the option is not set")
+        require(all("ANNALS_MEMORY_BYTES" in variables for variables in configured), "the option is not set")
 
         def undo():
             installation.kubectl("rollout", "undo", "statefulset/annals")
 
         for repair in (lambda: guide.run("rollback"), undo):
-            installation.helm("config.block_cache_bytes=plenty", wait=False)
+            installation.helm("config.memory_bytes=plenty", wait=False)
             wait_for(
                 "the first pod to crash",
                 lambda: any(restarts(pod) and not is_ready(pod) for pod in installation.pods()),
@@ -64,8 +64,8 @@ def bad_option(installation):
 
         # After `rollout undo`, Helm still has the invalid value, and must take its fields back.
         with steps.no_pod_restarts(installation):
-            valid = configured[0]["ANNALS_BLOCK_CACHE_BYTES"]
-            installation.helm(f"config.block_cache_bytes={valid}", force_conflicts=True)
+            valid = configured[0]["ANNALS_MEMORY_BYTES"]
+            installation.helm(f"config.memory_bytes={valid}", force_conflicts=True)
 
 
 @scenario(shared=True)
