@@ -336,11 +336,11 @@ class Objects(unittest.TestCase):
     def test_values_keep_their_text(self):
         values = Path(WORK.name) / "text.yaml"
         values.write_text(
-            "config: {memory_bytes: 1000000000, otlp: [traces], console_enabled: false, console_name: $(A)}"
+            "config: {memory_bytes: 1000000000, allowed_hosts: [a], console_enabled: false, console_name: $(A)}"
         )
         variables = environment(find(render(values=values), "StatefulSet", "annals"))
         self.assertEqual(variables["ANNALS_MEMORY_BYTES"], "1000000000")
-        self.assertEqual(variables["ANNALS_OTLP"], '["traces"]')
+        self.assertEqual(variables["ANNALS_ALLOWED_HOSTS"], '["a"]')
         self.assertEqual(variables["ANNALS_CONSOLE_ENABLED"], "false")
         self.assertEqual(variables["ANNALS_CONSOLE_NAME"], "$$(A)")
 

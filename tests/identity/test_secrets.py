@@ -139,7 +139,7 @@ def remains(tmp_path_factory):
     event_marker = token_hex(16)
     collector = Collector()
     collector.server.start()
-    settings = ["otlp=traces,metrics", f"otlp_endpoint={collector.url}", "log_lines_per_second_max=1000000"]
+    settings = ["otlp=true", f"otlp_endpoint={collector.url}", "log_lines_per_second_max=1000000"]
     with (
         Company.launch(directory / "cluster", settings=settings, log_level="trace") as company,
         Directory(directory / "ldap") as ldap,
@@ -191,7 +191,7 @@ def test_the_logs_have_no_secret(remains):
     assert remains.secrets_in(logs) == []
 
 
-def test_the_traces_and_metrics_have_no_secret(remains):
+def test_the_traces_have_no_secret(remains):
     assert contains_marker(remains.telemetry, "raft.propose")
     assert remains.secrets_in(remains.telemetry) == []
 

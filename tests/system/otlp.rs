@@ -1,4 +1,4 @@
-//! Traces and metrics that a running node sends to a collector. Appends also work if the collector
+//! Traces that a running node sends to a collector. Appends also work if the collector
 //! is missing or never responds.
 
 use std::collections::HashSet;
@@ -12,12 +12,6 @@ use annals_proto::event_store::client::streams::append_resp;
 use annals_proto::event_store::client::streams::streams_client::StreamsClient;
 use annals_proto::event_store::client::streams::{AppendReq, AppendResp};
 use annals_proto::event_store::client::{Empty, StreamIdentifier, Uuid, uuid};
-use opentelemetry_proto::tonic::collector::metrics::v1::metrics_service_server::{
-    MetricsService, MetricsServiceServer,
-};
-use opentelemetry_proto::tonic::collector::metrics::v1::{
-    ExportMetricsServiceRequest, ExportMetricsServiceResponse,
-};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -32,7 +26,7 @@ use tokio::runtime::Runtime;
 use tonic::{Request, Response, Status};
 
 use crate::support::signed_in::run;
-use crate::support::{Account, TestCluster, annals, eventually, free_ports, get, url};
+use crate::support::{Account, TestCluster, annals, eventually, free_ports, url};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const PARENT: &str = "b7ad6b7169203331";
@@ -45,7 +39,6 @@ struct Collector(Arc<Mutex<Received>>);
 #[derive(Default)]
 struct Received {
     traces: Vec<ExportTraceServiceRequest>,
-    metrics: Vec<ExportMetricsServiceRequest>,
     keys: Vec<Option<String>>,
     /// Accepts calls and never answers.
     hangs: bool,
@@ -55,9 +48,8 @@ impl Collector {
     /// Serves on a port until the runtime ends.
     fn start(&self, runtime: &Runtime) -> String {
         let port = free_ports(1);
-        let server = tonic::transport::Server::builder()
-            .add_service(TraceServiceServer::new(self.clone()))
-            .add_service(MetricsServiceServer::new(self.clone()));
+        let server =
+            tonic::transport::Server::builder().add_service(TraceServiceServer::new(self.clone()));
         runtime.spawn(server.serve(([127, 0, 0, 1], port).into()));
         format!("http://127.0.0.1:{port}")
     }
@@ -102,21 +94,6 @@ impl TraceService for Collector {
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
         if self.note(key(&request), |received| {
             received.traces.push(request.into_inner())
-        }) {
-            std::future::pending::<()>().await;
-        }
-        Ok(Response::new(Default::default()))
-    }
-}
-
-#[tonic::async_trait]
-impl MetricsService for Collector {
-    async fn export(
-        &self,
-        request: Request<ExportMetricsServiceRequest>,
-    ) -> Result<Response<ExportMetricsServiceResponse>, Status> {
-        if self.note(key(&request), |received| {
-            received.metrics.push(request.into_inner())
         }) {
             std::future::pending::<()>().await;
         }
@@ -196,12 +173,14 @@ impl Served {
         );
     }
 
-    fn metric(&self, series: &str) -> u64 {
-        let text = get(self.port, "/metrics").body;
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
-        line.map_or(0, |number| number.parse().expect("a number"))
+    /// Returns the node's recent log lines, as JSON.
+    fn log(&self) -> String {
+        let server = url(self.port);
+        run(&[
+            "node", "logs", "--last", "0", "-o", "json", "--server", &server,
+        ])
+        .exits(0)
+        .out
     }
 }
 
@@ -234,13 +213,10 @@ fn runtime() -> Runtime {
         .expect("a runtime")
 }
 
-const SOON: [(&str, &str); 2] = [
-    ("OTEL_BSP_SCHEDULE_DELAY", "50"),
-    ("OTEL_METRIC_EXPORT_INTERVAL", "200"),
-];
+const SOON: [(&str, &str); 1] = [("OTEL_BSP_SCHEDULE_DELAY", "50")];
 
 #[test]
-fn an_append_is_a_child_of_its_traceparent_and_metrics_are_those_of_the_catalogue() {
+fn an_append_is_a_child_of_its_traceparent() {
     let runtime = runtime();
     let collector = Collector::default();
     let endpoint = collector.start(&runtime);
@@ -252,7 +228,7 @@ fn an_append_is_a_child_of_its_traceparent_and_metrics_are_those_of_the_catalogu
         ("OTEL_TRACES_SAMPLER", "parentbased_always_off"),
     ];
     environment.extend(SOON);
-    let node = Served::start(&["--set", "otlp=traces,metrics"], &environment);
+    let node = Served::start(&["--set", "otlp=true"], &environment);
     node.append_any(&runtime);
     let rejected = node.append(
         &runtime,
@@ -323,26 +299,8 @@ fn an_append_is_a_child_of_its_traceparent_and_metrics_are_those_of_the_catalogu
         "one was applied, one rejected: {results:?}"
     );
 
-    // Some are sent before the first append.
-    let metrics = eventually("metrics with the appends", || {
-        let received = collector.0.lock().expect("nobody panics");
-        let scopes = |metrics: &ExportMetricsServiceRequest| {
-            let scopes = metrics
-                .resource_metrics
-                .iter()
-                .flat_map(|resource| &resource.scope_metrics);
-            scopes
-                .flat_map(|scope| &scope.metrics)
-                .any(|metric| metric.name == "annals_append_duration_seconds")
-        };
-        received
-            .metrics
-            .iter()
-            .rev()
-            .find(|metrics| scopes(metrics))
-            .cloned()
-    });
-    let resource = metrics.resource_metrics.first().expect("one");
+    let received = collector.0.lock().expect("nobody panics");
+    let resource = &received.traces[0].resource_spans[0];
     let attributes = &resource.resource.as_ref().expect("said").attributes;
     assert_eq!(*attribute(attributes, "service.name"), text("orders"));
     assert_eq!(*attribute(attributes, "zone"), text("a"));
@@ -350,23 +308,6 @@ fn an_append_is_a_child_of_its_traceparent_and_metrics_are_those_of_the_catalogu
         *attribute(attributes, "service.instance.id"),
         text(&format!("127.0.0.1:{}", node.port))
     );
-    let told: HashSet<_> = resource
-        .scope_metrics
-        .iter()
-        .flat_map(|scope| &scope.metrics)
-        .map(|metric| metric.name.clone())
-        .collect();
-    let catalogue = run(&["metrics", "list", "-o", "json"]).exits(0);
-    let catalogue: HashSet<_> = names(&catalogue.out);
-    assert!(
-        told.len() > 50 && told.is_subset(&catalogue),
-        "{:?}",
-        told.difference(&catalogue)
-    );
-    assert!(told.contains("annals_append_duration_seconds"));
-    assert!(node.metric("annals_otlp_sent_total{signal=\"traces\"}") >= 4);
-
-    let received = collector.0.lock().expect("nobody panics");
     assert!(
         received
             .keys
@@ -375,20 +316,11 @@ fn an_append_is_a_child_of_its_traceparent_and_metrics_are_those_of_the_catalogu
         "{:?}",
         received.keys
     );
-    let all = format!("{:?} {:?}", received.traces, received.metrics);
+    let all = format!("{:?}", received.traces);
     assert!(
         !all.contains(SECRET) && !all.contains("orders-secret"),
         "neither payloads nor names of streams"
     );
-}
-
-/// Returns the metric names in the documentation.
-fn names(page: &str) -> HashSet<String> {
-    let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    page.split(|c| !is_name(c))
-        .filter(|word| word.contains('_'))
-        .map(str::to_owned)
-        .collect()
 }
 
 #[test]
@@ -400,7 +332,7 @@ fn what_waits_at_a_stop_is_sent() {
         ("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str()),
         ("OTEL_BSP_SCHEDULE_DELAY", "3600000"),
     ];
-    let mut node = Served::start(&["--set", "otlp=traces"], &environment);
+    let mut node = Served::start(&["--set", "otlp=true"], &environment);
     node.append_any(&runtime);
     assert_eq!(collector.calls(), 0, "it waits for others");
     assert_eq!(node.cluster.terminate(node.port), Some(0));
@@ -440,33 +372,40 @@ fn a_collector_that_is_not_there_or_hangs_disturbs_no_append() {
     ] {
         let mut environment = vec![
             ("OTEL_EXPORTER_OTLP_TIMEOUT", "100"),
+            ("OTEL_EXPORTER_OTLP_HEADERS", "x-key=hush-hush"),
             ("OTEL_BSP_MAX_QUEUE_SIZE", "4"),
             ("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", "2"),
         ];
         environment.extend(SOON);
         let endpoint = format!("otlp_endpoint={endpoint}");
-        let mut node = Served::start(
-            &["--set", "otlp=traces,metrics", "--set", &endpoint],
-            &environment,
-        );
+        let mut node = Served::start(&["--set", "otlp=true", "--set", &endpoint], &environment);
         for _ in 0..20 {
             node.append_any(&runtime);
         }
-        let dropped = |reason: &str| {
-            node.metric(&format!(
-                "annals_otlp_dropped_total{{reason=\"{reason}\",signal=\"traces\"}}"
-            ))
-        };
-        assert!(
-            dropped("no_room") > 0,
-            "{endpoint}: more than fits into the queue"
-        );
-        eventually("what cannot be sent is counted", || {
-            (dropped("failed") > 0).then_some(())
+        let log = eventually("the failed export is logged", || {
+            Some(node.log()).filter(|log| log.contains("ExportError"))
         });
-        assert_eq!(node.metric("annals_otlp_sent_total{signal=\"traces\"}"), 0);
+        assert!(!log.contains(SECRET), "{log}");
         assert_eq!(node.cluster.terminate(node.port), Some(0), "{endpoint}");
     }
+}
+
+#[test]
+fn a_collector_that_hangs_does_not_hold_up_a_stop() {
+    let runtime = runtime();
+    let collector = Collector::default();
+    collector.0.lock().expect("nobody panics").hangs = true;
+    let endpoint = collector.start(&runtime);
+    let mut environment = vec![
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str()),
+        ("OTEL_EXPORTER_OTLP_TIMEOUT", "3600000"),
+    ];
+    environment.extend(SOON);
+    let mut node = Served::start(&["--set", "otlp=true"], &environment);
+    node.append_any(&runtime);
+    eventually("an export hangs", || (collector.calls() > 0).then_some(()));
+    node.append_any(&runtime);
+    assert_eq!(node.cluster.terminate(node.port), Some(0));
 }
 
 #[test]
@@ -479,7 +418,7 @@ fn a_collector_that_could_never_be_called_is_rejected_at_the_start() {
             "--listen",
             "127.0.0.1:0",
             "--set",
-            "otlp=traces",
+            "otlp=true",
             "--data",
         ])
         .arg(data.path())
@@ -498,7 +437,7 @@ fn a_collector_that_could_never_be_called_is_rejected_at_the_start() {
 fn log_lines_of_a_traced_call_name_their_trace() {
     let runtime = runtime();
     let endpoint = format!("otlp_endpoint=http://127.0.0.1:{}", free_ports(1));
-    let node = Served::start(&["--set", "otlp=traces", "--set", &endpoint], &[]);
+    let node = Served::start(&["--set", "otlp=true", "--set", &endpoint], &[]);
     node.append_any(&runtime);
     // The change of the log level is logged inside its own call.
     run(&[

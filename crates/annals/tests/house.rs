@@ -614,7 +614,6 @@ fn only_the_store_knows_the_present() {
         "server/src/grpc/streams/subscribe.rs",
         "server/src/logs.rs",
         "server/src/members.rs",
-        "server/src/telemetry/metrics.rs",
         "server/src/time.rs",
         // An offline command, which timestamps its own event.
         "server/src/recover.rs",

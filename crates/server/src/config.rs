@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use annals_core::limits;
 use annals_proto::KEEP_ALIVE_OPTIONS;
-use serde::de::{DeserializeOwned, IntoDeserializer};
 use serde::{Deserialize, Deserializer, Serialize};
 
 mod error;
@@ -284,12 +283,11 @@ options! {
     /// lines are suppressed, and their number is logged. 0 disables the limit.
     log_lines_per_second_max: u64 = 100,
 
-    /// A list of the signals to export to an OpenTelemetry collector with OTLP over gRPC: `traces`,
-    /// `metrics`, or both. If empty, nothing is exported. The standard environment variables apply,
-    /// such as `OTEL_EXPORTER_OTLP_ENDPOINT`, `OTEL_EXPORTER_OTLP_HEADERS`, `OTEL_SERVICE_NAME` and
-    /// `OTEL_TRACES_SAMPLER`. A slow or unavailable collector never delays or fails a request.
-    #[serde(deserialize_with = "list")]
-    otlp: Vec<Signal> = Vec::new(),
+    /// Export traces to an OpenTelemetry collector with OTLP over gRPC. The standard environment
+    /// variables apply, such as `OTEL_EXPORTER_OTLP_ENDPOINT`, `OTEL_EXPORTER_OTLP_HEADERS`,
+    /// `OTEL_SERVICE_NAME` and `OTEL_TRACES_SAMPLER`. A slow or unavailable collector never delays or
+    /// fails a request.
+    otlp: bool = false,
 
     /// The URL of the collector: `http://HOST:4317`, or `https://` for TLS. Default:
     /// `OTEL_EXPORTER_OTLP_ENDPOINT`, or else `http://localhost:4317`.
@@ -520,26 +518,6 @@ pub enum RequiresLeader {
     Serve,
 }
 
-/// A kind of data that can be sent by OTLP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Signal {
-    /// Request spans.
-    Traces,
-    /// The metrics of /metrics.
-    Metrics,
-}
-
-impl Signal {
-    /// Returns the name of this value in the configuration.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Signal::Traces => "traces",
-            Signal::Metrics => "metrics",
-        }
-    }
-}
-
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -626,9 +604,7 @@ impl Config {
 }
 
 /// Deserializes a list, or a comma-separated string as used in environment variables.
-fn list<'de, T: DeserializeOwned, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Vec<T>, D::Error> {
+fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum Either {
@@ -644,9 +620,7 @@ fn list<'de, T: DeserializeOwned, D: Deserializer<'de>>(
             .map(str::to_owned)
             .collect(),
     };
-    let element =
-        |text: String| T::deserialize(IntoDeserializer::<D::Error>::into_deserializer(text));
-    texts.into_iter().map(element).collect()
+    Ok(texts)
 }
 
 #[cfg(test)]

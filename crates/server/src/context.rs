@@ -73,8 +73,6 @@ pub struct Context {
     pub shutdown_asked: CancellationToken,
     /// Cancelled when the process is about to stop.
     pub stopping: CancellationToken,
-    /// Cancelled when the node has stopped serving. Telemetry is sent until then.
-    pub(crate) stopped: CancellationToken,
 }
 
 impl Context {

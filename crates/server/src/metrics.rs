@@ -18,7 +18,6 @@ mod groups;
 mod ldap;
 mod observer;
 mod operation;
-mod otlp;
 mod projections;
 mod providers;
 mod quotas;
@@ -52,8 +51,6 @@ use self::erasure::ErasureMetrics;
 use self::groups::GroupMetrics;
 use self::ldap::LdapMetrics;
 use self::operation::Operation;
-use self::otlp::Otlp;
-pub(crate) use self::otlp::OtlpCounts;
 use self::projections::ProjectionMetrics;
 use self::providers::ProviderMetrics;
 use self::quotas::QuotaMetrics;
@@ -64,7 +61,6 @@ use self::tls::Tls;
 pub(crate) use self::tls::TlsFile;
 use self::users_file::UsersFileGauges;
 use self::work::WorkMetrics;
-use crate::config::Signal;
 use crate::time::unix_seconds;
 use crate::version;
 
@@ -115,7 +111,6 @@ struct Inner {
     providers: ProviderMetrics,
     api_keys: ApiKeyGauges,
     backups: BackupGauges,
-    otlp: Otlp,
     lease_held: IntGauge,
     drain_waiting: IntGauge,
 
@@ -277,7 +272,6 @@ impl Metrics {
         let providers = ProviderMetrics::declare(&mut d);
         let api_keys = ApiKeyGauges::declare(&mut d);
         let backups = BackupGauges::declare(&mut d);
-        let otlp = Otlp::declare(&mut d);
         d.group = "maintenance";
         let lease_held = d.gauge(
             "annals_maintenance_lease_held",
@@ -346,7 +340,6 @@ impl Metrics {
             providers,
             api_keys,
             backups,
-            otlp,
             lease_held,
             drain_waiting,
             grpc_handled,
@@ -384,11 +377,6 @@ impl Metrics {
     /// Returns all metrics in Prometheus' text format, without refreshing them.
     pub fn render(&self) -> Vec<u8> {
         encode(&self.0.registry.gather())
-    }
-
-    /// Returns the counters for data that are sent to a collector.
-    pub(crate) fn otlp(&self, signal: Signal) -> OtlpCounts {
-        self.0.otlp.of(signal)
     }
 
     /// Counts a completed append, delete or tombstone request. `result` is one of a fixed set, such

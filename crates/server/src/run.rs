@@ -46,8 +46,8 @@ use crate::maintenance::state::Maintenance;
 use crate::metrics::Metrics;
 use crate::open_calls::{OpenCalls, have_credentials_ended};
 use crate::overload::Overload;
+use crate::telemetry::Telemetry;
 use crate::telemetry::spans::Tracing;
-use crate::telemetry::{Prepared, Telemetry};
 use crate::tls::{self, LoadError, Tls};
 use crate::web::MakeSite;
 use crate::{http, listener, maintenance, memory, scavenge, seeds, version, waiting, work};
@@ -212,7 +212,7 @@ impl Server {
         let first_admin = first_admin(&config)?;
         let users_file = users_file(&config)?;
         let metrics = Metrics::with_background(background_budget(&config));
-        let telemetry = Prepared::new(&config, &metrics).map_err(ConfigError::from)?;
+        let telemetry = Telemetry::start(&config).map_err(ConfigError::from)?;
         let tls = Tls::open(&config, &metrics)?;
         let peers = tls::peers::connector(&config, tls.as_ref());
         let node = open(&config, peers, metrics.clone()).await?;
@@ -242,7 +242,7 @@ impl Server {
         };
         // Build the state that request handlers share.
         let stopping = CancellationToken::new();
-        let tracing = telemetry.as_ref().and_then(Prepared::tracing);
+        let tracing = telemetry.tracing(&config);
         let directory = Arc::new(Directory::new(users_file));
         let log = log_of(
             &node,
@@ -277,7 +277,6 @@ impl Server {
             leaving: Leaving::new(&stopping),
             maintenance: Maintenance::default(),
             stopping,
-            stopped: CancellationToken::new(),
             access: access.clone(),
             groups: Arc::new(Groups::new(log.clone())),
             erasures: Arc::new(Erasures::new(log.clone(), projections.clone())),
@@ -292,9 +291,6 @@ impl Server {
         });
         // Start the background tasks and the listener. Nothing below can fail.
         context.health.tick();
-        let telemetry = telemetry
-            .map(|prepared| prepared.start(&context))
-            .unwrap_or_default();
 
         tokio::spawn(annals_access::users_file::keep(access.clone()));
         tokio::spawn(annals_access::ldap::keep(access.clone()));
@@ -412,7 +408,6 @@ impl Server {
         if let Some(reloading) = self.reloading {
             reloading.abort();
         }
-        self.context.stopped.cancel();
         self.telemetry.stop().await;
         tracing::info!("stopped");
     }

@@ -57,7 +57,7 @@ const DEPENDENCIES: &[Dependency] = &[
     },
     Dependency {
         options: &["otlp_endpoint"],
-        has_effect: |config| !config.otlp.is_empty(),
+        has_effect: |config| config.otlp,
         when: "without `otlp`",
     },
 ];

@@ -144,11 +144,6 @@ pub enum OtlpError {
          without credentials"
     )]
     Endpoint(String),
-    /// The headers are not `key=value`.
-    #[error(
-        "`{0}` contains an invalid header: use key=value,key=value with percent-encoded values"
-    )]
-    Headers(String),
     /// The certificate cannot be read, or is not PEM.
     #[error("`{variable}` does not name a readable PEM certificate file: {why}")]
     Certificate {
@@ -157,4 +152,10 @@ pub enum OtlpError {
         /// The error.
         why: String,
     },
+    /// The exporter does not accept its settings.
+    #[error(
+        "cannot create the OTLP exporter: check `OTEL_EXPORTER_OTLP_CERTIFICATE` and \
+         `OTEL_EXPORTER_OTLP_COMPRESSION`"
+    )]
+    Exporter,
 }

@@ -2,7 +2,6 @@
 
 use annals_log::Caller;
 use annals_projections::progress::progress;
-use prometheus::proto::MetricFamily;
 
 use super::declare::gauge;
 use super::redaction::redact;
@@ -17,7 +16,8 @@ impl Metrics {
     /// Names that the caller may not see are replaced; without a caller, all of them.
     /// Blocking: it reads files.
     pub(crate) fn scrape(&self, context: &Context, caller: Option<&Caller>) -> Vec<u8> {
-        let mut gathered = self.gather(context);
+        self.refresh(context, context.health.is_ready(&context.node.status()));
+        let mut gathered = self.0.registry.gather();
         if !caller.is_some_and(|caller| sees_all_names(context, caller)) {
             redact(&mut gathered, |group| {
                 caller.is_some_and(|caller| {
@@ -26,12 +26,6 @@ impl Metrics {
             });
         }
         encode(&gathered)
-    }
-
-    /// Returns the current metrics with all names. Blocking, as [`Metrics::scrape`].
-    pub(crate) fn gather(&self, context: &Context) -> Vec<MetricFamily> {
-        self.refresh(context, context.health.is_ready(&context.node.status()));
-        self.0.registry.gather()
     }
 
     /// Updates the gauges that mirror the node's state.

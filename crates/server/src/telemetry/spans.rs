@@ -17,8 +17,6 @@ use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{SdkTracer, SdkTracerProvider};
 use tonic::Code;
 
-use super::queue::Queue;
-use super::settings::ExportSettings;
 use crate::config::Config;
 use crate::{tasks, version};
 
@@ -35,12 +33,7 @@ pub(crate) struct Tracing {
 }
 
 impl Tracing {
-    pub(super) fn new(settings: &ExportSettings, config: &Config, queue: Queue) -> Self {
-        let provider = SdkTracerProvider::builder()
-            .with_sampler(settings.sampler.clone())
-            .with_resource(settings.resource.clone())
-            .with_span_processor(queue)
-            .build();
+    pub(super) fn new(provider: &SdkTracerProvider, config: &Config) -> Self {
         let scope = InstrumentationScope::builder("annals")
             .with_version(version::VERSION)
             .build();
