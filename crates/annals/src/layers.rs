@@ -42,6 +42,25 @@ const FLAGS: &[&str] = &[
     "log_format",
 ];
 
+/// Options that no longer exist, each with what to do instead.
+const REMOVED: &[(&[&str], &str)] = &[
+    (
+        &[
+            "memtable_bytes",
+            "block_cache_bytes",
+            "ring_bytes",
+            "pages_bytes_max",
+            "receive_bytes_max",
+            "append_queue_bytes",
+        ],
+        "use `memory_bytes`, which sizes all caches and buffers",
+    ),
+    (
+        &["metrics_compat"],
+        "use the metrics and dashboards of Annals",
+    ),
+];
+
 /// Options that were given as flags.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Flags(Dict);
@@ -190,21 +209,28 @@ fn reject_unknown(figment: &Figment) -> Result<(), Failure> {
         .map_err(|error| Failure::usage(describe(error)))?;
     for name in data.values().flat_map(|dict| dict.keys()) {
         if !Config::OPTIONS.iter().any(|option| option.name == name) {
-            let nearest = Config::OPTIONS
-                .iter()
-                .map(|option| option.name)
-                // An abbreviated name is closer to its option than the number of edits suggests.
-                .min_by_key(|known| (!known.starts_with(name.as_str()), distance(known, name)));
-            let hint = nearest
-                .map(|known| format!("; did you mean `{known}`?"))
-                .unwrap_or_default();
             let origin = origin(figment, name);
             return Err(Failure::usage(format!(
-                "unknown option `{name}` ({origin}){hint}"
+                "unknown option `{name}` ({origin}); {}",
+                suggestion(name)
             )));
         }
     }
     Ok(())
+}
+
+/// Returns what to use instead of an unknown option.
+fn suggestion(name: &str) -> String {
+    if let Some((_, advice)) = REMOVED.iter().find(|(names, _)| names.contains(&name)) {
+        return format!("it was removed: {advice}");
+    }
+    let nearest = Config::OPTIONS
+        .iter()
+        .map(|option| option.name)
+        // An abbreviated name is closer to its option than the number of edits suggests.
+        .min_by_key(|known| (!known.starts_with(name), distance(known, name)))
+        .expect("there are options");
+    format!("did you mean `{nearest}`?")
 }
 
 fn describe(error: figment::Error) -> String {
@@ -255,6 +281,17 @@ mod tests {
     }
 
     #[test]
+    fn a_removed_option_is_rejected_with_its_replacement() {
+        let mut flags = Flags::default();
+        flags.set_pair("ring_bytes=1").expect("a pair");
+        let failure = layers(&[], flags).expect_err("removed");
+        assert!(
+            format!("{failure:?}").contains("use `memory_bytes`"),
+            "{failure:?}"
+        );
+    }
+
+    #[test]
     fn a_flag_overrides_a_file_and_both_origins_are_reported() {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("a.toml");
@@ -272,6 +309,6 @@ mod tests {
         assert_eq!(config.bootstrap, ["127.0.0.1:8"]);
         assert!(origin(&figment, "heartbeat_ms").starts_with("file "));
         assert_eq!(origin(&figment, "listen"), "flag --listen");
-        assert_eq!(origin(&figment, "ring_bytes"), "default");
+        assert_eq!(origin(&figment, "memory_bytes"), "default");
     }
 }

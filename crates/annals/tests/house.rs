@@ -660,7 +660,6 @@ fn only_the_store_knows_the_present() {
         "server-streams/src/streams/subscribe.rs",
         "server-monitoring/src/logs.rs",
         "server-monitoring/src/members.rs",
-        "server-monitoring/src/telemetry/metrics.rs",
         "server-monitoring/src/time.rs",
         // An offline command, which timestamps its own event.
         "server/src/recover.rs",

@@ -11,8 +11,9 @@ use tonic::body::Body;
 
 use crate::inbound_budget::Receiving;
 
-/// The largest request to any service except the streams, which have their own limit. It is the
-/// framework's default, written out.
+/// The maximum size of a message to any service except `Streams`, in bytes. It is the framework's default,
+/// written out.
+/// Limit (requests): OUT_OF_RANGE.
 pub const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// The streams service, whose calls bypass the router.

@@ -8,7 +8,8 @@ use annals_projections::waiting::AtLeast;
 
 use crate::context::Context;
 
-/// Projections that one call may wait for.
+/// The maximum number of projections that one call waits for.
+/// Limit (projections): INVALID_ARGUMENT.
 pub const NAMES_MAX: usize = 16;
 
 /// The time that a response needs to reach a client before its deadline.

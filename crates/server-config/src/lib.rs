@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use annals_core::limits;
 use annals_proto::KEEP_ALIVE_OPTIONS;
-use serde::de::{DeserializeOwned, IntoDeserializer};
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub mod address;
@@ -40,6 +39,26 @@ pub struct OptionDoc {
     /// The description: unit, default and effect.
     pub doc: &'static str,
 }
+
+impl OptionDoc {
+    /// Returns true if the reference, completion and `annals config explain` do not offer this option.
+    pub fn is_hidden(&self) -> bool {
+        HIDDEN.contains(&self.name)
+    }
+}
+
+/// Options that tests need, and that an operator should rarely change.
+const HIDDEN: &[&str] = &[
+    "bootstrap_wait_heartbeats",
+    "header_list_bytes_max",
+    "stream_window_bytes",
+    "connection_window_bytes",
+    "keep_alive_interval_ms",
+    "keep_alive_timeout_ms",
+    "log_keep_bytes",
+    "log_keep_entries",
+    "scavenge_bytes_per_second",
+];
 
 macro_rules! options {
     ($(
@@ -269,25 +288,18 @@ options! {
     /// lines are suppressed, and their number is logged. 0 disables the limit.
     log_lines_per_second_max: u64 = 100,
 
-    /// A list of products under whose metric names /metrics also exports, so that existing
-    /// dashboards work: `kurrentdb`, and `eventstore` for its older names.
-    #[serde(deserialize_with = "list")]
-    metrics_compat: Vec<MetricsCompat> = Vec::new(),
-
-    /// A list of the signals to export to an OpenTelemetry collector with OTLP over gRPC: `traces`,
-    /// `metrics`, or both. If empty, nothing is exported. The standard environment variables apply,
-    /// such as `OTEL_EXPORTER_OTLP_ENDPOINT`, `OTEL_EXPORTER_OTLP_HEADERS`, `OTEL_SERVICE_NAME` and
-    /// `OTEL_TRACES_SAMPLER`. A slow or unavailable collector never delays or fails a request.
-    #[serde(deserialize_with = "list")]
-    otlp: Vec<Signal> = Vec::new(),
+    /// Export traces to an OpenTelemetry collector with OTLP over gRPC. The standard environment
+    /// variables apply, such as `OTEL_EXPORTER_OTLP_ENDPOINT`, `OTEL_EXPORTER_OTLP_HEADERS`,
+    /// `OTEL_SERVICE_NAME` and `OTEL_TRACES_SAMPLER`. A slow or unavailable collector never delays or
+    /// fails a request.
+    otlp: bool = false,
 
     /// The URL of the collector: `http://HOST:4317`, or `https://` for TLS. Default:
     /// `OTEL_EXPORTER_OTLP_ENDPOINT`, or else `http://localhost:4317`.
     otlp_endpoint: Option<String> = None,
 
     /// The maximum number of open connections. Additional connections are rejected with an error
-    /// message. Each uses some tens of KiB, plus up to `connection_window_bytes` while the client
-    /// sends.
+    /// message. Each uses some tens of KiB, plus up to 8 MiB while the client sends.
     connections_max: usize = 2_000,
 
     /// The maximum number of open connections from one IP address (for IPv6, from one /64 network).
@@ -337,10 +349,6 @@ options! {
     /// a single log entry, which every node holds in memory.
     append_bytes_max: u64 = limits::APPEND_BYTES_MAX_DEFAULT as u64,
 
-    /// The memory limit, in bytes, for partially received messages across all requests. When it is
-    /// reached, such requests are rejected as overloaded. Must fit at least one message (16 MiB).
-    receive_bytes_max: u64 = 128 * MIB,
-
     /// The timeout, in milliseconds, of a read-only, non-streaming request for which the client
     /// sets no deadline.
     request_timeout_ms: u64 = 10_000,
@@ -372,10 +380,6 @@ options! {
     /// ends with an error.
     stall_timeout_ms: u64 = 60_000,
 
-    /// The memory limit, in bytes, for events buffered for readers and subscribers, in addition to
-    /// 64 KiB for each. When it is reached, pages are limited to 64 KiB.
-    pages_bytes_max: u64 = 256 * MIB,
-
     /// The time limit, in milliseconds, for a graceful shutdown: ending subscriptions, transferring
     /// leadership and finishing running requests. Anything that remains is then aborted.
     shutdown_timeout_ms: u64 = 10_000,
@@ -402,11 +406,6 @@ options! {
     /// excess as overloaded. Keep it above the latency of a commit, and below the deadlines of
     /// clients. 0 disables the limit, so that appends wait until their deadline.
     append_latency_target_ms: u64 = 250,
-
-    /// The memory limit, in bytes, for appends waiting to be proposed. When it is reached,
-    /// additional appends wait (backpressure). At their deadline they are rejected as overloaded,
-    /// and are guaranteed not to be applied.
-    append_queue_bytes: u64 = 64 * MIB,
 
     /// The number of bytes of applied Raft log to retain, so that a lagging peer can catch up from
     /// the log.
@@ -495,18 +494,11 @@ options! {
     /// the background budget limits it.
     backup_bytes_per_second: u64 = 0,
 
-    /// The size, in bytes, of the RocksDB memtable, which buffers applied events before they are
-    /// flushed to disk. As with the other memory limits, the default is lower in a small container;
-    /// run `annals config explain` there to see it.
-    memtable_bytes: u64 = 64 * MIB,
-
-    /// The size of the RocksDB block cache, in bytes.
-    block_cache_bytes: u64 = 64 * MIB,
-
-    /// The size, in bytes, of the in-memory buffer of recent events. It serves live subscriptions
-    /// and reads of recently written streams. Other reads go to RocksDB, where reading a short
-    /// stream costs about twice as much.
-    ring_bytes: u64 = 64 * MIB,
+    /// The memory, in bytes, for the node's caches and buffers; at least 35 MiB. The node divides it
+    /// among them, and logs the result at startup (`memory budgets`). Memory above the default goes to
+    /// the read caches. Allow for large appends (`append_bytes_max`) and connections in addition. In a
+    /// container with less than 1.9 GiB, the defaults of this option and of `append_bytes_max` are lower.
+    memory_bytes: u64 = crate::memory::DEFAULT_BYTES,
 }
 
 /// A colour that distinguishes the consoles of different clusters.
@@ -529,36 +521,6 @@ pub enum RequiresLeader {
     Redirect,
     /// Contact the leader and serve the request.
     Serve,
-}
-
-/// A product under whose names metrics are exported too.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum MetricsCompat {
-    /// `kurrentdb_…`.
-    Kurrentdb,
-    /// `eventstore_…`, whose counters do not end in `_total`.
-    Eventstore,
-}
-
-/// A kind of data that can be sent by OTLP.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Signal {
-    /// Request spans.
-    Traces,
-    /// The metrics of /metrics.
-    Metrics,
-}
-
-impl Signal {
-    /// Returns the name of this value in the configuration.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Signal::Traces => "traces",
-            Signal::Metrics => "metrics",
-        }
-    }
 }
 
 /// The format of log lines.
@@ -647,9 +609,7 @@ impl Config {
 }
 
 /// Deserializes a list, or a comma-separated string as used in environment variables.
-fn list<'de, T: DeserializeOwned, D: Deserializer<'de>>(
-    deserializer: D,
-) -> Result<Vec<T>, D::Error> {
+fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
     enum Either {
@@ -665,9 +625,7 @@ fn list<'de, T: DeserializeOwned, D: Deserializer<'de>>(
             .map(str::to_owned)
             .collect(),
     };
-    let element =
-        |text: String| T::deserialize(IntoDeserializer::<D::Error>::into_deserializer(text));
-    texts.into_iter().map(element).collect()
+    Ok(texts)
 }
 
 #[cfg(test)]
@@ -694,27 +652,14 @@ mod tests {
     }
 
     #[test]
-    fn metrics_compat_accepts_only_known_products() {
-        let read = annals_json::from_str::<Config>;
-        let config = read(r#"{"metrics_compat":"kurrentdb, eventstore"}"#).expect("reads");
-        assert_eq!(
-            config.metrics_compat,
-            [MetricsCompat::Kurrentdb, MetricsCompat::Eventstore]
-        );
-        assert_eq!(
-            read(r#"{"metrics_compat":["kurrentdb"]}"#)
-                .expect("reads")
-                .metrics_compat
-                .len(),
-            1
-        );
-        let rejected = read(r#"{"metrics_compat":"kafka"}"#).expect_err("no such product");
-        assert!(rejected.to_string().contains("`kurrentdb`"), "{rejected}");
+    fn an_unknown_option_is_rejected() {
+        assert!(annals_json::from_str::<Config>(r#"{"lisen":"127.0.0.1:1"}"#).is_err());
     }
 
     #[test]
-    fn an_unknown_option_is_rejected() {
-        assert!(annals_json::from_str::<Config>(r#"{"lisen":"127.0.0.1:1"}"#).is_err());
+    fn every_hidden_option_exists() {
+        let hidden = Config::OPTIONS.iter().filter(|option| option.is_hidden());
+        assert_eq!(hidden.count(), HIDDEN.len());
     }
 
     #[test]

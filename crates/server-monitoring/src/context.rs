@@ -39,6 +39,4 @@ pub struct Context {
     pub erasures: Arc<Erasures>,
     /// Returns true while the node is overloaded with appends.
     pub is_overloaded: Box<dyn Fn() -> bool + Send + Sync>,
-    /// Cancelled when the node has stopped serving. Telemetry is sent until then.
-    pub stopped: CancellationToken,
 }

@@ -11,7 +11,6 @@
 mod api_keys;
 mod background;
 mod backups;
-mod compat;
 mod declare;
 mod disk;
 mod erasure;
@@ -19,12 +18,10 @@ mod groups;
 mod ldap;
 mod observer;
 mod operation;
-mod otlp;
 mod projections;
 mod providers;
 mod quotas;
 mod raft;
-mod recent;
 mod redaction;
 mod scavenge;
 mod scrape;
@@ -49,7 +46,6 @@ use prometheus::{
 use self::api_keys::ApiKeyGauges;
 use self::background::Background;
 use self::backups::BackupGauges;
-use self::compat::Compat;
 pub use self::declare::Declaration;
 use self::declare::{Declarator, EVENTS};
 use self::disk::DiskMetrics;
@@ -57,8 +53,6 @@ use self::erasure::ErasureMetrics;
 use self::groups::GroupMetrics;
 use self::ldap::LdapMetrics;
 use self::operation::Operation;
-use self::otlp::Otlp;
-pub(crate) use self::otlp::OtlpCounts;
 use self::projections::ProjectionMetrics;
 use self::providers::ProviderMetrics;
 use self::quotas::QuotaMetrics;
@@ -118,10 +112,8 @@ struct Inner {
     providers: ProviderMetrics,
     api_keys: ApiKeyGauges,
     backups: BackupGauges,
-    otlp: Otlp,
     lease_held: IntGauge,
     drain_waiting: IntGauge,
-    compat: Compat,
 
     grpc_handled: IntCounterVec,
     grpc_seconds: HistogramVec,
@@ -281,7 +273,6 @@ impl Metrics {
         let providers = ProviderMetrics::declare(&mut d);
         let api_keys = ApiKeyGauges::declare(&mut d);
         let backups = BackupGauges::declare(&mut d);
-        let otlp = Otlp::declare(&mut d);
         d.group = "maintenance";
         let lease_held = d.gauge(
             "annals_maintenance_lease_held",
@@ -350,10 +341,8 @@ impl Metrics {
             providers,
             api_keys,
             backups,
-            otlp,
             lease_held,
             drain_waiting,
-            compat: Compat::new(),
             grpc_handled,
             grpc_seconds,
             grpc_inflight,
@@ -389,11 +378,6 @@ impl Metrics {
     /// Returns all metrics in Prometheus' text format, without refreshing them.
     pub fn render(&self) -> Vec<u8> {
         encode(&self.0.registry.gather())
-    }
-
-    /// Returns the counters for data that are sent to a collector.
-    pub(crate) fn otlp(&self, signal: Signal) -> OtlpCounts {
-        self.0.otlp.of(signal)
     }
 
     /// Counts a completed append, delete or tombstone request. `result` is one of a fixed set, such

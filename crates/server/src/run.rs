@@ -38,7 +38,7 @@ use annals_server_monitoring::health::{self, Health};
 use annals_server_monitoring::logs::Logs;
 use annals_server_monitoring::metrics::Metrics;
 use annals_server_monitoring::telemetry::spans::Tracing;
-use annals_server_monitoring::telemetry::{Prepared, Telemetry};
+use annals_server_monitoring::telemetry::Telemetry;
 use annals_server_transport::tls::{self, LoadError, Tls};
 use annals_server_transport::{http, listener};
 use axum::Router;
@@ -133,8 +133,6 @@ pub struct Server {
     following_halts: JoinHandle<()>,
     maintaining: JoinHandle<()>,
     telemetry: Telemetry,
-    /// Cancelled when the node has stopped serving.
-    stopped: CancellationToken,
     stop_listening: CancellationToken,
     cut: CancellationToken,
 }
@@ -216,7 +214,7 @@ impl Server {
         let first_admin = first_admin(&config)?;
         let users_file = users_file(&config)?;
         let metrics = Metrics::with_background(background_budget(&config));
-        let telemetry = Prepared::new(&config, &metrics).map_err(ConfigError::from)?;
+        let telemetry = Telemetry::start(&config).map_err(ConfigError::from)?;
         let tls = Tls::open(&config, &metrics)?;
         let peers = tls::peers::connector(&config, tls.as_ref());
         let node = open(&config, peers, metrics.clone()).await?;
@@ -246,7 +244,7 @@ impl Server {
         };
         // Build the state that request handlers share.
         let stopping = CancellationToken::new();
-        let tracing = telemetry.as_ref().and_then(Prepared::tracing);
+        let tracing = telemetry.tracing(&config);
         let directory = Arc::new(Directory::new(users_file));
         let log = log_of(
             &node,
@@ -299,7 +297,6 @@ impl Server {
             projections: projections.clone(),
             erasures: erasures.clone(),
             is_overloaded,
-            stopped: CancellationToken::new(),
         });
 
         // Give each API the parts that it uses. The routes have no fallback, because the transport has one.
@@ -321,9 +318,6 @@ impl Server {
 
         // Start the background tasks and the listener. Nothing below can fail.
         context.health.tick();
-        let telemetry = telemetry
-            .map(|prepared| prepared.start(&monitoring))
-            .unwrap_or_default();
 
         tokio::spawn(annals_access::users_file::keep(access.clone()));
         tokio::spawn(annals_access::ldap::keep(access.clone()));
@@ -359,7 +353,6 @@ impl Server {
             following_halts: tokio::spawn(work::keep(admin.clone())),
             maintaining: tokio::spawn(maintenance::keep(admin.clone())),
             telemetry,
-            stopped: monitoring.stopped.clone(),
             context,
             admin,
             address,
@@ -438,7 +431,6 @@ impl Server {
         if let Some(reloading) = self.reloading {
             reloading.abort();
         }
-        self.stopped.cancel();
         self.telemetry.stop().await;
         tracing::info!("stopped");
     }
@@ -483,15 +475,15 @@ async fn open(
         voters_max: config.voters_max as usize,
         version: version::VERSION.to_owned(),
         store: annals_store::Options {
-            memtable_bytes: bytes(config.memtable_bytes),
-            block_cache_bytes: bytes(config.block_cache_bytes),
-            ring_bytes: bytes(config.ring_bytes),
+            memtable_bytes: bytes(config.budgets().memtable),
+            block_cache_bytes: bytes(config.budgets().block_cache),
+            ring_bytes: bytes(config.budgets().ring),
             ..annals_store::Options::default()
         },
         heartbeat: Duration::from_millis(config.heartbeat_ms),
         election_min: Duration::from_millis(config.election_min_ms),
         election_max: Duration::from_millis(config.election_max_ms),
-        append_queue_bytes: bytes(config.append_queue_bytes),
+        append_queue_bytes: bytes(config.budgets().append_queue),
         log_keep_bytes: config.log_keep_bytes,
         background: metrics.background().clone(),
         catch_up_bytes_per_second: config.catch_up_bytes_per_second,

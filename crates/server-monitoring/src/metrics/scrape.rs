@@ -2,23 +2,22 @@
 
 use annals_log::Caller;
 use annals_projections::progress::progress;
-use prometheus::proto::MetricFamily;
 
 use super::declare::gauge;
 use super::redaction::redact;
 use super::{Metrics, encode};
 use crate::context::Context;
-use crate::members;
 
 /// The group whose members see all names in the metrics. It grants nothing else.
 const MONITORING: &str = "$monitoring";
 
 impl Metrics {
-    /// Returns the current metrics, also under the names of other products if that is configured.
+    /// Returns the current metrics.
     /// Names that the caller may not see are replaced; without a caller, all of them.
     /// Blocking: it reads files.
     pub fn scrape(&self, context: &Context, caller: Option<&Caller>) -> Vec<u8> {
-        let mut gathered = self.gather(context);
+        self.refresh(context, context.health.is_ready(&context.node.status()));
+        let mut gathered = self.0.registry.gather();
         if !caller.is_some_and(|caller| sees_all_names(context, caller)) {
             redact(&mut gathered, |group| {
                 caller.is_some_and(|caller| {
@@ -26,19 +25,7 @@ impl Metrics {
                 })
             });
         }
-        let mut text = encode(&gathered);
-        if !context.config.metrics_compat.is_empty() {
-            self.0
-                .compat
-                .render(&context.config, &statuses(context), &gathered, &mut text);
-        }
-        text
-    }
-
-    /// Returns the current metrics under their own names. Blocking, as [`Metrics::scrape`].
-    pub fn gather(&self, context: &Context) -> Vec<MetricFamily> {
-        self.refresh(context, context.health.is_ready(&context.node.status()));
-        self.0.registry.gather()
+        encode(&gathered)
     }
 
     /// Updates the gauges that mirror the node's state.
@@ -109,33 +96,4 @@ fn sees_all_names(context: &Context, caller: &Caller) -> bool {
     let is_monitor =
         matches!(context.log.principal(caller), Ok(principal) if principal.is_in(MONITORING));
     is_monitor || context.log.is_operator(caller).unwrap_or(false)
-}
-
-/// Returns the statuses of the node, its index and its scavenge, as other products call them.
-fn statuses(context: &Context) -> [(&'static str, &'static str); 3] {
-    let is_scavenging = context
-        .log
-        .store()
-        .registers()
-        .scavenge
-        .is_some_and(|last| last.is_running());
-    [
-        ("Node", members::own_state(context).as_str_name()),
-        (
-            "Index",
-            if context.health.is_ready(&context.node.status()) {
-                "Idle"
-            } else {
-                "Initializing"
-            },
-        ),
-        (
-            "Scavenge",
-            if is_scavenging {
-                "Chunk Execution"
-            } else {
-                "Idle"
-            },
-        ),
-    ]
 }

@@ -30,6 +30,8 @@ use bytes::{Buf as _, Bytes};
 use http::HeaderMap;
 use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
+
+use crate::calls::BETWEEN_NODES;
 use tonic::Status;
 
 /// The largest piece that the connection gets at a time. It keeps a piece as long as the client
