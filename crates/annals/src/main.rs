@@ -47,8 +47,8 @@ use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
     all, auth, backup, bench, certs, cluster, completion, config, connector, context, conventions,
-    doctor, erasure, event, explain, export, hold, import, log, login, metrics, new, node, policy,
-    projection, provider, psub, reference, scavenge, sql, stream, user, verify, version, whoami,
+    doctor, erasure, event, explain, export, group, hold, import, log, login, metrics, new, node,
+    policy, projection, provider, reference, scavenge, sql, stream, user, verify, version, whoami,
     work,
 };
 use crate::failure::Failure;
@@ -112,7 +112,7 @@ enum Command {
     /// Show and set the rule for categories, and the keys of correlation and causation ids.
     Conventions(conventions::Arguments),
     /// Manage consumer groups (persistent subscriptions).
-    Psub(psub::Arguments),
+    Psub(group::Arguments),
     /// Manage projections, which fold events into states with scripts.
     Projection(projection::Arguments),
     /// Query events and projections with read-only SQL.
@@ -256,7 +256,7 @@ async fn run(command: Command) -> Result<(), Failure> {
         Command::Event(arguments) => event::run(arguments).await,
         Command::All(arguments) => all::run(arguments).await,
         Command::Log(arguments) => log::run(arguments).await,
-        Command::Psub(arguments) => psub::run(arguments).await,
+        Command::Psub(arguments) => group::run(arguments).await,
         Command::Projection(arguments) => projection::run(arguments).await,
         Command::Sql(arguments) => sql::run(arguments).await,
         Command::Connector(arguments) => connector::run(arguments).await,

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::commands::{
     auth, backup, bench, cluster, connector, context, conventions, doctor, erasure, explain,
-    export, hold, import, log, logs, metrics, node, policy, projection, provider, psub, scavenge,
+    export, group, hold, import, log, logs, metrics, node, policy, projection, provider, scavenge,
     sql, stream, user, verify, version, whoami, work,
 };
 
@@ -64,15 +64,15 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<EventJson<'static>>("all read", Shape::Lines, "event"),
     of::<EventJson<'static>>("all tail", Shape::Lines, "event"),
     of::<log::LocatedPoint>("log locate", Shape::Once, "moment"),
-    of::<psub::ChangedGroup>("psub create", Shape::Once, "group-changed"),
-    of::<psub::Described>("psub ls", Shape::Lines, "group"),
-    of::<psub::Described>("psub info", Shape::Once, "group"),
-    of::<psub::ChangedGroup>("psub delete", Shape::Once, "group-changed"),
+    of::<group::ChangedGroup>("psub create", Shape::Once, "group-changed"),
+    of::<group::Described>("psub ls", Shape::Lines, "group"),
+    of::<group::Described>("psub info", Shape::Once, "group"),
+    of::<group::ChangedGroup>("psub delete", Shape::Once, "group-changed"),
     of::<EventJson<'static>>("psub consume", Shape::Lines, "event"),
-    of::<psub::consumers::AllowedConsumers>("psub consumers", Shape::Once, "group-consumers"),
-    of::<psub::Parked>("psub parked", Shape::Lines, "parked-event"),
-    of::<psub::ChangedGroup>("psub replay", Shape::Once, "group-changed"),
-    of::<psub::ChangedGroup>("psub drop-parked", Shape::Once, "group-changed"),
+    of::<group::consumers::AllowedConsumers>("psub consumers", Shape::Once, "group-consumers"),
+    of::<group::Parked>("psub parked", Shape::Lines, "parked-event"),
+    of::<group::ChangedGroup>("psub replay", Shape::Once, "group-changed"),
+    of::<group::ChangedGroup>("psub drop-parked", Shape::Once, "group-changed"),
     of::<projection::DryRunLine>("projection test", Shape::Lines, "projection-tested"),
     of::<projection::ChangedProjection>("projection create", Shape::Once, "projection-changed"),
     of::<projection::DescribedProjection>("projection ls", Shape::Lines, "projection"),
