@@ -9,7 +9,13 @@ use annals_program::connect::protocol::CommandError;
 use annals_server::RunError;
 use annals_server::config::ConfigError;
 
-use crate::commands::login::TokenRejected;
+/// The error of a login that the provider has approved, and the server has not.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the provider has issued a token, but the server rejects it. None of your groups may be mapped; \
+     an administrator finds the reason in the audit trail"
+)]
+pub(crate) struct TokenRejected;
 
 macro_rules! pages {
     ($($code:literal),+ $(,)?) => {

@@ -53,7 +53,7 @@ impl Connection {
         Ok(settings)
     }
 
-    /// Returns the settings for shell completion, which may be cut off at any time. They refresh no
+    /// Returns the settings for completions and suggestions, which may be cut off at any time. They refresh no
     /// token and run no command, because an interrupted refresh can end a login.
     pub(crate) fn settings_for_completion(&self) -> Option<Settings> {
         let target = self.target().ok()?;
@@ -79,7 +79,7 @@ impl Connection {
                 // The program may run for longer than the context names this server.
                 let annals = std::env::current_exe()?;
                 let command = format!(
-                    "{} token --context={} --for-server={}",
+                    "{} auth token --context={} --for-server={}",
                     shell_word(&annals.to_string_lossy()),
                     shell_word(&context),
                     shell_word(&login.server)

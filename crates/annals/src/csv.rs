@@ -14,17 +14,16 @@ use crate::ignored::arguments::command_of;
 use crate::output::{self, Output};
 
 /// The commands that print rows.
-const COMMANDS: [&str; 15] = [
+const COMMANDS: [&str; 14] = [
     "stream read",
     "stream tail",
     "stream diff",
     "stream ls",
-    "all read",
-    "all tail",
-    "psub ls",
+    "log read",
+    "log tail",
+    "group ls",
     "projection ls",
-    "projection find",
-    "projection partitions",
+    "projection state",
     "projection query",
     "sql",
     "connector ls",
@@ -35,9 +34,8 @@ const COMMANDS: [&str; 15] = [
 /// Rejects `-o csv` for a command that prints no rows, before the command changes anything.
 pub(crate) fn check_supported(matches: &ArgMatches) -> Result<(), Failure> {
     let (command, matches) = command_of(matches);
-    // This is an error for a command that has no such flag.
-    let requested = matches.try_get_one::<Output>("output");
-    if matches!(requested, Ok(Some(Output::Csv))) && !COMMANDS.contains(&command.as_str()) {
+    let requested = matches.get_one::<Output>("output");
+    if requested == Some(&Output::Csv) && !COMMANDS.contains(&command.as_str()) {
         return Err(Failure::usage(format!(
             "`annals {command}` cannot print CSV; use -o json. These commands can: {}",
             COMMANDS.join(", ")
@@ -100,8 +98,8 @@ mod tests {
     fn only_commands_that_print_rows_accept_csv() {
         assert!(is_accepted("annals stream read a -o csv"));
         assert!(is_accepted("annals stream delete a -o json"));
-        assert!(is_accepted("annals version -o json"));
+        assert!(is_accepted("annals explain -o json"));
         assert!(!is_accepted("annals stream delete a -o csv"));
-        assert!(!is_accepted("annals stream -o csv meta get a"));
+        assert!(!is_accepted("annals -o csv stream meta show a"));
     }
 }

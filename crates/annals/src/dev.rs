@@ -78,7 +78,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     accounts: bool,
 
-    /// Apply these permissions, as `annals policy apply` does. Default: those of the last start,
+    /// Apply these permissions, as `annals auth policy apply` does. Default: those of the last start,
     /// or none.
     #[arg(long, value_name = "FILE", requires = "accounts")]
     policy: Option<PathBuf>,
@@ -406,7 +406,7 @@ fn print_banner(addresses: &[String], banner: &Banner) {
     let hosts = addresses.join(",");
     eprintln!(
         "\n  clients    kurrentdb://{hosts}?tls=false{}\
-         \n  try        annals cluster status{}\
+         \n  try        annals cluster show{}\
          \n             kill -9 one of the pids, and keep appending\
          \n  stop       Ctrl-C\n",
         banner.sql_lines(),

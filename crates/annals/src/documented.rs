@@ -218,9 +218,9 @@ fn every_command_in_the_documentation_is_accepted() {
 
 #[test]
 fn commands_are_found_in_blocks_and_code_spans() {
-    let page = "Say `annals stream ls` or\n`annals cluster\nstatus`.\n\n\
-                \x20   annals node info # here\n\n\
-                ```console\n$ A=1 annals explain 1001 && annals version | cat\nannals is a word: annals.example\n\
+    let page = "Say `annals stream ls` or\n`annals cluster\nshow`.\n\n\
+                \x20   annals node show # here\n\n\
+                ```console\n$ A=1 annals explain 1001 && annals doctor | cat\nannals is a word: annals.example\n\
                 kubectl exec a -- /usr/local/bin/annals cluster replace NODE \\\n  --with HOST:PORT\n```\n";
     let found: Vec<String> = documented_commands(page)
         .into_iter()
@@ -229,13 +229,13 @@ fn commands_are_found_in_blocks_and_code_spans() {
     assert_eq!(
         found,
         [
-            "annals node info",
+            "annals node show",
             "annals explain 1001",
-            "annals version",
+            "annals doctor",
             "annals is a word: annals.example",
             "/usr/local/bin/annals cluster replace NODE --with HOST:PORT",
             "annals stream ls",
-            "annals cluster status",
+            "annals cluster show",
         ]
     );
 }
@@ -244,10 +244,10 @@ fn commands_are_found_in_blocks_and_code_spans() {
 fn invalid_commands_are_detected() {
     let rejected = |line: &str| rejection(&commands(line).remove(0)).is_some();
     for line in [
-        "annals cluster status",
+        "annals cluster show",
         "annals cluster replace",
         "annals cluster scale N",
-        "annals psub create …",
+        "annals group create …",
     ] {
         assert!(!rejected(line), "{line}");
     }

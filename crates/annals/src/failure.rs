@@ -49,7 +49,7 @@ impl Failure {
 
     /// Prints the message with all causes and returns the exit code.
     pub(crate) fn report(&self) -> ExitCode {
-        // A closed pipe, as in `annals all read | head`, is not an error.
+        // A closed pipe, as in `annals log read | head`, is not an error.
         if self.error.chain().any(is_broken_pipe) {
             return ExitCode::SUCCESS;
         }

@@ -134,7 +134,7 @@ pub(crate) fn layers(files: &[PathBuf], flags: Flags) -> Result<Figment, Failure
         // every pod in the namespace of a service named annals.
         let service = key.starts_with("service_") || key == "port" || key.starts_with("port_");
         // No option is a password, but contexts refer to variables that hold passwords. See `annals
-        // context add --help`.
+        // context create --help`.
         !service && !key.ends_with("password") && !NOT_OPTIONS.contains(&key.as_str())
     });
     let figment = figment.merge(environment).merge(flags);

@@ -1,4 +1,4 @@
-//! The tokens that `annals login` has obtained, and their refresh.
+//! The tokens that `annals auth login` has obtained, and their refresh.
 //!
 //! Each context has a file `logins/<context>.json` beside `contexts.json`, which only its owner can read.
 //!
@@ -118,7 +118,7 @@ impl LoginFile {
         // The error of the parser is dropped, because it may quote a token.
         match annals_json::from_slice(&content) {
             Ok(login) => Ok(Some(login)),
-            Err(_) => bail!("{} is malformed; run `annals login`", path.display()),
+            Err(_) => bail!("{} is malformed; run `annals auth login`", path.display()),
         }
     }
 
@@ -184,7 +184,7 @@ impl LoginFile {
         rejected: Option<String>,
     ) -> anyhow::Result<AccessToken> {
         let rejected = rejected.as_deref();
-        let log_in = format!("run `annals login --context {}`", self.context);
+        let log_in = format!("run `annals auth login --context {}`", self.context);
 
         // Another command may have refreshed the token, or logged out.
         let locked = self.lock().await?;

@@ -25,6 +25,8 @@ mod duration;
 mod event_query;
 mod events;
 mod failure;
+mod guess;
+mod help;
 mod ignored;
 mod layers;
 mod logging;
@@ -42,14 +44,13 @@ mod worker;
 use std::process::ExitCode;
 
 use annals_program::{colour, exit};
-use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::{ArgMatches, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
-    all, auth, backup, bench, certs, cluster, completion, config, connector, context, conventions,
-    doctor, erasure, event, explain, export, group, hold, import, log, login, metrics, new, node,
-    policy, projection, provider, reference, scavenge, sql, stream, user, verify, version, whoami,
-    work,
+    auth, backup, cluster, completion, connector, context, doctor, erasure, explain, group, hold,
+    log, new, node, not_found, projection, reference, sql, stream, user, work,
 };
 use crate::failure::Failure;
 use crate::output::Output;
@@ -73,102 +74,85 @@ Examples:
 struct Cli {
     #[command(subcommand)]
     command: Command,
+
+    #[command(flatten)]
+    connection: Connection,
 }
 
-/// Flags of every command that connects to a server.
+// The global options. A doc comment would replace the description of the program.
 #[derive(clap::Args, Clone)]
 pub(crate) struct Connection {
     /// Connection string of the server. Default: $ANNALS_URL, then the selected context, then
     /// kurrentdb://127.0.0.1:2113?tls=false.
-    #[arg(long, value_name = "URL", global = true)]
+    #[arg(long, value_name = "URL", global = true, help_heading = GLOBAL)]
     server: Option<String>,
 
     /// Use the server of this context (see `annals context ls`). Default: $ANNALS_CONTEXT.
-    #[arg(long, value_name = "NAME", global = true, conflicts_with = "server",
+    #[arg(long, value_name = "NAME", global = true, help_heading = GLOBAL, conflicts_with = "server",
           add = ArgValueCandidates::new(complete::contexts))]
     context: Option<String>,
 
     /// Output format.
-    #[arg(short, long, value_enum, default_value_t = Output::Table, global = true)]
+    #[arg(short, long, value_enum, default_value_t = Output::Table, global = true, help_heading = GLOBAL)]
     output: Output,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run a node.
-    Serve(serve::Arguments),
     /// Run a node or a cluster for development.
     Dev(dev::Arguments),
+    /// Run a node.
+    Serve(serve::Arguments),
     /// Create a project in Rust, TypeScript, Python or Java.
     New(new::Arguments),
     /// Append to, read and manage streams.
-    Stream(stream::Arguments),
-    /// Redact single events.
-    Event(event::Arguments),
-    /// Read the events of all streams.
-    All(all::Arguments),
-    /// Find the log position of a point in time.
-    Log(log::Arguments),
-    /// Show and set the rule for categories, and the keys of correlation and causation ids.
-    Conventions(conventions::Arguments),
-    /// Manage consumer groups (persistent subscriptions).
-    Psub(group::Arguments),
-    /// Manage projections, which fold events into states with scripts.
-    Projection(projection::Arguments),
+    #[command(subcommand)]
+    Stream(stream::Command),
+    /// Read, follow, export, import and scavenge the events of all streams.
+    #[command(subcommand)]
+    Log(log::Command),
     /// Query events and projections with read-only SQL.
     Sql(sql::Arguments),
+    /// Manage consumer groups (persistent subscriptions).
+    #[command(subcommand)]
+    Group(group::Command),
+    /// Manage projections, which fold events into states with scripts.
+    #[command(subcommand)]
+    Projection(projection::Command),
     /// Manage connectors, which move events to and from other systems.
-    Connector(connector::Arguments),
-    /// Manage user accounts.
-    User(user::Arguments),
-    /// Manage identity providers: single sign-on (OIDC) and LDAP.
-    Provider(provider::Arguments),
-    /// Log in through an identity provider (single sign-on).
-    Login(login::Arguments),
-    /// Delete and revoke the tokens of a login.
-    Logout(login::LogoutArguments),
-    /// Print the access token of a login, for other programs.
-    Token(login::TokenArguments),
-    /// Show the name and the groups with which the server knows you.
-    Whoami(whoami::Arguments),
-    /// Manage permissions by stream prefix.
-    Policy(policy::Arguments),
-    /// Explain the permissions of a user.
-    Auth(auth::Arguments),
-    /// Show and change the members of a cluster.
-    Cluster(cluster::Arguments),
-    /// Operate one node: drain, resume, check, logs.
-    Node(node::Arguments),
-    /// Reclaim the disk space of deleted, truncated and expired events (compaction).
-    Scavenge(scavenge::Arguments),
-    /// List, retry and cancel suspended erasures, scavenges, projections and groups.
-    Work(work::Arguments),
-    /// Follow the removal of the copies of erased events.
-    Erasure(erasure::Arguments),
-    /// Manage legal holds, which preserve events against retention and erasure.
-    Hold(hold::Arguments),
+    #[command(subcommand)]
+    Connector(connector::Command),
+    /// Manage user accounts and their API keys.
+    #[command(subcommand)]
+    User(user::Command),
+    /// Log in, and manage permissions and identity providers.
+    #[command(subcommand)]
+    Auth(auth::Command),
+    /// Erase streams and events, and follow the removal of their copies.
+    #[command(subcommand)]
+    Erasure(erasure::Command),
+    /// Manage legal holds, which prevent retention and erasure.
+    #[command(subcommand)]
+    Hold(hold::Command),
+    /// Show, change and benchmark a cluster, and create test certificates.
+    #[command(subcommand)]
+    Cluster(cluster::Command),
+    /// Operate one node: its state, logs, options and data files.
+    #[command(subcommand)]
+    Node(node::Command),
     /// Create, verify and restore backups.
-    Backup(backup::Arguments),
-    /// Export events as newline-delimited JSON.
-    Export(export::Arguments),
-    /// Import events from newline-delimited JSON or from another server.
-    Import(import::Arguments),
-    /// Benchmark a server or a cluster.
-    Bench(bench::Arguments),
-    /// Create a CA and certificates for a test cluster.
-    Certs(certs::Arguments),
-    /// Verify the data files of a stopped node.
-    Verify(verify::Arguments),
+    #[command(subcommand)]
+    Backup(backup::Command),
+    /// List, retry and cancel suspended background work.
+    #[command(subcommand)]
+    Work(work::Command),
     /// Diagnose a server, a cluster or this machine.
     Doctor(doctor::Arguments),
+    /// Manage contexts (named servers).
+    #[command(subcommand)]
+    Context(context::Command),
     /// Explain an error code.
     Explain(explain::Arguments),
-    /// Manage contexts (named servers).
-    Context(context::Arguments),
-    /// Show the configuration options and limits of a node.
-    Config(config::Arguments),
-    /// List the metrics of a node.
-    Metrics(metrics::Arguments),
     /// Print a shell completion script.
     Completion(completion::Arguments),
     /// Print documentation pages that are generated from the program.
@@ -177,17 +161,18 @@ enum Command {
     /// Run projection scripts for the server that started this process.
     #[command(hide = true)]
     Projector,
-    /// Print the version.
-    Version(version::Arguments),
 }
+
+/// The heading of the options that every command accepts, in any position.
+const GLOBAL: &str = "Global options";
 
 /// Time that tasks get to end once their work is done.
 const LINGER: std::time::Duration = std::time::Duration::from_secs(5);
 
 fn main() -> ExitCode {
     exit::abort_on_panic();
-    complete::complete_if_requested(Cli::command);
-    let matches = Cli::command().get_matches();
+    complete::complete_if_requested(help::cli);
+    let matches = parse();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if let Err(failure) = csv::check_supported(&matches) {
         return failure.report();
@@ -217,14 +202,36 @@ fn main() -> ExitCode {
         }
     };
     runtime.spawn(allocator::release_missed_buffers());
-    let result = runtime.block_on(run(cli.command));
+    let result = runtime.block_on(run(cli.command, &cli.connection));
+    let suggestion = match &result {
+        Err(failure) if failure.is_not_found() => {
+            runtime.block_on(not_found::suggestion(&matches, &cli.connection))
+        }
+        Ok(()) | Err(_) => None,
+    };
     // Tasks release what they hold before the process ends, but a thread that hangs in a disk read
     // must not delay the end for ever.
     runtime.shutdown_timeout(LINGER);
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(),
+    let Err(failure) = result else {
+        return ExitCode::SUCCESS;
+    };
+    let code = failure.report();
+    if let Some(suggestion) = suggestion {
+        eprintln!("  did you mean: {suggestion}");
     }
+    code
+}
+
+/// Parses the command line. Exits after printing help or an error.
+fn parse() -> ArgMatches {
+    help::cli().try_get_matches().unwrap_or_else(|error| {
+        if error.kind() == ErrorKind::InvalidSubcommand
+            && let Some(guessed) = guess::error(&help::cli(), std::env::args_os().skip(1))
+        {
+            guessed.exit();
+        }
+        error.exit()
+    })
 }
 
 /// Runs the projection engine, which communicates with its server over standard input and output.
@@ -247,48 +254,30 @@ fn projector() -> ExitCode {
     }
 }
 
-async fn run(command: Command) -> Result<(), Failure> {
+async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
     match command {
-        Command::Serve(arguments) => serve::run(arguments).await,
         Command::Dev(arguments) => dev::run(arguments).await,
+        Command::Serve(arguments) => serve::run(arguments).await,
         Command::New(arguments) => new::run(&arguments),
-        Command::Stream(arguments) => stream::run(arguments).await,
-        Command::Event(arguments) => event::run(arguments).await,
-        Command::All(arguments) => all::run(arguments).await,
-        Command::Log(arguments) => log::run(arguments).await,
-        Command::Psub(arguments) => group::run(arguments).await,
-        Command::Projection(arguments) => projection::run(arguments).await,
-        Command::Sql(arguments) => sql::run(arguments).await,
-        Command::Connector(arguments) => connector::run(arguments).await,
-        Command::User(arguments) => user::run(arguments).await,
-        Command::Provider(arguments) => provider::run(arguments).await,
-        Command::Login(arguments) => login::run(arguments).await,
-        Command::Logout(arguments) => login::logout(arguments).await,
-        Command::Token(arguments) => login::token(arguments).await,
-        Command::Whoami(arguments) => whoami::run(arguments).await,
-        Command::Conventions(arguments) => conventions::run(arguments).await,
-        Command::Policy(arguments) => policy::run(arguments).await,
-        Command::Auth(arguments) => auth::run(arguments).await,
-        Command::Cluster(arguments) => cluster::run(arguments).await,
-        Command::Node(arguments) => node::run(arguments).await,
-        Command::Scavenge(arguments) => scavenge::run(arguments).await,
-        Command::Work(arguments) => work::run(arguments).await,
-        Command::Erasure(arguments) => erasure::run(arguments).await,
-        Command::Hold(arguments) => hold::run(arguments).await,
-        Command::Backup(arguments) => backup::run(arguments).await,
-        Command::Export(arguments) => export::run(arguments).await,
-        Command::Import(arguments) => import::run(arguments).await,
-        Command::Bench(arguments) => bench::run(arguments).await,
-        Command::Certs(arguments) => certs::run(&arguments),
-        Command::Verify(arguments) => verify::run(&arguments),
-        Command::Doctor(arguments) => doctor::run(arguments).await,
-        Command::Explain(arguments) => explain::run(&arguments),
-        Command::Context(arguments) => context::run(arguments).await,
-        Command::Config(arguments) => config::run(&arguments),
-        Command::Metrics(arguments) => metrics::run(&arguments),
+        Command::Stream(command) => stream::run(command, connection).await,
+        Command::Log(command) => log::run(command, connection).await,
+        Command::Sql(arguments) => sql::run(arguments, connection).await,
+        Command::Group(command) => group::run(command, connection).await,
+        Command::Projection(command) => projection::run(command, connection).await,
+        Command::Connector(command) => connector::run(command, connection).await,
+        Command::User(command) => user::run(command, connection).await,
+        Command::Auth(command) => auth::run(command, connection).await,
+        Command::Erasure(command) => erasure::run(command, connection).await,
+        Command::Hold(command) => hold::run(command, connection).await,
+        Command::Cluster(command) => cluster::run(command, connection).await,
+        Command::Node(command) => node::run(command, connection).await,
+        Command::Backup(command) => backup::run(command, connection).await,
+        Command::Work(command) => work::run(command, connection).await,
+        Command::Doctor(arguments) => doctor::run(arguments, connection).await,
+        Command::Context(command) => context::run(command, connection.format()).await,
+        Command::Explain(arguments) => explain::run(&arguments, connection.format()),
         Command::Completion(arguments) => completion::run(&arguments),
-        Command::Reference(arguments) => reference::run(&arguments, Cli::command()),
+        Command::Reference(arguments) => reference::run(&arguments, help::cli()),
         Command::Projector => unreachable!("it runs without the runtime"),
-        Command::Version(arguments) => version::run(&arguments),
     }
 }

@@ -11,9 +11,9 @@ use schemars::{JsonSchema, Schema};
 use serde_json::Value;
 
 use crate::commands::{
-    auth, backup, bench, cluster, connector, context, conventions, doctor, erasure, explain,
-    export, group, hold, import, log, logs, metrics, node, policy, projection, provider, scavenge,
-    sql, stream, user, verify, version, whoami, work,
+    auth, backup, cluster, connector, context, conventions, doctor, erasure, explain, export,
+    group, hold, import, log, logs, node, policy, projection, provider, scavenge, sql, stream,
+    user, verify, whoami, work,
 };
 
 /// The form of a command's output.
@@ -39,7 +39,7 @@ impl Shape {
 
 /// The output of a command with `-o json`.
 pub(crate) struct Printed {
-    /// The command without `annals`.
+    /// The command without `annals`, and the flag that selects this output, if it has several.
     pub(crate) command: &'static str,
     pub(crate) how: Shape,
     /// Name of the schema file, without `.json`.
@@ -47,69 +47,69 @@ pub(crate) struct Printed {
     make: fn() -> Schema,
 }
 
-/// Every command that has `-o json`, in the order of the help.
+/// Every command that has `-o json`.
 pub(crate) const PRINTED: &[Printed] = &[
     of::<stream::Written>("stream append", Shape::Once, "stream-written"),
     of::<EventJson<'static>>("stream read", Shape::Lines, "event"),
     of::<EventJson<'static>>("stream tail", Shape::Lines, "event"),
     of::<EventJson<'static>>("stream diff", Shape::Lines, "event"),
     of::<stream::Listed>("stream ls", Shape::Lines, "stream-listed"),
-    of::<stream::Described>("stream info", Shape::Once, "stream"),
+    of::<stream::Described>("stream show", Shape::Once, "stream"),
     of::<stream::Written>("stream delete", Shape::Once, "stream-written"),
     of::<stream::Written>("stream tombstone", Shape::Once, "stream-written"),
-    of::<erasure::start::ErasureRequested>("stream erase", Shape::Once, "erasure-requested"),
-    of::<stream::Metadata>("stream meta get", Shape::Once, "stream-metadata"),
+    of::<erasure::start::ErasureRequested>("erasure create", Shape::Once, "erasure-requested"),
+    of::<stream::Metadata>("stream meta show", Shape::Once, "stream-metadata"),
     of::<stream::Written>("stream meta set", Shape::Once, "stream-written"),
-    of::<erasure::start::ErasureRequested>("event redact", Shape::Once, "erasure-requested"),
-    of::<EventJson<'static>>("all read", Shape::Lines, "event"),
-    of::<EventJson<'static>>("all tail", Shape::Lines, "event"),
+    of::<EventJson<'static>>("log read", Shape::Lines, "event"),
+    of::<EventJson<'static>>("log tail", Shape::Lines, "event"),
     of::<log::LocatedPoint>("log locate", Shape::Once, "moment"),
-    of::<group::ChangedGroup>("psub create", Shape::Once, "group-changed"),
-    of::<group::Described>("psub ls", Shape::Lines, "group"),
-    of::<group::Described>("psub info", Shape::Once, "group"),
-    of::<group::ChangedGroup>("psub delete", Shape::Once, "group-changed"),
-    of::<EventJson<'static>>("psub consume", Shape::Lines, "event"),
-    of::<group::consumers::AllowedConsumers>("psub consumers", Shape::Once, "group-consumers"),
-    of::<group::Parked>("psub parked", Shape::Lines, "parked-event"),
-    of::<group::ChangedGroup>("psub replay", Shape::Once, "group-changed"),
-    of::<group::ChangedGroup>("psub drop-parked", Shape::Once, "group-changed"),
+    of::<group::ChangedGroup>("group create", Shape::Once, "group-changed"),
+    of::<group::Described>("group ls", Shape::Lines, "group"),
+    of::<group::Described>("group show", Shape::Once, "group"),
+    of::<group::ChangedGroup>("group update", Shape::Once, "group-changed"),
+    of::<group::ChangedGroup>("group delete", Shape::Once, "group-changed"),
+    of::<EventJson<'static>>("group consume", Shape::Lines, "event"),
+    of::<group::consumers::AllowedConsumers>("group consumers", Shape::Once, "group-consumers"),
+    of::<group::Parked>("group parked ls", Shape::Lines, "parked-event"),
+    of::<group::ChangedGroup>("group parked retry", Shape::Once, "group-changed"),
+    of::<group::ChangedGroup>("group parked drop", Shape::Once, "group-changed"),
     of::<projection::DryRunLine>("projection test", Shape::Lines, "projection-tested"),
+    of::<projection::ChangedProjection>("projection apply", Shape::Once, "projection-changed"),
     of::<projection::ChangedProjection>("projection create", Shape::Once, "projection-changed"),
     of::<projection::DescribedProjection>("projection ls", Shape::Lines, "projection"),
     of::<projection::DescribedProjection>("projection show", Shape::Once, "projection"),
     of::<projection::FoldedState>("projection state", Shape::Once, "projection-state"),
-    of::<projection::FoldedState>("projection result", Shape::Once, "projection-state"),
+    of::<projection::FoldedState>("projection state --result", Shape::Once, "projection-state"),
     of::<projection::ListedState>(
-        "projection partitions",
+        "projection state --all",
         Shape::Lines,
         "projection-partition",
     ),
-    of::<projection::FoundLine>("projection find", Shape::Lines, "projection-found"),
+    of::<projection::FoundLine>("projection state --rows", Shape::Lines, "projection-found"),
     of::<projection::ListedState>("projection query", Shape::Lines, "projection-partition"),
     of::<projection::ChangedProjection>("projection rebuild", Shape::Once, "projection-changed"),
-    of::<projection::ListedFailure>("projection failed", Shape::Lines, "projection-failure"),
-    of::<projection::RetriedEvents>("projection retry", Shape::Once, "projection-retried"),
-    of::<projection::RetriedEvents>("projection skip", Shape::Once, "projection-retried"),
+    of::<projection::ListedFailure>("projection parked ls", Shape::Lines, "projection-failure"),
+    of::<projection::RetriedEvents>("projection parked retry", Shape::Once, "projection-retried"),
+    of::<projection::RetriedEvents>("projection parked drop", Shape::Once, "projection-retried"),
     of::<projection::ScriptVersion>("projection versions", Shape::Lines, "projection-version"),
     of::<projection::ProjectionReaders>("projection grant", Shape::Once, "projection-readers"),
     of::<projection::ProjectionReaders>("projection revoke", Shape::Once, "projection-readers"),
-    of::<projection::ChangedProjection>("projection edit", Shape::Once, "projection-changed"),
-    of::<projection::ChangedProjection>("projection enable", Shape::Once, "projection-changed"),
-    of::<projection::ChangedProjection>("projection disable", Shape::Once, "projection-changed"),
+    of::<projection::ChangedProjection>("projection update", Shape::Once, "projection-changed"),
+    of::<projection::ChangedProjection>("projection resume", Shape::Once, "projection-changed"),
+    of::<projection::ChangedProjection>("projection pause", Shape::Once, "projection-changed"),
     of::<projection::ChangedProjection>("projection reset", Shape::Once, "projection-changed"),
     of::<projection::ChangedProjection>("projection delete", Shape::Once, "projection-changed"),
     of::<sql::SqlRow>("sql", Shape::Lines, "sql-row"),
-    of::<connector::TriedLine>("connector try", Shape::Lines, "connector-tried"),
+    of::<connector::TriedLine>("connector test", Shape::Lines, "connector-tried"),
     of::<connector::ChangedConnector>("connector apply", Shape::Lines, "connector-changed"),
     of::<connector::DescribedConnector>("connector ls", Shape::Lines, "connector"),
-    of::<connector::DescribedConnector>("connector status", Shape::Once, "connector"),
+    of::<connector::DescribedConnector>("connector show", Shape::Once, "connector"),
     of::<connector::ChangedConnector>("connector pause", Shape::Once, "connector-changed"),
     of::<connector::ChangedConnector>("connector resume", Shape::Once, "connector-changed"),
     of::<connector::ChangedConnector>("connector reset", Shape::Once, "connector-changed"),
-    of::<connector::ParkedByConnector>("connector parked", Shape::Lines, "connector-parked"),
-    of::<connector::ChangedConnector>("connector replay", Shape::Once, "connector-changed"),
-    of::<connector::ChangedConnector>("connector drop", Shape::Once, "connector-changed"),
-    of::<connector::ChangedConnector>("connector skip", Shape::Once, "connector-changed"),
+    of::<connector::ParkedByConnector>("connector parked ls", Shape::Lines, "connector-parked"),
+    of::<connector::ChangedConnector>("connector parked retry", Shape::Once, "connector-changed"),
+    of::<connector::ChangedConnector>("connector parked drop", Shape::Once, "connector-changed"),
     of::<connector::ChangedConnector>("connector delete", Shape::Once, "connector-changed"),
     of::<user::Account>("user ls", Shape::Lines, "account"),
     of::<user::Account>("user show", Shape::Once, "account"),
@@ -125,13 +125,13 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<user::ChangedUser>("user enable", Shape::Once, "account-changed"),
     of::<user::external::RevokedIdentity>("user revoke", Shape::Once, "identity-revoked"),
     of::<user::ChangedUser>("user delete", Shape::Once, "account-changed"),
-    of::<provider::ChangedProvider>("provider apply", Shape::Once, "provider-changed"),
-    of::<provider::DescribedProvider>("provider ls", Shape::Lines, "provider"),
-    of::<provider::DescribedProvider>("provider show", Shape::Once, "provider"),
-    of::<provider::ChangedProvider>("provider delete", Shape::Once, "provider-changed"),
-    of::<whoami::DescribedCaller>("login", Shape::Once, "caller"),
-    of::<whoami::DescribedCaller>("whoami", Shape::Once, "caller"),
-    of::<cluster::status::Status>("cluster status", Shape::Once, "cluster-status"),
+    of::<provider::ChangedProvider>("auth provider apply", Shape::Once, "provider-changed"),
+    of::<provider::DescribedProvider>("auth provider ls", Shape::Lines, "provider"),
+    of::<provider::DescribedProvider>("auth provider show", Shape::Once, "provider"),
+    of::<provider::ChangedProvider>("auth provider delete", Shape::Once, "provider-changed"),
+    of::<whoami::DescribedCaller>("auth login", Shape::Once, "caller"),
+    of::<whoami::DescribedCaller>("auth whoami", Shape::Once, "caller"),
+    of::<cluster::status::Status>("cluster show", Shape::Once, "cluster-status"),
     of::<cluster::Changed>("cluster add", Shape::Once, "member-changed"),
     of::<cluster::Changed>("cluster promote", Shape::Once, "member-changed"),
     of::<cluster::Changed>("cluster remove", Shape::Once, "member-changed"),
@@ -143,65 +143,39 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<node::Drained>("node drain", Shape::Lines, "node-drained"),
     of::<node::Resumed>("node resume", Shape::Once, "node-resumed"),
     of::<node::Readiness>("node check", Shape::Once, "node-check"),
-    of::<node::Info>("node info", Shape::Once, "node-info"),
+    of::<node::Info>("node show", Shape::Once, "node-info"),
     of::<logs::ShownLevel>("node log-level", Shape::Once, "log-level"),
     of::<logs::Logged>("node logs", Shape::Lines, "log-line"),
     of::<node::recover::Outcome>("node recover", Shape::Once, "node-recovered"),
-    of::<scavenge::Scavenge>("scavenge start", Shape::Once, "scavenge"),
-    of::<scavenge::Scavenge>("scavenge status", Shape::Once, "scavenge"),
-    of::<scavenge::Scavenge>("scavenge stop", Shape::Once, "scavenge"),
+    of::<scavenge::Scavenge>("log scavenge start", Shape::Once, "scavenge"),
+    of::<scavenge::Scavenge>("log scavenge show", Shape::Once, "scavenge"),
+    of::<scavenge::Scavenge>("log scavenge stop", Shape::Once, "scavenge"),
     of::<work::Work>("work ls", Shape::Lines, "work"),
     of::<work::Work>("work retry", Shape::Once, "work"),
     of::<work::Work>("work cancel", Shape::Once, "work"),
-    of::<erasure::report::ErasureReport>("erasure status", Shape::Once, "erasure"),
+    of::<erasure::report::ErasureReport>("erasure show", Shape::Once, "erasure"),
     of::<erasure::report::ErasureReport>("erasure ls", Shape::Lines, "erasure"),
     of::<erasure::report::ErasureReport>("erasure retry", Shape::Once, "erasure"),
     of::<erasure::report::ErasureReport>("erasure confirm", Shape::Once, "erasure"),
-    of::<hold::ChangedHold>("hold place", Shape::Once, "hold-changed"),
-    of::<hold::ChangedHold>("hold lift", Shape::Once, "hold-changed"),
+    of::<hold::ChangedHold>("hold create", Shape::Once, "hold-changed"),
+    of::<hold::ChangedHold>("hold delete", Shape::Once, "hold-changed"),
     of::<hold::ListedHold>("hold ls", Shape::Lines, "hold"),
-    of::<policy::AppliedPolicies>("policy apply", Shape::Once, "policies-applied"),
-    of::<policy::AppliedPolicies>("policy clear", Shape::Once, "policies-applied"),
-    of::<policy::ShownPolicies>("policy show", Shape::Once, "policies"),
-    of::<conventions::ShownConventions>("conventions show", Shape::Once, "conventions"),
-    of::<conventions::ShownConventions>("conventions set", Shape::Once, "conventions"),
+    of::<policy::AppliedPolicies>("auth policy apply", Shape::Once, "policies-applied"),
+    of::<policy::AppliedPolicies>("auth policy delete", Shape::Once, "policies-applied"),
+    of::<policy::ShownPolicies>("auth policy show", Shape::Once, "policies"),
+    of::<conventions::ShownConventions>("log conventions show", Shape::Once, "conventions"),
+    of::<conventions::ShownConventions>("log conventions update", Shape::Once, "conventions"),
     of::<auth::CheckedPermission>("auth check", Shape::Once, "permission"),
     of::<backup::BackupSummary>("backup create", Shape::Once, "backup"),
     of::<backup::Listed>("backup ls", Shape::Lines, "backup-listed"),
     of::<backup::Verified>("backup verify", Shape::Once, "backup-verified"),
     of::<backup::Restored>("backup restore", Shape::Once, "backup-restored"),
-    of::<export::Exported>("export", Shape::StandardError, "export"),
-    of::<import::ImportOutput>("import", Shape::Once, "import"),
-    Printed {
-        command: "bench append",
-        how: Shape::Once,
-        name: "bench-append",
-        make: bench::figures::append,
-    },
-    Printed {
-        command: "bench read",
-        how: Shape::Once,
-        name: "bench-read",
-        make: bench::figures::read,
-    },
-    Printed {
-        command: "bench subscribe",
-        how: Shape::Once,
-        name: "bench-subscribe",
-        make: bench::figures::subscribe,
-    },
-    Printed {
-        command: "bench mixed",
-        how: Shape::Once,
-        name: "bench-mixed",
-        make: bench::figures::mixed,
-    },
-    of::<verify::Verified>("verify", Shape::Once, "verify"),
+    of::<export::Exported>("log export", Shape::StandardError, "export"),
+    of::<import::ImportOutput>("log import", Shape::Once, "import"),
+    of::<verify::Verified>("node verify", Shape::Once, "verify"),
     of::<doctor::Found>("doctor", Shape::Lines, "finding"),
     of::<explain::Explained>("explain", Shape::Lines, "error-code"),
     of::<context::ListedContext>("context ls", Shape::Lines, "context"),
-    of::<metrics::Metric>("metrics list", Shape::Lines, "metric"),
-    of::<version::Version>("version", Shape::Once, "version"),
 ];
 
 const fn of<T: JsonSchema>(command: &'static str, how: Shape, name: &'static str) -> Printed {
@@ -295,6 +269,7 @@ fn never_null(property: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ignored::arguments::WITHOUT_FORMATS;
     use clap::CommandFactory as _;
     use std::collections::{BTreeMap, BTreeSet};
     use std::path::PathBuf;
@@ -303,21 +278,17 @@ mod tests {
         PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../docs/schemas")
     }
 
-    /// Finds the commands below this one that have the flag `--output`.
-    fn with_output(command: &clap::Command, name: &str, found: &mut BTreeSet<String>) {
+    /// Finds the commands below this one that have no subcommands.
+    fn leaves(command: &clap::Command, name: &str, found: &mut BTreeSet<String>) {
         let subs: Vec<_> = command
             .get_subcommands()
             .filter(|sub| sub.get_name() != "help")
             .collect();
-        if subs.is_empty()
-            && command
-                .get_arguments()
-                .any(|argument| argument.get_id() == "output")
-        {
+        if subs.is_empty() {
             found.insert(name.trim_start().to_owned());
         }
         for sub in subs {
-            with_output(sub, &format!("{name} {}", sub.get_name()), found);
+            leaves(sub, &format!("{name} {}", sub.get_name()), found);
         }
     }
 
@@ -326,14 +297,16 @@ mod tests {
         let mut cli = crate::Cli::command();
         cli.build();
         let mut found = BTreeSet::new();
-        with_output(&cli, "", &mut found);
-        // It has the flag with the rest of its group, and prints only its log.
-        found.remove("connector run");
+        leaves(&cli, "", &mut found);
+        found.retain(|name| {
+            !WITHOUT_FORMATS.contains(&name.as_str()) && !name.starts_with("cluster bench ")
+        });
         let listed: BTreeSet<String> = PRINTED
             .iter()
             .map(|printed| printed.command.to_owned())
             .collect();
-        assert_eq!(found, listed);
+        let without_flags = listed.iter().filter(|command| !command.contains(" --"));
+        assert_eq!(found, without_flags.cloned().collect());
         assert_eq!(listed.len(), PRINTED.len(), "each is listed once");
     }
 

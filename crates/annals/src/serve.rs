@@ -20,7 +20,7 @@ const READY_POLL: Duration = Duration::from_millis(20);
 #[derive(clap::Args)]
 #[command(after_help = "\
 Options are read from defaults, files, environment variables (ANNALS_ followed by the name in
-upper case) and flags. Later sources override earlier ones. `annals config explain` lists all
+upper case) and flags. Later sources override earlier ones. `annals node config` lists all
 options.
 
 Examples:

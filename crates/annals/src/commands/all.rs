@@ -1,18 +1,16 @@
-//! `annals all`: the events of all streams.
+//! `annals log read` and `annals log tail`: the events of all streams.
 
 use annals_client::scan::{self, ScanQuery};
 use annals_client::{
     Client, Cursor, Direction, EventQuery, Filter, Place, Query, ReadOptions, Resolved, Source,
 };
 
-use crate::commands::{At, cursor, follow, no_match, print, subscription_cursor};
+use crate::Connection;
+use crate::commands::{cursor, follow, no_match, print, subscription_cursor};
 use crate::event_query;
 use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::Failure;
 use crate::when::{self, TimeRange};
-
-/// Flags of `annals all`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -24,11 +22,11 @@ instead, and prints only events that you could read in their streams now, outsid
 streams.
 
 Examples:
-  annals all read --category order --type OrderPaid --since 2024-01 --until 2024-01 -o csv
-  annals all read --tag course:c1 --type StudentEnrolled
-  annals all read --backwards --limit 10
-  annals all read --since 2h --filter-type '^Order'
-  annals all read --filter-stream orders- -o json")]
+  annals log read --category order --type OrderPaid --since 2024-01 --until 2024-01 -o csv
+  annals log read --tag course:c1 --type StudentEnrolled
+  annals log read --backwards --limit 10
+  annals log read --since 2h --filter-type '^Order'
+  annals log read --filter-stream orders- -o json")]
     Read {
         #[command(flatten)]
         selection: EventFilter,
@@ -57,9 +55,9 @@ By default this reads $all. With --type, --tag or --query it uses the indexes in
 only events that you could read in their streams, outside of system streams.
 
 Examples:
-  annals all tail
-  annals all tail --tag course:c1 --type StudentEnrolled
-  annals all tail --from start --filter-type '^Order' -o json")]
+  annals log tail
+  annals log tail --tag course:c1 --type StudentEnrolled
+  annals log tail --from start --filter-type '^Order' -o json")]
     Tail {
         #[command(flatten)]
         selection: EventFilter,
@@ -191,10 +189,10 @@ impl EventFilter {
     }
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let client = arguments.connection.client()?;
-    let events = Events::new(arguments.connection.output, Numbering::Position);
-    match arguments.command {
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let client = connection.client()?;
+    let events = Events::new(connection.output, Numbering::Position);
+    match command {
         Command::Read {
             selection,
             names,
@@ -253,7 +251,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             limit,
         } => {
             let from = subscription_cursor(from);
-            // `--type` selects from what the caller may read, as it does for `all read`. A subscription
+            // `--type` selects from what the caller may read, as it does for `log read`. A subscription
             // cannot warn about an unreadable event with a tag, so it fails, like one to `$tag-X`.
             let skip_unreadable = matching.query.is_none() && matching.tags.is_empty();
             let flags = event_query::of_flags(matching.types, matching.tags);

@@ -1,20 +1,26 @@
-//! `annals auth`: explains permissions.
+//! `annals auth`: logins, identity providers and permissions.
 
 use annals_client::permissions::{Answer, Question};
 use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::At;
+use crate::Connection;
+use crate::commands::{login, policy, provider, whoami};
 use crate::complete;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
 
-/// Flags of `annals auth`.
-pub(crate) type Arguments = At<Command>;
-
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
+    /// Log in through an identity provider (single sign-on).
+    Login(login::Arguments),
+    /// Delete and revoke the tokens of a login.
+    Logout(login::LogoutArguments),
+    /// Print the access token of a login, for other programs.
+    Token(login::TokenArguments),
+    /// Show the name and the groups with which the server knows you.
+    Whoami(whoami::Arguments),
     /// Report whether a user has a permission, and name the rule that decides.
     #[command(after_help = "\
 The exit code is 0 if the user has the permission, and 1 if not. Only administrators can
@@ -25,22 +31,31 @@ Examples:
   annals auth check billing consume '$ce-order' --group invoicing
   annals auth check shop manage '$projections-order-totals'
   annals auth check corp:ann read order-1 --provider-group sales")]
-    Check {
-        /// A login name, or PROVIDER:SUBJECT.
-        user: String,
-        /// The permission. Its key in an ACL, such as '$w', is accepted too.
-        permission: Permission,
-        /// The stream, the source of a consumer group, or $projections-NAME for a projection.
-        #[arg(add = ArgValueCompleter::new(complete::streams))]
-        stream: String,
-        /// The consumer group, which `consume` requires.
-        #[arg(long)]
-        group: Option<String>,
-        /// A group that the identity provider reports for the user. For LDAP, its full DN. Can be
-        /// repeated.
-        #[arg(long = "provider-group", value_name = "GROUP")]
-        provider_groups: Vec<String>,
-    },
+    Check(Check),
+    /// Manage permissions by stream prefix.
+    #[command(subcommand)]
+    Policy(policy::Command),
+    /// Manage identity providers: single sign-on (OIDC) and LDAP.
+    #[command(subcommand)]
+    Provider(provider::Command),
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Check {
+    /// A login name, or PROVIDER:SUBJECT.
+    user: String,
+    /// The permission. Its key in an ACL, such as '$w', is accepted too.
+    permission: Permission,
+    /// The stream, the source of a consumer group, or $projections-NAME for a projection.
+    #[arg(add = ArgValueCompleter::new(complete::streams))]
+    stream: String,
+    /// The consumer group, which `consume` requires.
+    #[arg(long)]
+    group: Option<String>,
+    /// A group that the identity provider reports for the user. For LDAP, its full DN. Can be
+    /// repeated.
+    #[arg(long = "provider-group", value_name = "GROUP")]
+    provider_groups: Vec<String>,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -101,16 +116,28 @@ pub(crate) struct CheckedPermission {
     explanation: String,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let permissions = arguments.connection.client()?.permissions();
-    let format = arguments.connection.format();
-    let Command::Check {
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    match command {
+        Command::Login(arguments) => login::run(arguments, connection).await,
+        Command::Logout(_) => login::logout(connection).await,
+        Command::Token(arguments) => login::token(arguments, connection).await,
+        Command::Whoami(_) => whoami::run(connection).await,
+        Command::Check(arguments) => check(arguments, connection).await,
+        Command::Policy(command) => policy::run(command, connection).await,
+        Command::Provider(command) => provider::run(command, connection).await,
+    }
+}
+
+async fn check(arguments: Check, connection: &Connection) -> Result<(), Failure> {
+    let permissions = connection.client()?.permissions();
+    let format = connection.format();
+    let Check {
         user,
         permission,
         stream,
         group,
         provider_groups,
-    } = arguments.command;
+    } = arguments;
     let question = Question {
         user,
         permission: permission.key().to_owned(),

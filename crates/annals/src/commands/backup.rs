@@ -21,13 +21,10 @@ use uuid::Uuid;
 use self::erasures::{AppliedErasures, ErasureFlags};
 use self::search::BackupSearch;
 use crate::Connection;
-use crate::commands::{At, no_match};
+use crate::commands::no_match;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Time};
 use crate::progress::Progress;
-
-/// Flags of `annals backup`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -272,9 +269,9 @@ pub(crate) struct Restored {
     applied: AppliedErasures,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let format = arguments.connection.format();
-    match arguments.command {
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let format = connection.format();
+    match command {
         Command::Create {
             to,
             incremental,
@@ -295,7 +292,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 as_applied: without_quorum,
                 retention,
             };
-            create(&arguments.connection, &Place::open(&to)?, options, format).await
+            create(connection, &Place::open(&to)?, options, format).await
         }
         Command::Ls { from } => list(&Place::open_existing(&from)?, format).await,
         Command::Verify {

@@ -1,10 +1,8 @@
-//! `annals bench`: measures a server or a cluster under load.
+//! `annals cluster bench`: measures a server or a cluster under load.
 //!
 //! The `annals-bench` crate runs the benchmark. This module parses the flags, shows progress and
 //! prints the results. The first Ctrl-C stops the benchmark and prints partial results; the second
 //! one exits the process.
-
-pub(crate) mod figures;
 
 use std::io::IsTerminal as _;
 use std::sync::Arc;
@@ -28,12 +26,9 @@ const BAR_UPDATE_INTERVAL: Duration = Duration::from_millis(200);
 /// Exit code after SIGINT, by shell convention.
 const INTERRUPTED: i32 = 130;
 
-/// Flags of `annals bench`.
+/// Flags of `annals cluster bench`.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    #[command(flatten)]
-    connection: Connection,
-
     /// Spread connections over all hosts of the connection string. Default: connect to the node
     /// that the connection string selects, usually the leader.
     #[arg(long, global = true)]
@@ -50,34 +45,34 @@ enum Command {
 Fails if an append returns an unexpected revision.
 
 Examples:
-  annals bench append --clients 256 --seconds 30
-  annals bench append --mode batch --clients 4 --in-flight 64 -o json
-  annals bench append --rate 5000 --server 'kurrentdb://127.0.0.1:2113,127.0.0.1:2114?tls=false' --spread")]
+  annals cluster bench append --clients 256 --seconds 30
+  annals cluster bench append --mode batch --clients 4 --in-flight 64 -o json
+  annals cluster bench append --rate 5000 --server 'kurrentdb://127.0.0.1:2113,127.0.0.1:2114?tls=false' --spread")]
     Append(append::Arguments),
     /// Measure reads of the whole log, of whole streams, or of single events.
     #[command(after_help = "\
 Fails if an event is missing, duplicated or out of order.
 
 Examples:
-  annals bench read --clients 4 --events 1000000
-  annals bench read --what stream --prepare --streams 500 --events 100 --clients 16
-  annals bench read --what single --prefix bench0a1b2c3d --clients 64 --consistency linearizable")]
+  annals cluster bench read --clients 4 --events 1000000
+  annals cluster bench read --what stream --prepare --streams 500 --events 100 --clients 16
+  annals cluster bench read --what single --prefix bench0a1b2c3d --clients 64 --consistency linearizable")]
     Read(read::Arguments),
     /// Measure the delivery latency of subscriptions.
     #[command(after_help = "\
 Fails if a subscription misses an event or receives one twice.
 
 Examples:
-  annals bench subscribe --subscriptions 100 --to filtered --rate 2000
-  annals bench subscribe --slow 20 --idle 1000 -o json")]
+  annals cluster bench subscribe --subscriptions 100 --to filtered --rate 2000
+  annals cluster bench subscribe --slow 20 --idle 1000 -o json")]
     Subscribe(subscribe::Arguments),
     /// Append, read and subscribe concurrently, with periodic reports.
     #[command(after_help = "\
 Fails if any response is incorrect.
 
 Examples:
-  annals bench mixed --seconds 1200 --append-rate 2000 --read-rate 500
-  annals bench mixed --appenders 32 --readers 0 --subscriptions 100 --report 1")]
+  annals cluster bench mixed --seconds 1200 --append-rate 2000 --read-rate 500
+  annals cluster bench mixed --appenders 32 --readers 0 --subscriptions 100 --report 1")]
     Mixed(mixed::Arguments),
 }
 
@@ -93,8 +88,8 @@ impl Command {
     }
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let target = Target::new(arguments.connection.settings()?, arguments.spread);
+pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result<(), Failure> {
+    let target = Target::new(connection.settings()?, arguments.spread);
     let bar = bar(arguments.command.total());
     let watch = watch(&bar);
     let bar_updates = tokio::spawn(update_bar(bar.clone(), watch.counted.clone()));
@@ -104,7 +99,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     bar_updates.abort();
     bar.finish_and_clear();
     let report = result.map_err(failure)?;
-    match arguments.connection.format() {
+    match connection.format() {
         Format::Json => output::json(&report.json())?,
         Format::Table => output::table(&["METRIC", "VALUE"], report.rows())?,
     }

@@ -1,4 +1,4 @@
-//! `annals certs`: creates a CA and certificates for testing TLS.
+//! `annals cluster certs`: creates a CA and certificates for testing TLS.
 //!
 //! For test clusters only: the CA's key is stored unencrypted next to the certificates.
 //! Certificates from any other CA need the same contents (docs/guides/security.md).
@@ -35,7 +35,7 @@ const DAY: Duration = Duration::from_secs(24 * 3_600);
 /// Loopback names and addresses, which every node certificate covers.
 const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// Flags of `annals certs`.
+/// Flags of `annals cluster certs`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 For test clusters only: the CA's key is written next to the certificates, unencrypted.
@@ -43,9 +43,9 @@ If the directory already contains a CA (ca.crt, ca.key), it is reused, so you ca
 nodes and users or renew certificates. Existing files are never overwritten.
 
 Examples:
-  annals certs --out certs --nodes 127.0.0.1
-  annals certs --out certs --nodes annals-0.example,annals-1.example,annals-2.example --user admin
-  annals certs --out certs --user alice --user bob --days 30")]
+  annals cluster certs --out certs --nodes 127.0.0.1
+  annals cluster certs --out certs --nodes annals-0.example,annals-1.example,annals-2.example --user admin
+  annals cluster certs --out certs --user alice --user bob --days 30")]
 pub(crate) struct Arguments {
     /// Directory for the files. Created if it does not exist.
     #[arg(long, value_name = "DIR")]

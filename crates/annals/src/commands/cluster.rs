@@ -17,25 +17,33 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use self::progress::ChangeProgress;
-use crate::commands::{At, patient};
+use crate::Connection;
+use crate::commands::{bench, certs, patient};
 use crate::complete;
 use crate::consent::{self, Consent};
 use crate::duration::time;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
 
-/// Flags of `annals cluster`.
-pub(crate) type Arguments = At<Command>;
-
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
+    #[command(flatten)]
+    Members(Members),
+    /// Create a CA and certificates for a test cluster.
+    Certs(certs::Arguments),
+    /// Benchmark a server or a cluster.
+    Bench(bench::Arguments),
+}
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Members {
     /// Show the cluster's members and their state, as seen by the responding node.
     #[command(after_help = "\
 Examples:
-  annals cluster status
-  annals cluster status --server 'kurrentdb://127.0.0.1:2114?tls=false' -o json
-  annals cluster status --watch")]
-    Status {
+  annals cluster show
+  annals cluster show --server 'kurrentdb://127.0.0.1:2114?tls=false' -o json
+  annals cluster show --watch")]
+    Show {
         /// Refresh every second until Ctrl-C, even while nodes restart.
         #[arg(long)]
         watch: bool,
@@ -190,14 +198,22 @@ pub(crate) struct Raised {
     version: u32,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let settings = arguments.connection.settings()?;
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    match command {
+        Command::Members(command) => run_on_members(command, connection).await,
+        Command::Certs(arguments) => certs::run(&arguments),
+        Command::Bench(arguments) => bench::run(arguments, connection).await,
+    }
+}
+
+async fn run_on_members(command: Members, connection: &Connection) -> Result<(), Failure> {
+    let settings = connection.settings()?;
     let cluster = patient(settings.clone()).cluster();
-    let format = arguments.connection.format();
-    match arguments.command {
-        Command::Status { watch: false } => print_status(&settings, format).await?,
-        Command::Status { watch: true } => watch::run(settings, format).await?,
-        Command::Add { address } => {
+    let format = connection.format();
+    match command {
+        Members::Show { watch: false } => print_status(&settings, format).await?,
+        Members::Show { watch: true } => watch::run(settings, format).await?,
+        Members::Add { address } => {
             let before = cluster.status().await?;
             let node = cluster.add(&address).await?;
             let what = if before.nodes.iter().any(|old| old.id == node) {
@@ -207,7 +223,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             };
             print_change(node, what, format)?;
         }
-        Command::Promote { node } => {
+        Members::Promote { node } => {
             let before = cluster.status().await?;
             let node = cluster.promote(names::id(&before, &node)?).await?;
             let what = if before.nodes.iter().any(|old| old.id == node && old.voter) {
@@ -217,7 +233,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             };
             print_change(node, what, format)?;
         }
-        Command::Remove {
+        Members::Remove {
             node,
             consent,
             force,
@@ -231,7 +247,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                  directory. The reports of erasures list it until you confirm their row `node-files:{node}`"
             );
         }
-        Command::Replace {
+        Members::Replace {
             node,
             with,
             timeout,
@@ -247,7 +263,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             )
             .await?;
         }
-        Command::Scale {
+        Members::Scale {
             nodes,
             consent,
             no_wait,
@@ -268,7 +284,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             )
             .await?;
         }
-        Command::TransferLeader { to } => {
+        Members::TransferLeader { to } => {
             let to = match to {
                 Some(to) => Some(resolve_node(&cluster, &to).await?),
                 None => None,
@@ -279,7 +295,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 format,
             )?;
         }
-        Command::Raise => {
+        Members::Raise => {
             let version = cluster.raise_cluster_version().await?;
             match format {
                 Format::Table => output::line(&format!(
@@ -288,7 +304,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 Format::Json => output::json(&Raised { version })?,
             }
         }
-        Command::Hash { position, views } => {
+        Members::Hash { position, views } => {
             hash::run(&settings, &cluster, position, views, format).await?;
         }
     }

@@ -1,4 +1,4 @@
-//! `annals config`: the configuration of a node, with the source of each value.
+//! `annals node config`: the configuration of a node, with the source of each value.
 
 use std::path::PathBuf;
 
@@ -11,52 +11,29 @@ use crate::failure::{Code, Failure};
 use crate::layers::{self, Flags};
 use crate::{ignored, output};
 
-/// Flags of `annals config`.
+/// Flags of `annals node config`.
 #[derive(clap::Args)]
+#[command(after_help = "\
+Examples:
+  annals node config
+  ANNALS_LOG=debug annals node config --file annals.toml log")]
 pub(crate) struct Arguments {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(clap::Subcommand)]
-enum Command {
-    /// Print every option with its value, source and description.
-    #[command(after_help = "\
-Examples:
-  annals config explain
-  ANNALS_LOG=debug annals config explain --file annals.toml log")]
-    Explain {
-        /// Print only this option.
-        #[arg(add = ArgValueCandidates::new(complete::options))]
-        option: Option<String>,
-        /// TOML file with options. May be repeated; later files override earlier ones.
-        #[arg(
-            long,
-            value_name = "FILE",
-            env = "ANNALS_CONFIG",
-            hide_env_values = true
-        )]
-        file: Vec<PathBuf>,
-    },
-    /// Print a node's rate limits, quotas and size limits as Markdown.
-    #[command(after_help = "\
-Examples:
-  annals config limits
-  annals config limits > docs/reference/limits.md")]
-    Limits,
+    /// Print only this option.
+    #[arg(add = ArgValueCandidates::new(complete::options))]
+    option: Option<String>,
+    /// TOML file with options. May be repeated; later files override earlier ones.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "ANNALS_CONFIG",
+        hide_env_values = true
+    )]
+    file: Vec<PathBuf>,
 }
 
 pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
-    let (option, file) = match &arguments.command {
-        Command::Explain { option, file } => (option, file),
-        Command::Limits => {
-            return Ok(output::lines(
-                annals_server::limits::table::markdown().trim_end(),
-            )?);
-        }
-    };
-    let figment = layers::layers(file, Flags::default())?;
-    explain(&figment, option.as_deref())?;
+    let figment = layers::layers(&arguments.file, Flags::default())?;
+    explain(&figment, arguments.option.as_deref())?;
     // Validate last: the printed options help to find the cause of an error.
     warn_of_ignored_options(&layers::config(&figment)?);
     Ok(())
@@ -95,7 +72,7 @@ pub(crate) fn explain(figment: &Figment, only: Option<&str>) -> Result<(), Failu
     match only {
         Some(only) if !found => Err(Failure::new(
             Code::NotFound,
-            anyhow::anyhow!("unknown option `{only}`; see annals config explain"),
+            anyhow::anyhow!("unknown option `{only}`; see annals node config"),
         )),
         Some(_) | None => Ok(()),
     }

@@ -1,6 +1,6 @@
 //! `annals connector`: defines and operates connectors, and runs their worker.
 //!
-//! `try`, `apply`, `reset` and `run` need the program `annals-connect`. The others only need a server.
+//! `test`, `apply`, `reset` and `run` need the program `annals-connect`. The others only need a server.
 
 mod delegate;
 
@@ -14,23 +14,21 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use self::delegate::Delegate;
-use crate::commands::{At, no_match};
+use crate::Connection;
+use crate::commands::no_match;
 use crate::consent::Consent;
 use crate::csv;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Output, Time};
-
-/// Flags of `annals connector`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
     /// Preview what a definition would send for the latest events. Sends nothing.
     #[command(after_help = "\
 Examples:
-  annals connector try reports.toml
-  annals connector try reports.toml --limit 20")]
-    Try {
+  annals connector test reports.toml
+  annals connector test reports.toml --limit 20")]
+    Test {
         /// TOML file with the definition.
         file: PathBuf,
         /// Number of events to preview.
@@ -71,9 +69,9 @@ Examples:
     /// Show the state, lag and last error of a connector.
     #[command(after_help = "\
 Examples:
-  annals connector status reports
-  annals connector status reports -o json")]
-    Status {
+  annals connector show reports
+  annals connector show reports -o json")]
+    Show {
         /// Name of the connector.
         name: String,
     },
@@ -113,12 +111,30 @@ Examples:
         #[command(flatten)]
         consent: Consent,
     },
+    /// List, retry and drop parked (dead-lettered) events.
+    #[command(subcommand)]
+    Parked(ParkedCommand),
+    /// Delete a connector. Data that it has written to the other system is kept.
+    #[command(after_help = "\
+Examples:
+  annals connector delete reports
+  annals connector delete reports --yes")]
+    Delete {
+        /// Name of the connector.
+        name: String,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(clap::Subcommand)]
+pub(crate) enum ParkedCommand {
     /// List parked (dead-lettered) events and why they were parked, oldest first.
     #[command(after_help = "\
 Examples:
-  annals connector parked reports
-  annals connector parked reports -o json")]
-    Parked {
+  annals connector parked ls reports
+  annals connector parked ls reports -o json")]
+    Ls {
         /// Name of the connector.
         name: String,
         /// List at most this many events.
@@ -128,49 +144,28 @@ Examples:
     /// Redeliver all parked events, or a single one.
     #[command(after_help = "\
 Examples:
-  annals connector replay reports
-  annals connector replay reports --event 0@order-5")]
-    Replay {
+  annals connector parked retry reports
+  annals connector parked retry reports --event 0@order-5")]
+    Retry {
         /// Name of the connector.
         name: String,
-        /// Replay only this event, as shown by `connector parked`.
+        /// Retry only this event, as shown by `connector parked ls`.
         #[arg(long, value_name = "REVISION@STREAM")]
         event: Option<String>,
     },
-    /// Skip an event that is parked or blocks the connector. It is never sent, and a stopped
-    /// connector resumes.
+    /// Drop all parked events, or a single one. They are never sent.
     #[command(after_help = "\
+--event also accepts the event that blocks a stopped connector, which then resumes.
+
 Examples:
-  annals connector skip reports --event 0@order-5
-  annals connector skip reports --event 0@order-5 --yes")]
-    Skip {
-        /// Name of the connector.
-        name: String,
-        /// The event, as shown by `connector parked` or in the last error.
-        #[arg(long, value_name = "REVISION@STREAM")]
-        event: String,
-        #[command(flatten)]
-        consent: Consent,
-    },
-    /// Drop all parked events. They are never sent.
-    #[command(after_help = "\
-Examples:
-  annals connector drop reports
-  annals connector drop reports --yes")]
+  annals connector parked drop reports
+  annals connector parked drop reports --event 0@order-5 --yes")]
     Drop {
         /// Name of the connector.
         name: String,
-        #[command(flatten)]
-        consent: Consent,
-    },
-    /// Delete a connector. Data that it has written to the other system is kept.
-    #[command(after_help = "\
-Examples:
-  annals connector delete reports
-  annals connector delete reports --yes")]
-    Delete {
-        /// Name of the connector.
-        name: String,
+        /// Drop only this event, as shown by `connector parked ls` or in the last error.
+        #[arg(long, value_name = "REVISION@STREAM")]
+        event: Option<String>,
         #[command(flatten)]
         consent: Consent,
     },
@@ -233,17 +228,16 @@ pub(crate) struct ParkedByConnector {
     reason: String,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let connection = &arguments.connection;
-    if let Command::Run(flags) = &arguments.command {
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    if let Command::Run(flags) = &command {
         return delegate::exec_worker(connection, flags).await;
     }
     let client = connection.client()?;
     let format = connection.format();
     let connectors = client.connectors();
-    let (done, name, change) = match arguments.command {
+    let (done, name, change) = match command {
         Command::Run(_) => unreachable!("it runs without a client"),
-        Command::Try { file, limit } => {
+        Command::Test { file, limit } => {
             let mut delegate = Delegate::start(connection).await?;
             return try_out(&mut delegate, &file, limit, format).await;
         }
@@ -285,23 +279,25 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             return Ok(csv::records(&columns, all.into_iter().map(describe))?);
         }
         Command::Ls => return list(connectors.list().await?, false, format),
-        Command::Status { name } => return list(vec![connectors.info(&name).await?], true, format),
-        Command::Parked { name, limit } => return parked(&client, &name, limit, format).await,
+        Command::Show { name } => return list(vec![connectors.info(&name).await?], true, format),
+        Command::Parked(ParkedCommand::Ls { name, limit }) => {
+            return parked(&client, &name, limit, format).await;
+        }
         Command::Pause { name } => (connectors.set_paused(&name, true).await, name, "paused"),
         Command::Resume { name } => (connectors.set_paused(&name, false).await, name, "resumed"),
-        Command::Replay {
+        Command::Parked(ParkedCommand::Retry {
             name,
             event: Some(event),
-        } => {
+        }) => {
             let change =
                 "the event will be sent again, after later ones; if it fails, it is parked again";
             (connectors.replay_event(&name, &event).await, name, change)
         }
-        Command::Skip {
+        Command::Parked(ParkedCommand::Drop {
             name,
-            event,
+            event: Some(event),
             consent,
-        } => {
+        }) => {
             consent.ask(
                 &format!("this skips {event}, which will never be sent"),
                 &name,
@@ -312,12 +308,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 "the event is skipped",
             )
         }
-        Command::Replay { name, event: None }
+        Command::Parked(ParkedCommand::Retry { name, event: None })
             if connectors.info(&name).await?.parked.is_empty() =>
         {
             (Ok(()), name, "nothing is parked")
         }
-        Command::Replay { name, event: None } => {
+        Command::Parked(ParkedCommand::Retry { name, event: None }) => {
             let change = "its parked events will be sent again, after later ones; those that fail are parked again";
             (connectors.replay(&name, u64::MAX).await, name, change)
         }
@@ -331,7 +327,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             reset(&client, &mut delegate, &name, &to, truncate, &consent).await?;
             (Ok(()), name, "reset")
         }
-        Command::Drop { name, consent } => {
+        Command::Parked(ParkedCommand::Drop {
+            name,
+            event: None,
+            consent,
+        }) => {
             consent.ask(
                 "this drops the parked events, which will never be sent",
                 &name,

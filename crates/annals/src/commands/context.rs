@@ -14,23 +14,16 @@ use crate::contexts::{Context, Contexts};
 use crate::failure::Failure;
 use crate::output::{self, Format};
 
-/// Flags of `annals context`.
-#[derive(clap::Args)]
-pub(crate) struct Arguments {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(clap::Subcommand)]
-enum Command {
-    /// Add a context, or replace an existing one with the same name.
+pub(crate) enum Command {
+    /// Create a context, or replace an existing one with the same name.
     #[command(after_help = "\
 Examples:
-  annals context add local 'kurrentdb://127.0.0.1:2113?tls=false' --select
-  annals context add prod 'kurrentdb+discover://annals.example:2113?tlsCaFile=/etc/annals/ca.crt' \\
+  annals context create local 'kurrentdb://127.0.0.1:2113?tls=false' --select
+  annals context create prod 'kurrentdb+discover://annals.example:2113?tlsCaFile=/etc/annals/ca.crt' \\
     --user ada --password env://ANNALS_PASSWORD
-  annals context add ci kurrentdb://annals.example:2113 --token-file /var/run/secrets/annals/token")]
-    Add {
+  annals context create ci kurrentdb://annals.example:2113 --token-file /var/run/secrets/annals/token")]
+    Create {
         /// Name of the context: letters, digits, `.`, `_` and `-`.
         name: String,
         /// Connection string without user and password.
@@ -52,18 +45,11 @@ Examples:
         select: bool,
     },
     /// List all contexts.
-    #[command(
-        visible_alias = "list",
-        after_help = "\
+    #[command(after_help = "\
 Examples:
   annals context ls
-  annals context ls -o json"
-    )]
-    Ls {
-        /// Output format.
-        #[arg(short, long, value_enum, default_value_t = Format::Table)]
-        output: Format,
-    },
+  annals context ls -o json")]
+    Ls,
     /// Select the context that commands use by default.
     #[command(after_help = "\
 Examples:
@@ -77,9 +63,9 @@ Examples:
     /// Remove a context, and end its login. The server is not affected.
     #[command(after_help = "\
 Examples:
-  annals context rm staging
-  annals context rm prod && annals context ls")]
-    Rm {
+  annals context delete staging
+  annals context delete prod && annals context ls")]
+    Delete {
         /// Name of the context.
         #[arg(add = ArgValueCandidates::new(complete::contexts))]
         name: String,
@@ -106,12 +92,12 @@ pub(crate) struct ListedContext {
     selected: bool,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(crate) async fn run(command: Command, format: Format) -> Result<(), Failure> {
     let path = Contexts::path()?;
     let mut contexts = Contexts::load(&path)?;
-    let outdated_login = match arguments.command {
-        Command::Ls { output } => return list(&contexts, output),
-        Command::Add {
+    let outdated_login = match command {
+        Command::Ls => return list(&contexts, format),
+        Command::Create {
             name,
             url,
             user,
@@ -141,7 +127,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             eprintln!("selected the context {name}");
             None
         }
-        Command::Rm { name } => {
+        Command::Delete { name } => {
             contexts.remove(&name)?;
             Some(name)
         }

@@ -1,23 +1,20 @@
-//! `annals conventions`: shows and sets the naming conventions of the log.
+//! `annals log conventions`: shows and sets the naming conventions of the log.
 
 use annals_client::conventions::{CategoryRule, Conventions, InForce, InvalidConventions};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::At;
+use crate::Connection;
 use crate::failure::Failure;
 use crate::output::{self, Format};
-
-/// Flags of `annals conventions`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
     /// Print the rule for categories, and the metadata keys of correlation and causation ids.
     #[command(after_help = "\
 Examples:
-  annals conventions show
-  annals conventions show -o json")]
+  annals log conventions show
+  annals log conventions show -o json")]
     Show,
     /// Set the conventions of a new cluster, before applications write to it.
     #[command(after_help = "\
@@ -26,10 +23,10 @@ or connectors, a change fails with exit code 4. Setting the values that are in f
 succeeds, so the command can run at every deployment.
 
 Examples:
-  annals conventions set --category-separator :
-  annals conventions set --category-separator / --category-ends-at last
-  annals conventions set --correlation-key correlationId --causation-key causationId")]
-    Set(Changes),
+  annals log conventions update --category-separator :
+  annals log conventions update --category-separator / --category-ends-at last
+  annals log conventions update --correlation-key correlationId --causation-key causationId")]
+    Update(Changes),
 }
 
 /// The values to change.
@@ -65,12 +62,12 @@ pub(crate) struct ShownConventions {
     revision: Option<u64>,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let client = arguments.connection.client()?;
-    let format = arguments.connection.format();
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let client = connection.client()?;
+    let format = connection.format();
     let mut in_force = client.linearizable().conventions().await?;
 
-    if let Command::Set(changes) = arguments.command {
+    if let Command::Update(changes) = command {
         let wanted = changes.apply_to(&in_force.conventions);
         let wanted = wanted.map_err(Failure::usage)?;
         // The defaults are written too, because an import replaces only conventions that were never set.

@@ -40,9 +40,6 @@ Examples:
   annals doctor --server 'kurrentdb://127.0.0.1:2113?tls=false'
   annals doctor --context prod --data /var/lib/annals -o json")]
 pub(crate) struct Arguments {
-    #[command(flatten)]
-    connection: Connection,
-
     /// Also check this machine and the disk of this data directory. Writes a small temporary file
     /// there.
     #[arg(long, value_name = "DIR")]
@@ -138,16 +135,16 @@ pub(crate) struct Found {
     advice: Option<String>,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result<(), Failure> {
     let mut findings = Vec::new();
     if let Some(data) = &arguments.data {
         findings.extend(machine::check(data));
     }
     findings.extend(certificates::check_public());
     if !arguments.offline {
-        findings.extend(cluster::check(&arguments.connection.settings()?).await);
+        findings.extend(cluster::check(&connection.settings()?).await);
     }
-    print_findings(&findings, arguments.connection.format())?;
+    print_findings(&findings, connection.format())?;
 
     let failed = findings
         .iter()

@@ -1,5 +1,4 @@
-//! `annals erasure`: follows erasures, retries them, and confirms their rows. `annals event redact` and
-//! `annals stream erase` start one ([`start`]).
+//! `annals erasure`: starts erasures, follows and retries them, and confirms their rows.
 //!
 //! A command that waits for an erasure or shows its status exits with code 0 only if every copy is done. The codes for
 //! pending and manual copies differ from that of a rejection, after which nothing was erased.
@@ -15,7 +14,8 @@ use clap_complete::engine::ArgValueCandidates;
 use uuid::Uuid;
 
 use self::report::ErasureReport;
-use crate::commands::{At, work};
+use crate::Connection;
+use crate::commands::work;
 use crate::consent::Consent;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Time};
@@ -25,11 +25,10 @@ use crate::{complete, duration};
 /// The number of erasures per request, which is the server's maximum.
 const LIST_PAGE: u32 = 100;
 
-/// Flags of `annals erasure`.
-pub(crate) type Arguments = At<Command>;
-
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
+    /// Permanently erase streams or single events, and the states that were computed from them.
+    Create(start::Arguments),
     /// Show the state of every copy of the erased events.
     #[command(after_help = "\
 Each copy is done, pending (it will be removed without further action) or manual (you have to
@@ -37,9 +36,9 @@ remove it, and then run `annals erasure confirm`). Exits with code 0 if all copi
 any is pending, and otherwise 6.
 
 Examples:
-  annals erasure status 0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10
-  annals erasure status 0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10 --wait --timeout 1h -o json")]
-    Status {
+  annals erasure show 0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10
+  annals erasure show 0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10 --wait --timeout 1h -o json")]
+    Show {
         /// Id of the erasure.
         #[arg(add = ArgValueCandidates::new(complete::erasures))]
         id: String,
@@ -122,11 +121,12 @@ pub(crate) struct Waiting {
     timeout: Duration,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let erasures = arguments.connection.client()?.erasures();
-    let format = arguments.connection.format();
-    match arguments.command {
-        Command::Status { id, waiting } => {
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let erasures = connection.client()?.erasures();
+    let format = connection.format();
+    match command {
+        Command::Create(arguments) => start::run(&erasures, arguments, format).await,
+        Command::Show { id, waiting } => {
             let id = parse_id(&id)?;
             let mut report = erasures.status(id).await?;
             if waiting.wait {
@@ -190,7 +190,7 @@ async fn finish(
     let id = report.id;
     if !waiting.wait {
         report::print(&report, format)?;
-        eprintln!("note: to wait for the copies, run: annals erasure status {id} --wait");
+        eprintln!("note: to wait for the copies, run: annals erasure show {id} --wait");
         return Ok(());
     }
     eprintln!("waiting for erasure {id}; it continues if you press Ctrl-C");

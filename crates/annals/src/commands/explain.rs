@@ -19,10 +19,6 @@ pub(crate) struct Arguments {
     /// Error code; `1003` and `ann-1003` mean ANN-1003.
     #[arg(add = ArgValueCandidates::new(complete::codes))]
     code: Option<String>,
-
-    /// Output format.
-    #[arg(short, long, value_enum, default_value_t = Format::Table)]
-    output: Format,
 }
 
 /// An error code.
@@ -38,9 +34,9 @@ pub(crate) struct Explained {
     page: Option<String>,
 }
 
-pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+pub(crate) fn run(arguments: &Arguments, format: Format) -> Result<(), Failure> {
     let Some(requested) = &arguments.code else {
-        return match arguments.output {
+        return match format {
             Format::Table => {
                 let row =
                     |(code, page): &(&str, &str)| vec![(*code).to_owned(), title(page).to_owned()];
@@ -70,7 +66,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         let text = format!("unknown error code {requested}; `annals explain` lists all codes");
         Failure::new(Code::NotFound, anyhow::anyhow!(text))
     })?;
-    match arguments.output {
+    match format {
         Format::Table => output::lines(page.trim_end())?,
         Format::Json => output::json(&Explained {
             code: (*code).to_owned(),

@@ -1,4 +1,4 @@
-//! `annals export`: writes events as newline-delimited JSON.
+//! `annals log export`: writes events as newline-delimited JSON.
 
 mod file;
 
@@ -23,7 +23,7 @@ use crate::output::Format;
 use crate::progress::Progress;
 use crate::when;
 
-/// Flags of `annals export`.
+/// Flags of `annals log export`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Each event is one line of JSON, as `annals stream read -o json` prints it. The line preserves
@@ -42,14 +42,11 @@ or to extend a complete one, pass the position of the last line to --after-posit
 appends to the file. --since and --until reject a position inside an append.
 
 Examples:
-  annals export --to events.ndjson
-  annals export --prefix order- --after-position 120000 | gzip > orders.ndjson.gz
-  annals export --stream customer-42 --prefix order-42- --correlation checkout-1 --to person.ndjson
-  annals export --since 2026-01-01T00:00:00Z --until 2026-02-01T00:00:00Z --to january.ndjson")]
+  annals log export --to events.ndjson
+  annals log export --prefix order- --after-position 120000 | gzip > orders.ndjson.gz
+  annals log export --stream customer-42 --prefix order-42- --correlation checkout-1 --to person.ndjson
+  annals log export --since 2026-01-01T00:00:00Z --until 2026-02-01T00:00:00Z --to january.ndjson")]
 pub(crate) struct Arguments {
-    #[command(flatten)]
-    connection: Connection,
-
     /// File to write. Default: standard output.
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
@@ -128,11 +125,11 @@ fn stored_stream(name: &str) -> Result<String, &'static str> {
     Ok(name.to_owned())
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result<(), Failure> {
     if let Some(path) = &arguments.to {
         annals_backup::place::check_local(path)?;
     }
-    let client = arguments.connection.client()?;
+    let client = connection.client()?;
     let mut streams_without_events = BTreeSet::from_iter(arguments.stream.iter().cloned());
     let mut prefixes_without_events = BTreeSet::from_iter(arguments.prefix.iter().cloned());
     let mut correlations_without_events =
@@ -271,7 +268,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         let latest = scavenged_through(&client.with_own_connection(), after).await?;
         scavenged = scavenged.max(latest);
     }
-    match arguments.connection.format() {
+    match connection.format() {
         Format::Json => {
             let exported = Exported {
                 events,
@@ -366,7 +363,7 @@ pub(super) fn warn_about_holds(holds: &[String]) {
     if let Some(example) = holds.first() {
         eprintln!(
             "warning: the source has {} legal holds, such as {example:?}. An import does not place them: use `annals \
-             hold place` in the target before a scavenge runs there",
+             hold create` in the target before a scavenge runs there",
             holds.len()
         );
     }

@@ -1,7 +1,8 @@
-//! `annals psub`: consumer groups, which the protocol calls persistent subscriptions.
+//! `annals group`: consumer groups, which the protocol calls persistent subscriptions.
 
 mod consume;
 pub(crate) mod consumers;
+mod update;
 
 use std::time::Duration;
 
@@ -15,14 +16,12 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::commands::{At, cursor, no_match};
+use crate::Connection;
+use crate::commands::{cursor, no_match};
 use crate::consent::Consent;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Output, Time};
 use crate::{complete, csv, when};
-
-/// Flags of `annals psub`.
-pub(crate) type Arguments = At<Command>;
 
 /// The source and the name of a group.
 #[derive(clap::Args)]
@@ -49,10 +48,10 @@ pub(crate) enum Command {
     /// Create a group.
     #[command(after_help = "\
 Examples:
-  annals psub create orders-1 mailer
-  annals psub create '$ce-orders' billing --resolve-links --strategy Pinned
-  annals psub create '$all' audit --filter-stream orders- --from end
-  annals psub create orders-1 reports --since 2026-01-31T12:00:00Z")]
+  annals group create orders-1 mailer
+  annals group create '$ce-orders' billing --resolve-links --strategy Pinned
+  annals group create '$all' audit --filter-stream orders- --from end
+  annals group create orders-1 reports --since 2026-01-31T12:00:00Z")]
     Create {
         #[command(flatten)]
         group_name: GroupName,
@@ -86,8 +85,8 @@ Examples:
     /// List groups and their status.
     #[command(after_help = "\
 Examples:
-  annals psub ls
-  annals psub ls orders-1 -o json")]
+  annals group ls
+  annals group ls orders-1 -o json")]
     Ls {
         /// List only groups that read this stream, index or $all.
         #[arg(add = ArgValueCandidates::new(complete::sources))]
@@ -96,34 +95,24 @@ Examples:
     /// Show the status of a group and its consumers.
     #[command(after_help = "\
 Examples:
-  annals psub info orders-1 mailer
-  annals psub info '$all' audit -o json")]
-    Info {
+  annals group show orders-1 mailer
+  annals group show '$all' audit -o json")]
+    Show {
         #[command(flatten)]
         group_name: GroupName,
     },
+    /// Change the settings of a group. Those that are not given stay as they are.
+    Update(update::Arguments),
     /// Delete a group with its checkpoint and its parked events. The source is not changed.
     #[command(after_help = "\
 Examples:
-  annals psub delete orders-1 mailer
-  annals psub delete orders-1 mailer --yes")]
+  annals group delete orders-1 mailer
+  annals group delete orders-1 mailer --yes")]
     Delete {
         #[command(flatten)]
         group_name: GroupName,
         #[command(flatten)]
         consent: Consent,
-    },
-    /// Print a group's parked (dead-lettered) events and why they were parked.
-    #[command(after_help = "\
-Examples:
-  annals psub parked orders-1 mailer
-  annals psub parked orders-1 mailer --limit 1 -o json")]
-    Parked {
-        #[command(flatten)]
-        group_name: GroupName,
-        /// Print at most this many events.
-        #[arg(long, value_name = "N", default_value_t = 100)]
-        limit: u64,
     },
     /// Consume events from a group, and print them or run a program for each.
     #[command(after_help = "\
@@ -132,8 +121,8 @@ the event, 65 parks (dead-letters) it, and any other code retries it, up to the 
 limit. Delivery is at least once. After a failover the command reconnects automatically.
 
 Examples:
-  annals psub consume orders-1 mailer -- ./send-mail
-  annals psub consume orders-1 mailer --limit 10 -o json")]
+  annals group consume orders-1 mailer -- ./send-mail
+  annals group consume orders-1 mailer --limit 10 -o json")]
     Consume(consume::Arguments),
     /// Show or set the accounts that may consume from a group.
     #[command(after_help = "\
@@ -143,28 +132,47 @@ ordinary stream. Administrators may always consume. The list can be set before t
 created, and is kept when the group is deleted.
 
 Examples:
-  annals psub consumers '$ce-orders' billing --set billing-service,accounting
-  annals psub consumers '$ce-orders' billing
-  annals psub consumers '$ce-orders' billing --reset")]
+  annals group consumers '$ce-orders' billing --set billing-service,accounting
+  annals group consumers '$ce-orders' billing
+  annals group consumers '$ce-orders' billing --reset")]
     Consumers(consumers::Arguments),
+    /// List, retry and drop parked (dead-lettered) events.
+    #[command(subcommand)]
+    Parked(ParkedCommand),
+}
+
+#[derive(clap::Subcommand)]
+pub(crate) enum ParkedCommand {
+    /// Print a group's parked (dead-lettered) events and why they were parked.
+    #[command(after_help = "\
+Examples:
+  annals group parked ls orders-1 mailer
+  annals group parked ls orders-1 mailer --limit 1 -o json")]
+    Ls {
+        #[command(flatten)]
+        group_name: GroupName,
+        /// Print at most this many events.
+        #[arg(long, value_name = "N", default_value_t = 100)]
+        limit: u64,
+    },
     /// Redeliver parked events, oldest first.
     #[command(after_help = "\
 Examples:
-  annals psub replay orders-1 mailer
-  annals psub replay orders-1 mailer --count 1")]
-    Replay {
+  annals group parked retry orders-1 mailer
+  annals group parked retry orders-1 mailer --count 1")]
+    Retry {
         #[command(flatten)]
         group_name: GroupName,
-        /// Replay only this many of the oldest events. Default: all.
+        /// Retry only this many of the oldest events. Default: all.
         #[arg(long, value_name = "N")]
         count: Option<u64>,
     },
     /// Drop parked events, oldest first. The events remain in their streams.
     #[command(after_help = "\
 Examples:
-  annals psub drop-parked orders-1 mailer --count 1
-  annals psub drop-parked orders-1 mailer --yes")]
-    DropParked {
+  annals group parked drop orders-1 mailer --count 1
+  annals group parked drop orders-1 mailer --yes")]
+    Drop {
         #[command(flatten)]
         group_name: GroupName,
         /// Drop only this many of the oldest events. Default: all.
@@ -254,14 +262,12 @@ pub(crate) struct ListedConsumer {
     delivered: i64,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let client = arguments.connection.client()?;
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let client = connection.client()?;
     let groups = client.groups();
-    let format = arguments.connection.format();
-    match arguments.command {
-        Command::Consume(consume) => {
-            consume::run(&client, consume, arguments.connection.output).await?
-        }
+    let format = connection.format();
+    match command {
+        Command::Consume(consume) => consume::run(&client, consume, connection.output).await?,
         Command::Consumers(consumers) => consumers::run(&client, consumers, format).await?,
         Command::Create {
             group_name,
@@ -304,7 +310,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 Err(failure) if failure.is_not_found() => Vec::new(),
                 listed => listed?,
             };
-            list(&found, arguments.connection.output)?;
+            list(&found, connection.output)?;
             if found.is_empty() {
                 no_match::report("groups");
                 if let Some(source) = &source {
@@ -312,7 +318,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 }
             }
         }
-        Command::Info { group_name } => info(&groups.info(&group_name.group()).await?, format)?,
+        Command::Show { group_name } => info(&groups.info(&group_name.group()).await?, format)?,
         Command::Delete {
             group_name,
             consent,
@@ -328,26 +334,39 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             groups.delete(&group_name.group()).await?;
             print_change(&group_name, "deleted", format)?;
         }
-        Command::Parked { group_name, limit } => {
-            let events = parked(&client, &group_name.group(), limit).await?;
+        Command::Update(arguments) => update::run(&groups, arguments, format).await?,
+        Command::Parked(command) => run_parked(&client, command, format).await?,
+    }
+    Ok(())
+}
+
+async fn run_parked(
+    client: &Client,
+    command: ParkedCommand,
+    format: Format,
+) -> Result<(), Failure> {
+    let groups = client.groups();
+    match command {
+        ParkedCommand::Ls { group_name, limit } => {
+            let events = parked(client, &group_name.group(), limit).await?;
             if events.is_empty() && limit > 0 {
-                check_exists(&client, &group_name.group()).await?;
+                check_exists(client, &group_name.group()).await?;
                 no_match::report("parked events");
             }
             for event in events {
                 print_parked(&event, format)?;
             }
         }
-        Command::Replay { group_name, count } => {
-            let was_empty = has_no_parked(&client, &group_name.group()).await;
-            let before = revision_after_oldest(&client, &group_name.group(), count).await?;
+        ParkedCommand::Retry { group_name, count } => {
+            let was_empty = has_no_parked(client, &group_name.group()).await;
+            let before = revision_after_oldest(client, &group_name.group(), count).await?;
             groups.replay(&group_name.group(), before).await?;
             if was_empty {
                 no_match::report("parked events");
             }
             print_change(&group_name, "is replaying its parked events", format)?;
         }
-        Command::DropParked {
+        ParkedCommand::Drop {
             group_name,
             count,
             consent,
@@ -359,8 +378,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 group_name.group, group_name.source
             );
             consent.ask(&what, &group_name.group)?;
-            let was_empty = has_no_parked(&client, &group_name.group()).await;
-            let before = revision_after_oldest(&client, &group_name.group(), count).await?;
+            let was_empty = has_no_parked(client, &group_name.group()).await;
+            let before = revision_after_oldest(client, &group_name.group(), count).await?;
             groups.drop_parked(&group_name.group(), before).await?;
             if was_empty {
                 no_match::report("parked events");

@@ -7,14 +7,12 @@ use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::{At, no_match};
+use crate::Connection;
+use crate::commands::no_match;
 use crate::complete;
 use crate::consent::Consent;
 use crate::failure::Failure;
 use crate::output::{self, Format};
-
-/// Flags of `annals hold`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -24,9 +22,9 @@ No scavenge and no erasure removes an event that a hold covers. Deletion and ret
 hide events, unless the hold is immutable. `annals stream read --hidden` shows them.
 
 Examples:
-  annals hold place case-17 --stream customer-7 --reason 'court order 17/26'
-  annals hold place invoices --prefix invoice- --reason 'tax law' --immutable")]
-    Place {
+  annals hold create case-17 --stream customer-7 --reason 'court order 17/26'
+  annals hold create invoices --prefix invoice- --reason 'tax law' --immutable")]
+    Create {
         /// Name of the hold.
         name: String,
         #[command(flatten)]
@@ -42,9 +40,9 @@ Examples:
     /// Lift a legal hold. The next scavenge removes the hidden events that it has preserved.
     #[command(after_help = "\
 Examples:
-  annals hold lift case-17
-  annals hold lift case-17 --yes -o json")]
-    Lift {
+  annals hold delete case-17
+  annals hold delete case-17 --yes -o json")]
+    Delete {
         /// Name of the hold.
         #[arg(add = ArgValueCandidates::new(complete::holds))]
         name: String,
@@ -101,12 +99,12 @@ pub(crate) struct ChangedHold {
     position: u64,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let client = arguments.connection.client()?;
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let client = connection.client()?;
     let holds = client.holds();
-    let format = arguments.connection.format();
-    match arguments.command {
-        Command::Place {
+    let format = connection.format();
+    match command {
+        Command::Create {
             name,
             scope,
             reason,
@@ -130,7 +128,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             }
             print_change(hold.name, "placed", position, format)
         }
-        Command::Lift { name, consent } => {
+        Command::Delete { name, consent } => {
             let what = format!(
                 "this lets the next scavenge permanently remove the hidden events that the hold {name} preserves"
             );

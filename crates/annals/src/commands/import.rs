@@ -1,4 +1,4 @@
-//! `annals import`: imports events from newline-delimited JSON or from another server.
+//! `annals log import`: imports events from newline-delimited JSON or from another server.
 
 mod authors;
 mod conventions;
@@ -58,7 +58,7 @@ const REASONS_MAX: usize = 20;
 /// Clock skew between this machine and the leader that the timestamp check tolerates.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 
-/// Flags of `annals import`.
+/// Flags of `annals log import`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Streams, order, revisions, event ids, types, data, metadata and timestamps are preserved.
@@ -92,15 +92,15 @@ differently. It then checks the source as an import does before it writes. The e
 something is rejected or denied, or could not be checked.
 
 Examples:
-  annals import --from 'kurrentdb://admin:changeit@old:2113?tls=false' --dry-run
-  annals import --file events.ndjson
-  annals import --from 'kurrentdb://admin:changeit@old:2113?tls=false' --state import.json
-  annals import --file events.ndjson --rename old-name=new-name --skip-rejected rejected.ndjson")]
+  annals log import --from 'kurrentdb://admin:changeit@old:2113?tls=false' --dry-run
+  annals log import --file events.ndjson
+  annals log import --from 'kurrentdb://admin:changeit@old:2113?tls=false' --state import.json
+  annals log import --file events.ndjson --rename old-name=new-name --skip-rejected rejected.ndjson")]
 pub(crate) struct Arguments {
     #[command(flatten)]
     connection: Connection,
 
-    /// File with one event per line, as written by `annals export`; - for standard input.
+    /// File with one event per line, as written by `annals log export`; - for standard input.
     #[arg(
         long,
         value_name = "FILE|-",
@@ -397,7 +397,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     conventions.report(result.as_ref().err());
     if has_providers.load(Ordering::Relaxed) {
         eprintln!(
-            "warning: the identity providers of the source were not imported. Use `annals provider apply` in the \
+            "warning: the identity providers of the source were not imported. Use `annals auth provider apply` in the \
              target, and repeat each `annals user revoke`"
         );
     }

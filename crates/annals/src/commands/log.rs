@@ -1,21 +1,21 @@
-//! `annals log`: finds points in time in the log.
+//! `annals log`: the events of all streams, in the order of the log.
 
 use annals_client::{Client, Located, Place};
 use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::{At, cut_of, no_match};
+use crate::Connection;
+use crate::commands::{all, conventions, cut_of, export, import, no_match, scavenge};
 use crate::complete;
 use crate::failure::Failure;
 use crate::output::{self, Format, Time};
 use crate::when;
 
-/// Flags of `annals log`.
-pub(crate) type Arguments = At<Command>;
-
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
+    #[command(flatten)]
+    Events(all::Command),
     /// Find the position of the latest event at a point in time, and its revision in a stream.
     #[command(after_help = "\
 Examples:
@@ -29,6 +29,16 @@ Examples:
         #[arg(long, add = ArgValueCompleter::new(complete::streams))]
         stream: Option<String>,
     },
+    /// Export events as newline-delimited JSON.
+    Export(export::Arguments),
+    /// Import events from newline-delimited JSON or from another server.
+    Import(import::Arguments),
+    /// Show and set the rule for categories, and the keys of correlation and causation ids.
+    #[command(subcommand)]
+    Conventions(conventions::Command),
+    /// Reclaim the disk space of deleted, truncated and expired events (compaction).
+    #[command(subcommand)]
+    Scavenge(scavenge::Command),
 }
 
 /// A point in time in the log.
@@ -52,16 +62,23 @@ pub(crate) struct LocatedPoint {
     nearest_valid: Option<[u64; 2]>,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let client = arguments.connection.client()?;
-    let Command::Locate { at, stream } = arguments.command;
-    locate(
-        &client,
-        at,
-        stream.as_deref(),
-        arguments.connection.format(),
-    )
-    .await
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    match command {
+        Command::Events(command) => all::run(command, connection).await,
+        Command::Locate { at, stream } => {
+            locate(
+                &connection.client()?,
+                at,
+                stream.as_deref(),
+                connection.format(),
+            )
+            .await
+        }
+        Command::Export(arguments) => export::run(arguments, connection).await,
+        Command::Import(arguments) => import::run(arguments).await,
+        Command::Conventions(command) => conventions::run(command, connection).await,
+        Command::Scavenge(command) => scavenge::run(command, connection).await,
+    }
 }
 
 async fn locate(

@@ -1,4 +1,4 @@
-//! `annals login`, `annals logout` and `annals token`: single sign-on for the command line.
+//! `annals auth login`, `annals auth logout` and `annals auth token`: single sign-on for the command line.
 //!
 //! A login belongs to a context. [`crate::logins`] stores and refreshes its tokens.
 
@@ -11,24 +11,16 @@ use annals_identity::login::LoginError;
 use annals_identity::login::device::{self, DeviceClient};
 use annals_program::Stop;
 use anyhow::anyhow;
-use clap_complete::engine::ArgValueCandidates;
 
 use super::{patient, whoami};
+use crate::Connection;
+use crate::codes::TokenRejected;
 use crate::contexts::Context;
 use crate::failure::{Code, Failure};
 use crate::logins::{AccessToken, Login, LoginFile};
-use crate::output::{self, Format, Output};
-use crate::{Connection, complete};
+use crate::output;
 
-/// The flag that selects the context of a login.
-#[derive(clap::Args)]
-pub(crate) struct ContextFlag {
-    /// Name of the context. Default: $ANNALS_CONTEXT, then the selected context.
-    #[arg(long, value_name = "NAME", add = ArgValueCandidates::new(complete::contexts))]
-    context: Option<String>,
-}
-
-/// Flags of `annals login`.
+/// Flags of `annals auth login`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Prints a link and a code, and waits until you approve the login in a browser on any device. The
@@ -36,52 +28,42 @@ tokens are stored for the context, in a file that only you can read. Later comma
 and send them only to the server of that context.
 
 Examples:
-  annals context add prod kurrentdb+discover://annals.example:2113 --select && annals login
-  annals login --context prod --provider corp --provider-ca-file corp-ca.pem")]
+  annals context create prod kurrentdb+discover://annals.example:2113 --select && annals auth login
+  annals auth login --context prod --provider corp --provider-ca-file corp-ca.pem")]
 pub(crate) struct Arguments {
-    #[command(flatten)]
-    context: ContextFlag,
     /// Name of the identity provider. Required if the server offers several.
     #[arg(long, value_name = "NAME")]
     provider: Option<String>,
     /// PEM file with the CA of the identity provider. Default: the system's trust store.
     #[arg(long, value_name = "FILE")]
     provider_ca_file: Option<PathBuf>,
-    /// Output format.
-    #[arg(short, long, value_enum, default_value_t = Format::Table)]
-    output: Format,
 }
 
-/// Flags of `annals logout`.
+/// Flags of `annals auth logout`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Deletes the tokens of the context, and asks the provider to revoke the refresh token. A copy of
 the access token remains valid until it expires, unless an administrator runs `annals user revoke`.
 
 Examples:
-  annals logout
-  annals logout --context prod")]
-pub(crate) struct LogoutArguments {
-    #[command(flatten)]
-    context: ContextFlag,
-}
+  annals auth logout
+  annals auth logout --context prod")]
+pub(crate) struct LogoutArguments {}
 
-/// Flags of `annals token`.
+/// Flags of `annals auth token`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
-  annals token --context prod > token
-  PGPASSWORD=$(annals token) psql -h annals.example -p 5433 -U '$token'")]
+  annals auth token --context prod > token
+  PGPASSWORD=$(annals auth token) psql -h annals.example -p 5433 -U '$token'")]
 pub(crate) struct TokenArguments {
-    #[command(flatten)]
-    context: ContextFlag,
     /// Fail unless the login is for this connection string.
     #[arg(long, value_name = "URL", hide = true)]
     for_server: Option<String>,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let (name, context) = arguments.context.resolve()?;
+pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result<(), Failure> {
+    let (name, context) = context_of(connection)?;
     let settings: Settings = context.server.parse().map_err(Failure::usage)?;
     check_context(&name, &context, &settings)?;
 
@@ -98,11 +80,11 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             "warning: the provider issued no refresh token, so the login ends with this token"
         );
     }
-    Ok(whoami::print(caller, arguments.output)?)
+    Ok(whoami::print(caller, connection.format())?)
 }
 
-pub(crate) async fn logout(arguments: LogoutArguments) -> Result<(), Failure> {
-    let (name, _) = arguments.context.resolve()?;
+pub(crate) async fn logout(connection: &Connection) -> Result<(), Failure> {
+    let (name, _) = context_of(connection)?;
     if end_login(&name).await? {
         eprintln!("logged out of the context {name}");
     } else {
@@ -111,8 +93,11 @@ pub(crate) async fn logout(arguments: LogoutArguments) -> Result<(), Failure> {
     Ok(())
 }
 
-pub(crate) async fn token(arguments: TokenArguments) -> Result<(), Failure> {
-    let (name, context) = arguments.context.resolve()?;
+pub(crate) async fn token(
+    arguments: TokenArguments,
+    connection: &Connection,
+) -> Result<(), Failure> {
+    let (name, context) = context_of(connection)?;
     let server = arguments.for_server.unwrap_or(context.server);
     let access = LoginFile::of(&name)?.renew(&server, None).await?;
     Ok(output::line(&access.token)?)
@@ -209,14 +194,6 @@ async fn present(login: &Login, settings: Settings) -> Result<WhoAmI, Failure> {
     }
 }
 
-/// The error of a login that the provider has approved, and the server has not.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the provider has issued a token, but the server rejects it. None of your groups may be mapped; \
-     an administrator finds the reason in the audit trail"
-)]
-pub(crate) struct TokenRejected;
-
 /// Checks that commands would use the login of this context, and would not expose its tokens.
 fn check_context(name: &str, context: &Context, settings: &Settings) -> Result<(), Failure> {
     if context.has_credentials(settings) {
@@ -257,21 +234,14 @@ fn choose(mut offered: Vec<DeviceLogin>, wanted: Option<&str>) -> Result<DeviceL
     Ok(offered.swap_remove(index))
 }
 
-impl ContextFlag {
-    /// Returns the context that other commands with this flag would use, and its name.
-    fn resolve(&self) -> Result<(String, Context), Failure> {
-        let connection = Connection {
-            server: None,
-            context: self.context.clone(),
-            output: Output::Table,
-        };
-        connection.context()?.ok_or_else(|| {
-            Failure::usage(
-                "a login belongs to a context: add one with `annals context add NAME URL --select`, \
-                 and unset ANNALS_URL or pass --context",
-            )
-        })
-    }
+/// Returns the context that other commands with these flags would use, and its name.
+fn context_of(connection: &Connection) -> Result<(String, Context), Failure> {
+    connection.context()?.ok_or_else(|| {
+        Failure::usage(
+            "a login belongs to a context: add one with `annals context create NAME URL --select`, \
+             and unset ANNALS_URL or pass --context",
+        )
+    })
 }
 
 impl From<LoginError> for Failure {

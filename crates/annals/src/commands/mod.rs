@@ -13,7 +13,6 @@ pub(crate) mod context;
 pub(crate) mod conventions;
 pub(crate) mod doctor;
 pub(crate) mod erasure;
-pub(crate) mod event;
 pub(crate) mod explain;
 pub(crate) mod export;
 pub(crate) mod group;
@@ -24,10 +23,10 @@ pub(crate) mod log;
 pub(crate) mod login;
 pub(crate) mod logs;
 pub(crate) mod member;
-pub(crate) mod metrics;
 pub(crate) mod new;
 mod no_match;
 pub(crate) mod node;
+pub(crate) mod not_found;
 pub(crate) mod policy;
 pub(crate) mod projection;
 pub(crate) mod provider;
@@ -37,7 +36,6 @@ pub(crate) mod sql;
 pub(crate) mod stream;
 pub(crate) mod user;
 pub(crate) mod verify;
-pub(crate) mod version;
 pub(crate) mod whoami;
 pub(crate) mod work;
 
@@ -52,16 +50,6 @@ use crate::Connection;
 use crate::events::Events;
 use crate::failure::Failure;
 use crate::output::{Format, Output};
-
-/// Arguments of a command group that connects to a server.
-#[derive(clap::Args)]
-pub(crate) struct At<C: clap::Subcommand> {
-    #[command(flatten)]
-    pub(crate) connection: Connection,
-
-    #[command(subcommand)]
-    pub(crate) command: C,
-}
 
 impl Connection {
     /// Returns the format for everything but rows. Commands that print rows use `output`.

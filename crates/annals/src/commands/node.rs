@@ -16,13 +16,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::Connection;
-use crate::commands::{At, logs};
+use crate::commands::{config, logs, verify};
 use crate::duration::time;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Time};
-
-/// Flags of `annals node`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -94,9 +91,9 @@ Examples:
     /// Show the identity and the state of a node.
     #[command(after_help = "\
 Examples:
-  annals node info
-  annals node info --local -o json")]
-    Info {
+  annals node show
+  annals node show --local -o json")]
+    Show {
         #[command(flatten)]
         local: Local,
     },
@@ -104,6 +101,10 @@ Examples:
     Logs(logs::Command),
     /// Recover a cluster from one stopped node after a majority of voters is permanently lost.
     Recover(recover::Arguments),
+    /// Verify the data files of a stopped node.
+    Verify(verify::Arguments),
+    /// Print the options of a node on this machine, with their values, sources and descriptions.
+    Config(config::Arguments),
 }
 
 /// Flags to find the node on this machine.
@@ -224,11 +225,7 @@ pub(crate) struct Info {
     uptime_seconds: u64,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let Arguments {
-        connection,
-        command,
-    } = arguments;
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
     let format = connection.format();
     match command {
         Command::Drain {
@@ -260,16 +257,18 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             if stopping {
                 return stop_hook::run(&local, options, format).await;
             }
-            drain(&maintenance(&connection, &local)?, options, format).await
+            drain(&maintenance(connection, &local)?, options, format).await
         }
-        Command::Resume { local } => resume(&maintenance(&connection, &local)?, format).await,
-        Command::Check { local } => check(&maintenance(&connection, &local)?, format).await,
-        Command::Info { local } => Ok(info(
-            &maintenance(&connection, &local)?.info().await?,
+        Command::Resume { local } => resume(&maintenance(connection, &local)?, format).await,
+        Command::Check { local } => check(&maintenance(connection, &local)?, format).await,
+        Command::Show { local } => Ok(info(
+            &maintenance(connection, &local)?.info().await?,
             format,
         )?),
         Command::Logs(command) => logs::run(command, &connection.client()?.logs(), format).await,
         Command::Recover(arguments) => recover::run(&arguments, format),
+        Command::Verify(arguments) => verify::run(&arguments, format),
+        Command::Config(arguments) => config::run(&arguments),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `annals policy`: applies, shows and clears the permissions by stream prefix.
+//! `annals auth policy`: applies, shows and clears the permissions by stream prefix.
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -9,13 +9,11 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::commands::{At, known_names};
+use crate::Connection;
+use crate::commands::known_names;
 use crate::consent::Consent;
 use crate::failure::Failure;
 use crate::output::{self, Format};
-
-/// Flags of `annals policy`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -24,27 +22,27 @@ pub(crate) enum Command {
 If an equal document is in force, nothing is written. An invalid document changes nothing.
 
 Examples:
-  annals policy apply policies.json
-  annals policy apply policies.json --expected-revision 3")]
+  annals auth policy apply policies.json
+  annals auth policy apply policies.json --expected-revision 3")]
     Apply {
         /// The file, or - for standard input.
         file: PathBuf,
-        /// Fail if the document has changed since `annals policy show` reported this revision.
+        /// Fail if the document has changed since `annals auth policy show` reported this revision.
         #[arg(long, value_name = "REVISION")]
         expected_revision: Option<u64>,
     },
     /// Print the document that is in force. Its revision goes to standard error.
     #[command(after_help = "\
 Examples:
-  annals policy show
-  annals policy show -o json")]
+  annals auth policy show
+  annals auth policy show -o json")]
     Show,
     /// Remove all rules. The ACLs of streams and the defaults in `$settings` then apply.
     #[command(after_help = "\
 Examples:
-  annals policy clear
-  annals policy clear --yes")]
-    Clear {
+  annals auth policy delete
+  annals auth policy delete --yes")]
+    Delete {
         #[command(flatten)]
         consent: Consent,
     },
@@ -68,11 +66,11 @@ pub(crate) struct ShownPolicies {
     document: Value,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let client = arguments.connection.client()?;
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let client = connection.client()?;
     let permissions = client.permissions();
-    let format = arguments.connection.format();
-    match arguments.command {
+    let format = connection.format();
+    match command {
         Command::Apply {
             file,
             expected_revision,
@@ -86,7 +84,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             print_applied(applied, format)
         }
         Command::Show => print_policies(&permissions.policies().await?, format),
-        Command::Clear { consent } => {
+        Command::Delete { consent } => {
             let what = "this removes all rules, which opens the streams that only a rule protects";
             consent.ask(what, "policies")?;
             let applied = permissions.apply(NO_POLICIES, Expected::Any).await?;

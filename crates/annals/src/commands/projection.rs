@@ -1,5 +1,6 @@
 //! `annals projection`: manages scripts that the server folds over the log.
 
+mod apply;
 mod dry_run;
 mod failed;
 mod find;
@@ -32,12 +33,14 @@ use tokio::io::AsyncReadExt as _;
 pub(crate) use self::dry_run::DryRunLine;
 pub(crate) use self::failed::{ListedFailure, RetriedEvents};
 pub(crate) use self::find::FoundLine;
-use self::flags::Command;
+pub(crate) use self::flags::Command;
+use self::flags::ParkedCommand;
 pub(crate) use self::readers::ProjectionReaders;
 use self::readers::ReaderChange;
 pub(crate) use self::states::ListedState;
 pub(crate) use self::versions::ScriptVersion;
-use crate::commands::{At, work};
+use crate::Connection;
+use crate::commands::work;
 use crate::csv;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Output};
@@ -47,9 +50,6 @@ const SETTLED_WITHIN: Duration = Duration::from_secs(5);
 
 /// States whose JSON is longer than this are printed on several lines.
 const LINE_CHARS_MAX: usize = 100;
-
-/// Flags of `annals projection`.
-pub(crate) type Arguments = At<Command>;
 
 /// A projection that was changed.
 #[derive(Serialize, JsonSchema)]
@@ -128,13 +128,17 @@ struct DeclaredColumn {
 #[serde(transparent)]
 pub(crate) struct FoldedState(Value);
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let client = arguments.connection.client()?;
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let format = connection.format();
+    if let Command::Test(flags) = command {
+        return dry_run::run(flags, format).await;
+    }
+    let client = connection.client()?;
     let projections = client.projections();
-    let format = arguments.connection.format();
-    let output = arguments.connection.output;
-    match arguments.command {
-        Command::Test(command) => dry_run::run(command, &client, format).await?,
+    let output = connection.output;
+    match command {
+        Command::Test(_) => unreachable!("it runs without a client"),
+        Command::Apply(flags) => apply::run(&client, flags, format).await?,
         Command::Create {
             name,
             file,
@@ -178,33 +182,16 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
                 show(info, Some(details), current, format)?;
             }
         }
-        Command::State {
-            name,
-            partition,
-            at_least,
-        } => {
-            let state = match at_least {
-                Some(position) => projections.state_at(&name, &partition, position).await?,
-                None => projections.state(&name, &partition).await?,
-            };
-            print(state, format)?;
-            if at_least.is_none() {
-                failed::warn(&projections, &name, &partition).await;
-            }
-            warn_about_history_of(&projections, &name).await;
-        }
-        Command::Result { name, partition } => {
-            print(projections.result(&name, &partition).await?, format)?;
-            failed::warn(&projections, &name, &partition).await;
-            warn_about_history_of(&projections, &name).await;
-        }
-        Command::Partitions(listing) => states::list(&projections, listing, output).await?,
-        Command::Find(flags) => find::run(&client, flags, output).await?,
+        Command::State(flags) => states::run(&client, flags, output).await?,
         Command::Query(query_flags) => states::query(&projections, query_flags, output).await?,
         Command::Rebuild(flags) => rebuild::run(&projections, flags, format).await?,
-        Command::Failed { name } => failed::list(&projections, &name, format).await?,
-        Command::Retry(part) => failed::retry(&projections, part, format).await?,
-        Command::Skip { part, consent } => {
+        Command::Parked(ParkedCommand::Ls { name }) => {
+            failed::list(&projections, &name, format).await?
+        }
+        Command::Parked(ParkedCommand::Retry(part)) => {
+            failed::retry(&projections, part, format).await?
+        }
+        Command::Parked(ParkedCommand::Drop { part, consent }) => {
             failed::skip(&projections, part, consent, format).await?
         }
         Command::Versions { name } => versions::list(&client, &name, format).await?,
@@ -212,7 +199,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Revoke(flags) => {
             readers::run(&client, flags, ReaderChange::Revoke, format).await?
         }
-        Command::Edit {
+        Command::Update {
             name,
             file,
             emit,
@@ -230,22 +217,22 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             let settled = settle(&projections, &name).await?;
             print_started(&settled, "has a new script", Some((&script, &file)), format)?;
         }
-        Command::Enable { name } => {
+        Command::Resume { name } => {
             projections.enable(&name).await?;
             print_started(
                 &settle(&projections, &name).await?,
-                "was enabled",
+                "was resumed",
                 None,
                 format,
             )?;
         }
-        Command::Disable { name, abort } => {
+        Command::Pause { name, abort } => {
             if abort {
                 projections.abort(&name).await?;
             } else {
                 projections.disable(&name).await?;
             }
-            print_changed(name, "was disabled", Some("Stopped"), format)?;
+            print_changed(name, "was paused", Some("Stopped"), format)?;
         }
         Command::Reset { name, consent } => {
             consent.ask(
@@ -414,7 +401,7 @@ fn print_started(
     if info.is_faulted() {
         let place = script.and_then(|(script, file)| problem::pointer(&info.reason, script, file));
         let hint = if failed::is_about_emitting(&info.reason) {
-            "\nto allow it: annals projection edit --emit"
+            "\nto allow it: annals projection update --emit"
         } else {
             ""
         };
@@ -492,14 +479,14 @@ fn progress_bar() -> ProgressBar {
     ProgressBar::no_length().with_style(style)
 }
 
-fn print(state: Value, format: Format) -> std::io::Result<()> {
-    if format == Format::Json {
+fn print(state: Value, output: Output) -> std::io::Result<()> {
+    if output == Output::Json {
         return output::json(&FoldedState(state));
     }
     let line = state.to_string();
     if line == "{}" {
         eprintln!(
-            "note: the state is empty or does not exist; `annals projection partitions` lists the states"
+            "note: the state is empty or does not exist; `annals projection state NAME --all` lists the states"
         );
     }
     if line.chars().count() <= LINE_CHARS_MAX {

@@ -1,4 +1,4 @@
-//! `annals provider`: manages identity providers.
+//! `annals auth provider`: manages identity providers.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -11,7 +11,8 @@ use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::{At, known_names};
+use crate::Connection;
+use crate::commands::known_names;
 use crate::complete;
 use crate::consent::Consent;
 use crate::failure::{Code, Failure};
@@ -19,9 +20,6 @@ use crate::output::{self, Format};
 
 /// The most that is read of a file. The server has a lower limit, and names it.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
-
-/// Flags of `annals provider`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -32,8 +30,8 @@ either case. A change in the table [oidc] or [ldap] ends the sessions and open c
 provider's identities.
 
 Examples:
-  annals provider apply corp.toml
-  annals provider show corp | sed s/team-a/team-b/ | annals provider apply -")]
+  annals auth provider apply corp.toml
+  annals auth provider show corp | sed s/team-a/team-b/ | annals auth provider apply -")]
     Apply {
         /// File with the definition; - for standard input.
         #[arg(value_name = "FILE|-")]
@@ -42,14 +40,14 @@ Examples:
     /// List the identity providers, and whether the node can use them.
     #[command(after_help = "\
 Examples:
-  annals provider ls
-  annals provider ls -o json")]
+  annals auth provider ls
+  annals auth provider ls -o json")]
     Ls,
     /// Print the definition of an identity provider.
     #[command(after_help = "\
 Examples:
-  annals provider show corp > corp.toml
-  annals provider show corp -o json")]
+  annals auth provider show corp > corp.toml
+  annals auth provider show corp -o json")]
     Show {
         /// Name of the provider.
         #[arg(add = ArgValueCandidates::new(complete::providers))]
@@ -58,8 +56,8 @@ Examples:
     /// Delete an identity provider. Its identities lose access immediately.
     #[command(after_help = "\
 Examples:
-  annals provider delete corp
-  annals provider delete corp --yes")]
+  annals auth provider delete corp
+  annals auth provider delete corp --yes")]
     Delete {
         /// Name of the provider.
         #[arg(add = ArgValueCandidates::new(complete::providers))]
@@ -100,10 +98,10 @@ pub(crate) struct ChangedProvider {
     problem: Option<String>,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let identities = arguments.connection.client()?.identities();
-    let format = arguments.connection.format();
-    match arguments.command {
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let identities = connection.client()?.identities();
+    let format = connection.format();
+    match command {
         Command::Apply { file } => {
             let definition = read_definition(&file)?;
             let applied = identities.apply_provider(&definition).await?;

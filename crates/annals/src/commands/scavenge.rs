@@ -1,4 +1,4 @@
-//! `annals scavenge`: reclaims the disk space of deleted events (compaction).
+//! `annals log scavenge`: reclaims the disk space of deleted events (compaction).
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
@@ -9,15 +9,13 @@ use annals_proto::annals::v1::scavenge_reply::Phase;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::{At, work};
+use crate::Connection;
+use crate::commands::work;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format, Time};
 
 /// Interval between status requests.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Flags of `annals scavenge`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -28,8 +26,8 @@ events older than $maxAge. They disappear from the log and all indexes immediate
 space is reclaimed shortly afterwards.
 
 Examples:
-  annals scavenge start
-  annals scavenge start --wait")]
+  annals log scavenge start
+  annals log scavenge start --wait")]
     Start {
         /// Wait until the scavenge has finished.
         #[arg(long)]
@@ -38,9 +36,9 @@ Examples:
     /// Show the progress of the last scavenge, as seen by the responding node.
     #[command(after_help = "\
 Examples:
-  annals scavenge status
-  annals scavenge status --wait -o json")]
-    Status {
+  annals log scavenge show
+  annals log scavenge show --wait -o json")]
+    Show {
         /// Wait until the scavenge has finished.
         #[arg(long)]
         wait: bool,
@@ -48,8 +46,8 @@ Examples:
     /// Stop the running scavenge. Events that it has already removed are not restored.
     #[command(after_help = "\
 Examples:
-  annals scavenge stop
-  annals scavenge stop 0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10")]
+  annals log scavenge stop
+  annals log scavenge stop 0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10")]
     Stop {
         /// Stop the scavenge only if it has this id.
         id: Option<String>,
@@ -86,11 +84,11 @@ pub(crate) struct Scavenge {
     to_give_back: u64,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let client = arguments.connection.client()?;
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let client = connection.client()?;
     let cluster = client.cluster();
-    let format = arguments.connection.format();
-    let (reply, wait) = match arguments.command {
+    let format = connection.format();
+    let (reply, wait) = match command {
         Command::Start { wait } => {
             let reply = cluster.start_scavenge().await?;
             if !reply.carried_out {
@@ -98,7 +96,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             }
             (reply, wait)
         }
-        Command::Status { wait } => (cluster.scavenge_status().await?, wait),
+        Command::Show { wait } => (cluster.scavenge_status().await?, wait),
         Command::Stop { id } => (cluster.stop_scavenge(id.as_deref()).await?, false),
     };
     let reply = if wait {

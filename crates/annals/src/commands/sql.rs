@@ -40,9 +40,6 @@ Examples:
   annals sql --at 2026-01-31 'SELECT count(*) FROM events' -o json
   annals sql --file report.sql -o csv")]
 pub(crate) struct Arguments {
-    #[command(flatten)]
-    connection: crate::Connection,
-
     /// One statement, or several separated by semicolons. Default: read from standard input.
     #[arg(conflicts_with = "file")]
     statement: Option<String>,
@@ -76,14 +73,14 @@ impl Serialize for SqlRow {
     }
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(crate) async fn run(arguments: Arguments, server: &crate::Connection) -> Result<(), Failure> {
     let statements = match arguments.statement {
         Some(statement) => statement,
         None => read_statements(arguments.file.as_deref())?,
     };
 
     // Find annals-sql and log in.
-    let settings = arguments.connection.settings()?;
+    let settings = server.settings()?;
     let client = patient(settings.clone());
     let status = client.cluster().status().await?;
     let endpoint = Endpoint {
@@ -105,7 +102,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let stop = Stop::new()?;
     let canceller = connection.canceller();
     connection.send(&statements).await?;
-    let printer = Printer::new(arguments.connection.output);
+    let printer = Printer::new(server.output);
     let printed = tokio::select! {
         printed = print_all(&mut connection, printer, &statements) => printed,
         () = stop.wait(false) => Err(anyhow::anyhow!("the statement was cancelled").into()),

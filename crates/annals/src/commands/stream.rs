@@ -13,10 +13,8 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use self::append::{Append, append};
-use crate::commands::erasure::start::{EraseStream, erase_stream};
-use crate::commands::{
-    At, cursor, follow, hold, known_names, no_match, print, subscription_cursor,
-};
+use crate::Connection;
+use crate::commands::{cursor, follow, hold, known_names, no_match, print, subscription_cursor};
 use crate::consent::Consent;
 use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::{Code, Failure};
@@ -26,9 +24,6 @@ use crate::{complete, csv};
 
 /// Number of streams per request.
 const LIST_PAGE: u32 = 1_000;
-
-/// Flags of `annals stream`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -119,9 +114,9 @@ Examples:
     /// Show the state and the metadata of a stream.
     #[command(after_help = "\
 Examples:
-  annals stream info orders-1
-  annals stream info orders-1 -o json")]
-    Info {
+  annals stream show orders-1
+  annals stream show orders-1 -o json")]
+    Show {
         /// Name of the stream.
         #[arg(add = ArgValueCompleter::new(complete::streams))]
         stream: String,
@@ -156,8 +151,6 @@ Examples:
         #[command(flatten)]
         consent: Consent,
     },
-    /// Delete streams, and permanently erase their events and the states that were computed from them.
-    Erase(EraseStream),
     /// Show or change the metadata of a stream.
     Meta {
         #[command(subcommand)]
@@ -200,9 +193,9 @@ pub(crate) enum Meta {
     /// Print the metadata of a stream.
     #[command(after_help = "\
 Examples:
-  annals stream meta get orders-1
-  annals stream meta get orders-1 -o json")]
-    Get {
+  annals stream meta show orders-1
+  annals stream meta show orders-1 -o json")]
+    Show {
         /// Name of the stream.
         #[arg(add = ArgValueCompleter::new(complete::streams))]
         stream: String,
@@ -312,11 +305,11 @@ fn parse_metadata(json: &str) -> Result<Metadata, Failure> {
     })
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let client = arguments.connection.client()?;
-    let format = arguments.connection.format();
-    let output = arguments.connection.output;
-    match arguments.command {
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let client = connection.client()?;
+    let format = connection.format();
+    let output = connection.output;
+    match command {
         Command::Append(command) => append(&client, command, format).await,
         Command::Read(command) => read(&client, command, output).await,
         Command::Tail {
@@ -362,8 +355,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             limit,
             system,
         } => ls(&client, &prefix, after, limit, system, output).await,
-        Command::Info { stream } => info(&client, &stream, format).await,
-        Command::Erase(command) => erase_stream(&client, command, format).await,
+        Command::Show { stream } => info(&client, &stream, format).await,
         Command::Delete {
             stream,
             expect,
@@ -397,7 +389,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
             )
         }
         Command::Meta {
-            command: Meta::Get { stream },
+            command: Meta::Show { stream },
         } => match client.metadata(&stream).await? {
             Some((_, json)) => {
                 let json = String::from_utf8_lossy(&json);
@@ -490,7 +482,7 @@ async fn read(client: &Client, command: Read, output: Output) -> Result<(), Fail
     let events = Events::new(output, Numbering::Revision).only(filter, command.limit);
     if !command.range.is_everything() || command.hidden || command.snapshot.is_some() {
         if command.stream == "$all" {
-            return Err(Failure::usage("to read all streams, use: annals all read"));
+            return Err(Failure::usage("to read all streams, use: annals log read"));
         }
         let query = Query {
             stream: Some(command.stream),
@@ -526,7 +518,7 @@ async fn diff(
 ) -> Result<(), Failure> {
     if stream == "$all" {
         return Err(Failure::usage(
-            "to read all streams, use: annals all read --since WHEN --until WHEN",
+            "to read all streams, use: annals log read --since WHEN --until WHEN",
         ));
     }
     let (first, second) = match points {

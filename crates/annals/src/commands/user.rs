@@ -12,14 +12,12 @@ use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::{At, known_names};
+use crate::Connection;
+use crate::commands::known_names;
 use crate::consent::Consent;
 use crate::failure::Failure;
 use crate::output::{self, Format, Output};
 use crate::{complete, csv};
-
-/// Flags of `annals user`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -171,16 +169,16 @@ pub(crate) struct ChangedUser {
     login: String,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
     // `key generate` must work without a valid connection string.
-    if let Command::Key(command) = arguments.command {
-        return key::run(command, &arguments.connection).await;
+    if let Command::Key(command) = command {
+        return key::run(command, connection).await;
     }
-    let client = arguments.connection.client()?;
+    let client = connection.client()?;
     let users = client.users();
-    let format = arguments.connection.format();
-    let output = arguments.connection.output;
-    match arguments.command {
+    let format = connection.format();
+    let output = connection.output;
+    match command {
         Command::Ls => {
             let mut listed = users.list(None).await?;
             listed.extend(external::disabled(&client).await?);

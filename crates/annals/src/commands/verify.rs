@@ -1,4 +1,4 @@
-//! `annals verify`: checks the files of a stopped node.
+//! `annals node verify`: checks the files of a stopped node.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
@@ -21,7 +21,7 @@ use crate::progress::Progress;
 /// Size of the write buffer of the dump, in bytes.
 const DUMP_BUFFER: usize = 1024 * 1024;
 
-/// Flags of `annals verify`.
+/// Flags of `annals node verify`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 The node must be stopped. Nothing is written to its directory. Exit codes: 0 if no problems
@@ -45,10 +45,10 @@ space. It does not find a string that your application has encoded, for example 
 exit code is 4 if a file contains the string, and otherwise 1 if a file could not be decoded.
 
 Examples:
-  annals verify --data /var/lib/annals
-  annals verify --data /var/lib/annals -o json | jq .problems
-  annals verify --data /var/lib/annals --search ada@example.com
-  annals verify --data /var/lib/annals --dump - | jq -r .stream | sort | uniq -c")]
+  annals node verify --data /var/lib/annals
+  annals node verify --data /var/lib/annals -o json | jq .problems
+  annals node verify --data /var/lib/annals --search ada@example.com
+  annals node verify --data /var/lib/annals --dump - | jq -r .stream | sort | uniq -c")]
 pub(crate) struct Arguments {
     /// Data directory of the node.
     #[arg(long, value_name = "DIR")]
@@ -61,17 +61,13 @@ pub(crate) struct Arguments {
     /// List the files that contain this string, in any case and also with JSON escapes.
     #[arg(long, value_name = "TEXT", value_parser = parse_marker)]
     search: Option<Marker>,
-
-    /// Output format.
-    #[arg(short, long, value_enum, default_value_t = Format::Table)]
-    output: Format,
 }
 
 fn parse_marker(text: &str) -> Result<Marker, &'static str> {
     Marker::new(text).ok_or("it must not be empty")
 }
 
-pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
+pub(crate) fn run(arguments: &Arguments, format: Format) -> Result<(), Failure> {
     let to_stdout = arguments
         .dump
         .as_ref()
@@ -108,7 +104,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
     };
     let searched = searched.map(Searched::from);
 
-    let text = match arguments.output {
+    let text = match format {
         Format::Json => {
             let verified = Verified {
                 search: searched.clone(),

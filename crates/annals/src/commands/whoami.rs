@@ -1,4 +1,4 @@
-//! `annals whoami`: shows the caller, as the server sees it.
+//! `annals auth whoami`: shows the caller, as the server sees it.
 
 use std::io;
 
@@ -12,16 +12,13 @@ use crate::Connection;
 use crate::failure::Failure;
 use crate::output::{self, Format, Time};
 
-/// Flags of `annals whoami`.
+/// Flags of `annals auth whoami`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
-  annals whoami
-  annals whoami --context prod -o json")]
-pub(crate) struct Arguments {
-    #[command(flatten)]
-    connection: Connection,
-}
+  annals auth whoami
+  annals auth whoami --context prod -o json")]
+pub(crate) struct Arguments {}
 
 /// The caller, as the server sees it.
 #[derive(Serialize, JsonSchema)]
@@ -40,9 +37,9 @@ pub(crate) struct DescribedCaller {
     expires: Option<Time>,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let settings = arguments.connection.settings()?;
-    let format = arguments.connection.format();
+pub(crate) async fn run(connection: &Connection) -> Result<(), Failure> {
+    let settings = connection.settings()?;
+    let format = connection.format();
     let identities = patient(settings.clone()).identities();
     let caller = identities.who_am_i().await?;
     if let Some(reason) = certificate_problem(&settings, caller.credential) {
@@ -64,7 +61,7 @@ fn certificate_problem(settings: &Settings, credential: CredentialKind) -> Optio
     }
     Some(
         "a client certificate was sent, but the server did not accept it as that of a user. Likely causes: \
-         its cluster name (`annals certs --cluster-name`) differs from the node's `cluster_name`, it is the \
+         its cluster name (`annals cluster certs --cluster-name`) differs from the node's `cluster_name`, it is the \
          certificate of a node, the node has no `tls_ca`, or a proxy terminates TLS",
     )
 }

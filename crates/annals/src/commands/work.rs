@@ -6,12 +6,9 @@ use annals_proto::annals::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::commands::At;
+use crate::Connection;
 use crate::failure::Failure;
 use crate::output::{self, Format};
-
-/// Flags of `annals work`.
-pub(crate) type Arguments = At<Command>;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
@@ -35,7 +32,7 @@ Examples:
     /// Keep work from running until it is retried, and end its alert.
     #[command(after_help = "\
 The work need not be suspended. A cancelled erasure stays pending, and only administrators may
-cancel one. A scavenge is stopped, as by `annals scavenge stop`, so start a new one to continue.
+cancel one. A scavenge is stopped, as by `annals log scavenge stop`, so start a new one to continue.
 
 Examples:
   annals work cancel projection totals
@@ -62,9 +59,9 @@ pub(crate) struct Work {
     state: String,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
-    let maintenance = arguments.connection.client()?.maintenance();
-    let shown = match arguments.command {
+pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
+    let maintenance = connection.client()?.maintenance();
+    let shown = match command {
         Command::Ls => {
             let listed = maintenance.list_work().await?;
             for node in listed.paused_by {
@@ -77,7 +74,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
         Command::Retry(Named { kind, name }) => vec![maintenance.retry_work(&kind, &name).await?],
         Command::Cancel(Named { kind, name }) => vec![maintenance.cancel_work(&kind, &name).await?],
     };
-    print(shown, arguments.connection.format())
+    print(shown, connection.format())
 }
 
 /// Returns a sentence that says how a piece of halted work is resumed.

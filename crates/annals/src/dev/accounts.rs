@@ -177,9 +177,9 @@ impl Accounts {
              \n  admin      export ADMIN_URL='{}'\
              \n  console    https://{}/   (sign in as admin){sql_lines}\
              \n  files      {}   ({APP_URL_FILE} and {ADMIN_URL_FILE} have these strings)\
-             \n\n  try        annals whoami\
+             \n\n  try        annals auth whoami\
              \n             annals auth check app write order-1   (what the policy decides)\
-             \n             annals policy show --server \"$ADMIN_URL\"\n",
+             \n             annals auth policy show --server \"$ADMIN_URL\"\n",
             self.app_url(),
             self.admin_url(),
             self.addresses[0],

@@ -1,7 +1,7 @@
 //! Arguments that have no effect in a command, or in combination with others.
 //!
 //! Prefer `conflicts_with` and `requires` at the argument. The table here is for what they cannot
-//! express: a flag that a whole group of commands shares, that has a variable, or that depends on a
+//! express: a global flag, one that a group of commands shares, that has a variable, or that depends on a
 //! value. The parser also misses a conflict between flags before and after a subcommand.
 
 use clap::ArgMatches;
@@ -37,7 +37,49 @@ enum Reaction {
 }
 
 const SERVER: &[&str] = &["server", "context"];
-const OF_ONE_NODE: &[&str] = &["node drain", "node resume", "node check", "node info"];
+const OF_ONE_NODE: &[&str] = &["node drain", "node resume", "node check", "node show"];
+
+/// The commands that connect to no server.
+pub(super) const WITHOUT_SERVER: &[&str] = &[
+    "dev",
+    "serve",
+    "new",
+    "projection test",
+    "user key generate",
+    "cluster certs",
+    "node recover",
+    "node verify",
+    "node config",
+    "backup ls",
+    "backup verify",
+    "backup restore",
+    "context create",
+    "context ls",
+    "context select",
+    "context delete",
+    "explain",
+    "completion",
+    "reference",
+    "projector",
+];
+
+/// The commands whose output has only one format.
+pub(crate) const WITHOUT_FORMATS: &[&str] = &[
+    "dev",
+    "serve",
+    "new",
+    "connector run",
+    "auth logout",
+    "auth token",
+    "cluster certs",
+    "node config",
+    "context create",
+    "context select",
+    "context delete",
+    "completion",
+    "reference",
+    "projector",
+];
 
 const RULES: &[Rule] = &[
     Rule {
@@ -59,13 +101,19 @@ const RULES: &[Rule] = &[
         reaction: Reaction::Reject,
     },
     Rule {
-        commands: &[
-            "backup ls",
-            "backup verify",
-            "backup restore",
-            "node recover",
-            "user key generate",
-        ],
+        commands: &["dev", "serve", "new", "context create"],
+        flags: SERVER,
+        condition: Condition::Always,
+        reaction: Reaction::Reject,
+    },
+    Rule {
+        commands: &["auth login", "auth logout", "auth token"],
+        flags: &["server"],
+        condition: Condition::Always,
+        reaction: Reaction::Reject,
+    },
+    Rule {
+        commands: WITHOUT_SERVER,
         flags: SERVER,
         condition: Condition::Always,
         reaction: Reaction::Warn,
@@ -74,12 +122,6 @@ const RULES: &[Rule] = &[
         commands: &["doctor"],
         flags: SERVER,
         condition: Condition::With("offline"),
-        reaction: Reaction::Warn,
-    },
-    Rule {
-        commands: &["projection test"],
-        flags: SERVER,
-        condition: Condition::With("events"),
         reaction: Reaction::Warn,
     },
     Rule {
@@ -95,7 +137,7 @@ const RULES: &[Rule] = &[
         reaction: Reaction::Warn,
     },
     Rule {
-        commands: &["connector run"],
+        commands: WITHOUT_FORMATS,
         flags: &["output"],
         condition: Condition::Always,
         reaction: Reaction::Warn,
@@ -107,43 +149,43 @@ const RULES: &[Rule] = &[
         reaction: Reaction::Warn,
     },
     Rule {
-        commands: &["bench read"],
+        commands: &["cluster bench read"],
         flags: &["streams", "prefix", "prepare", "rate", "seconds", "warm_up"],
         condition: Condition::Is("what", "all"),
         reaction: Reaction::Warn,
     },
     Rule {
-        commands: &["bench read"],
+        commands: &["cluster bench read"],
         flags: &["positions"],
         condition: Condition::IsNot("what", "all"),
         reaction: Reaction::Warn,
     },
     Rule {
-        commands: &["bench read"],
+        commands: &["cluster bench read"],
         flags: &["bytes"],
         condition: Condition::Without("prepare"),
         reaction: Reaction::Warn,
     },
     Rule {
-        commands: &["bench append"],
+        commands: &["cluster bench append"],
         flags: &["in_flight"],
         condition: Condition::IsNot("mode", "batch"),
         reaction: Reaction::Warn,
     },
     Rule {
-        commands: &["bench mixed"],
+        commands: &["cluster bench mixed"],
         flags: &["append_rate"],
         condition: Condition::Is("appenders", "0"),
         reaction: Reaction::Warn,
     },
     Rule {
-        commands: &["bench mixed"],
+        commands: &["cluster bench mixed"],
         flags: &["read_rate", "read_events", "consistency"],
         condition: Condition::Is("readers", "0"),
         reaction: Reaction::Warn,
     },
     Rule {
-        commands: &["bench mixed"],
+        commands: &["cluster bench mixed"],
         flags: &["to"],
         condition: Condition::Is("subscriptions", "0"),
         reaction: Reaction::Warn,
@@ -307,7 +349,7 @@ mod tests {
                 "--config has no effect without --local",
             ),
             (
-                "annals stream --server a ls --context b",
+                "annals --server a stream ls --context b",
                 "--context has no effect with --server",
             ),
         ] {
@@ -323,19 +365,19 @@ mod tests {
                 "--server has no effect in `annals backup ls`",
             ),
             (
-                "annals bench append --in-flight 8",
+                "annals cluster bench append --in-flight 8",
                 "--in-flight has no effect without --mode batch",
             ),
             (
-                "annals bench mixed --readers 0 --read-rate 5",
+                "annals cluster bench mixed --readers 0 --read-rate 5",
                 "--read-rate has no effect with --readers 0",
             ),
             (
-                "annals bench read --warm-up 1",
+                "annals cluster bench read --warm-up 1",
                 "--warm-up has no effect with --what all",
             ),
             (
-                "annals bench read --what single --positions dense",
+                "annals cluster bench read --what single --positions dense",
                 "--positions has no effect without --what all",
             ),
         ] {
@@ -347,11 +389,11 @@ mod tests {
     fn defaults_and_flags_with_an_effect_are_not_reported() {
         for line in [
             "annals node drain --local --force",
-            "annals node info --local --config a.toml",
+            "annals node show --local --config a.toml",
             "annals backup create --to d --server a",
-            "annals bench read --what stream --prepare --bytes 1 --seconds 1",
+            "annals cluster bench read --what stream --prepare --bytes 1 --seconds 1",
             "annals connector run",
-            "annals login --context a",
+            "annals auth login --context a",
             "annals serve --set listen=127.0.0.1:1 --log debug",
             "annals dev",
         ] {

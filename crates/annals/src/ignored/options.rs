@@ -103,7 +103,7 @@ fn check_kurrentdb_variables(names: &[String]) -> Option<String> {
         return None;
     }
     Some(format!(
-        "the environment variables of KurrentDB have no effect: {}. `annals config explain` lists the options of Annals",
+        "the environment variables of KurrentDB have no effect: {}. `annals node config` lists the options of Annals",
         found.join(", ")
     ))
 }

@@ -7,16 +7,14 @@ use annals_program::connect::URL_VARIABLE;
 use annals_program::variables;
 use clap::ArgMatches;
 
-use super::arguments::{command_of, is_given};
+use super::arguments::{WITHOUT_SERVER, command_of, is_given};
 use crate::connection::CONTEXT_VARIABLE;
 use crate::layers;
-use crate::output::Output;
 
 /// Returns the warnings for a command. `names` are those of the variables that are set.
 pub(super) fn check(matches: &ArgMatches, names: &[String]) -> Vec<String> {
-    let (_, matches) = command_of(matches);
-    // Only the commands that connect have an output format of this type.
-    let connects = matches!(matches.try_get_one::<Output>("output"), Ok(Some(_)));
+    let (command, matches) = command_of(matches);
+    let connects = !WITHOUT_SERVER.contains(&command.as_str());
     let has_flag = ["server", "context", "local"]
         .iter()
         .any(|id| is_given(matches, id));
@@ -68,6 +66,6 @@ mod tests {
     fn nothing_is_reported_if_the_server_is_clear_or_not_needed() {
         assert!(warnings("ANNALS_SERVER", "annals stream ls --server a").is_empty());
         assert!(warnings("ANNALS_SERVER ANNALS_URL", "annals stream ls").is_empty());
-        assert!(warnings("ANNALS_SERVER", "annals version").is_empty());
+        assert!(warnings("ANNALS_SERVER", "annals explain").is_empty());
     }
 }

@@ -163,14 +163,14 @@ pub(super) fn warn_about_copies(applied: &Applied) {
     for id in &applied.unfinished {
         eprintln!(
             "warning: the job of erasure {id} had not finished. The node can serve copies of the erased data until it \
-             has: run `annals erasure status {id} --wait` before you admit clients"
+             has: run `annals erasure show {id} --wait` before you admit clients"
         );
     }
     if applied.may_miss_scavenged_copies {
         eprintln!(
             "warning: the old cluster ran a scavenge after the full backup, so its erasures may not list every copy \
              that the backup has, such as old parked events. The node removes those when it starts: run `annals \
-             erasure status ID --wait` for each erasure before you admit clients"
+             erasure show ID --wait` for each erasure before you admit clients"
         );
     }
 }

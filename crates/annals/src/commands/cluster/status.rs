@@ -1,4 +1,4 @@
-//! `annals cluster status`.
+//! `annals cluster show`.
 
 use std::time::Duration;
 

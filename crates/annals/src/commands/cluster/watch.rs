@@ -1,4 +1,4 @@
-//! `annals cluster status --watch`.
+//! `annals cluster show --watch`.
 
 use std::io::{self, IsTerminal as _};
 use std::time::{Duration, SystemTime};

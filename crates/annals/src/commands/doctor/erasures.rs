@@ -78,7 +78,7 @@ fn finding(open: &[Open]) -> Finding {
         if let Some(oldest) = in_state.iter().max_by_key(|erasure| erasure.age) {
             is_overdue |= oldest.age > age_max;
             parts.push(format!(
-                "{} {state}, the oldest requested {} ago (annals erasure status {})",
+                "{} {state}, the oldest requested {} ago (annals erasure show {})",
                 in_state.len(),
                 describe_age(oldest.age),
                 oldest.id
@@ -131,8 +131,7 @@ mod tests {
             open(State::Manual, MANUAL_MAX),
         ];
         let id = erasures[1].id;
-        let expected =
-            format!("2 manual, the oldest requested 30d ago (annals erasure status {id})");
+        let expected = format!("2 manual, the oldest requested 30d ago (annals erasure show {id})");
         assert_eq!(finding(&erasures).found, expected);
     }
 }

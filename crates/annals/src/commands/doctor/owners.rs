@@ -39,7 +39,7 @@ pub(super) async fn check(client: &Client, all: &[ProjectionInfo]) -> Option<Fin
             "projections without an owner, which run with an administrator's permissions: {}",
             unowned.join(", ")
         ),
-        "give each an owner: annals projection edit NAME --file FILE --run-as LOGIN",
+        "give each an owner: annals projection update NAME --file FILE --run-as LOGIN",
     ))
 }
 

@@ -1,7 +1,7 @@
-//! Starts an erasure, for `annals event redact` and `annals stream erase`.
+//! `annals erasure create`.
 
-use annals_client::erasures::{EventReference, Preview, Request, Subject};
-use annals_client::{Client, Error};
+use annals_client::Error;
+use annals_client::erasures::{Erasures, EventReference, Preview, Request, Subject};
 use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -14,9 +14,31 @@ use crate::consent::Consent;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
 
-/// The flags of every command that starts an erasure.
+/// Flags of `annals erasure create`.
 #[derive(clap::Args)]
-pub(crate) struct Options {
+#[command(after_help = "\
+A stream is deleted, and the content of all its events is removed, including hidden ones. Its name
+and its metadata remain. A single event (--event) is redacted, which leaves a gap in its stream.
+
+The events disappear from all reads immediately. A job then removes their copies: see
+`annals erasure show`. One erasure names up to 64 streams and events. If one of them is rejected,
+for example because of a legal hold, nothing is erased, and the command exits with code 4.
+
+Examples:
+  annals erasure create customer-7 --reason 'ticket 4711' --dry-run
+  annals erasure create customer-7 cart-7 --event order-1@3 --reason 'ticket 4711'
+  annals erasure create --event 1041 1077 --reason 'ticket 4711' --yes --wait")]
+pub(crate) struct Arguments {
+    /// Streams to erase.
+    #[arg(value_name = "STREAM", required_unless_present = "events",
+          add = ArgValueCompleter::new(complete::streams))]
+    streams: Vec<String>,
+    /// Single events to erase, each as a position or as STREAM@REVISION.
+    #[arg(long = "event", value_name = "EVENT", num_args = 1..)]
+    events: Vec<EventReference>,
+    /// Also close the streams permanently, so that they can never be appended to again.
+    #[arg(long, requires = "streams")]
+    tombstone: bool,
     /// Why the events are erased, such as the number of a ticket. It is kept permanently, so it
     /// must not contain personal data.
     #[arg(long, value_name = "TEXT")]
@@ -42,32 +64,6 @@ pub(crate) struct Options {
     consent: Consent,
 }
 
-/// Flags of `annals stream erase`.
-#[derive(clap::Args)]
-#[command(after_help = "\
-Deletes the streams, and permanently removes the content of all their events, including hidden
-ones. A job then removes their copies: see `annals erasure status`. The names of the streams and
-their metadata remain. One erasure names up to 64 streams and events. If one of them is rejected,
-nothing is erased.
-
-Examples:
-  annals stream erase customer-7 --reason 'ticket 4711' --dry-run
-  annals stream erase customer-7 cart-7 --event order-1@3 --reason 'ticket 4711'
-  annals stream erase customer-7 --reason 'ticket 4711' --tombstone --yes --wait")]
-pub(crate) struct EraseStream {
-    /// Names of the streams.
-    #[arg(value_name = "STREAM", required = true, add = ArgValueCompleter::new(complete::streams))]
-    streams: Vec<String>,
-    /// Also redact this event of another stream, as a position or as STREAM@REVISION. Can be repeated.
-    #[arg(long = "event", value_name = "EVENT")]
-    events: Vec<EventReference>,
-    /// Also close the streams permanently, so that they can never be appended to again.
-    #[arg(long)]
-    tombstone: bool,
-    #[command(flatten)]
-    options: Options,
-}
-
 /// The report of the erasure, or its preview with `--dry-run`.
 #[derive(Serialize, JsonSchema)]
 #[serde(untagged)]
@@ -77,35 +73,25 @@ pub(crate) enum ErasureRequested {
     Preview(ErasurePreview),
 }
 
-pub(crate) async fn erase_stream(
-    client: &Client,
-    command: EraseStream,
+/// Previews an erasure, asks for confirmation, and starts it.
+pub(super) async fn run(
+    erasures: &Erasures,
+    arguments: Arguments,
     format: Format,
 ) -> Result<(), Failure> {
     let subject = Subject {
-        events: command.events,
-        streams: command.streams,
-        tombstone: command.tombstone,
+        events: arguments.events,
+        streams: arguments.streams,
+        tombstone: arguments.tombstone,
     };
-    run(client, subject, command.options, format).await
-}
-
-/// Previews an erasure, asks for confirmation, and starts it.
-pub(crate) async fn run(
-    client: &Client,
-    subject: Subject,
-    options: Options,
-    format: Format,
-) -> Result<(), Failure> {
-    let erasures = client.erasures();
-    let mut request = Request::new(subject, options.reason);
-    request.rebuild = options.rebuild;
-    request.emitted = options.emitted;
-    if let Some(id) = &options.id {
+    let mut request = Request::new(subject, arguments.reason);
+    request.rebuild = arguments.rebuild;
+    request.emitted = arguments.emitted;
+    if let Some(id) = &arguments.id {
         request.id = parse_id(id)?;
     }
 
-    if options.dry_run {
+    if arguments.dry_run {
         let preview = erasures.preview(&request).await?;
         if format == Format::Json {
             let preview = ErasurePreview::of(&preview);
@@ -119,16 +105,16 @@ pub(crate) async fn run(
 
     // With `--yes` there is no preview. It ignores the id, so it could reject the retry of an erasure
     // that has already started.
-    if !options.consent.is_given() {
+    if !arguments.consent.is_given() {
         let preview = erasures.preview(&request).await?;
-        confirm(&request, &preview, &options.consent)?;
+        confirm(&request, &preview, &arguments.consent)?;
     }
 
     let report = match erasures.start(&request).await {
         Ok(report) => report,
         Err(error) => return Err(start_failure(error, request.id)),
     };
-    finish(&erasures, report, &options.waiting, format).await
+    finish(erasures, report, &arguments.waiting, format).await
 }
 
 /// Shows the preview on standard error, and asks for confirmation.

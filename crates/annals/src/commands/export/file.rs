@@ -1,4 +1,4 @@
-//! The file of `annals export --to`.
+//! The file of `annals log export --to`.
 //!
 //! A new file is written as `FILE.partial`, and gets its name when the export has succeeded. So a
 //! failed or killed export leaves nothing that looks complete. An existing file is never replaced: a

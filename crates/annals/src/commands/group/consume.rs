@@ -1,4 +1,4 @@
-//! `annals psub consume`: a consumer for scripts. It processes one event at a time.
+//! `annals group consume`: a consumer for scripts. It processes one event at a time.
 
 use std::ffi::OsString;
 use std::io;
@@ -22,7 +22,7 @@ const PARK: i32 = 65;
 /// The delay before reconnecting, and the time allowed for the last acknowledgement to arrive.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Flags of `annals psub consume`.
+/// Flags of `annals group consume`.
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `annals psub consumers`: shows and sets the accounts that may consume from a group.
+//! `annals group consumers`: shows and sets the accounts that may consume from a group.
 
 use annals_client::Client;
 use schemars::JsonSchema;

@@ -51,7 +51,7 @@ impl ConventionsFilter {
         if differ && self.target.revision.is_some() {
             eprintln!(
                 "note: the source has other naming conventions. The target keeps its own, and indexes the \
-                 events by them: see `annals conventions show`"
+                 events by them: see `annals log conventions show`"
             );
         }
         if let Some(annals_backup::Error::Cluster(error)) = error
@@ -59,7 +59,7 @@ impl ConventionsFilter {
         {
             eprintln!(
                 "note: the source has other naming conventions. To keep those of the target, run `annals \
-                 conventions set` there without flags, and repeat the import"
+                 log conventions update` there without flags, and repeat the import"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! `annals import --dry-run`: reports what Annals will reject, deny or treat differently.
+//! `annals log import --dry-run`: reports what Annals will reject, deny or treat differently.
 
 use std::io;
 

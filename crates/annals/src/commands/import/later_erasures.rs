@@ -32,7 +32,7 @@ pub(super) async fn check(target: &Client, start: u64) -> Result<(), Failure> {
     let listed = Vec::from_iter(positions.iter().take(LISTED_MAX).map(u64::to_string));
     let error = anyhow::anyhow!(
         "{} events have the id of an event that was erased during the import. If they are the same events, \
-         erase them again (at most {LISTED_MAX} positions are shown): annals event redact {} --reason REASON",
+         erase them again (at most {LISTED_MAX} positions are shown): annals erasure create --event {} --reason REASON",
         positions.len(),
         listed.join(" ")
     );

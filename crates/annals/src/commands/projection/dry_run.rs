@@ -2,14 +2,11 @@
 
 use std::path::PathBuf;
 
-use annals_client::Client;
 use annals_client::system_streams::metadata_keys::TAGS;
-use annals_client::system_streams::names;
 use annals_projector::messages::{Emitted, Event, EventKind, Source, StoredState};
 use annals_projector::plain_json;
 use annals_server::{ProjectionSchema, check_emitted};
 use anyhow::Context as _;
-use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
@@ -17,7 +14,6 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::folding::{FoldEffects, Folding};
 use super::{gaps, problem, read, selection};
-use crate::complete;
 use crate::failure::Failure;
 use crate::output::{self, Format};
 
@@ -26,16 +22,9 @@ pub(crate) struct DryRun {
     /// File with the script; - for standard input.
     #[arg(value_name = "FILE|-")]
     file: PathBuf,
-    /// Fold the events of this stream instead of those that the script selects.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["category", "events"],
-          add = ArgValueCompleter::new(complete::streams))]
-    stream: Option<String>,
-    /// Fold the events of this category instead, by default of all streams named NAME-….
-    #[arg(long, value_name = "NAME", conflicts_with = "events")]
-    category: Option<String>,
-    /// Read events from this file, one JSON object per line. No server is needed.
+    /// File with the events, one JSON object per line.
     #[arg(long, value_name = "FILE")]
-    events: Option<PathBuf>,
+    events: PathBuf,
     /// Fold at most this many events.
     #[arg(long, value_name = "N", default_value_t = 1_000)]
     limit: usize,
@@ -100,13 +89,11 @@ pub(crate) struct EmittedEvent {
     metadata: Box<RawValue>,
 }
 
-pub(super) async fn run(command: DryRun, client: &Client, format: Format) -> Result<(), Failure> {
+pub(super) async fn run(command: DryRun, format: Format) -> Result<(), Failure> {
     ensure_utc();
     let DryRun {
         file,
-        stream,
-        category,
-        events,
+        events: path,
         limit,
     } = command;
 
@@ -135,28 +122,12 @@ pub(super) async fn run(command: DryRun, client: &Client, format: Format) -> Res
         .context("the script cannot be used")?;
 
     // Collect the events, and warn if some are missing.
-    let events = match events {
-        Some(path) => {
-            let lines = tokio::fs::read_to_string(&path).await;
-            let lines = lines.with_context(|| format!("cannot read {}", path.display()))?;
-            let events = selection::from_lines(&lines, &source, limit)?;
-            gaps::warn_for_file(&lines, |stream| {
-                events.iter().any(|event| event.stream == stream)
-            });
-            events
-        }
-        None => {
-            let stream = stream
-                .or_else(|| category.map(|category| format!("{}{category}", names::CATEGORY)));
-            let lists = match &stream {
-                Some(stream) => vec![stream.clone()],
-                None => source.event_lists(),
-            };
-            let events = selection::from_server(client, &source, stream, limit).await?;
-            gaps::warn_for_server(client, lists, limit).await;
-            events
-        }
-    };
+    let lines = tokio::fs::read_to_string(&path).await;
+    let lines = lines.with_context(|| format!("cannot read {}", path.display()))?;
+    let events = selection::from_lines(&lines, &source, limit)?;
+    gaps::warn_for_file(&lines, |stream| {
+        events.iter().any(|event| event.stream == stream)
+    });
 
     if let Some(event) = events.iter().find(|event| event.is_malformed()) {
         eprintln!(

@@ -1,4 +1,4 @@
-//! `annals projection failed`, `retry` and `skip`.
+//! `annals projection parked`: the failed events that block a projection or its partitions.
 
 use annals_client::Projections;
 use clap_complete::engine::ArgValueCandidates;
@@ -104,7 +104,7 @@ pub(super) async fn warn(projections: &Projections, name: &str, partition: &str)
     if info.is_faulted() || failed.iter().any(|failure| failure.partition == partition) {
         let name = annals_client::printable::shell_name(name);
         eprintln!(
-            "warning: this state is stale because an event has failed; see: annals projection failed {name}"
+            "warning: this state is stale because an event has failed; see: annals projection parked ls {name}"
         );
     }
 }
@@ -118,7 +118,7 @@ pub(super) fn is_about_emitting(reason: &str) -> bool {
 /// Prints the fix for the "emit is not allowed" error. Its wording is KurrentDB's and has no hint.
 pub(super) fn advise(reason: &str) {
     if is_about_emitting(reason) {
-        eprintln!("note: to allow emitting: annals projection edit NAME --file FILE --emit");
+        eprintln!("note: to allow emitting: annals projection update NAME --file FILE --emit");
     }
 }
 

@@ -1,4 +1,4 @@
-//! `annals projection find`: filters, sorts and counts states by their columns.
+//! `annals projection state --rows`: filters, sorts and counts states by their columns.
 
 use std::io;
 
@@ -7,23 +7,25 @@ use annals_client::csv::{state, state_header};
 use annals_client::select::{
     Condition, Order, PageToken, Row, Selecting, StateHealth, StateQuery, Summary,
 };
-use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use super::states::warn_if_out_of_date;
+use super::states::{Target, warn_if_out_of_date};
 use crate::commands::{no_match, warn_incomplete_states};
+use crate::csv;
 use crate::failure::Failure;
 use crate::output::{self, Output};
-use crate::{complete, csv};
 
+/// The flags that print states as rows. Each of them implies `--rows`.
 #[derive(clap::Args)]
-pub(crate) struct Flags {
-    /// Name of the projection.
-    #[arg(add = ArgValueCandidates::new(complete::projections))]
-    name: String,
+#[group(multiple = true, conflicts_with_all = ["partition", "result", "prefix"])]
+pub(crate) struct RowFlags {
+    /// Print each state as a row of the columns that the projection declares. The next six flags
+    /// imply this.
+    #[arg(long)]
+    rows: bool,
     /// Print only states that meet this condition. May be repeated; all must hold.
     #[arg(long = "where", value_name = "CONDITION")]
     conditions: Vec<Condition>,
@@ -39,24 +41,18 @@ pub(crate) struct Flags {
     /// Default: all columns, and the state unless a table has other columns.
     #[arg(long, value_name = "COLUMNS", value_delimiter = ',')]
     columns: Option<Vec<String>>,
-    /// Print at most this many states. Default: all.
-    #[arg(long, value_name = "N")]
-    limit: Option<u64>,
     /// Print the next page. A command that reaches its --limit reports the token.
     #[arg(long, value_name = "TOKEN", allow_hyphen_values = true)]
     after: Option<PageToken>,
     /// Print only the number of matching states.
     #[arg(long, conflicts_with_all = ["order", "columns", "limit", "after"])]
     count: bool,
-    /// Wait until the states reflect all events up to this position, for example that of an append.
-    #[arg(long, value_name = "POSITION")]
-    at_least: Option<u64>,
     /// Report on standard error which index was read, and how many states were examined.
     #[arg(short, long)]
     verbose: bool,
 }
 
-/// A line of `projection find`.
+/// A line of `projection state --rows`.
 #[derive(Serialize, JsonSchema)]
 #[serde(untagged)]
 pub(crate) enum FoundLine {
@@ -91,8 +87,13 @@ pub(crate) struct StateCount {
     as_of: u64,
 }
 
-pub(super) async fn run(client: &Client, flags: Flags, output: Output) -> Result<(), Failure> {
-    let client = match flags.at_least {
+pub(super) async fn run(
+    client: &Client,
+    target: &Target,
+    flags: RowFlags,
+    output: Output,
+) -> Result<(), Failure> {
+    let client = match target.at_least {
         Some(position) => client.at_least(position),
         None => client.clone(),
     };
@@ -100,7 +101,7 @@ pub(super) async fn run(client: &Client, flags: Flags, output: Output) -> Result
     let mut query = StateQuery {
         conditions: flags.conditions,
         order: flags.order,
-        limit: flags.limit,
+        limit: target.limit,
         after: flags.after,
         count_only: flags.count,
         ..StateQuery::default()
@@ -110,12 +111,12 @@ pub(super) async fn run(client: &Client, flags: Flags, output: Output) -> Result
         None if flags.count => query.set_columns([]),
         // In a table, the JSON would hide the columns.
         None if output == Output::Table => {
-            query.with_state = projections.describe(&flags.name).await?.columns.is_empty();
+            query.with_state = projections.describe(&target.name).await?.columns.is_empty();
         }
         None => query.with_state = true,
     }
 
-    let mut selecting = projections.select(&flags.name, &query).await?;
+    let mut selecting = projections.select(&target.name, &query).await?;
     if flags.count {
         print_count(&mut selecting, output).await?;
     } else {
@@ -132,7 +133,7 @@ pub(super) async fn run(client: &Client, flags: Flags, output: Output) -> Result
         report_plan(&selecting);
     }
     let health = StateHealth::from(selecting.summary());
-    warn_if_out_of_date(&flags.name, health);
+    warn_if_out_of_date(&target.name, health);
     if let Some(first) = health.first_missing {
         warn_incomplete_states(first);
     }

@@ -5,23 +5,31 @@ use std::path::PathBuf;
 use clap_complete::engine::ArgValueCandidates;
 
 use super::dry_run::DryRun;
-use super::{failed, find, readers, rebuild, states};
+use super::{apply, failed, readers, rebuild, states};
 use crate::complete;
 use crate::consent::Consent;
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
-    /// Run a script on this machine and print each step. Changes nothing on the server.
+    /// Run a script on this machine and print each step. Needs no server.
     #[command(after_help = "\
-By default, the events that the script selects are read from the server. With --events they are
-read from a file, and no server is needed. Each line of the file is an event in the format of
-`annals export`. Only stream, type and data are required.
+Each line of the file of events is in the format of `annals log export`. Only stream, type and data
+are required. To run a script on the events of a server, see `annals projection query`.
 
 Examples:
-  annals projection test totals.js
-  annals projection test totals.js --stream order-1 --limit 10
-  annals projection test totals.js --events events.ndjson -o json")]
+  annals projection test totals.js --events events.ndjson
+  annals log export --stream order-1 | annals projection test totals.js --events /dev/stdin")]
     Test(DryRun),
+    /// Deploy a script: create the projection, or rebuild it if the script has changed.
+    #[command(after_help = "\
+Repeating the command has no further effect. A changed script takes over as with `rebuild`, and
+the command waits for that. A rebuild with any other script is cancelled. Exits with code 1 if the
+script has an error or the projection has failed, even if nothing was changed.
+
+Examples:
+  annals projection apply totals --file totals.js
+  annals projection apply alerts --file alerts.js --emit --run-as reports")]
+    Apply(apply::Flags),
     /// Create a projection from a script and wait until it is running.
     #[command(after_help = "\
 Exits with code 1 if the script has an error or fails on one of the first events. The message
@@ -64,71 +72,19 @@ Examples:
         system: bool,
     },
     /// Show the status, the columns, the indexes and the script of a projection.
-    #[command(
-        visible_alias = "describe",
-        after_help = "\
+    #[command(after_help = "\
 Examples:
   annals projection show totals
-  annals projection show totals -o json"
-    )]
+  annals projection show totals -o json")]
     Show {
         /// Name of the projection.
         #[arg(add = ArgValueCandidates::new(complete::projections))]
         name: String,
     },
-    /// Print the state of a projection or of one of its partitions.
+    /// Print one state of a projection, list its states, or filter and sort them by their columns.
     #[command(after_help = "\
 A missing state is printed as an empty object. For a past state, see `query --at`.
 
-Examples:
-  annals projection state totals
-  annals projection state totals --at-least 4711
-  annals projection state customers --partition ada -o json")]
-    State {
-        /// Name of the projection.
-        #[arg(add = ArgValueCandidates::new(complete::projections))]
-        name: String,
-        /// Partition to print. Default: the state of the whole projection.
-        #[arg(
-            long,
-            value_name = "NAME",
-            default_value = "",
-            hide_default_value = true
-        )]
-        partition: String,
-        /// Wait until the state reflects all events up to this position, for example that of an
-        /// append.
-        #[arg(long, value_name = "POSITION")]
-        at_least: Option<u64>,
-    },
-    /// Print the result: the state after transformBy and filterBy.
-    #[command(after_help = "\
-A missing result is printed as an empty object.
-
-Examples:
-  annals projection result totals
-  annals projection result customers --partition ada -o json")]
-    Result {
-        /// Name of the projection.
-        #[arg(add = ArgValueCandidates::new(complete::projections))]
-        name: String,
-        /// Partition to print. Default: the result of the whole projection.
-        #[arg(
-            long,
-            value_name = "NAME",
-            default_value = "",
-            hide_default_value = true
-        )]
-        partition: String,
-    },
-    /// List the partitions of a projection with their states.
-    #[command(after_help = "\
-Examples:
-  annals projection partitions customers
-  annals projection partitions customers --prefix a --limit 20 -o json")]
-    Partitions(states::ListFlags),
-    /// Filter, sort and count states by the columns that the projection declares.
-    #[command(after_help = "\
 A condition is a column, or `partition`, followed by one of these:
   =VALUE  !=VALUE  <VALUE  <=VALUE  >VALUE  >=VALUE  ^=PREFIX
   in (VALUE, VALUE)    is null    is not null
@@ -136,10 +92,13 @@ As in SQL, a missing value (NULL) meets only `is null`. It sorts after all other
 so comes first in descending order. An order that no index has needs a --limit.
 
 Examples:
-  annals projection find flights --where status=Delayed --order -delay
-  annals projection find flights --where 'delay>=30' --where 'gate is null' --count
-  annals projection find flights --columns status,delay -o csv")]
-    Find(find::Flags),
+  annals projection state totals --at-least 4711
+  annals projection state customers --partition ada --result -o json
+  annals projection state customers --all --prefix a --limit 20
+  annals projection state flights --where status=Delayed --order -delay
+  annals projection state flights --where 'delay>=30' --where 'gate is null' --count
+  annals projection state flights --columns status,delay -o csv")]
+    State(states::StateFlags),
     /// Run a script on the server, now or as of a point in time, and print the states. Stores
     /// nothing.
     #[command(after_help = "\
@@ -167,38 +126,9 @@ Examples:
   annals projection rebuild totals --rate 5000 --no-wait
   annals projection rebuild totals --cancel")]
     Rebuild(rebuild::RebuildFlags),
-    /// List the partitions that are blocked at an event that the script failed on.
-    #[command(after_help = "\
-Examples:
-  annals projection failed customers
-  annals projection failed customers -o json")]
-    Failed {
-        /// Name of the projection.
-        #[arg(add = ArgValueCandidates::new(complete::projections))]
-        name: String,
-    },
-    /// Retry the failed events that block a projection or its partitions.
-    #[command(after_help = "\
-Changing the script (`edit`) retries them automatically. Exits with code 1 if an event fails again.
-
-Examples:
-  annals projection retry customers
-  annals projection retry customers --partition ada")]
-    Retry(failed::FailedPart),
-    /// Skip the failed events that block a projection or its partitions, and continue.
-    #[command(after_help = "\
-The events stay in the log, so a rebuild or reset processes them again. Exits with code 1 if they
-were skipped but a later event fails.
-
-Examples:
-  annals projection skip customers --partition ada
-  annals projection skip totals --yes")]
-    Skip {
-        #[command(flatten)]
-        part: failed::FailedPart,
-        #[command(flatten)]
-        consent: Consent,
-    },
+    /// List, retry and drop the failed events that block a projection or its partitions.
+    #[command(subcommand)]
+    Parked(ParkedCommand),
     /// Print the kept versions of a projection's script, latest first.
     #[command(after_help = "\
 Examples:
@@ -231,9 +161,9 @@ The new script applies subsequent events to the existing states. To reprocess al
 The script runs with the permissions of the owner, which changes only with --run-as.
 
 Examples:
-  annals projection edit totals --file totals.js
-  annals projection edit totals --file totals.js --emit")]
-    Edit {
+  annals projection update totals --file totals.js
+  annals projection update totals --file totals.js --emit")]
+    Update {
         /// Name of the projection.
         #[arg(add = ArgValueCandidates::new(complete::projections))]
         name: String,
@@ -254,19 +184,19 @@ Examples:
     /// Resume a projection from its checkpoint and wait until it is running.
     #[command(after_help = "\
 Examples:
-  annals projection enable totals
-  annals projection enable totals -o json")]
-    Enable {
+  annals projection resume totals
+  annals projection resume totals -o json")]
+    Resume {
         /// Name of the projection.
         #[arg(add = ArgValueCandidates::new(complete::projections))]
         name: String,
     },
-    /// Stop a projection. Its states can still be read.
+    /// Pause a projection. Its states can still be read.
     #[command(after_help = "\
 Examples:
-  annals projection disable totals
-  annals projection disable totals --abort")]
-    Disable {
+  annals projection pause totals
+  annals projection pause totals --abort")]
+    Pause {
         /// Name of the projection.
         #[arg(add = ArgValueCandidates::new(complete::projections))]
         name: String,
@@ -279,7 +209,7 @@ Examples:
     #[command(after_help = "\
 The projection emits its events again. A stream that contains only its earlier output is truncated
 first. In contrast, `rebuild` emits nothing and serves the old states in the meantime. Events that
-were truncated or deleted are not reprocessed. A stopped projection starts when it is enabled.
+were truncated or deleted are not reprocessed. A stopped projection starts when it is resumed.
 
 Examples:
   annals projection reset totals
@@ -303,6 +233,42 @@ Examples:
         /// Also delete the streams that it has tracked (--track-emitted-streams), unless others wrote to them.
         #[arg(long)]
         emitted_streams: bool,
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+#[derive(clap::Subcommand)]
+pub(crate) enum ParkedCommand {
+    /// List the partitions that are blocked at an event that the script failed on.
+    #[command(after_help = "\
+Examples:
+  annals projection parked ls customers
+  annals projection parked ls customers -o json")]
+    Ls {
+        /// Name of the projection.
+        #[arg(add = ArgValueCandidates::new(complete::projections))]
+        name: String,
+    },
+    /// Retry the failed events that block a projection or its partitions.
+    #[command(after_help = "\
+Changing the script (`update`) retries them automatically. Exits with code 1 if an event fails again.
+
+Examples:
+  annals projection parked retry customers
+  annals projection parked retry customers --partition ada")]
+    Retry(failed::FailedPart),
+    /// Skip the failed events that block a projection or its partitions, and continue.
+    #[command(after_help = "\
+The events stay in the log, so a rebuild or reset processes them again. Exits with code 1 if they
+were skipped but a later event fails.
+
+Examples:
+  annals projection parked drop customers --partition ada
+  annals projection parked drop totals --yes")]
+    Drop {
+        #[command(flatten)]
+        part: failed::FailedPart,
         #[command(flatten)]
         consent: Consent,
     },

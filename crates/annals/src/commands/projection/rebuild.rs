@@ -2,7 +2,7 @@
 
 use std::io::IsTerminal as _;
 use std::num::NonZero;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use annals_client::Projections;
@@ -95,14 +95,27 @@ pub(super) async fn run(
         return report(projections, name, "is being rebuilt", format).await;
     }
 
+    let script = script.unwrap_or_default();
+    finish(projections, name, generation, &script, &file, format).await
+}
+
+/// Waits until a rebuild has switched, and asks for confirmation if it needs that. `script` and
+/// `file` serve to show the line of an error.
+pub(super) async fn finish(
+    projections: &Projections,
+    name: String,
+    generation: u32,
+    script: &str,
+    file: &Path,
+    format: Format,
+) -> Result<(), Failure> {
     loop {
         match follow(projections, &name, generation).await? {
             RebuildStop::Switched => return report(projections, name, "was rebuilt", format).await,
             RebuildStop::Faulted(fault) => {
                 let text =
                     format!("the rebuild is blocked, and the old script keeps running: {fault}");
-                let pointer =
-                    problem::pointer(&fault, script.as_deref().unwrap_or_default(), &file);
+                let pointer = problem::pointer(&fault, script, file);
                 return Err(problem::failure(&text, &pointer.unwrap_or_default()));
             }
             RebuildStop::NeedsConfirmation { first_missing } => {

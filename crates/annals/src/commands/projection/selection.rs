@@ -1,20 +1,14 @@
-//! Reads the events for `annals projection test`, from a server or from a file.
+//! Reads the events for `annals projection test`, from a file.
 //!
 //! The selection rules are in [`annals_projector::selection`], which the server also uses.
 
 use std::collections::HashMap;
-use std::time::UNIX_EPOCH;
 
 use annals_backup::history::{TOMBSTONE, TOMBSTONE_TYPE, conventions_in};
 use annals_backup::line;
 use annals_client::conventions::{CategoryRule, Conventions};
-use annals_client::system_streams::metadata_keys::ORIGINAL_STREAM;
 use annals_client::system_streams::{
-    ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE, StreamKind, is_hidden_from_projections, kind_of, names,
-};
-use annals_client::{
-    Client, Cursor, Direction, Error, Item, Place, Query, ReadOptions, Recorded, Resolved,
-    Source as ReadSource,
+    ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE, StreamKind, is_hidden_from_projections, kind_of,
 };
 use annals_projector::messages::{Event, EventKind, Link, Source};
 use annals_projector::selection::Selection;
@@ -25,191 +19,6 @@ use uuid::Uuid;
 use crate::failure::Failure;
 
 const LINK: &str = "$>";
-
-/// Reads at most `limit` events that a script selects, in log order. `stream` overrides the
-/// script's own source.
-///
-/// # Errors
-/// The server cannot be reached, or rejects the read; or the given stream does not exist; or no stream
-/// can have a category of the script.
-pub(super) async fn from_server(
-    client: &Client,
-    source: &Source,
-    stream: Option<String>,
-    limit: usize,
-) -> Result<Vec<Event>, Failure> {
-    let conventions = &client.conventions().await?.conventions;
-    source
-        .check_categories(conventions.category())
-        .map_err(Failure::usage)?;
-    if let Some(name) = stream {
-        return Ok(read(client, source, conventions, stream_of(name), limit).await?);
-    }
-    let deletion_lists = source.deletion_lists();
-    let mut lists = source.event_lists();
-    lists.extend_from_slice(&deletion_lists);
-    if lists.is_empty() {
-        return Ok(read(client, source, conventions, whole_log(), limit).await?);
-    }
-    let mut events = Vec::new();
-    for name in lists {
-        match read(client, source, conventions, stream_of(name.clone()), limit).await {
-            Ok(found) => events.extend(found),
-            Err(Error::StreamNotFound(_) | Error::StreamDeleted(_)) => {}
-            // The script itself needs no permission on the indexes of event types.
-            Err(Error::AccessDenied(_)) if source.all => {
-                return Ok(read(client, source, conventions, whole_log(), limit).await?);
-            }
-            Err(Error::AccessDenied(_)) if deletion_lists.contains(&name) => {
-                eprintln!("warning: deletions may be missing, because you may not read {name}");
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    events.sort_by_key(|event| event.position);
-    events.truncate(limit);
-    Ok(events)
-}
-
-fn whole_log() -> ReadSource {
-    ReadSource::All {
-        from: Cursor::Start,
-        filter: None,
-        resolve_links: false,
-    }
-}
-
-fn stream_of(name: String) -> ReadSource {
-    ReadSource::Stream {
-        name,
-        from: Cursor::Start,
-        resolve_links: true,
-    }
-}
-
-async fn read(
-    client: &Client,
-    source: &Source,
-    conventions: &Conventions,
-    from: ReadSource,
-    limit: usize,
-) -> Result<Vec<Event>, Error> {
-    let mut events = Vec::new();
-    let options = ReadOptions {
-        source: from,
-        direction: Direction::Forwards,
-        count: u64::MAX,
-    };
-    // The unread events can block the connection. Another one may reach a node that lags.
-    let link_reader = client.with_own_connection().linearizable();
-    let mut reading = client.read(options).await?;
-    while events.len() < limit
-        && let Some(item) = reading.next().await?
-    {
-        let Item::Event(resolved) = item else {
-            continue;
-        };
-        let is_indexed_link = resolved
-            .written_link()
-            .is_some_and(|link| is_index(&link.stream));
-        let mut found = event(*resolved);
-        if is_indexed_link && let Some(indexed) = found {
-            found = with_written_link(&link_reader, indexed).await?;
-        }
-        events.extend(found.and_then(|event| choose(source, conventions, event)));
-    }
-    Ok(events)
-}
-
-/// Completes an event whose link was read through an index. The entry lacks the metadata of the link,
-/// which decides `link.targetCreatedBy`, and only that of a category names its stream. Returns `None` if
-/// the link is hidden, so that a server would omit it too.
-async fn with_written_link(client: &Client, mut event: Event) -> Result<Option<Event>, Error> {
-    let query = Query {
-        stream: event.category_stream.clone(),
-        after: Some(Place::Position(event.position.saturating_sub(1))),
-        limit: Some(1),
-        ..Query::default()
-    };
-    let found = async { client.events().read(&query).await?.collect().await };
-    let written = match found.await {
-        Ok(found) => found
-            .into_iter()
-            .find(|link| link.position == event.position),
-        Err(Error::StreamNotFound(_) | Error::StreamDeleted(_)) => None,
-        Err(error) => return Err(error),
-    };
-    let Some(written) = written else {
-        return Ok(None);
-    };
-    if let Some(link) = &mut event.link {
-        link.stream = written.stream;
-    }
-    event.link_metadata = Some(written.metadata);
-    Ok(Some(event))
-}
-
-/// Converts an event as it was read. Returns `None` for a link whose target no longer exists, or was written after it.
-fn event(resolved: Resolved) -> Option<Event> {
-    let link_author = resolved.written_link().map(|link| link.created_by.clone());
-    let Resolved { event, link } = resolved;
-    let event = event?;
-    // A category links to the soft deletions of its streams. Scripts get those from `$et-$metadata`.
-    if event.stream.starts_with("$$")
-        && link
-            .as_ref()
-            .is_some_and(|link| link.stream.starts_with(names::CATEGORY))
-    {
-        return None;
-    }
-    let original = link.as_ref().unwrap_or(&event);
-    if event.position > original.position {
-        return None;
-    }
-    let created = original
-        .created
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
-    let category_stream = match &link {
-        Some(link) if link.stream.starts_with(names::CATEGORY) => {
-            Some(indexed_stream(link, &event))
-        }
-        Some(_) | None => None,
-    };
-    let written_link = link_author.map(|created_by| Link {
-        stream: category_stream.as_ref().unwrap_or(&original.stream).clone(),
-        created_by,
-        target_position: event.position,
-    });
-    Some(Event {
-        kind: EventKind::Recorded.into(),
-        is_json: event.is_json(),
-        revision: event.revision,
-        // For a link, the link's position determines the order in the source.
-        position: link
-            .as_ref()
-            .map_or(event.position, |link: &Recorded| link.position),
-        id: event.id.to_string(),
-        created_ticks: u64::try_from(created.as_nanos() / 100).unwrap_or(u64::MAX),
-        created_by: event.created_by,
-        stream: event.stream,
-        r#type: event.event_type,
-        data: event.data,
-        metadata: event.metadata,
-        correlation_key: None,
-        category: None,
-        link: written_link,
-        link_metadata: link.map(|link| link.metadata),
-        category_stream,
-        is_projected: false,
-    })
-}
-
-/// Returns the stream that an entry of a category stands for. The entry names it in `$o` if the stream
-/// holds a link to the event and not the event itself.
-fn indexed_stream(entry: &Recorded, target: &Recorded) -> String {
-    annals_json::field(&entry.metadata, ORIGINAL_STREAM).unwrap_or_else(|| target.stream.clone())
-}
 
 /// Returns the event as the script receives it, or `None` if the script does not receive it.
 fn choose(source: &Source, conventions: &Conventions, event: Event) -> Option<Event> {
@@ -234,8 +43,7 @@ fn choose(source: &Source, conventions: &Conventions, event: Event) -> Option<Ev
     let found_in = event.category_stream.as_ref().unwrap_or(&event.stream);
     match source.select(rule, &event.stream, &event.r#type, found_in) {
         Selection::Excluded => return None,
-        // Unlike the server, a test run keeps these. `--stream` and `--category` override the
-        // script's categories, and the output lists the events that have no handler.
+        // Unlike the server, a test run keeps these, so that its output lists the events that have no handler.
         Selection::OtherCategory | Selection::NoHandler | Selection::Selected => {}
     }
     let category = if source.categories.is_empty() {
@@ -312,7 +120,7 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
             if lacks_cause && resolved.link.is_some() {
                 return Err(Failure::usage(format!(
                     "line {number}: a projection has written this link, and the line lacks the link's metadata, \
-                     which decides `link.targetCreatedBy`; use a file from `annals export`, or omit --events"
+                     which decides `link.targetCreatedBy`; use a file from `annals log export`, or `annals projection query`"
                 )));
             }
             events.extend(choose(source, &conventions, resolved));
@@ -331,7 +139,7 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
     if has_unnamed_link {
         eprintln!(
             "warning: the file has links that were read through an index, and does not name their streams. \
-             `link.streamId`, the category and the partition may differ on a server; use a file from `annals export`"
+             `link.streamId`, the category and the partition may differ on a server; use a file from `annals log export`"
         );
     }
 
@@ -383,7 +191,7 @@ fn resolve(
     })
 }
 
-/// Parses a line in the format of `annals export`. A missing id, revision or position is generated,
+/// Parses a line in the format of `annals log export`. A missing id, revision or position is generated,
 /// so that such files can be written by hand.
 fn parse_line(
     line: &str,

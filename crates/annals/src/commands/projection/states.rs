@@ -1,10 +1,10 @@
-//! `annals projection partitions` and `query`: many states at once.
+//! `annals projection state` and `query`.
 
 use std::path::PathBuf;
 
 use annals_client::printable::shell_name;
 use annals_client::select::StateHealth;
-use annals_client::{Place, Projections, QueryScript};
+use annals_client::{Client, Place, Projections, QueryScript};
 use annals_proto::annals::v1::PartitionState;
 use anyhow::Context as _;
 use clap_complete::engine::ArgValueCandidates;
@@ -12,28 +12,52 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use super::{problem, progress_bar, read, warn_about_history_of};
+use super::{failed, find, problem, progress_bar, read, warn_about_history_of};
 use crate::commands::{no_match, warn_incomplete_states};
 use crate::failure::Failure;
 use crate::output::{self, Output};
 use crate::{complete, csv, when};
 
 #[derive(clap::Args)]
-pub(crate) struct ListFlags {
-    /// Name of the projection.
-    #[arg(add = ArgValueCandidates::new(complete::projections))]
-    name: String,
-    /// List only partitions whose names start with this prefix.
+#[command(group = clap::ArgGroup::new("many").multiple(true)
+    .args(["all", "rows", "conditions", "order", "columns", "after", "verbose"]))]
+pub(crate) struct StateFlags {
+    /// Partition to print. Default: the state of the whole projection.
     #[arg(
         long,
-        value_name = "PREFIX",
+        value_name = "NAME",
         default_value = "",
         hide_default_value = true
     )]
+    partition: String,
+    /// Print the result: the state after transformBy and filterBy.
+    #[arg(long, conflicts_with = "at_least")]
+    result: bool,
+    /// List all partitions with their states and results.
+    #[arg(long, conflicts_with_all = ["partition", "result", "at_least"])]
+    all: bool,
+    /// With --all: list only partitions whose names start with this prefix.
+    #[arg(long, default_value = "", hide_default_value = true, requires = "all",
+          conflicts_with_all = ["partition", "result", "at_least"])]
     prefix: String,
-    /// Print at most this many partitions. Default: all.
-    #[arg(long, value_name = "N")]
-    limit: Option<u32>,
+    #[command(flatten)]
+    rows: Option<find::RowFlags>,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// The arguments that several forms of `annals projection state` share.
+#[derive(clap::Args)]
+pub(super) struct Target {
+    /// Name of the projection.
+    #[arg(add = ArgValueCandidates::new(complete::projections))]
+    pub(super) name: String,
+    /// With --all or --rows: print at most this many states. Default: all.
+    #[arg(long, value_name = "N", requires = "many", conflicts_with_all = ["partition", "result"])]
+    pub(super) limit: Option<u64>,
+    /// Wait until the states reflect all events up to this position, for example that of an append.
+    #[arg(long, value_name = "POSITION")]
+    pub(super) at_least: Option<u64>,
 }
 
 #[derive(clap::Args)]
@@ -73,20 +97,56 @@ pub(crate) struct ListedState {
     first_missing: Option<u64>,
 }
 
-pub(super) async fn list(
+/// Runs `annals projection state`.
+pub(super) async fn run(client: &Client, flags: StateFlags, output: Output) -> Result<(), Failure> {
+    let projections = client.projections();
+    let target = &flags.target;
+    if let Some(rows) = flags.rows {
+        return find::run(client, target, rows, output).await;
+    }
+    if flags.all {
+        return list(&projections, target, &flags.prefix, output).await;
+    }
+
+    // Print a single state.
+    if output == Output::Csv {
+        return Err(Failure::usage(
+            "a single state cannot be printed as CSV; use -o json, --all or --rows",
+        ));
+    }
+    let name = &target.name;
+    let partition = &flags.partition;
+    let state = match target.at_least {
+        Some(position) => projections.state_at(name, partition, position).await?,
+        None if flags.result => projections.result(name, partition).await?,
+        None => projections.state(name, partition).await?,
+    };
+    super::print(state, output)?;
+    if target.at_least.is_none() {
+        failed::warn(&projections, name, partition).await;
+    }
+    warn_about_history_of(&projections, name).await;
+    Ok(())
+}
+
+async fn list(
     projections: &Projections,
-    listing: ListFlags,
+    target: &Target,
+    prefix: &str,
     output: Output,
 ) -> Result<(), Failure> {
     let mut after = None;
-    let mut left = listing.limit.unwrap_or(u32::MAX);
+    let mut left = target
+        .limit
+        .and_then(|limit| u32::try_from(limit).ok())
+        .unwrap_or(u32::MAX);
     let mut rows = Vec::new();
     let mut health = None;
     let mut is_empty = true;
     start(output)?;
     while left > 0 {
         let page = projections
-            .partitions(&listing.name, &listing.prefix, after, left)
+            .partitions(&target.name, prefix, after, left)
             .await?;
         health = Some(StateHealth::from(&page));
         left = left.saturating_sub(u32::try_from(page.partitions.len()).unwrap_or(u32::MAX));
@@ -99,9 +159,9 @@ pub(super) async fn list(
     }
     finish(rows, is_empty, output)?;
     if let Some(health) = health {
-        warn_if_out_of_date(&listing.name, health);
+        warn_if_out_of_date(&target.name, health);
     }
-    warn_about_history_of(projections, &listing.name).await;
+    warn_about_history_of(projections, &target.name).await;
     Ok(())
 }
 
@@ -115,7 +175,7 @@ pub(super) fn warn_if_out_of_date(name: &str, health: StateHealth) {
     }
     if health.failed_partitions > 0 {
         eprintln!(
-            "warning: the states of failed partitions are out of date; see: annals projection failed {}",
+            "warning: the states of failed partitions are out of date; see: annals projection parked ls {}",
             shell_name(name)
         );
     }

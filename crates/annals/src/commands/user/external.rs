@@ -26,7 +26,7 @@ const LIST_PAGE: u32 = 100;
 #[derive(clap::Args)]
 #[command(after_help = "\
 The identity is disabled until `annals user enable`. Its open calls and console sessions end.
-The server cannot know whether the subject exists, so copy the name from `annals whoami`, from
+The server cannot know whether the subject exists, so copy the name from `annals auth whoami`, from
 an event's author or from the audit trail. `annals user ls` lists the disabled identities.
 
 Examples:
