@@ -78,10 +78,10 @@ class Cluster(launcher.Cluster):
         return run_json(self.binary, *arguments, "--server", url or self.url)
 
     def bench(self, *arguments):
-        """Runs `annals bench`, which verifies every response, and returns its results."""
-        results = self.annals("bench", *arguments)
+        """Runs `annals cluster bench`, which verifies every response, and returns its results."""
+        results = self.annals("cluster", "bench", *arguments)
         if results["interrupted"]:
-            raise Failure(f"annals bench {arguments[0]} ended early: {results}")
+            raise Failure(f"annals cluster bench {arguments[0]} ended early: {results}")
         return results
 
     def write_streams(self, prefix, streams, events, event_bytes):

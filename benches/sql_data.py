@@ -153,7 +153,7 @@ class Flights(DataSet):
         with file.open("w") as output:
             command = [FLIGHTS / "python", FLIGHTS / "history.py", f"--events={self.size}"]
             subprocess.run(command, stdout=output, check=True)
-        cluster.annals("import", "--no-verify", "--file", file)
+        cluster.annals("log", "import", "--no-verify", "--file", file)
 
         postgres.execute("""CREATE TABLE events (position bigint, stream text, revision bigint, type text, id uuid,
             created timestamptz, data json, metadata json)""")
@@ -255,7 +255,7 @@ def append_states(cluster, states):
         for number, state in enumerate(states):
             head = f'"stream":"board-{number // 10_000}","type":"Changed","id":"{prefix}{number:012x}"'
             output.write(f'{{{head},"data":{compact(state)}}}\n')
-    cluster.annals("import", "--append", "--no-verify", "--file", file)
+    cluster.annals("log", "import", "--append", "--no-verify", "--file", file)
     file.unlink()
 
 

@@ -37,7 +37,7 @@ const median = (numbers) => quantile(numbers, 0.5);
 const peakMiB = (pids) => Math.max(...pids.map((pid) => (/VmHWM:\s*(\d+)/.exec(proc(pid, "status"))?.[1] ?? 0) / 1024));
 const written = (pids) => sum(pids.map((pid) => Number(/^write_bytes: (\d+)/m.exec(proc(pid, "io"))[1]))) / pids.length;
 const appends = (cluster, seconds, ...more) =>
-  cluster.lines("bench", "append", "--seconds", seconds, "--warm-up", 1, ...more).then((lines) => lines.at(-1));
+  cluster.lines("cluster", "bench", "append", "--seconds", seconds, "--warm-up", 1, ...more).then((lines) => lines.at(-1));
 
 async function milliseconds(work) {
   const began = performance.now();
@@ -244,7 +244,7 @@ async function large(cluster) {
     const load = appends(cluster, 20, "--rate", 500);
     await cluster.client.createProjection("p", source);
     const took = await milliseconds(() => cluster.caughtUp("p"));
-    const states = await cluster.lines("projection", "partitions", "p");
+    const states = await cluster.lines("projection", "state", "--all", "p");
     assert.equal(states.filter(({ state }) => state.n === 1).length, events);
     const memory = behaviour === 44 ? `engine: ${shown(peakMiB(cluster.engines()))} MiB` : "inline";
     row(`${behaviour}`, "a million partitions: s", took / 1000, "", memory);

@@ -120,7 +120,7 @@ class Cluster {
     }
     fs.closeSync(out);
     const before = cpu(this.pids());
-    await this.lines("import", "--file", file, "--allow-new-times", "--no-verify");
+    await this.lines("log", "import", "--file", file, "--allow-new-times", "--no-verify");
     return (cpu(this.pids()) - before) / this.nodes.length;
   }
 

@@ -22,7 +22,7 @@ use overload::Appender;
 use unary::Unary;
 use writer::Load;
 
-/// Flags of `annals bench append`.
+/// Flags of `annals cluster bench append`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
     /// Send each append as a separate request, or pipeline many on one gRPC stream.

@@ -1,6 +1,6 @@
 //! A load generator for Annals that uses the wire protocol. Its loop also measures other systems.
 //!
-//! The command is `annals bench`. A measurement has these steps:
+//! The command is `annals cluster bench`. A measurement has these steps:
 //!
 //! 1. [`target`] opens one connection for every 16 clients, so that the results reflect
 //!    applications and not the limits of one HTTP/2 connection.

@@ -24,7 +24,7 @@ use crate::watch::Watch;
 use interval::{Interval, Noted, Talker};
 use reader::Reader;
 
-/// Flags of `annals bench mixed`.
+/// Flags of `annals cluster bench mixed`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
     /// Number of clients that append.

@@ -1,6 +1,6 @@
 //! Measures reads of the whole log, of whole streams, or of single events.
 //!
-//! The data must exist. Write it with `annals bench append`, which reports the prefix of its
+//! The data must exist. Write it with `annals cluster bench append`, which reports the prefix of its
 //! streams, or with `--prepare`.
 
 pub(crate) mod all;
@@ -23,7 +23,7 @@ use crate::watch::Watch;
 use single::Single;
 use stream::Whole;
 
-/// Flags of `annals bench read`.
+/// Flags of `annals cluster bench read`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
     /// What to read.
@@ -42,7 +42,7 @@ pub struct Arguments {
     #[arg(long, default_value_t = 1_000, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     streams: u32,
 
-    /// Prefix of the stream names, as reported by `bench append`.
+    /// Prefix of the stream names, as reported by `cluster bench append`.
     #[arg(long)]
     prefix: Option<String>,
 

@@ -24,7 +24,7 @@ use crate::target::Target;
 use crate::watch::Watch;
 use group::Group;
 
-/// Flags of `annals bench subscribe`.
+/// Flags of `annals cluster bench subscribe`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Arguments {
     /// Number of measured subscriptions.

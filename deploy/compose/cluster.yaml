@@ -2,7 +2,7 @@
 # the nodes share a disk and do not authenticate clients.
 #
 #   docker compose -f deploy/compose/cluster.yaml up --wait
-#   annals cluster status --server 'kurrentdb://172.30.113.11:2113,172.30.113.12:2113,172.30.113.13:2113?tls=false'
+#   annals cluster show --server 'kurrentdb://172.30.113.11:2113,172.30.113.12:2113,172.30.113.13:2113?tls=false'
 #   psql postgresql://annals@172.30.113.20:5433/annals
 #
 # Applications add the keepalive options to that string: see docs/guides/clients.md.

@@ -61,7 +61,7 @@ def create_projection():
 def load(app, events):
     """Imports events, and waits until the three models have them."""
     lines = "".join(f"{json.dumps(each)}\n" for each in events)
-    annals("import", "--append", "--no-verify", "--file", "-", stdin=lines, admin=True)
+    annals("log", "import", "--append", "--no-verify", "--file", "-", stdin=lines, admin=True)
     last = annals("stream", "read", events[-1]["stream"])[-1]["position"]
     for model in "dashboard", "analytics", "audit":
         until(f"{model} has caught up", lambda: (app.get(f"/models/{model}").body["position"] or 0) >= last)
@@ -143,7 +143,7 @@ def delays(app):
     create_projection()
     expected = most_delayed()
     check("the 50 most delayed", [pick(leg, "flight", "delay") for leg in app.get("/delays").body], expected)
-    rows = table("projection", "find", "flights", "--where", "status=Delayed", "--order", "-delay", "--limit", 50)
+    rows = table("projection", "state", "--rows", "flights", "--where", "status=Delayed", "--order", "-delay", "--limit", 50)
     check("the same from the command line", [(row["flight"], int(row["delay"])) for row in rows], expected)
     app.post("/legs/124/delay", {"minutes": 600})
     check("a new delay is there at once", pick(app.get("/delays").body[0], "flight", "delay"), ("SK1240", 600))
@@ -151,7 +151,7 @@ def delays(app):
 
 def sql_steps():
     lines = "".join(f"{json.dumps(event)}\n" for event in year() + morning_events())
-    annals("import", "--file", "-", stdin=lines, admin=True)
+    annals("log", "import", "--file", "-", stdin=lines, admin=True)
     create_projection()
     delayed, before, after, overrides = documented_sql()
     check("SQL: the 50 most delayed", delayed, [f"{flight}|{delay}" for flight, delay in most_delayed()])
@@ -178,7 +178,7 @@ def steps():
 
 
 def demo():
-    annals("import", "--file", HERE / "history.ndjson", admin=True)
+    annals("log", "import", "--file", HERE / "history.ndjson", admin=True)
     create_projection()
     return App()
 

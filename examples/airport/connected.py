@@ -53,7 +53,7 @@ def connectors():
 
 
 def compare(kafka, kills):
-    log = annals("export", "--prefix", "flightleg-", admin=True)
+    log = annals("log", "export", "--prefix", "flightleg-", admin=True)
     until(
         "both have caught up",
         lambda: all(own["position"] >= log[-1]["position"] for own in annals("connector", "ls", admin=True)),

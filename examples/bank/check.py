@@ -10,7 +10,7 @@ ACCOUNT = "/accounts/ACC-001"
 
 
 def start():
-    annals("import", "--file", HERE / "history.ndjson", admin=True)
+    annals("log", "import", "--file", HERE / "history.ndjson", admin=True)
     return App()
 
 
@@ -103,7 +103,7 @@ def snapshots(app):
     )
     if imported:
         lines = "".join(line % n for n in range(imported))
-        annals("import", "--append", "--no-verify", "--file", "-", stdin=lines, admin=True)
+        annals("log", "import", "--append", "--no-verify", "--file", "-", stdin=lines, admin=True)
     for _ in range(1050 - imported):
         app.post(f"{account}/deposits", {"amount": 1})
     short, whole = live(app, account), app.get(f"{account}/balance?at=9999-01-01").body

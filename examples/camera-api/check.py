@@ -77,7 +77,7 @@ def morning(app):
     check("10 it can still be read", app.get(camera, gone.token).body["isActive"], False)
     active = app.get("/cameras?active=true", gone.token).body
     check("11 it is not among the active", [f"/cameras/{each['cameraId']}" for each in active], [other])
-    rows = table("projection", "find", "cameras", "--where", "active=true", "--at-least", gone.token)
+    rows = table("projection", "state", "--rows", "cameras", "--where", "active=true", "--at-least", gone.token)
     found = [row["partition"].replace("camera-", "/cameras/") for row in rows]
     check("11 nor in the server's index", found, [other])
     history = "CameraCreated ConfigChanged MotionDetected StreamOn AlarmOn AlarmOff StreamOff ConfigChanged"
@@ -95,7 +95,7 @@ def alarms(app):
         return {line for line in app.lines() if line.startswith("told") and camera.body["cameraId"] in line}
 
     parked = until(
-        "all are handled", lambda: len(told()) >= 99 and annals("psub", "parked", "$et-AlarmOn", "alarm-notifier")
+        "all are handled", lambda: len(told()) >= 99 and annals("group", "parked", "ls", "$et-AlarmOn", "alarm-notifier")
     )
     # Across a failover a group may park the same event twice.
     check("one alarm is parked, 99 are told", ({each["streamRevision"] for each in parked}, len(told())), ({41}, 99))

@@ -1,6 +1,6 @@
-"""Prints the events of flights.py for `annals import`, each with the time at which it happened in 2013.
+"""Prints the events of flights.py for `annals log import`, each with the time at which it happened in 2013.
 
-    examples/flights/python examples/flights/history.py | annals import --file -
+    examples/flights/python examples/flights/history.py | annals log import --file -
 
 Times in a log never decrease, so import them into a new node, before anything else is written.
 """

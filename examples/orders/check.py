@@ -38,7 +38,7 @@ def start():
 
 
 def newest(app, path):
-    return app.get(path, annals("all", "read", "--backwards", "--limit", 1)[0]["position"]).body
+    return app.get(path, annals("log", "read", "--backwards", "--limit", 1)[0]["position"]).body
 
 
 def a_day(app):
@@ -152,7 +152,7 @@ def sql_steps():
         for type, data in ("OrderCreated", {"checkout": None}), ("PaymentReceived", {"amount": amount}):
             event = {"stream": f"order-OLD-{number}", "type": type, "data": data, "created": created}
             lines += json.dumps(event | {"id": str(uuid.uuid4())}) + "\n"
-    annals("import", "--file", "-", stdin=lines, admin=True)
+    annals("log", "import", "--file", "-", stdin=lines, admin=True)
 
     app = start()
     app.post("/orders", {"order_id": "ORD-1", "items": ["SKU-123"]})

@@ -202,7 +202,7 @@ def main(steps, demo, *prefixes, sql_steps=None):
         steps = sql_steps or sys.exit("this example has no SQL")
     try:
         steps()
-        events = [event for prefix in prefixes for event in annals("export", "--prefix", prefix, admin=True)]
+        events = [event for prefix in prefixes for event in annals("log", "export", "--prefix", prefix, admin=True)]
         # An export carries the snapshots of its streams. Those are whole states, not events.
         events = [event for event in events if not event["stream"].startswith("$snapshot-")]
         size, name = max((len(json.dumps([event["data"], event.get("metadata")])), event["type"]) for event in events)

@@ -232,7 +232,7 @@ def groups(site, prefix):
 
     def create(group, start):
         for source, flags in options.items():
-            site.annals("psub", "create", source, group, "--from", start, *flags, login="admin")
+            site.annals("group", "create", source, group, "--from", start, *flags, login="admin")
 
     def expect(name, group, expected):
         def check():
@@ -244,7 +244,7 @@ def groups(site, prefix):
 
     # The sources have gaps, and more events than a group buffers.
     create("idle", "end")
-    site.annals("psub", "create", "$all", "everything", "--from", "end", login="admin")
+    site.annals("group", "create", "$all", "everything", "--from", "end", login="admin")
     for _ in range(BACKLOG // 100):
         site.append(stream, [event] * 100)
         site.append("apart-1", [{"type": "Other", "data": {}}] * 10)
@@ -269,16 +269,16 @@ def groups(site, prefix):
 
         # Parked events are no lag.
         parked_at = time.monotonic()
-        site.annals("psub", "consume", stream, "late", "--limit", "2", "--", "sh", "-c", "exit 65")
+        site.annals("group", "consume", stream, "late", "--limit", "2", "--", "sh", "-c", "exit 65")
         expect("annals_group_parked", "late", {stream: 2})
-        with site.spawn("psub", "consume", stream, "late"):
+        with site.spawn("group", "consume", stream, "late"):
             expect("annals_group_consumers", "late", {stream: 1})
             expect("annals_group_lag_events", "late", {stream: 0})
         oldest = scrape(site.cluster.leader()).one("annals_group_oldest_parked_seconds", source=stream, group="late")
         assert_age("the oldest parked event", oldest, parked_at)
     finally:
-        for group in map(json.loads, site.annals("psub", "ls", "-o", "json", login="admin").splitlines()):
-            site.annals("psub", "delete", group["source"], group["group"], "--yes", login="admin")
+        for group in map(json.loads, site.annals("group", "ls", "-o", "json", login="admin").splitlines()):
+            site.annals("group", "delete", group["source"], group["group"], "--yes", login="admin")
         site.annals("stream", "delete", stream, "--yes")
 
 

@@ -29,7 +29,7 @@ def fill():
 
 
 def appends(seconds, prefix):
-    return annals("bench", "append", "--rate", 1_000, "--seconds", seconds, "--warm-up", 1, "--prefix", prefix)[-1]
+    return annals("cluster", "bench", "append", "--rate", 1_000, "--seconds", seconds, "--warm-up", 1, "--prefix", prefix)[-1]
 
 
 def into_table(source=SOURCE):
@@ -55,7 +55,7 @@ def test_idle():
 
     def used():
         ticks = Path(f"/proc/{worker.process.pid}/stat").read_text().split()[13:15]
-        return sum(map(int, ticks)), annals("all", "read", "--backwards", "--limit", 1)[0]["position"]
+        return sum(map(int, ticks)), annals("log", "read", "--backwards", "--limit", 1)[0]["position"]
 
     before, _, after = used(), time.sleep(20), used()
     print(

@@ -48,7 +48,7 @@ def load(events):
     """Appends events, and returns the position of the last one."""
     more = {"type": "Counted", "created": time.strftime("%FT%TZ", time.gmtime())}
     lines = (json.dumps({"id": str(uuid.uuid4())} | more | event) + "\n" for event in events)
-    annals("import", "--append", "--allow-new-times", "--no-verify", "--file", "-", stdin="".join(lines))
+    annals("log", "import", "--append", "--allow-new-times", "--no-verify", "--file", "-", stdin="".join(lines))
     return annals("stream", "read", events[-1]["stream"], "--backwards", "--limit", 1)[0]["position"]
 
 
@@ -151,8 +151,8 @@ class Connector:
         return self.status
 
     def allow_two_owners(self):
-        annals("psub", "delete", "$connectors-owners", self.name, "--yes")
-        annals("psub", "create", "$connectors-owners", self.name)
+        annals("group", "delete", "$connectors-owners", self.name, "--yes")
+        annals("group", "create", "$connectors-owners", self.name)
 
 
 class Sink(Connector):

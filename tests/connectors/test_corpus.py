@@ -193,7 +193,7 @@ def assert_was_appended(connector, sent, reasons):
     assert [name for name in [*opaque, "overflow beside", "the sentinel"] if name in reasons] == []
 
     accepted = [name for name in sent if name not in reasons]
-    lines = output_lines(["export", "--stream", connector.name])
+    lines = output_lines(["log", "export", "--stream", connector.name])
     assert len(lines) == len(accepted)
     pairs = zip(accepted, lines, strict=True)
     assert [name for name, line in pairs if not corpus.has_content(line.encode(), b"data", sent[name])] == []
@@ -233,7 +233,7 @@ def test_a_kafka_source_appends_the_record_or_parks_it():
 
     def has_sentinel():
         assert worker.process.poll() is None, "the worker has died"
-        return '"id":"sentinel"' in "".join(output_lines(["export", "--stream", connector.name])) or time.sleep(0.4)
+        return '"id":"sentinel"' in "".join(output_lines(["log", "export", "--stream", connector.name])) or time.sleep(0.4)
 
     until("the sentinel is appended", has_sentinel)
     names = list(sent)

@@ -23,12 +23,12 @@ def append(connector, n, **data):
 
 
 def redact(position):
-    return annals("event", "redact", position, "--reason", "test", "--yes")[-1]["id"]
+    return annals("erasure", "create", "--event", position, "--reason", "test", "--yes")[-1]["id"]
 
 
 def report(erasure):
     # The exit code is that of the whole report, which also has the connectors of other tests.
-    command = [os.environ["SERVER"], "erasure", "status", erasure, "-o", "json"]
+    command = [os.environ["SERVER"], "erasure", "show", erasure, "-o", "json"]
     return json.loads(subprocess.run(command, capture_output=True, text=True).stdout)
 
 
@@ -104,7 +104,7 @@ def test_a_stream_is_erased_in_several_redactions_and_nothing_is_delivered_twice
     Worker()
     assert len(sink.found()) == 210
     flowing = sink.flow(400, 2)
-    [*_, erasure] = annals("stream", "erase", f"{sink.name}-ada", "--reason", "test", "--yes")
+    [*_, erasure] = annals("erasure", "create", f"{sink.name}-ada", "--reason", "test", "--yes")
     wait_for_row(erasure["id"], sink, "done", "on_erase has run")
     flowing.result()
     sink.verify()
@@ -169,7 +169,7 @@ def test_a_connector_that_never_had_the_event_has_no_row_and_files_are_manual():
     other, _ = Sink("http"), Worker()
     position = append(lake, 0)
     assert len(lake.found()) == 1
-    [preview] = annals("event", "redact", position, "--reason", "test", "--dry-run")
+    [preview] = annals("erasure", "create", "--event", position, "--reason", "test", "--dry-run")
     assert [row["state"] for row in rows(preview, lake) + rows(preview, other)] == ["manual"]
     erasure = redact(position)
     wait_for_row(erasure, lake, "manual", f"{lake.system.directory}/{lake.name}")
@@ -202,7 +202,7 @@ def test_files_are_rewritten_although_the_worker_is_killed(kind):
     first = min(directory.glob("*/*"))
     content = first.read_bytes()
     first.write_bytes(content[:-1])
-    [*_, erasure] = annals("stream", "erase", f"{lake.name}-ada", "--reason", "test", "--yes")
+    [*_, erasure] = annals("erasure", "create", f"{lake.name}-ada", "--reason", "test", "--yes")
     wait_for_row(erasure["id"], lake, "manual", "is damaged")
     worker.kill()
     first.write_bytes(content)
@@ -284,7 +284,7 @@ def test_only_the_parked_record_quotes_an_event_and_its_redaction_leaves_a_gap()
     redact(positions[1])
     sink.wait(parked=2)
     assert [parked["origin"] for parked in sink("parked")] == [f"0@{sink.name}-0", f"0@{sink.name}-2"]
-    assert marker not in json.dumps(annals("export", "--system", "--prefix", "$")) + worker.log.read_text()
+    assert marker not in json.dumps(annals("log", "export", "--system", "--prefix", "$")) + worker.log.read_text()
     sql(f"alter table {sink.name} alter s type text")
     sink("replay")
     sink.wait(parked=0)
@@ -305,7 +305,7 @@ def test_the_error_of_a_stopped_connector_does_not_quote_the_event():
     append(by_function, 0, s=marker)
     assert "expression" in by_expression.wait(state="stopped")["error"]
     assert "42501" in by_function.wait(state="misconfigured")["error"]
-    assert marker not in json.dumps(annals("export", "--system", "--prefix", "$")) + worker.log.read_text()
+    assert marker not in json.dumps(annals("log", "export", "--system", "--prefix", "$")) + worker.log.read_text()
 
 
 def test_an_event_from_a_webhook_is_manual():
@@ -325,7 +325,7 @@ def test_a_statement_is_checked_and_shown_before_it_is_stored():
     assert "may read only" in rejection(head + "on_erase = { sql = 'select $1', args = ['.data.id'] }")
     sink = copier()
     position = append(sink, 0)
-    assert f"where position = $1 and id = $2 with [{position}," in json.dumps(annals("connector", "try", sink.file))
+    assert f"where position = $1 and id = $2 with [{position}," in json.dumps(annals("connector", "test", sink.file))
 
 
 def test_kafka_gets_a_tombstone_after_the_record():

@@ -134,8 +134,8 @@ class Person:
         app.append(consent, "Signed", {"name": content["name"]})
 
         # A consumer parks (dead-letters) the question.
-        app("psub", "create", ticket, "support")
-        consumed = app.run("psub", "consume", ticket, "support", "--limit", 1, "--", "sh", "-c", "exit 65")
+        app("group", "create", ticket, "support")
+        consumed = app.run("group", "consume", ticket, "support", "--limit", 1, "--", "sh", "-c", "exit 65")
         assert consumed.returncode == 0, consumed.stderr
 
     def found_in(self, document):
@@ -185,10 +185,10 @@ def copies(app, admin, people, table):
         return lambda: [admin.read(pattern.format(person.number)) for person in people for pattern in patterns]
 
     def states(name):
-        return lambda: app("projection", "partitions", name)
+        return lambda: app("projection", "state", "--all", name)
 
     def results(name):
-        return lambda: admin("export", "--system", "--prefix", f"$projections-{name}-")
+        return lambda: admin("log", "export", "--system", "--prefix", f"$projections-{name}-")
 
     def rows():
         return sql(f"select to_regclass('{table}')") == [table] and sql(f"select data from {table}")
@@ -199,7 +199,7 @@ def copies(app, admin, people, table):
     data = {"email", "address", "item", "recipient", "question", "name"}
     return {
         "streams": (streams(*(category + "-{}" for category in CATEGORIES)), data | {"browser"}),
-        "log": (lambda: admin("export", "--system"), data | {"browser", "snapshot"}),
+        "log": (lambda: admin("log", "export", "--system"), data | {"browser", "snapshot"}),
         "snapshots": (streams("$snapshot-state@cart-{}"), {"snapshot"}),
         "parked events": (streams("$persistentsubscription-ticket-{}::support-parked"), {"question"}),
         "emitting projection": (states("shop-bookings"), {"recipient"}),
@@ -208,7 +208,7 @@ def copies(app, admin, people, table):
         "profiles": (states("shop-profiles"), {"address"}),
         "carts": (states("shop-carts"), {"item"}),
         "inline projection": (states("shop-tickets"), {"question"}),
-        "index": (lambda: app("projection", "find", "shop-profiles", "--order", "address"), {"address"}),
+        "index": (lambda: app("projection", "state", "--rows", "shop-profiles", "--order", "address"), {"address"}),
         "results by address": (results("shop-mailing"), {"address"}),
         "results of profiles": (results("shop-profiles"), {"address"}),
         "results of carts": (results("shop-carts"), {"item"}),
@@ -232,7 +232,7 @@ def search_events(cluster, text):
 
 def has_in_files(node, text):
     """Searches the directory of a stopped node."""
-    command = [node.binary, "verify", "--data", node.data, "--search", text]
+    command = [node.binary, "node", "verify", "--data", node.data, "--search", text]
     done = subprocess.run(command, capture_output=True, text=True)
     print(done.stdout, done.stderr)
     assert done.returncode in (0, EXIT_FOUND)
@@ -288,11 +288,11 @@ def test_an_application_erases_a_person_with_one_command_and_the_report_is_close
     cluster.start()
 
     # One command does everything that needs no decision.
-    erase = ["stream", "erase", *ada.streams, "--reason", "ticket 4711", "--rebuild", "--yes", "--wait"]
+    erase = ["erasure", "create", *ada.streams, "--reason", "ticket 4711", "--rebuild", "--yes", "--wait"]
     [requested] = app(*erase, codes=(EXIT_MANUAL,))
     erasure = requested["id"]
     assert (requested["requestedBy"], requested["completedAt"]) == ("app", None)
-    [report] = admin("erasure", "status", erasure, codes=(EXIT_MANUAL,))
+    [report] = admin("erasure", "show", erasure, codes=(EXIT_MANUAL,))
     assert [kind for kind, _ in rows_in(report, "manual")] == ["backup", "emitted-events"]
     done = rows_in(report, "done")
     assert [name for kind, name in done if kind == "projection-states"] == sorted(PROJECTIONS)
@@ -309,11 +309,11 @@ def test_an_application_erases_a_person_with_one_command_and_the_report_is_close
     # Only an administrator can state that the backup is gone.
     confirm_backup = ["erasure", "confirm", erasure, "backup", "--reason", "deleted", "--yes"]
     assert app.run(*confirm_backup).returncode != 0
-    app("erasure", "status", erasure, codes=(EXIT_MANUAL,))
+    app("erasure", "show", erasure, codes=(EXIT_MANUAL,))
     shutil.rmtree(backups)
     admin(*confirm_backup)
-    until("the completion is recorded", lambda: app("erasure", "status", erasure)[0]["completedAt"])
-    [closed] = app("erasure", "status", erasure)
+    until("the completion is recorded", lambda: app("erasure", "show", erasure)[0]["completedAt"])
+    [closed] = app("erasure", "show", erasure)
     assert closed["state"] == "done"
     assert set(ada.streams) <= set(kept_in(closed, "stream-name"))
 
@@ -327,7 +327,7 @@ def test_an_application_erases_a_person_with_one_command_and_the_report_is_close
     assert admin.read("account-1") == withdrawals
 
     # The report names what remains, and the records of the erasure do not repeat it.
-    [report] = admin("erasure", "status", erasure)
+    [report] = admin("erasure", "show", erasure)
     assert report["completedAt"] == closed["completedAt"]
     assert kept_in(report, "tag") == [f"email:{ada.email}"]
     assert kept_in(report, "partition-key") == [ada.email]

@@ -117,7 +117,7 @@ def test_c11_secrets_are_rejected_and_never_repeated():
     sink.wait(parked=1)
     sink.append(1)
     assert sink.wait(state="misconfigured")["error"].endswith("401 Unauthorized")
-    assert secret not in json.dumps(annals("export", "--system", "--prefix", "$")) + worker.log.read_text()
+    assert secret not in json.dumps(annals("log", "export", "--system", "--prefix", "$")) + worker.log.read_text()
 
 
 def test_c12_receivers_misbehave():

@@ -79,7 +79,7 @@ def test_the_guide_moves_a_store_with_concurrent_writers(tmp_path):
         environment["ANNALS_URL"] = cluster.url
         environment["PATH"] = f"{binary.parent}:{environment['PATH']}"
         subprocess.run(["bash", "-c", commands], cwd=tmp_path, env=environment, check=True)
-        lines = subprocess.check_output([binary, "all", "read", "-o", "json"], env=environment, text=True)
+        lines = subprocess.check_output([binary, "log", "read", "-o", "json"], env=environment, text=True)
 
     events = [event for event in map(json.loads, lines.splitlines()) if not event["stream"].startswith("$")]
     assert [{key: event.get(key) for key in written[0]} for event in events] == written

@@ -85,7 +85,7 @@ def test_kafka():
     producer.flush()
     record = until("it has come", lambda: kafka.records("orders"))[0]
     assert (record.key(), dict(record.headers())["ce_type"]) == (b"order-1", b"OrderPlaced")
-    until("it is in the log", lambda: annals("export", "--prefix", "stock-ink"))
+    until("it is in the log", lambda: annals("log", "export", "--prefix", "stock-ink"))
 
 
 def test_webhooks():

@@ -45,7 +45,7 @@ def store_unchecked(target):
 
 
 def stored_and_logged(worker):
-    return json.dumps(annals("export", "--system", "--prefix", "$")) + worker.log.read_text()
+    return json.dumps(annals("log", "export", "--system", "--prefix", "$")) + worker.log.read_text()
 
 
 def test_no_field_reads_a_file_or_variable_that_is_not_allowed():

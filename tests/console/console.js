@@ -185,7 +185,7 @@ test("a parked message is replayed, and the others are dropped", async () => {
   await page.goto("/groups/order-1042/billing");
   await link("Replay up to here");
   await act({ preview: "1 parked message" });
-  assert.match(await annals(["psub", "consume", "order-1042", "billing", "--limit", 1]), /OrderPlaced/);
+  assert.match(await annals(["group", "consume", "order-1042", "billing", "--limit", 1]), /OrderPlaced/);
   await page.getByText("0@order-1042").waitFor({ state: "detached" });
   await link("Drop all");
   await act({ preview: "2 parked messages", confirm: { typed: "billing" } });

@@ -16,7 +16,7 @@ async function main() {
   const many = Array.from({ length: 200_000 }, (_, n) =>
     JSON.stringify({ ...sold, id: crypto.randomUUID(), created, stream: `many-${n}` }),
   );
-  await annals(["import", "--allow-new-times", "--no-verify", "--file", "-"], many.join("\n"));
+  await annals(["log", "import", "--allow-new-times", "--no-verify", "--file", "-"], many.join("\n"));
   const { position } = (await append("huge-1", { type: "Scanned", data: "<".repeat(16_000_000) })).json;
   const headers = await session();
   console.log("| page | first, ms | median of nine, ms | bytes |\n|---|--:|--:|--:|");

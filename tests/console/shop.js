@@ -19,8 +19,8 @@ const TOTALS = `fromCategory('order')
 
 /** Makes a group, and has its first messages parked. */
 async function parkedGroup(source, group, count) {
-  await annals(["psub", "create", source, group, "--max-retries", 0, "--resolve-links"]);
-  const consumer = background(["psub", "consume", source, group, "--", "false"]);
+  await annals(["group", "create", source, group, "--max-retries", 0, "--resolve-links"]);
+  const consumer = background(["group", "consume", source, group, "--", "false"]);
   const parked = encodeURIComponent(`$persistentsubscription-${source}::${group}-parked`);
   await until("messages are parked", async () => (await call(`/api/streams/${parked}`)).json.events.length === count);
   consumer.kill();

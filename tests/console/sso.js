@@ -28,7 +28,7 @@ async function startProvider() {
   const { oidc, auth_secrets_dir: secrets } = JSON.parse(line);
   fs.cpSync(secrets, `${ANNALS_CLUSTER_DIR}/auth-secrets`, { recursive: true });
   issuer = oidc.issuer;
-  await annals(["provider", "apply", oidc.definition_file]);
+  await annals(["auth", "provider", "apply", oidc.definition_file]);
 }
 
 /** Opens a page under the node's other name, and signs in at the provider. */

@@ -83,7 +83,7 @@ def test_an_expression_maps_an_event_or_parks_it(nodes, page, connector, receive
     def is_done():
         if not is_sent(written.sentinel):
             return False
-        parked = nodes.json("connector", "status", "mapped")["parked"]
+        parked = nodes.json("connector", "show", "mapped")["parked"]
         return parked + sum(map(is_sent, written.events)) == len(written.events)
 
     nodes.wait_until(is_done, "every event is sent or parked")
@@ -93,8 +93,8 @@ def test_an_expression_maps_an_event_or_parks_it(nodes, page, connector, receive
 
     page("/connectors/mapped")
     for output in ("table", "json"):
-        nodes.annals("connector", "parked", "mapped", "-o", output)
-    preview = nodes.annals("connector", "try", file, "--limit", 100, "-o", "json", exit_codes=(0, 1))
+        nodes.annals("connector", "parked", "ls", "mapped", "-o", output)
+    preview = nodes.annals("connector", "test", file, "--limit", 100, "-o", "json", exit_codes=(0, 1))
     assert b"healthy-sentinel" in preview, "the preview lacks the sentinel"
 
 
@@ -137,7 +137,7 @@ def test_every_entry_point_has_the_same_json_form(nodes, admin, connector, recei
     keys = [("/form", event["id"]) for event in events]
     nodes.wait_until(lambda: all(key in receiver.bodies for key in keys), "all is sent")
     sent = [receiver.bodies[key] for key in keys]
-    exported = nodes.annals("export", "--stream", stream).splitlines()
+    exported = nodes.annals("log", "export", "--stream", stream).splitlines()
     page = nodes.request(f"/api/streams/{stream}", user=WRITER).ok()
     assert exported == sent
     assert b'{"events":[%s],' % b",".join(sent) in page

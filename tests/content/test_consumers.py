@@ -105,7 +105,7 @@ def test_a_dry_run_of_a_projection(nodes, written):
 
 def test_a_group_delivers_parks_and_replays(nodes, admin, page, written):
     # This strategy looks into the metadata of every event.
-    nodes.annals("psub", "create", INDEX, "group", "--resolve-links", "--strategy", "PinnedByCorrelation")
+    nodes.annals("group", "create", INDEX, "group", "--resolve-links", "--strategy", "PinnedByCorrelation")
     received = []
     with admin.official.read_subscription_to_stream("group", INDEX, timeout=60) as subscription:
         for event in subscription:
@@ -122,11 +122,11 @@ def test_a_group_delivers_parks_and_replays(nodes, admin, page, written):
     assert_same_bytes(received, written.events)
 
     page(f"/groups/{INDEX}/group")
-    nodes.annals("psub", "parked", INDEX, "group")
-    parked_events = nodes.annals("psub", "parked", INDEX, "group", "--limit", 10_000, "-o", "json")
+    nodes.annals("group", "parked", "ls", INDEX, "group")
+    parked_events = nodes.annals("group", "parked", "ls", INDEX, "group", "--limit", 10_000, "-o", "json")
     parked_ids = {json.loads(line)["id"] for line in parked_events.splitlines()}
     assert parked_ids == {str(event.id) for event in written.events}, "the parked events differ"
 
-    nodes.annals("psub", "replay", INDEX, "group")
-    replayed = nodes.annals("psub", "consume", INDEX, "group", "--limit", len(written.events), "-o", "json")
+    nodes.annals("group", "parked", "retry", INDEX, "group")
+    replayed = nodes.annals("group", "consume", INDEX, "group", "--limit", len(written.events), "-o", "json")
     assert_has_lines(replayed, written.events)

@@ -14,7 +14,7 @@ from support import SERVER, Deployment, assert_has_lines, assert_same_bytes, rea
 @pytest.fixture(scope="module")
 def export(nodes, directory, written):
     file = directory / "export.ndjson"
-    nodes.annals("export", "--to", file)
+    nodes.annals("log", "export", "--to", file)
     return file
 
 
@@ -40,7 +40,7 @@ def test_an_export(export, written):
 def test_an_import_of_the_export(export, target, written):
     skipped = target.directory / "skipped.ndjson"
     options = ["--skip-rejected", skipped, "--allow-new-times"]
-    target.annals("import", "--file", export, *options)
+    target.annals("log", "import", "--file", export, *options)
 
     with Annals(target.url()) as client:
         assert_same_bytes(read_corpus(client), written.events)
@@ -54,12 +54,12 @@ def test_an_import_keeps_the_reserved_keys_that_an_append_rejects(target, writte
         return json.dumps(fields | {"metadataBase64": base64.b64encode(event.metadata).decode()}).encode() + b"\n"
 
     options = ["--skip-rejected", target.directory / "skipped.ndjson", "--allow-new-times"]
-    target.annals("import", "--file", "-", *options, stdin=b"".join(map(line, events)), exit_codes=(4,))
+    target.annals("log", "import", "--file", "-", *options, stdin=b"".join(map(line, events)), exit_codes=(4,))
 
     with Annals(target.url()) as client:
         assert_same_bytes(read_corpus(client), [event for event in events if is_importable(event)])
     # Every reader must tolerate these values.
-    target.annals("export", "--to", target.directory / "again.ndjson")
+    target.annals("log", "export", "--to", target.directory / "again.ndjson")
     target.request("/api/all", limit=1000).ok()
 
 
@@ -79,7 +79,7 @@ def test_an_import_skips_hostile_lines(target, nested_strings):
     skipped = target.directory / "skipped.ndjson"
     stdin = b"\n".join([*lines, *healthy, b""])
     target.annals(
-        "import", "--file", "-", "--skip-rejected", skipped, "--allow-new-times", stdin=stdin, exit_codes=(4,)
+        "log", "import", "--file", "-", "--skip-rejected", skipped, "--allow-new-times", stdin=stdin, exit_codes=(4,)
     )
     assert skipped.read_bytes().splitlines()[: len(lines)] == lines, "the skipped lines have changed"
     assert b"healthy-sentinel" in target.annals("stream", "read", "lines-1"), "the last line was not imported"
@@ -99,4 +99,4 @@ def test_a_backup_and_a_restore(nodes, directory, written):
         with Annals(node.url) as client:
             assert_same_bytes(read_corpus(client), written.events)
         assert node.stop() == 0, node.log_tail()
-        nodes.annals("verify", "--data", node.data)
+        nodes.annals("node", "verify", "--data", node.data)

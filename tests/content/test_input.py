@@ -102,7 +102,7 @@ def test_a_hostile_token_is_rejected(nodes, directory):
     issuer = "https://127.0.0.1:1"
     provider = directory / "provider.toml"
     provider.write_text(f'name = "corp"\n[oidc]\nissuer = "{issuer}"\naudience = "annals"\n[groups]\nall = ["staff"]\n')
-    nodes.annals("provider", "apply", provider)
+    nodes.annals("auth", "provider", "apply", provider)
 
     def token(header, claims):
         return ".".join(base64.urlsafe_b64encode(part).decode().rstrip("=") for part in (header, claims, b"signature"))

@@ -36,11 +36,11 @@ def test_other_keys_do_not_hide_the_tags_from_the_index(admin, written):
 
 
 def test_the_command_line_prints_json(nodes, written):
-    assert_has_lines(nodes.annals("all", "read", "-o", "json"), written.accepted)
+    assert_has_lines(nodes.annals("log", "read", "-o", "json"), written.accepted)
 
 
 def test_the_command_line_prints_csv(nodes, written):
-    assert_has_rows(nodes.annals("all", "read", "--category", corpus.CATEGORY, "-o", "csv"), written.events)
+    assert_has_rows(nodes.annals("log", "read", "--category", corpus.CATEGORY, "-o", "csv"), written.events)
 
 
 def test_the_command_line_prints_a_table(nodes, written):

@@ -10,7 +10,7 @@ def erase(nodes, *command):
     started = nodes.json(*command, "--reason", "test", "--yes")
 
     def report():
-        report = nodes.json("erasure", "status", started["id"], exit_codes=(0, 5, 6))
+        report = nodes.json("erasure", "show", started["id"], exit_codes=(0, 5, 6))
         return report["state"] != "pending" and report
 
     return nodes.wait_until(report, "the erasure has finished")
@@ -22,8 +22,8 @@ def test_a_scavenge(nodes, admin, writer, written):
     writer.append([*hostile, NewRecord("other-expired", "T", b"{}")])
     nodes.annals("stream", "meta", "set", "other-expired", '{"$maxCount": 1}', "--yes")
 
-    nodes.annals("scavenge", "start", "--wait")
-    assert nodes.json("scavenge", "status")["phase"] == "completed"
+    nodes.annals("log", "scavenge", "start", "--wait")
+    assert nodes.json("log", "scavenge", "show")["phase"] == "completed"
     assert len(nodes.annals("stream", "read", "other-expired", "--hidden", "-o", "json").splitlines()) == 1
     assert_same_bytes(read_corpus(admin), written.events)
 
@@ -32,7 +32,7 @@ def test_the_erasure_of_an_older_stream(nodes, admin, writer, written):
     # The job has to get past the corpus to find this snapshot. What an application claims makes no event a copy.
     writer.append([NewRecord("$snapshot-other@other-erased", "Snapshot", b"{}", b'{"$through":0}')])
     writer.append([NewRecord("other-booking", "T", b"{}", b'{"$derivedFrom":"other-erased"}')])
-    report = erase(nodes, "stream", "erase", "other-erased")
+    report = erase(nodes, "erasure", "create", "other-erased")
 
     assert admin.read("other-erased").events == (), "the stream was not erased"
     assert [copy["detail"] for copy in report["copies"] if copy["kind"] == "snapshots"] == ["1 event was redacted."]
@@ -44,7 +44,7 @@ def test_the_erasure_of_an_older_stream(nodes, admin, writer, written):
 def test_the_redaction_of_hostile_events(nodes, admin, written):
     before = {event.id for event in read_corpus(admin)}
     redacted = written.named("as data", "overflow under $correlationId")
-    erase(nodes, "event", "redact", *(event.position for event in redacted), "--rebuild")
+    erase(nodes, "erasure", "create", "--event", *(event.position for event in redacted), "--rebuild")
 
     remaining = before - {event.id for event in redacted}
     assert_same_bytes(read_corpus(admin), [event for event in written.events if event.id in remaining])

@@ -278,10 +278,10 @@ class Identity(unittest.TestCase):
         spec = pod(find(objects, "Job", "annals-auth"))["spec"]
         commands = [" ".join(container["args"]) for container in spec["initContainers"] + spec["containers"]]
         expected = [
-            "provider delete former --if-exists --yes",
-            "policy apply /etc/annals/definitions/policies.json",
-            "provider apply /etc/annals/definitions/corp.toml",
-            "provider apply /etc/annals/definitions/k8s.toml",
+            "auth provider delete former --if-exists --yes",
+            "auth policy apply /etc/annals/definitions/policies.json",
+            "auth provider apply /etc/annals/definitions/corp.toml",
+            "auth provider apply /etc/annals/definitions/k8s.toml",
         ]
         self.assertEqual(commands, expected)
 

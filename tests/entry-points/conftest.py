@@ -50,10 +50,10 @@ def nodes(tmp_path_factory, sql_address):
         cluster.start()
         nodes = Deployment(cluster)
         (directory / "history.ndjson").write_text(history())
-        nodes.annals("import", "--file", directory / "history.ndjson")
+        nodes.annals("log", "import", "--file", directory / "history.ndjson")
         nodes.annals("user", "create", READER, "--password-stdin", stdin=PASSWORD.encode())
         (directory / "policies.json").write_text(json.dumps(POLICIES))
-        nodes.annals("policy", "apply", directory / "policies.json")
+        nodes.annals("auth", "policy", "apply", directory / "policies.json")
         yield nodes
 
 

@@ -206,7 +206,7 @@ def flags(site, read, by_revision=False):
 
 
 def command_line(noun, arguments, site, read):
-    """`annals stream` and `annals all`."""
+    """`annals stream` and `annals log`."""
     has_range = read.at is not None or read.since is not None or read.until is not None
     uses_indexes = not {"--stream", "--query"}.isdisjoint(arguments)
     if read.start is not None and not read.follow and (has_range or uses_indexes):
@@ -225,7 +225,7 @@ def export(site, read):
     # An export must not split an append.
     if str(site.positions["f"]) in (read.since, read.until):
         raise NotExpressible
-    return [event["position"] for event in site.command("export", "--stream", STREAM, *flags(site, read))]
+    return [event["position"] for event in site.command("log", "export", "--stream", STREAM, *flags(site, read))]
 
 
 def select(site, read, table="events"):
@@ -282,7 +282,7 @@ ENTRY_POINTS = {
     "annals all": partial(command_line, "all", ["--filter-stream", STREAM]),
     "annals all --stream": partial(command_line, "all", ["--stream", STREAM]),
     "annals all --query": partial(command_line, "all", ["--query", json.dumps(QUERY)]),
-    "annals export": export,
+    "annals log export": export,
     "SQL": sql,
     "SQL, as of a parameter": sql_with_parameter,
 }

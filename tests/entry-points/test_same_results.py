@@ -121,9 +121,9 @@ def test_no_entry_point_omits_an_unreadable_match_unless_it_is_asked_to(site):
     for path, body in [("/api/query", json.dumps(query)), (f"/api/streams/{index}", None)]:
         assert site.nodes.request(path, body, user=READER).status == 403, path
     for arguments in [
-        ["all", "read", "--query", json.dumps(query)],
-        ["all", "tail", "--query", json.dumps(query), "--from=0", "--limit=5"],
-        ["all", "tail", "--tag", TAG, "--from=0", "--limit=5"],
+        ["log", "read", "--query", json.dumps(query)],
+        ["log", "tail", "--query", json.dumps(query), "--from=0", "--limit=5"],
+        ["log", "tail", "--tag", TAG, "--from=0", "--limit=5"],
         ["stream", "read", index],
         ["stream", "read", index, "--since=2020-01"],
     ]:
@@ -132,12 +132,12 @@ def test_no_entry_point_omits_an_unreadable_match_unless_it_is_asked_to(site):
 
     page = site.request("/api/query", json.dumps(query | {"skipUnreadable": True}))
     assert site.names(positions_in_page(page)) == "abcde"
-    events = site.command("all", "read", "--tag", TAG)
+    events = site.command("log", "read", "--tag", TAG)
     assert site.names(event["position"] for event in events) == "abcde"
 
 
 def test_a_scan_by_a_tag_warns_about_unreadable_events(site):
-    assert b"may not read" in site.nodes.run("all", "read", "--tag", TAG, user=READER).stderr
+    assert b"may not read" in site.nodes.run("log", "read", "--tag", TAG, user=READER).stderr
     assert site.nodes.request("/api/events", None, user=READER, tag=TAG).headers["annals-unreadable"] == "true"
     export = site.nodes.request("/api/events", None, user=READER, tag=TAG, format="csv")
     assert export.headers["annals-unreadable"] == "true"

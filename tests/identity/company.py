@@ -62,7 +62,7 @@ class Company(launcher.Cluster):
 
     def add_provider(self, server, definition=None):
         server.install(self.auth_secrets_dir)
-        self.annals("provider", "apply", "/dev/stdin", stdin=definition or server.definition())
+        self.annals("auth", "provider", "apply", "/dev/stdin", stdin=definition or server.definition())
         self.wait_for_nodes()
 
     def create_service(self, login, *groups):
@@ -105,7 +105,7 @@ class Workstation:
         self.binary = company.binary
         self.directory = directory
         self.environment = launcher.clean_environment() | {"XDG_CONFIG_HOME": str(directory)}
-        self.annals("context", "add", "company", company.url_for(), "--select")
+        self.annals("context", "create", "company", company.url_for(), "--select")
 
     def run(self, *arguments):
         command = [self.binary, *arguments]
@@ -118,8 +118,8 @@ class Workstation:
         return result.stdout
 
     def log_in(self, server, user):
-        """Runs `annals login`, and approves the device as the user."""
-        command = [self.binary, "login", "--provider", server.name, "--provider-ca-file", server.ca_file]
+        """Runs `annals auth login`, and approves the device as the user."""
+        command = [self.binary, "auth", "login", "--provider", server.name, "--provider-ca-file", server.ca_file]
         pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
         with subprocess.Popen(command, text=True, env=self.environment, **pipes) as process:
             try:

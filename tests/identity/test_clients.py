@@ -47,11 +47,11 @@ def admin(cluster):
 @pytest.fixture(scope="module")
 def api_key(cluster, admin):
     """Applies the policy, and returns the key of a service that it names."""
-    cluster.annals("policy", "apply", "/dev/stdin", stdin=json.dumps(POLICY))
+    cluster.annals("auth", "policy", "apply", "/dev/stdin", stdin=json.dumps(POLICY))
     cluster.annals("stream", "append", FORBIDDEN, "--type", "Paid", "--data", "{}")
     admin.create_subscription_to_stream(GROUP, FORBIDDEN)
     yield cluster.create_service("order-service", "orders")
-    cluster.annals("policy", "clear", "--yes")
+    cluster.annals("auth", "policy", "delete", "--yes")
 
 
 def with_other_signature(token, other_token):
@@ -111,7 +111,7 @@ def test_a_client_works_with_every_kind_of_credentials(official_client, cluster,
 
     # The log shows that the client has run each case, and as whom.
     found = {stream: [] for stream in authors}
-    for event in cluster.annals("all", "read", "--category", "order"):
+    for event in cluster.annals("log", "read", "--category", "order"):
         if event["stream"] in found:
             found[event["stream"]].append(event["createdBy"])
     assert found == authors

@@ -162,7 +162,7 @@ def test_the_node_keeps_neither_the_code_nor_the_tokens_of_the_provider(visitor,
     secrets = [parameters_of(callback)["code"], visitor.cookies[ATTEMPT].partition(".")[0], oidc.client_secret]
     _, headers, page = visitor.request(callback)
 
-    events = json.dumps(visitor.company.annals("all", "read"))
+    events = json.dumps(visitor.company.annals("log", "read"))
     logs = "".join(node.log.read_text() for node in visitor.company.nodes)
     assert "$SessionStarted" in events
     for secret in [*secrets, visitor.cookies[SESSION]]:

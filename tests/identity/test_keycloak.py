@@ -28,19 +28,19 @@ def test_a_service_appends_with_client_credentials(company, keycloak):
     company.annals("stream", "append", "order-1", "--type", "Placed", "--data", "{}", url=url)
     [event] = company.annals("stream", "read", "order-1", url=url)
     assert event["createdBy"] == "corp:service-account-shop"
-    [caller] = company.annals("whoami", url=url)
+    [caller] = company.annals("auth", "whoami", url=url)
     assert caller["groups"] == ["orders"]
 
 
 def test_a_user_logs_in_with_the_device_flow(company, keycloak, tmp_path):
     workstation = Workstation(company, tmp_path)
     workstation.log_in(keycloak, "bob")
-    caller = json.loads(workstation.annals("whoami", "-o", "json"))
+    caller = json.loads(workstation.annals("auth", "whoami", "-o", "json"))
     assert (caller["name"], caller["groups"]) == ("corp:bob", ["$ops", "orders"])
 
-    workstation.annals("logout")
-    assert "corp:bob" not in workstation.run("whoami").stdout
-    assert workstation.run("token").returncode != 0
+    workstation.annals("auth", "logout")
+    assert "corp:bob" not in workstation.run("auth", "whoami").stdout
+    assert workstation.run("auth", "token").returncode != 0
 
 
 def test_a_user_signs_in_to_the_console(company, keycloak):

@@ -49,7 +49,7 @@ def directory(company, tmp_path):
     with Directory(tmp_path / "slapd", next(PROVIDER_NAMES)) as server:
         company.add_provider(server)
         yield server
-    company.annals("provider", "delete", server.name, "--yes")
+    company.annals("auth", "provider", "delete", server.name, "--yes")
 
 
 def log_in(company, login, password, source="127.0.0.1"):
@@ -67,12 +67,12 @@ def log_in(company, login, password, source="127.0.0.1"):
 
 
 def who_is(company, login, password):
-    [caller] = company.annals("whoami", url=company.url_for(login, password))
+    [caller] = company.annals("auth", "whoami", url=company.url_for(login, password))
     return caller["name"], caller["groups"]
 
 
 def problem(company):
-    [provider] = company.annals("provider", "ls")
+    [provider] = company.annals("auth", "provider", "ls")
     return provider["problem"]
 
 
@@ -277,7 +277,7 @@ def test_wrong_settings_are_reported(company, directory):
 
 def test_a_mapped_group_that_does_not_exist_is_reported(company, directory):
     def apply(mapping):
-        [applied] = company.annals("provider", "apply", "/dev/stdin", stdin=directory.definition(mapping))
+        [applied] = company.annals("auth", "provider", "apply", "/dev/stdin", stdin=directory.definition(mapping))
         return applied["problem"]
 
     assert apply({"shop-team": ["orders"]}) is None
@@ -442,8 +442,8 @@ def test_a_group_parks_no_event_that_an_absent_external_consumer_may_read(compan
     source = f"$ce-{category}"
     login = f"consumer-{uuid4().hex}"
     key = company.create_service(login)
-    company.annals("psub", "create", source, "g", "--resolve-links")
-    company.annals("psub", "consumers", source, "g", "--set", f"{login},orders")
+    company.annals("group", "create", source, "g", "--resolve-links")
+    company.annals("group", "consumers", source, "g", "--set", f"{login},orders")
 
     # Only the directory has members of `orders`. Their events are the oldest, so they would be parked first.
     for name, reader, thousands in [("shop", "orders", 1), ("private", "nobody", 11)]:
@@ -452,11 +452,11 @@ def test_a_group_parks_no_event_that_an_absent_external_consumer_may_read(compan
         for _ in range(thousands):
             company.annals("stream", "append", stream, stdin='{"type":"Placed"}\n' * 1000)
 
-    consume = [company.binary, "psub", "consume", source, "g", "--server", company.url_for(login, key)]
+    consume = [company.binary, "group", "consume", source, "g", "--server", company.url_for(login, key)]
     with subprocess.Popen(consume, stdout=subprocess.DEVNULL) as consumer:
         try:
-            wait_until("events are parked", lambda: company.annals("psub", "parked", source, "g"))
+            wait_until("events are parked", lambda: company.annals("group", "parked", "ls", source, "g"))
         finally:
             consumer.kill()
-    parked = company.annals("psub", "parked", source, "g")
+    parked = company.annals("group", "parked", "ls", source, "g")
     assert {entry["stream"] for entry in parked} == {f"{category}-private"}

@@ -1,4 +1,4 @@
-"""`annals login` against oidc-provider, and the other sources of tokens that a context can have."""
+"""`annals auth login` against oidc-provider, and the other sources of tokens that a context can have."""
 
 import contextlib
 import json
@@ -38,13 +38,13 @@ def change_stored_token(workstation, **changes):
 
 
 def name_of(workstation, *flags):
-    return json.loads(workstation.annals("whoami", "-o", "json", *flags))["name"]
+    return json.loads(workstation.annals("auth", "whoami", "-o", "json", *flags))["name"]
 
 
 @contextlib.contextmanager
 def pending_login(workstation, oidc):
-    """Starts `annals login`. Yields the process, and the URL that it prints."""
-    command = [workstation.binary, "login", "--provider", oidc.name, "--provider-ca-file", oidc.ca_file, "-o", "json"]
+    """Starts `annals auth login`. Yields the process, and the URL that it prints."""
+    command = [workstation.binary, "auth", "login", "--provider", oidc.name, "--provider-ca-file", oidc.ca_file, "-o", "json"]
     pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen(command, text=True, env=workstation.environment, **pipes) as process:
         try:
@@ -66,7 +66,7 @@ def test_a_login_is_stored_privately_and_used_by_later_commands(workstation, oid
         printed = process.stdout.read()
         assert stored(workstation)["refresh_token"] not in printed + process.stderr.read()
 
-    assert printed == workstation.annals("whoami", "-o", "json")
+    assert printed == workstation.annals("auth", "whoami", "-o", "json")
     caller = json.loads(printed)
     assert (caller["name"], caller["groups"], caller["credential"]) == ("corp:bob", ["$ops", "orders"], "token")
     assert stat.S_IMODE(login_file(workstation).stat().st_mode) == 0o600
@@ -81,7 +81,7 @@ def test_concurrent_commands_share_one_refresh_and_logout_revokes_its_token(work
         before = stored(workstation)
         change_stored_token(workstation, refresh_at=0, expires_at=0)
         with ThreadPoolExecutor(8) as pool:
-            tokens = set(pool.map(lambda _: workstation.annals("token").strip(), range(8)))
+            tokens = set(pool.map(lambda _: workstation.annals("auth", "token").strip(), range(8)))
         assert tokens == {stored(workstation)["access"]["token"]}
         assert stored(workstation)["refresh_token"] != before["refresh_token"]
 
@@ -92,28 +92,28 @@ def test_concurrent_commands_share_one_refresh_and_logout_revokes_its_token(work
     # After the logout, a copy of the file cannot be refreshed.
     change_stored_token(workstation, refresh_at=0)
     copy = login_file(workstation).read_text()
-    workstation.annals("logout")
+    workstation.annals("auth", "logout")
     assert not login_file(workstation).exists()
     assert name_of(workstation) is None
     login_file(workstation).write_text(copy)
-    assert "the login has ended" in workstation.run("whoami").stderr
+    assert "the login has ended" in workstation.run("auth", "whoami").stderr
 
 
 def test_a_token_goes_only_to_the_server_of_its_context(workstation, cluster, oidc):
     workstation.log_in(oidc, "ann")
     other_url = cluster.url_for(addresses=cluster.addresses[:1])
     assert name_of(workstation, "--server", other_url) is None
-    assert workstation.run("token", "--for-server", other_url).returncode == FAILED
+    assert workstation.run("auth", "token", "--for-server", other_url).returncode == FAILED
 
     contexts = workstation.directory / "annals" / "contexts.json"
     original = contexts.read_text()
     contexts.write_text(original.replace(cluster.url_for(), other_url))
     assert name_of(workstation) is None
-    assert workstation.run("token").returncode == FAILED
+    assert workstation.run("auth", "token").returncode == FAILED
 
     contexts.write_text(original)
     assert name_of(workstation) == "corp:ann"
-    workstation.annals("context", "add", "company", other_url)
+    workstation.annals("context", "create", "company", other_url)
     assert not login_file(workstation).exists()
 
 
@@ -135,12 +135,12 @@ def test_a_login_that_is_cancelled_denied_or_not_mapped_stores_nothing(workstati
 
 
 def test_a_login_needs_tls_to_the_server_and_a_verified_provider(workstation):
-    untrusted = workstation.run("login", "--provider", "corp")
+    untrusted = workstation.run("auth", "login", "--provider", "corp")
     assert untrusted.returncode == UNAVAILABLE
     assert "certificate" in untrusted.stderr
 
-    workstation.annals("context", "add", "plain", "kurrentdb://annals.example?tls=false")
-    assert workstation.run("login", "--context", "plain").returncode == USAGE
+    workstation.annals("context", "create", "plain", "kurrentdb://annals.example?tls=false")
+    assert workstation.run("auth", "login", "--context", "plain").returncode == USAGE
 
 
 def test_a_login_outlasts_an_outage_of_the_provider_until_its_token_expires(tmp_path):
@@ -153,26 +153,26 @@ def test_a_login_outlasts_an_outage_of_the_provider_until_its_token_expires(tmp_
         change_stored_token(workstation, refresh_at=0)
         assert name_of(workstation) == "corp:ann"
         change_stored_token(workstation, refresh_at=0, expires_at=0)
-        assert "cannot refresh the token" in workstation.run("whoami").stderr
+        assert "cannot refresh the token" in workstation.run("auth", "whoami").stderr
 
-        assert "has not revoked" in workstation.run("logout").stderr
+        assert "has not revoked" in workstation.run("auth", "logout").stderr
         assert not login_file(workstation).exists()
 
 
 def test_a_context_takes_tokens_from_a_file_or_a_command(workstation, cluster, oidc, tmp_path):
     file = tmp_path / "a token&more"
     file.write_text(oidc.token("shop") + "\n")
-    workstation.annals("context", "add", "file", cluster.url_for(), "--token-file", file)
-    workstation.annals("context", "add", "command", cluster.url_for(), "--token-command", f"cat '{file}'")
+    workstation.annals("context", "create", "file", cluster.url_for(), "--token-file", file)
+    workstation.annals("context", "create", "command", cluster.url_for(), "--token-command", f"cat '{file}'")
     assert name_of(workstation, "--context", "file") == "corp:shop"
     assert name_of(workstation, "--context", "command") == "corp:shop"
 
     file.unlink()
     for context in ["file", "command"]:
-        assert workstation.run("whoami", "--context", context).returncode == FAILED
-        assert workstation.run("login", "--context", context).returncode == USAGE
+        assert workstation.run("auth", "whoami", "--context", context).returncode == FAILED
+        assert workstation.run("auth", "login", "--context", context).returncode == USAGE
     both = ["--token-file", file, "--user", "ann"]
-    assert workstation.run("context", "add", "both", cluster.url_for(), *both).returncode == USAGE
+    assert workstation.run("context", "create", "both", cluster.url_for(), *both).returncode == USAGE
 
 
 def test_annals_connect_reads_with_the_login(workstation, oidc, tmp_path):
@@ -186,4 +186,4 @@ def test_annals_connect_reads_with_the_login(workstation, oidc, tmp_path):
     """)
 
     change_stored_token(workstation, refresh_at=0, expires_at=0)
-    assert "seen" in workstation.annals("connector", "try", definition, "-o", "json")
+    assert "seen" in workstation.annals("connector", "test", definition, "-o", "json")

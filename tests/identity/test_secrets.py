@@ -20,7 +20,7 @@ from company import Company, Workstation
 from eavesdropper import Eavesdropper, contains_marker
 from identity_servers import Directory, TokenIssuer
 
-FOUND = 4  # the exit code of `annals verify --search`
+FOUND = 4  # the exit code of `annals node verify --search`
 
 
 class Collector(grpc.GenericRpcHandler):
@@ -129,7 +129,7 @@ def use_sessions(company, ldap, oidc, directory):
     workstation = Workstation(company, directory / "workstation")
     workstation.log_in(oidc, "bob")
     workstation.annals("stream", "read", "order-1")
-    secrets["the token of annals login"] = signature_of(workstation.annals("token").strip())
+    secrets["the token of annals auth login"] = signature_of(workstation.annals("auth", "token").strip())
     return secrets
 
 
@@ -165,7 +165,7 @@ def files_below(directory):
 
 def is_stored(remains, data_directory, text):
     """Searches the decoded files of a stopped node."""
-    command = [remains.company.binary, "verify", "--data", data_directory, f"--search={text}"]
+    command = [remains.company.binary, "node", "verify", "--data", data_directory, f"--search={text}"]
     result = subprocess.run(command, capture_output=True, text=True)
     assert result.returncode in (0, FOUND), result.stdout + result.stderr
     return result.returncode == FOUND
@@ -176,7 +176,7 @@ def assert_no_secret_is_stored(remains, data_directory):
     assert [name for name, secret in remains.secrets.items() if is_stored(remains, data_directory, secret)] == []
 
     # That search does not find Base64, which is how a header has a password. So search all events too.
-    command = [remains.company.binary, "verify", "--data", data_directory, "--dump", "-"]
+    command = [remains.company.binary, "node", "verify", "--data", data_directory, "--dump", "-"]
     lines = subprocess.run(command, capture_output=True, check=True).stdout.splitlines()
     events = [json.loads(line) for line in lines]
     contents = [base64.b64decode(event[part]) for event in events for part in ("data", "metadata")]

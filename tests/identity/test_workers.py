@@ -117,7 +117,7 @@ def test_a_projection_outlives_the_token_of_its_author(site, tmp_path):
         site.annals("projection", "create", "last-visit", "--file", script, "--run-as", "reports", url=url)
 
     # The file is no longer replaced, so its last token expires.
-    wait_until("the token has expired", lambda: site.run("whoami", url=url).returncode != 0)
+    wait_until("the token has expired", lambda: site.run("auth", "whoami", url=url).returncode != 0)
     site.annals("stream", "append", "visit-1", "--type", "Visited", "--data", '{"page": "home"}')
     wait_until("the event is handled", lambda: site.annals("projection", "state", "last-visit") == [{"page": "home"}])
 

@@ -173,6 +173,7 @@ class Run:
         self.spawn(
             "load",
             self.binary,
+            "cluster",
             "bench",
             "mixed",
             "--appenders",
@@ -201,7 +202,7 @@ class Run:
             "orders",
             "mailer",
         )
-        self.command("scavenge", "start")
+        self.command("log", "scavenge", "start")
 
         # A projection, a connector and a backup.
         runbooks.create_projection(self.annals)

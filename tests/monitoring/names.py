@@ -16,7 +16,7 @@ import sources
 # Told by Prometheus itself.
 OF_PROMETHEUS = {"up", "ALERTS"}
 SEVERITIES = {"warning", "critical"}
-# Reported by connector workers, which `annals metrics list` does not cover. live.py scrapes one.
+# Reported by connector workers, which `annals reference metrics` does not cover. live.py scrapes one.
 OF_WORKERS = {
     f"annals_connector_{name}"
     for name in (
@@ -36,7 +36,7 @@ URL = "https://github.com/annals-db/annals/blob/main/docs/runbooks/"
 
 def declared(binary):
     """The names of all series that a node may tell."""
-    listed = subprocess.run([binary, "metrics", "list", "-o", "json"], check=True, capture_output=True, text=True)
+    listed = subprocess.run([binary, "reference", "metrics", "-o", "json"], check=True, capture_output=True, text=True)
     names = set()
     for metric in map(json.loads, listed.stdout.splitlines()):
         names.add(metric["name"])

@@ -35,27 +35,27 @@ NOT_EXECUTED = (
     "annals cluster remove",
     "annals cluster replace",
     "annals cluster transfer-leader --to",
-    "annals connector drop",
-    "annals connector replay",
+    "annals connector parked drop",
+    "annals connector parked retry",
     "annals connector resume",
     "annals node logs -f",
-    "annals projection skip",
-    "annals scavenge stop",
+    "annals projection parked drop",
+    "annals log scavenge stop",
     "annals user disable",
     "annals work cancel",
     "annals work retry",
 )
 
 # These need a stopped node or a waiting drain, and connect to no server. Only their flags are checked.
-ONLY_PARSED = ("annals node drain --local --force", "annals verify")
+ONLY_PARSED = ("annals node drain --local --force", "annals node verify")
 
 # Commands run in the order of their text, except that these come last, in this order.
 LAST = (
     "annals node drain",
     "annals node resume",
-    "annals projection disable",
-    "annals projection enable",
-    "annals psub delete",
+    "annals projection pause",
+    "annals projection resume",
+    "annals group delete",
 )
 FIRST = ("annals backup create",)
 
@@ -148,7 +148,7 @@ def run(root, annals, kubectl, placeholders):
     """
     values = {**PLACEHOLDERS, **placeholders}
     skipped = (
-        NOT_EXECUTED if "CONNECTOR" in values else (*NOT_EXECUTED, "annals connector status", "annals connector parked")
+        NOT_EXECUTED if "CONNECTOR" in values else (*NOT_EXECUTED, "annals connector show", "annals connector parked ls")
     )
     values.setdefault("CONNECTOR", "runbook")
     placeholder = re.compile(r"\bHOST:PORT\b|\b(?<![-\w])[A-Z]{3,}\b(?![-_]\d)")
@@ -156,7 +156,7 @@ def run(root, annals, kubectl, placeholders):
     problems = check_text(root)
     count = 0
     create_projection(annals)
-    _create(annals, ["psub", "create", "runbook-1", "runbook"], unless=["psub", "info", "runbook-1", "runbook"])
+    _create(annals, ["group", "create", "runbook-1", "runbook"], unless=["group", "show", "runbook-1", "runbook"])
     for command in commands(root):
         # Select what applies here. The tools of a machine are not ours to test.
         program = {"annals": annals, "kubectl": kubectl}.get(command.program)

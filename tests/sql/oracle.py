@@ -102,7 +102,7 @@ def import_events(deployment, events):
             "metadataBase64": encoded[1].decode(),
         }
         lines.append(json.dumps(event))
-    deployment.annals("import", "--file", "-", "--no-verify", stdin="\n".join(lines))
+    deployment.annals("log", "import", "--file", "-", "--no-verify", stdin="\n".join(lines))
 
 
 def hide_events(client, number):
@@ -142,7 +142,7 @@ def load(deployment, postgres):
     import_events(deployment, events)
     client = deployment.client()
     hide_events(client, 0)
-    deployment.annals("scavenge", "start", "--wait")
+    deployment.annals("log", "scavenge", "start", "--wait")
     hide_events(client, 1)
     deployment.annals("projection", "create", "flights", "--file", "-", stdin=FLIGHTS)
 

@@ -28,7 +28,7 @@ def append(site, stream, count):
 
 def redact(site, event):
     """Returns once the report is `done`."""
-    site.annals("event", "redact", event, "--reason", "a test", "--yes", "--wait")
+    site.annals("erasure", "create", "--event", event, "--reason", "a test", "--yes", "--wait")
 
 
 @pytest.mark.parametrize("pushdown", ["on", "off"])

@@ -27,7 +27,7 @@ FLIGHT_COLUMNS = """carrier text, number bigint, aircraft text, origin text, des
 def events(single):
     """Imports flights as the guide does, and returns their events."""
     lines = subprocess.check_output([FLIGHTS / "python", FLIGHTS / "history.py", f"--events={EVENTS}"], text=True)
-    single.annals("import", "--file", "-", stdin=lines)
+    single.annals("log", "import", "--file", "-", stdin=lines)
     single.annals("projection", "create", "flights", "--file", FLIGHTS / "flights.js")
 
     def has_caught_up():

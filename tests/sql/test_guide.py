@@ -7,7 +7,7 @@ DOCS = Path(__file__).parents[2] / "docs"
 
 
 def test_the_guide_shows_what_its_statements_print(single, single_sql):
-    single.annals("import", "--file", DOCS / "projections/shop.ndjson")
+    single.annals("log", "import", "--file", DOCS / "projections/shop.ndjson")
     single.annals("projection", "create", "orders", "--file", DOCS / "projections/indexed/orders.js")
     page = (DOCS / "guides/sql.md").read_text()
     examples = re.findall(r"```sql\n(.*?)```\n\n```text\n(.*?)```", page, re.DOTALL)

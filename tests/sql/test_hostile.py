@@ -330,7 +330,7 @@ def test_with_the_certificate_of_a_proxy_a_node_tells_the_clients_apart(cluster)
         return {entry.get("from") for entry in entries if entry.get("who") == "target"}
 
     certs = cluster.directory / "certs"
-    cluster.annals("certs", "--out", certs, "--user", "$proxy")
+    cluster.annals("cluster", "certs", "--out", certs, "--user", "$proxy")
     cluster.annals("user", "create", "target", "--password-stdin", stdin="target-password")
     admin = cluster.client()
     url = f"{cluster.anonymous_url()}&userCertFile={certs}/user-$proxy.crt&userKeyFile={certs}/user-$proxy.key"

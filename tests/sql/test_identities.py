@@ -34,7 +34,7 @@ def site(tmp_path_factory):
     ):
         for provider, definition in [(oidc, oidc.definition(clock_skew_seconds=0)), (ldap, ldap.definition())]:
             provider.install(secrets)
-            site.annals("provider", "apply", "/dev/stdin", stdin=definition)
+            site.annals("auth", "provider", "apply", "/dev/stdin", stdin=definition)
         for number, reader in enumerate(["corp:shop", "dir:ann", "robot"]):
             site.annals("stream", "meta", "set", f"own-{number}", json.dumps({"$acl": {"$r": reader}}))
             site.annals("stream", "append", f"own-{number}", "--type", "T", "--data", "{}")

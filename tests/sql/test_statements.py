@@ -208,13 +208,13 @@ def test_a_stalled_projection_warns_or_fails(single, client, db):
     assert rows(db, "SELECT value FROM stalled") == [(1,)]
     assert not warnings
 
-    single.annals("projection", "disable", "stalled")
+    single.annals("projection", "pause", "stalled")
     position = append(client, "stalled-1", {"value": 2})
     assert rows(db, "SELECT value FROM stalled") == [(1,)]
     assert "is not running" in warnings.pop()
     db.execute(f"SET annals.min_position = {position}")
     assert sqlstate(db, "SELECT value FROM stalled") == "55000"
-    single.annals("projection", "enable", "stalled")
+    single.annals("projection", "resume", "stalled")
     assert rows(db, "SELECT value FROM stalled") == [(2,)]
 
     db.execute("RESET annals.min_position")

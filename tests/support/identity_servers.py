@@ -7,7 +7,7 @@ caller's. `scripts/setup --with-identity` installs what they need.
     with Directory(work / "ldap") as ldap, TokenIssuer(work / "oidc") as oidc:
         for server in (ldap, oidc):
             server.install(auth_secrets_dir)
-        definition = oidc.definition()      # TOML for `annals provider apply`
+        definition = oidc.definition()      # TOML for `annals auth provider apply`
         token = oidc.token("shop")
 
 For other languages, the command `serve` starts the servers, prints one line of JSON that describes

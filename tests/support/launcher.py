@@ -111,10 +111,10 @@ def clean_environment():
 
 def create_certificates(binary, directory):
     """Creates a CA and one certificate that all nodes share."""
-    command = [binary, "certs", "--out", directory, "--nodes", HOST]
+    command = [binary, "cluster", "certs", "--out", directory, "--nodes", HOST]
     result = subprocess.run(command, capture_output=True, text=True)
     if result.returncode != 0:
-        raise LaunchError(f"annals certs failed: {result.stderr}")
+        raise LaunchError(f"annals cluster certs failed: {result.stderr}")
 
 
 def connection_string(addresses, ca_file=None, password=ADMIN_PASSWORD, login="admin"):
@@ -520,10 +520,10 @@ class Cluster:
         # Only the first start applies the policy. From then on, it is in the log.
         policy = self.directory / "policies.json"
         if policy.exists():
-            command = [self.binary, "policy", "apply", policy, "--server", self.url]
+            command = [self.binary, "auth", "policy", "apply", policy, "--server", self.url]
             result = subprocess.run(command, capture_output=True, text=True)
             if result.returncode != 0:
-                raise LaunchError(f"annals policy apply failed: {result.stderr}")
+                raise LaunchError(f"annals auth policy apply failed: {result.stderr}")
             policy.unlink()
         return stopped
 
@@ -609,7 +609,7 @@ def import_history(cluster, events):
     """
     cluster.start("--set", "authentication=false")
     url = f"kurrentdb://{','.join(cluster.addresses)}?tlsCaFile={cluster.ca_file}"
-    command = [cluster.binary, "import", "--file", "-", "--server", url]
+    command = [cluster.binary, "log", "import", "--file", "-", "--server", url]
     if subprocess.run(command, input=events, stdout=subprocess.DEVNULL).returncode != 0:
         raise LaunchError("the import of the history failed")
     cluster.stop()

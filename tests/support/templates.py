@@ -20,13 +20,13 @@ def extend_policy(binary, environment, policy_file):
     policies["read-write"]["$erase"] = ["app"]
     policies["manage"] = policies["closed"] | {"$manage": ["app"]}
     document["streamRules"].append({"startsWith": f"$projections-{PROJECTION}", "policy": "manage"})
-    _run(binary, environment, "policy", "apply", "-", "--server", environment["ADMIN_URL"], stdin=json.dumps(document))
+    _run(binary, environment, "auth", "policy", "apply", "-", "--server", environment["ADMIN_URL"], stdin=json.dumps(document))
 
 
 def deploy_and_select(binary, environment, position):
     """Creates the projection as `app`, and returns the titles by id as of at least a position."""
     _run(binary, environment, "projection", "create", PROJECTION, "--file", SCRIPT)
-    found = _run(binary, environment, "projection", "find", PROJECTION, "--at-least", position, "-o", "json")
+    found = _run(binary, environment, "projection", "state", "--rows", PROJECTION, "--at-least", position, "-o", "json")
 
     # The command only warns where the client packages fail.
     assert "incomplete" not in found.stderr, found.stderr

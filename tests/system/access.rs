@@ -113,11 +113,11 @@ fn without_credentials_nothing_is_told_and_with_wrong_ones_neither() {
         &["stream", "read", "s-1"][..],
         &["stream", "append", "s-1", "--type", "T", "--data", "{}"],
         &["stream", "delete", "s-1", "--yes"],
-        &["all", "read"],
-        &["all", "tail", "--limit", "1"],
+        &["log", "read"],
+        &["log", "tail", "--limit", "1"],
         &["stream", "ls"],
-        &["psub", "ls"],
-        &["psub", "create", "s-1", "g"],
+        &["group", "ls"],
+        &["group", "create", "s-1", "g"],
         &["user", "ls"],
         &["user", "show", "admin"],
         &["cluster", "add", "127.0.0.1:1"],
@@ -223,7 +223,7 @@ fn accounts_have_the_permissions_that_the_lists_give_them() {
         .run(Some(bob), &["stream", "read", "order-1"])
         .exits(0);
     for arguments in [
-        &["all", "read"][..],
+        &["log", "read"][..],
         &["stream", "read", "$settings"],
         &["user", "show", "ann"],
     ] {
@@ -320,7 +320,7 @@ fn accounts_have_the_permissions_that_the_lists_give_them() {
         ignored.err
     );
     nodes
-        .run(Some(ann), &["all", "read", "--limit", "1"])
+        .run(Some(ann), &["log", "read", "--limit", "1"])
         .exits(0);
     nodes.append(bob, "order-2").exits(0);
     let denied = nodes.run(Some(bob), &["stream", "read", "order-2"]).err;
@@ -587,7 +587,7 @@ fn accounts_and_permissions_hold_on_every_node_and_outlive_the_leader() {
         });
         on(*port, ann, &["stream", "read", "s"]).exits(0);
     }
-    let status = on(ports[0], ADMIN, &["cluster", "status", "-o", "json"])
+    let status = on(ports[0], ADMIN, &["cluster", "show", "-o", "json"])
         .exits(0)
         .json();
     let members = status["nodes"].as_array().expect("nodes");
@@ -623,19 +623,19 @@ fn a_consumer_needs_its_permission_on_every_node() {
     let ann = ("ann", "anns-password");
     nodes.create(ann.0, ann.1, &[]);
     let group = ["$ce-order", "a::b"];
-    nodes.admin(&[&["psub", "create"], &group[..], &["--resolve-links"]].concat());
+    nodes.admin(&[&["group", "create"], &group[..], &["--resolve-links"]].concat());
 
     // Two of the three nodes relay their consumers to the leader.
     for port in nodes.first..nodes.first + 3 {
         let url = format!("{}&nodePreference=random", nodes.url(port, Some(ann)));
-        let consume = [&["psub", "consume"], &group[..], &["--server", &url]].concat();
+        let consume = [&["group", "consume"], &group[..], &["--server", &url]].concat();
         nodes.admin(&["stream", "append", "order-1", "--type", "T", "--data", "{}"]);
         let denied = run(&[&consume[..], &["--limit", "1"]].concat());
         assert!(denied.code != 0 && denied.out.is_empty(), "{denied:#?}");
 
-        nodes.admin(&[&["psub", "consumers"], &group[..], &["--set", "ann,sales"]].concat());
+        nodes.admin(&[&["group", "consumers"], &group[..], &["--set", "ann,sales"]].concat());
         let shown = nodes
-            .admin(&[&["psub", "consumers"], &group[..], &["-o", "json"]].concat())
+            .admin(&[&["group", "consumers"], &group[..], &["-o", "json"]].concat())
             .json();
         assert_eq!(shown["allowed"], serde_json::json!(["ann", "sales"]));
         let child = crate::support::annals()
@@ -647,7 +647,7 @@ fn a_consumer_needs_its_permission_on_every_node() {
         let output = consumer.child.stdout.as_mut().expect("a pipe");
         std::io::Read::read_exact(output, &mut [0]).expect("she receives an event");
 
-        nodes.admin(&[&["psub", "consumers"], &group[..], &["--reset"]].concat());
+        nodes.admin(&[&["group", "consumers"], &group[..], &["--reset"]].concat());
         let ended = eventually("she is disconnected", || {
             consumer.child.try_wait().expect("our child")
         });

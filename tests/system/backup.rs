@@ -130,7 +130,7 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
             names.iter().all(is_set).then_some(())
         });
     }
-    let before = run(&["cluster", "status", "-o", "json", "--server", &server])
+    let before = run(&["cluster", "show", "-o", "json", "--server", &server])
         .exits(0)
         .json();
     old.terminate();
@@ -142,7 +142,7 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
         (&incremental["through"], &incremental["hash"])
     );
     assert_ne!(restored["cluster"], before["cluster"]);
-    let checked = run(&["verify", "--data", text(&data), "-o", "json"])
+    let checked = run(&["node", "verify", "--data", text(&data), "-o", "json"])
         .exits(0)
         .json();
     // The restore has recorded the old cluster, and the backup of which the log had no report.
@@ -208,7 +208,7 @@ fn events_up_to_a_position_or_a_time_come_back_and_no_more() {
     let first = create(&server, &place, &[]);
     append(&server, "b", 20);
     let second = create(&server, &place, &["--incremental"]);
-    let read = old.run(&["all", "read", "-o", "json"]).exits(0).lines();
+    let read = old.run(&["log", "read", "-o", "json"]).exits(0).lines();
     let events: Vec<(u64, String)> = read
         .iter()
         .map(|line| {
@@ -234,14 +234,14 @@ fn events_up_to_a_position_or_a_time_come_back_and_no_more() {
             (restored["position"].as_u64(), &restored["hash"]),
             (Some(end), &hash(&server, end).into())
         );
-        run(&["verify", "--data", text(&data)]).exits(0);
+        run(&["node", "verify", "--data", text(&data)]).exits(0);
 
         // Only the records of the restore follow: the old cluster, and the backups without a report.
         let node = node_on(&data, port)
             .without_accounts(EXACT_POSITIONS)
             .start();
         assert_eq!(hash(&node.url(), end), hash(&server, end));
-        let mut later = node.run(&["all", "read", "-o", "json"]).exits(0).lines();
+        let mut later = node.run(&["log", "read", "-o", "json"]).exits(0).lines();
         later.retain(|event| event["position"].as_u64() > Some(end));
         let types = Vec::from_iter(later.iter().map(|event| event["type"].clone()));
         let mut expected = vec!["$clusterRestored", "$backup-completed"];
@@ -451,6 +451,7 @@ fn a_backup_is_made_while_events_are_written_and_reclaimed() {
         let server = server.clone();
         move || {
             run(&[
+                "cluster",
                 "bench",
                 "append",
                 "--seconds",
@@ -467,10 +468,10 @@ fn a_backup_is_made_while_events_are_written_and_reclaimed() {
             .exits(0)
         }
     });
-    node.run(&["scavenge", "start"]).exits(0);
+    node.run(&["log", "scavenge", "start"]).exits(0);
     let full = create(&server, &place, &[]);
     writer.join().expect("it writes");
-    node.run(&["scavenge", "status", "--wait"]).exits(0);
+    node.run(&["log", "scavenge", "show", "--wait"]).exits(0);
     let incremental = create(&server, &place, &["--incremental"]);
     assert!(
         incremental["reclaimed"]["events"].as_u64() >= Some(2_000),
@@ -486,9 +487,9 @@ fn a_backup_is_made_while_events_are_written_and_reclaimed() {
     let served = node_on(&data, port).start();
     served.run(&["stream", "read", "drop-1"]).exits(3);
     // A scavenge removes again what the backup still contained.
-    served.run(&["scavenge", "status"]).exits(3);
+    served.run(&["log", "scavenge", "show"]).exits(3);
     let scavenged = served
-        .run(&["scavenge", "start", "--wait", "-o", "json"])
+        .run(&["log", "scavenge", "start", "--wait", "-o", "json"])
         .exits(0)
         .json();
     assert_eq!(scavenged["phase"], "completed");

@@ -1,4 +1,4 @@
-//! `annals bench` against a real node: every benchmark succeeds and prints its results as JSON.
+//! `annals cluster bench` against a real node: every benchmark succeeds and prints its results as JSON.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::support::{CommandOutput, Policy, Running, annals, run, signal};
 #[track_caller]
 fn bench(node: &Running, arguments: &[&str]) -> Value {
     let short = ["--seconds", "1", "--warm-up", "0", "-o", "json"];
-    node.run(&[&["bench"], arguments, &short].concat())
+    node.run(&[&["cluster", "bench"], arguments, &short].concat())
         .exits(0)
         .json()
 }
@@ -156,6 +156,7 @@ fn each_measurement_reports_its_figures() {
     }
 
     let mixed = [
+        "cluster",
         "bench",
         "mixed",
         "--streams",
@@ -179,7 +180,7 @@ fn each_measurement_reports_its_figures() {
     );
 
     let table = node
-        .run(&["bench", "append", "--seconds", "1", "--warm-up", "0"])
+        .run(&["cluster", "bench", "append", "--seconds", "1", "--warm-up", "0"])
         .exits(0);
     assert!(
         table.out.starts_with("METRIC") && table.out.contains("p999_ms"),
@@ -203,17 +204,18 @@ fn a_wrong_answer_ends_the_run() {
     bench(&node, &write);
     // The stream is there already, so the first append must be rejected.
     let ran = node
-        .run(&[&["bench"], &write[..], &["--seconds", "60", "-o", "json"]].concat())
+        .run(&[&["cluster", "bench"], &write[..], &["--seconds", "60", "-o", "json"]].concat())
         .exits(1);
     assert!(
         ran.err.contains("taken-0") && ran.err.contains("rejected"),
         "{}",
         ran.err
     );
-    let missing = ["bench", "read", "--what", "stream", "--prefix", "nothing"];
+    let missing = ["cluster", "bench", "read", "--what", "stream", "--prefix", "nothing"];
     let ran = node.run(&missing).exits(1);
     assert!(ran.err.contains("stream not found"), "{}", ran.err);
     let fewer = [
+        "cluster",
         "bench",
         "read",
         "--what",
@@ -234,6 +236,7 @@ fn an_interrupt_prints_what_was_measured_so_far() {
     let node = Running::dev(1, &[]);
     let child = annals()
         .args([
+            "cluster",
             "bench",
             "append",
             "--seconds",
@@ -267,6 +270,6 @@ fn an_interrupt_prints_what_was_measured_so_far() {
 #[test]
 fn nobody_to_measure_exits_with_5() {
     let url = crate::support::url(crate::support::free_ports(1));
-    run(&["bench", "append", "--server", &url]).exits(5);
-    run(&["bench", "read", "--what", "stream"]).exits(1);
+    run(&["cluster", "bench", "append", "--server", &url]).exits(5);
+    run(&["cluster", "bench", "read", "--what", "stream"]).exits(1);
 }

@@ -173,7 +173,7 @@ fn assert_only_a_finished_write_is_applied(node: &Running, make_write: fn(&str) 
     connection.send(DATA, END_STREAM, STREAM_ID, &[]);
 
     let streams = eventually("the finished write is applied", || {
-        let events = node.run(&["all", "read", "-o", "json"]).exits(0).lines();
+        let events = node.run(&["log", "read", "-o", "json"]).exits(0).lines();
         let streams: Vec<String> = events
             .iter()
             .map(|event| event["stream"].as_str().expect("a stream name").to_owned())

@@ -54,7 +54,7 @@ fn beyond_loopback_a_node_wants_to_be_told_so() {
 fn an_unknown_option_names_the_nearest_one() {
     let output = annals()
         .env("ANNALS_LISTN", "x")
-        .args(["config", "explain"])
+        .args(["node", "config"])
         .output()
         .expect("runs");
     let ran = crate::support::CommandOutput::from_output(&output).exits(2);
@@ -67,7 +67,7 @@ fn service_variables_of_kubernetes_are_no_options() {
         .env("ANNALS_SERVICE_HOST", "10.0.0.1")
         .env("ANNALS_PORT", "tcp://10.0.0.1:2113")
         .env("ANNALS_PORT_2113_TCP", "tcp://10.0.0.1:2113")
-        .args(["config", "explain"])
+        .args(["node", "config"])
         .output()
         .expect("runs");
     crate::support::CommandOutput::from_output(&output).exits(0);
@@ -79,7 +79,7 @@ fn a_variable_that_holds_a_password_is_no_option() {
         crate::support::CommandOutput::from_output(
             &annals()
                 .env(name, "secret")
-                .args(["config", "explain"])
+                .args(["node", "config"])
                 .output()
                 .expect("runs"),
         )
@@ -97,7 +97,7 @@ fn explain_tells_where_each_value_came_from() {
     std::fs::write(&file, "heartbeat_ms = 100\n").expect("written");
     let output = annals()
         .env("ANNALS_LOG", "debug")
-        .args(["config", "explain", "--file"])
+        .args(["node", "config", "--file"])
         .arg(&file)
         .output()
         .expect("runs");
@@ -123,7 +123,7 @@ fn explain_tells_where_each_value_came_from() {
 
 #[test]
 fn the_metric_table_names_what_alerts_need() {
-    let table = run(&["metrics", "list"]).exits(0).out;
+    let table = run(&["reference", "metrics"]).exits(0).out;
     for name in [
         "annals_raft_has_leader",
         "annals_log_fsync_duration_seconds",
@@ -141,9 +141,9 @@ fn a_closed_standard_error_does_not_change_the_exit_code() {
     let with_unknown_option = "kurrentdb://127.0.0.1:1?tls=false&unknownOption=1";
     for arguments in [
         // An error, a warning before an error, and the messages of a command that succeeds.
-        &["policy", "apply", "/no/such/file"][..],
+        &["auth", "policy", "apply", "/no/such/file"][..],
         &["user", "revoke", "ann", "--server", with_unknown_option],
-        &["certs", "--nodes", "127.0.0.1", "--out", certificates],
+        &["cluster", "certs", "--nodes", "127.0.0.1", "--out", certificates],
     ] {
         let (reader, writer) = std::io::pipe().expect("a pipe");
         drop(reader);

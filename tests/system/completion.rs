@@ -74,7 +74,7 @@ fn commands_flags_and_values_are_offered() {
     assert_eq!(person.offered("annals explain ANN-2001"), ["ANN-2001"]);
     assert!(
         person
-            .offered("annals config explain heart")
+            .offered("annals node config heart")
             .contains(&"heartbeat_ms".to_owned())
     );
 }
@@ -85,7 +85,7 @@ fn contexts_are_offered_by_name() {
     for name in ["prod", "staging", "prod-eu"] {
         person
             .bash(&format!(
-                "annals context add {name} kurrentdb://{name}.example:2113"
+                "annals context create {name} kurrentdb://{name}.example:2113"
             ))
             .exits(0);
     }
@@ -120,8 +120,8 @@ fn a_server_is_asked_for_what_it_has() {
         ])
         .exits(0);
     }
-    node.run(&["psub", "create", "order-1", "mailer"]).exits(0);
-    node.run(&["psub", "create", "order-2", "billing"]).exits(0);
+    node.run(&["group", "create", "order-1", "mailer"]).exits(0);
+    node.run(&["group", "create", "order-2", "billing"]).exits(0);
     let person = Person::new(&node.admin_url());
     assert_eq!(
         person.offered("annals stream read order"),
@@ -129,16 +129,16 @@ fn a_server_is_asked_for_what_it_has() {
     );
     assert_eq!(person.offered("annals stream delete ot"), ["other-1"]);
     assert_eq!(
-        person.offered("annals psub info order"),
+        person.offered("annals group show order"),
         ["order-1", "order-2"]
     );
-    assert_eq!(person.offered("annals psub info order-1 ma"), ["mailer"]);
+    assert_eq!(person.offered("annals group show order-1 ma"), ["mailer"]);
     assert!(
-        person.offered("annals psub info order-2 ma").is_empty(),
+        person.offered("annals group show order-2 ma").is_empty(),
         "a group of another stream"
     );
     let nodes = node
-        .run(&["cluster", "status", "-o", "json"])
+        .run(&["cluster", "show", "-o", "json"])
         .exits(0)
         .json();
     let name = nodes["nodes"][0]["name"]
@@ -151,14 +151,15 @@ fn a_server_is_asked_for_what_it_has() {
             .contains(&name)
     );
     node.run(&[
-        "hold", "place", "case-17", "--stream", "order-1", "--reason", "r",
+        "hold", "create", "case-17", "--stream", "order-1", "--reason", "r",
     ])
     .exits(0);
-    assert_eq!(person.offered("annals hold lift ca"), ["case-17"]);
+    assert_eq!(person.offered("annals hold delete ca"), ["case-17"]);
     let id = "0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10";
     node.run(&[
-        "event",
-        "redact",
+        "erasure",
+        "create",
+        "--event",
         "order-2@0",
         "--reason",
         "r",
@@ -167,7 +168,7 @@ fn a_server_is_asked_for_what_it_has() {
         "--yes",
     ])
     .exits(0);
-    assert_eq!(person.offered("annals erasure status 0f"), [id]);
+    assert_eq!(person.offered("annals erasure show 0f"), [id]);
     // The line takes precedence over the environment.
     let elsewhere = Person::new(&url(crate::support::free_ports(1)));
     let line = format!("annals stream --server {} read ot", node.admin_url());

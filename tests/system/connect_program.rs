@@ -84,6 +84,6 @@ fn the_first_program_with_the_same_version_is_used() {
     // A program that exits without a response is a failure, even if the pipe to it is broken.
     install(installation.beside(), VERSION, "exit 0");
     installation
-        .run(&["connector", "try", "/dev/null"])
+        .run(&["connector", "test", "/dev/null"])
         .exits(1);
 }

@@ -113,19 +113,19 @@ async fn the_command_line_and_the_http_api_return_the_author() {
     };
 
     // Reads, subscriptions, consumer groups, scans and exports.
-    printed(OLGA, "psub create order-1 readers --from start");
+    printed(OLGA, "group create order-1 readers --from start");
     for command in [
         "stream read order-1 -o json",
         "stream read $ce-order --resolve-links -o json",
         "stream tail order-1 --from start --limit 2 -o json",
-        "psub consume order-1 readers --limit 2 -o json",
-        "all read --category order -o json",
-        "export --prefix order-",
+        "group consume order-1 readers --limit 2 -o json",
+        "log read --category order -o json",
+        "log export --prefix order-",
     ] {
         let events = printed(ADMIN, command).lines();
         assert_eq!(authors(&events), ["ann", "bob"], "{command}");
     }
-    let of_bob = printed(ANN, "all read --created-by bob -o json").lines();
+    let of_bob = printed(ANN, "log read --created-by bob -o json").lines();
     assert_eq!(authors(&of_bob), ["bob"]);
 
     let table = printed(ANN, "stream read order-1").out;
@@ -176,7 +176,7 @@ async fn projections_see_the_author() {
 
     // A test run gets the authors from the server or from an export.
     let export = nodes.cluster.path("export.ndjson");
-    fs::write(&export, nodes.run(ADMIN, &["export"]).out).expect("written");
+    fs::write(&export, nodes.run(ADMIN, &["log", "export"]).out).expect("written");
     for source in [["--server", &server], ["--events", text(&export)]] {
         let test = [&["projection", "test", "-"][..], &source].concat();
         let steps = run_with_input(&test, SCRIPT).exits(0).out;
@@ -231,7 +231,7 @@ async fn a_link_does_not_pass_for_an_event_of_its_targets_author() {
     });
 
     let export = nodes.cluster.path("export.ndjson");
-    fs::write(&export, nodes.run(ADMIN, &["export"]).out).expect("written");
+    fs::write(&export, nodes.run(ADMIN, &["log", "export"]).out).expect("written");
     for source in [["--server", &server], ["--events", text(&export)]] {
         let test = [&["projection", "test", "-"][..], &source].concat();
         let steps = run_with_input(&test, SCRIPT).exits(0).out;
@@ -272,14 +272,14 @@ async fn the_author_is_visible_only_together_with_the_content() {
     assert_eq!(authors_in(&entries, "$ce-secret"), [None]);
 
     // A scan by author finds only what the caller may read.
-    let by_ann = ["all", "read", "--created-by", "ann", "-o", "json"];
+    let by_ann = ["log", "read", "--created-by", "ann", "-o", "json"];
     assert_eq!(nodes.run(ANN, &by_ann).lines().len(), 1);
     assert_eq!(nodes.run(BOB, &by_ann).lines().len(), 0);
 
     // An export needs `$all`. If it is denied, it leaves nothing that looks like a result.
     let file = nodes.cluster.path("denied.ndjson");
     let server = ANN.url(nodes.cluster.first());
-    let denied = run(&["export", "--to", text(&file), "--server", &server]);
+    let denied = run(&["log", "export", "--to", text(&file), "--server", &server]);
     assert_ne!(denied.code, 0, "{denied:#?}");
     assert!(!denied.err.contains("exported"), "{denied:#?}");
     assert!(!file.exists());
@@ -298,7 +298,7 @@ async fn a_stub_has_no_author() {
     nodes.append(BOB, "order-1");
     let keep_last = ["stream", "meta", "set", "order-1", r#"{"$maxCount":1}"#];
     nodes.run(ADMIN, &[&keep_last[..], &["--yes"]].concat());
-    nodes.run(ADMIN, &["scavenge", "start", "--wait"]);
+    nodes.run(ADMIN, &["log", "scavenge", "start", "--wait"]);
 
     let dump = nodes.stop_and_verify().remove(0);
     let of_stream = dump.iter().filter(|line| line["stream"] == "order-1");

@@ -64,7 +64,7 @@ impl Fixture {
         ])
         .exits(0);
         eventually("the group exists", || {
-            (run(&["psub", "create", STREAM, GROUP, "--server", &server]).code == 0).then_some(())
+            (run(&["group", "create", STREAM, GROUP, "--server", &server]).code == 0).then_some(())
         });
         cluster
     }
@@ -435,8 +435,8 @@ fn a_paused_follower_accepts_a_newer_checkpoint_and_loses_its_consumers_once_cut
     let (leader, [follower, _]) = cluster.roles();
     let consumers = || {
         let info = run(&[
-            "psub",
-            "info",
+            "group",
+            "show",
             STREAM,
             GROUP,
             "-o",

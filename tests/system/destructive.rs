@@ -20,8 +20,8 @@ const DESTROY: &[(&str, &[&str], &str)] = &[
         &["order-1", "{\"$maxCount\": 1}"],
         "--yes",
     ),
-    ("stream erase", &["order-1", "--reason", "r"], "--yes"),
-    ("event redact", &["order-1@0", "--reason", "r"], "--yes"),
+    ("erasure create", &["order-1", "--reason", "r"], "--yes"),
+    ("erasure create --event", &["order-1@0", "--reason", "r"], "--yes"),
     (
         "erasure retry",
         &["0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10", "--rebuild"],
@@ -37,23 +37,23 @@ const DESTROY: &[(&str, &[&str], &str)] = &[
         ],
         "--yes",
     ),
-    ("hold lift", &["case-17"], "--yes"),
-    ("psub delete", &["order-1", "mailer"], "--yes"),
-    ("psub drop-parked", &["order-1", "mailer"], "--yes"),
-    ("projection skip", &["totals"], "--yes"),
+    ("hold delete", &["case-17"], "--yes"),
+    ("group delete", &["order-1", "mailer"], "--yes"),
+    ("group parked drop", &["order-1", "mailer"], "--yes"),
+    ("projection parked drop", &["totals"], "--yes"),
     ("projection reset", &["totals"], "--yes"),
     ("projection delete", &["totals"], "--yes"),
     ("connector reset", &["reports", "--to", "start"], "--yes"),
     (
-        "connector skip",
+        "connector parked drop",
         &["reports", "--event", "0@order-1"],
         "--yes",
     ),
-    ("connector drop", &["reports"], "--yes"),
+    ("connector parked drop", &["reports"], "--yes"),
     ("connector delete", &["reports"], "--yes"),
     ("user delete", &["ann"], "--yes"),
-    ("provider delete", &["corp"], "--yes"),
-    ("policy clear", &[], "--yes"),
+    ("auth provider delete", &["corp"], "--yes"),
+    ("auth policy delete", &[], "--yes"),
     ("cluster remove", &["2"], "--yes"),
     ("cluster replace", &["2", "--with", "127.0.0.1:1"], "--yes"),
     ("cluster scale", &["1"], "--yes"),
@@ -70,48 +70,48 @@ const KEEP: &[&str] = &[
     "stream read",
     "stream tail",
     "stream ls",
-    "stream info",
-    "stream meta get",
+    "stream show",
+    "stream meta show",
     "log locate",
-    "all read",
-    "all tail",
-    "psub create",
-    "psub ls",
-    "psub info",
-    "psub consume",
-    "psub consumers",
-    "psub parked",
+    "log read",
+    "log tail",
+    "group create",
+    "group ls",
+    "group show",
+    "group consume",
+    "group consumers",
+    "group parked ls",
     // Parked events go back to the consumers.
-    "psub replay",
+    "group parked retry",
     "projection test",
     "projection create",
     "projection ls",
     "projection show",
     "projection state",
-    "projection result",
-    "projection partitions",
-    "projection find",
+    "projection state --result",
+    "projection state --all",
+    "projection state --rows",
     "projection query",
     "sql",
-    "projection failed",
-    "projection retry",
+    "projection parked ls",
+    "projection parked retry",
     "projection versions",
     "projection grant",
     "projection revoke",
     // The old script is in the stream of definitions.
-    "projection edit",
+    "projection update",
     "projection rebuild",
-    "projection enable",
-    "projection disable",
-    "connector try",
+    "projection resume",
+    "projection pause",
+    "connector test",
     "connector apply",
     "connector run",
     "connector ls",
-    "connector status",
+    "connector show",
     "connector pause",
     "connector resume",
-    "connector parked",
-    "connector replay",
+    "connector parked ls",
+    "connector parked retry",
     "user ls",
     "user show",
     "user create",
@@ -126,14 +126,14 @@ const KEEP: &[&str] = &[
     "user disable",
     "user enable",
     "user revoke",
-    "provider apply",
-    "provider ls",
-    "provider show",
+    "auth provider apply",
+    "auth provider ls",
+    "auth provider show",
     "login",
     "logout",
     "token",
     "whoami",
-    "cluster status",
+    "cluster show",
     "cluster add",
     "cluster promote",
     "cluster transfer-leader",
@@ -143,27 +143,27 @@ const KEEP: &[&str] = &[
     "node drain",
     "node resume",
     "node check",
-    "node info",
+    "node show",
     "node log-level",
     "node logs",
     // It removes what was deleted before, with a confirmation, and runs on a schedule.
-    "scavenge start",
-    "scavenge status",
-    "scavenge stop",
+    "log scavenge start",
+    "log scavenge show",
+    "log scavenge stop",
     "work ls",
     "work retry",
     // A retry resumes the work.
     "work cancel",
-    "erasure status",
+    "erasure show",
     "erasure ls",
-    "hold place",
+    "hold create",
     "hold ls",
     // The previous document stays in the stream.
-    "policy apply",
-    "policy show",
-    "conventions show",
+    "auth policy apply",
+    "auth policy show",
+    "log conventions show",
     // It is rejected once there are events that it would affect.
-    "conventions set",
+    "log conventions update",
     "auth check",
     "backup create",
     "backup ls",
@@ -173,10 +173,10 @@ const KEEP: &[&str] = &[
     // Writes only to a new file.
     "export",
     "import",
-    "bench append",
-    "bench read",
-    "bench subscribe",
-    "bench mixed",
+    "cluster bench append",
+    "cluster bench read",
+    "cluster bench subscribe",
+    "cluster bench mixed",
     // Overwrites nothing.
     "certs",
     // Writes events only to a new file.
@@ -184,13 +184,13 @@ const KEEP: &[&str] = &[
     "doctor",
     "explain",
     // Changes a file of the user, not a server.
-    "context add",
+    "context create",
     "context ls",
     "context select",
-    "context rm",
-    "config explain",
-    "config limits",
-    "metrics list",
+    "context delete",
+    "node config",
+    "reference limits",
+    "reference metrics",
     "new",
     "completion",
     "version",
@@ -238,7 +238,7 @@ fn furnished() -> Running {
     nodes
         .run(&[
             "hold",
-            "place",
+            "create",
             "case-17",
             "--stream",
             "invoice-1",
@@ -246,7 +246,7 @@ fn furnished() -> Running {
             "r",
         ])
         .exits(0);
-    nodes.run(&["psub", "create", "order-1", "mailer"]).exits(0);
+    nodes.run(&["group", "create", "order-1", "mailer"]).exits(0);
     let parked = "$persistentsubscription-order-1::mailer-parked";
     nodes
         .run(&[
@@ -289,12 +289,12 @@ fn there(nodes: &Running) -> Vec<String> {
     let commands: [&[&str]; 8] = [
         &["stream", "ls"],
         &["stream", "read", "order-1"],
-        &["psub", "parked", "order-1", "mailer"],
+        &["group", "parked", "ls", "order-1", "mailer"],
         &["user", "ls"],
         &["projection", "state", "totals"],
         &["erasure", "ls"],
         &["hold", "ls"],
-        &["psub", "ls", "-o", "json"],
+        &["group", "ls", "-o", "json"],
     ];
     let mut found: Vec<String> = commands[..7]
         .iter()
@@ -310,7 +310,7 @@ fn there(nodes: &Running) -> Vec<String> {
             .map(|group| group["group"].to_string()),
     );
     let status = nodes
-        .run(&["cluster", "status", "-o", "json"])
+        .run(&["cluster", "show", "-o", "json"])
         .exits(0)
         .json();
     let members = status["nodes"].as_array().expect("members").iter();
@@ -359,7 +359,7 @@ fn a_stopped_node_keeps_its_cluster_where_nobody_can_be_asked() {
     node.run(&["stream", "append", "s", "--type", "T"]).exits(0);
     let address = format!("127.0.0.1:{}", node.port);
     assert_eq!(node.terminate(), Some(0));
-    let before = run(&["verify", "--data", data]).exits(0).out;
+    let before = run(&["node", "verify", "--data", data]).exits(0).out;
     let recover = [
         "node",
         "recover",
@@ -370,7 +370,7 @@ fn a_stopped_node_keeps_its_cluster_where_nobody_can_be_asked() {
     ];
     let ran = run(&recover).exits(2);
     assert!(ran.err.contains("use --yes-lose-data"), "{}", ran.err);
-    assert_eq!(run(&["verify", "--data", data]).exits(0).out, before);
+    assert_eq!(run(&["node", "verify", "--data", data]).exits(0).out, before);
 }
 
 /// Runs a command at a terminal and types a line. Returns the exit code and the output.
@@ -444,7 +444,7 @@ fn a_dump_overwrites_nothing() {
     let file = directory.path().join("mine");
     std::fs::write(&file, "mine").expect("written");
     let ran = run(&[
-        "verify",
+        "node", "verify",
         "--data",
         &data,
         "--dump",

@@ -187,8 +187,8 @@ impl Restore {
     /// has ever run on it. Then starts a node.
     fn start_without_marker(&self) -> Running {
         self.report();
-        run(&["verify", "--data", &self.data]).exits(0);
-        run(&["verify", "--data", &self.data, "--search", MARKER]).exits(0);
+        run(&["node", "verify", "--data", &self.data]).exits(0);
+        run(&["node", "verify", "--data", &self.data, "--search", MARKER]).exits(0);
         self.start()
     }
 
@@ -215,7 +215,7 @@ fn read(node: &Running, stream: &str) -> Vec<Value> {
 }
 
 fn state(node: &Running, projection: &str, partition: &str) -> Option<Value> {
-    let ran = node.run(&["projection", "partitions", projection, "-o", "json"]);
+    let ran = node.run(&["projection", "state", "--all", projection, "-o", "json"]);
     let line = ran
         .lines()
         .into_iter()
@@ -224,9 +224,9 @@ fn state(node: &Running, projection: &str, partition: &str) -> Option<Value> {
 }
 
 fn serves_marker(node: &Running) -> bool {
-    let log = node.run(&["export", "--system"]).exits(0).out;
+    let log = node.run(&["log", "export", "--system"]).exits(0).out;
     let states = node
-        .run(&["projection", "partitions", "profiles", "-o", "json"])
+        .run(&["projection", "state", "--all", "profiles", "-o", "json"])
         .out;
     log.contains(MARKER) || states.contains(MARKER)
 }
@@ -235,7 +235,7 @@ fn serves_marker(node: &Running) -> bool {
 fn wait_for_erasure(node: &Running, id: &str) -> Value {
     eventually("the erasure ends", || {
         let report = node
-            .run(&["erasure", "status", id, "-o", "json"])
+            .run(&["erasure", "show", id, "-o", "json"])
             .lines()
             .pop()?;
         let copies = report["copies"].as_array()?;
@@ -262,7 +262,7 @@ fn listed_backups(report: &Value) -> Vec<String> {
 fn a_restore_from_before_a_redaction_never_has_the_marker() {
     let site = Site::with_copies();
     let (old, _) = site.back_up(&[]);
-    let id = site.erase(&["event", "redact", "user-1@0", "--emitted"]);
+    let id = site.erase(&["erasure", "create", "--event", "user-1@0", "--emitted"]);
     let (new, _) = site.back_up(&[]);
 
     // The older backup has the marker in its records and in its states, and the newer one has none.
@@ -279,7 +279,7 @@ fn a_restore_from_before_a_redaction_never_has_the_marker() {
     site.restore("undecided", &["--backup", &old])
         .assert_rejected(2, "--erasures-from");
     let ignored = site.restore("ignored", &["--backup", &old, "--ignore-later-erasures"]);
-    run(&["verify", "--data", &ignored.data, "--search", MARKER]).exits(4);
+    run(&["node", "verify", "--data", &ignored.data, "--search", MARKER]).exits(4);
     assert!(serves_marker(&ignored.start()));
 
     let restore = site.restore("erased", &["--backup", &old, "--erasures-from", &new]);
@@ -320,7 +320,7 @@ fn a_restore_from_before_a_redaction_never_has_the_marker() {
 fn a_chain_of_backups_applies_its_own_erasures_at_every_position() {
     let site = Site::with_copies();
     let (_, before) = site.back_up(&[]);
-    let id = site.erase(&["stream", "erase", "user-1", "--emitted"]);
+    let id = site.erase(&["erasure", "create", "user-1", "--emitted"]);
     let finished = read(&site.node, &format!("$erasure-{id}"))
         .pop()
         .expect("its progress");
@@ -356,7 +356,7 @@ fn a_restore_erases_all_streams_of_an_erasure_and_keeps_the_emitted_events_that_
         (read(&site.node, "mails").len() == 4).then_some(())
     });
     let (old, _) = site.back_up(&[]);
-    let id = site.erase(&["stream", "erase", "user-1", "user-3", "--event", "user-4@0"]);
+    let id = site.erase(&["erasure", "create", "user-1", "user-3", "--event", "user-4@0"]);
     let (kept, _) = site.back_up(&[]);
     site.node
         .run(&["erasure", "retry", &id, "--emitted", "--yes"])
@@ -399,7 +399,7 @@ fn a_restore_erases_all_streams_of_an_erasure_and_keeps_the_emitted_events_that_
 fn an_unfinished_job_in_the_newer_backup_is_rejected_if_copies_may_remain() {
     let site = Site::with_copies();
     let (old, _) = site.back_up(&[]);
-    let id = site.erase(&["stream", "erase", "user-1", "--emitted"]);
+    let id = site.erase(&["erasure", "create", "user-1", "--emitted"]);
     site.back_up(&["--incremental"]);
 
     // A restore to the request, which the link in `$erasures` ends, has the job at its start.
@@ -475,16 +475,16 @@ fn a_hold_that_was_lifted_later_does_not_prevent_the_erasure() {
     site.register("user-1", MARKER);
     let hold = |name, stream| {
         let place = [
-            "hold", "place", name, "--stream", stream, "--reason", "a case",
+            "hold", "create", name, "--stream", stream, "--reason", "a case",
         ];
         site.node.run(&place).exits(0);
     };
     hold("earlier", "user-1");
     let (old, _) = site.back_up(&[]);
     site.node
-        .run(&["hold", "lift", "earlier", "--yes"])
+        .run(&["hold", "delete", "earlier", "--yes"])
         .exits(0);
-    site.erase(&["stream", "erase", "user-1", "--tombstone"]);
+    site.erase(&["erasure", "create", "user-1", "--tombstone"]);
     hold("later", "user-2");
     site.back_up(&["--incremental"]);
 
@@ -558,7 +558,7 @@ fn a_backup_that_runs_during_an_erasure_is_listed_and_can_be_restored() {
         let seconds = metrics.lines().find_map(|line| line.strip_prefix(name))?;
         (seconds != "0").then_some(())
     });
-    let id = site.start_erasure(&["event", "redact", "user-1@0"]);
+    let id = site.start_erasure(&["erasure", "create", "--event", "user-1@0"]);
     assert!(
         running.try_wait().expect("a process").is_none(),
         "the backup still runs"
@@ -611,17 +611,17 @@ fn an_import_keeps_the_revisions_of_redacted_events_and_reports_holds() {
     for stream in ["user-2", "user-2", "user-3"] {
         site.register(stream, MARKER);
     }
-    site.erase(&["event", "redact", "user-1@1", "user-2@0", "user-2@1"]);
-    site.erase(&["stream", "erase", "user-3"]);
+    site.erase(&["erasure", "create", "--event", "user-1@1", "user-2@0", "user-2@1"]);
+    site.erase(&["erasure", "create", "user-3"]);
     let hold = [
-        "hold", "place", "case-9", "--prefix", "user-", "--reason", "a case",
+        "hold", "create", "case-9", "--prefix", "user-", "--reason", "a case",
     ];
     site.node.run(&hold).exits(0);
 
     let file = site.path("export.ndjson");
     let exported = site
         .node
-        .run(&["export", "--system", "--to", &file])
+        .run(&["log", "export", "--system", "--to", &file])
         .exits(0);
     assert!(
         exported.err.contains("an erasure has removed") && exported.err.contains("case-9"),
@@ -648,12 +648,12 @@ fn an_import_keeps_the_revisions_of_redacted_events_and_reports_holds() {
     let by_prefix = site.path("prefix.ndjson");
     for origin in [["--file", &file], ["--from", &source]] {
         let target = Running::dev_without_accounts(CHANGES_ACCOUNTS, 1, &[]);
-        let import = [&["import", "--system"], &origin[..]].concat();
+        let import = [&["log", "import", "--system"], &origin[..]].concat();
         let imported = target.run(&import).exits(0);
         assert!(imported.err.contains("case-9"), "{imported:#?}");
         assert!(imported.err.contains(lost_tags), "{imported:#?}");
         if origin[0] == "--from" {
-            let export = ["export", "--prefix", "user-", "--to", &by_prefix];
+            let export = ["log", "export", "--prefix", "user-", "--to", &by_prefix];
             target.run(&export).exits(0);
         }
         assert_revisions(&target);
@@ -662,7 +662,7 @@ fn an_import_keeps_the_revisions_of_redacted_events_and_reports_holds() {
 
     // Imported placeholders are exported again.
     let third = Running::dev_without_accounts(CHANGES_ACCOUNTS, 1, &[]);
-    third.run(&["import", "--file", &by_prefix]).exits(0);
+    third.run(&["log", "import", "--file", &by_prefix]).exits(0);
     assert_revisions(&third);
 }
 
@@ -684,7 +684,7 @@ fn an_export_selects_by_streams_prefixes_and_correlation_ids_including_hidden_ev
 
     let streams = |more: &[&str]| -> Vec<Value> {
         let export = [
-            "export", "--stream", "user-1", "--stream", "cart-1", "--prefix", "order-1-",
+            "log", "export", "--stream", "user-1", "--stream", "cart-1", "--prefix", "order-1-",
         ];
         let lines = site
             .node
@@ -700,7 +700,7 @@ fn an_export_selects_by_streams_prefixes_and_correlation_ids_including_hidden_ev
     );
 
     // A mistyped name must not pass for a person without data.
-    let export = ["export", "--stream", "user-1", "--stream", "usr-10"];
+    let export = ["log", "export", "--stream", "user-1", "--stream", "usr-10"];
     let warnings = site.node.run(&export).exits(0).err;
     assert!(warnings.contains("\"usr-10\" has no events"), "{warnings}");
     assert!(!warnings.contains("user-1"), "{warnings}");
@@ -734,7 +734,7 @@ fn an_event_that_was_emitted_for_a_link_is_redacted() {
         mails.out.contains(MARKER).then_some(())
     });
 
-    site.erase(&["stream", "erase", "user-1", "--emitted"]);
-    let log = site.node.run(&["all", "read", "-o", "json"]).exits(0);
+    site.erase(&["erasure", "create", "user-1", "--emitted"]);
+    let log = site.node.run(&["log", "read", "-o", "json"]).exits(0);
     assert!(!log.out.contains(MARKER), "{log:?}");
 }

@@ -49,13 +49,13 @@ fn a_dry_run_shows_what_remains_and_changes_nothing() {
     // Only a stream that stays has placeholders.
     let advice = "erase the whole stream";
     assert!(event.out.contains(advice), "{event:?}");
-    let whole = "stream erase customer-7 --event customer-7@1 --reason r --dry-run";
+    let whole = "erasure create customer-7 --event customer-7@1 --reason r --dry-run";
     let whole = run(&node, whole).exits(0);
     assert!(!whole.out.contains(advice), "{whole:?}");
 
     let stream = run(
         &node,
-        "stream erase customer-7 --reason r --dry-run --yes -o json",
+        "erasure create customer-7 --reason r --dry-run --yes -o json",
     );
     let preview = stream.exits(0).json();
     assert_eq!(preview["eventCount"], 3);
@@ -68,7 +68,7 @@ fn a_dry_run_shows_what_remains_and_changes_nothing() {
 #[test]
 fn a_command_that_is_repeated_with_its_id_starts_one_erasure() {
     let node = node_with_events();
-    let erase = format!("stream erase customer-7 --reason r --id {ID} --yes --wait -o json");
+    let erase = format!("erasure create customer-7 --reason r --id {ID} --yes --wait -o json");
     assert_eq!(run(&node, &erase).exits(0).json()["state"], "done");
 
     // The repetition must not erase an event that was appended in between.
@@ -96,7 +96,7 @@ fn a_manual_copy_has_an_exit_code_of_its_own() {
     let redact = format!("event redact customer-7@1 --reason r --id {ID} --yes --wait -o json");
     assert_eq!(run(&node, &redact).exits(6).json()["state"], "manual");
     assert_eq!(visible_revisions(&node), [0, 2]);
-    let status = run(&node, &format!("erasure status {ID}")).exits(6);
+    let status = run(&node, &format!("erasure show {ID}")).exits(6);
     assert!(status.out.contains("backup"), "{status:?}");
 }
 
@@ -121,9 +121,9 @@ fn an_erasure_that_waits_for_a_node_is_pending_at_the_timeout() {
 #[test]
 fn a_hold_rejects_an_erasure_until_it_is_lifted() {
     let node = node_with_events();
-    run(&node, "hold place case-17 --prefix customer- --reason r").exits(0);
+    run(&node, "hold create case-17 --prefix customer- --reason r").exits(0);
     let info = node
-        .run_as_admin(&["stream", "info", "customer-7", "-o", "json"])
+        .run_as_admin(&["stream", "show", "customer-7", "-o", "json"])
         .exits(0)
         .json();
     assert_eq!(info["holds"], json!(["case-17"]));
@@ -139,7 +139,7 @@ fn a_hold_rejects_an_erasure_until_it_is_lifted() {
     assert!(rejected.err.contains("case-17"), "{rejected:?}");
     assert_eq!(visible_revisions(&node), [0, 1, 2]);
 
-    run(&node, "hold lift case-17 --yes").exits(0);
+    run(&node, "hold delete case-17 --yes").exits(0);
     run(&node, redact).exits(0);
     assert_eq!(visible_revisions(&node), [0, 2]);
 }
@@ -148,10 +148,10 @@ fn a_hold_rejects_an_erasure_until_it_is_lifted() {
 fn what_does_not_exist_is_not_found() {
     let node = node_with_events();
     run(&node, "event redact customer-7@3 --reason r --yes").exits(3);
-    run(&node, "stream erase customer-8 --reason r --yes").exits(3);
-    run(&node, &format!("erasure status {ID}")).exits(3);
-    run(&node, "hold lift case-17 --yes").exits(3);
-    run(&node, "erasure status 4711").exits(2);
+    run(&node, "erasure create customer-8 --reason r --yes").exits(3);
+    run(&node, &format!("erasure show {ID}")).exits(3);
+    run(&node, "hold delete case-17 --yes").exits(3);
+    run(&node, "erasure show 4711").exits(2);
 }
 
 /// Imports the only event of a stream, with its time. That leaves the clock of the log held.
@@ -160,7 +160,7 @@ fn import(node: &Running, stream: &str, created: &str) {
     let event =
         json!({"stream": stream, "id": id, "type": "Noted", "created": created, "data": {}});
     let server = node.url();
-    let arguments = ["import", "--append", "--file", "-", "--server", &server];
+    let arguments = ["log", "import", "--append", "--file", "-", "--server", &server];
     run_with_input(&arguments, &format!("{event}\n")).exits(0);
 }
 

@@ -128,7 +128,7 @@ impl Fixture {
     fn partitions(&self, name: &str) -> Vec<Value> {
         let listed = self
             .nodes
-            .run(&["projection", "partitions", name, "-o", "json"]);
+            .run(&["projection", "state", "--all", name, "-o", "json"]);
         let lines = listed.exits(0).lines();
         lines.iter().map(|line| line["partition"].clone()).collect()
     }
@@ -153,7 +153,7 @@ impl Fixture {
 
     /// True if any event of the log has the secret, including those of system streams.
     fn log_has_secret(&self) -> bool {
-        let read = self.nodes.run(&["all", "read", "-o", "json"]);
+        let read = self.nodes.run(&["log", "read", "-o", "json"]);
         read.exits(0).out.contains(SECRET)
     }
 
@@ -203,7 +203,7 @@ async fn a_partition_is_folded_again_with_its_results_and_index() {
     let secret = cluster.fill(&["p"]).await;
     let find = |value: &str| {
         let condition = format!("second={value}");
-        let arguments = ["projection", "find", "p", "--where", &condition, "--count"];
+        let arguments = ["projection", "state", "--rows", "p", "--where", &condition, "--count"];
         cluster.nodes.run(&arguments).exits(0).out
     };
     assert_eq!(find(SECRET).trim(), "1");

@@ -1,4 +1,4 @@
-//! `annals psub` on a real node. Tests with the official clients cover consumers.
+//! `annals group` on a real node. Tests with the official clients cover consumers.
 
 use crate::support::signed_in::{metrics_with_names, run};
 use crate::support::{Running, eventually, url};
@@ -11,7 +11,7 @@ fn a_group_is_defined_listed_shown_and_deleted() {
     ])
     .exits(0);
     node.run(&[
-        "psub",
+        "group",
         "create",
         "orders-1",
         "mailer",
@@ -22,7 +22,7 @@ fn a_group_is_defined_listed_shown_and_deleted() {
     ])
     .exits(0);
     node.run(&[
-        "psub",
+        "group",
         "create",
         "$all",
         "audit",
@@ -34,7 +34,7 @@ fn a_group_is_defined_listed_shown_and_deleted() {
     .exits(0);
 
     let groups = node
-        .run_as_admin(&["psub", "ls", "-o", "json"])
+        .run_as_admin(&["group", "ls", "-o", "json"])
         .exits(0)
         .lines();
     let names: Vec<_> = groups
@@ -49,16 +49,16 @@ fn a_group_is_defined_listed_shown_and_deleted() {
         ]
     );
     assert_eq!(
-        node.run(&["psub", "ls", "orders-1", "-o", "json"])
+        node.run(&["group", "ls", "orders-1", "-o", "json"])
             .exits(0)
             .lines()
             .len(),
         1
     );
-    assert!(node.run(&["psub", "ls"]).exits(0).out.contains("mailer"));
+    assert!(node.run(&["group", "ls"]).exits(0).out.contains("mailer"));
 
     let info = node
-        .run(&["psub", "info", "orders-1", "mailer", "-o", "json"])
+        .run(&["group", "show", "orders-1", "mailer", "-o", "json"])
         .exits(0)
         .json();
     assert_eq!(
@@ -67,7 +67,7 @@ fn a_group_is_defined_listed_shown_and_deleted() {
     );
     eventually("the event is loaded", || {
         let info = node
-            .run(&["psub", "info", "orders-1", "mailer", "-o", "json"])
+            .run(&["group", "show", "orders-1", "mailer", "-o", "json"])
             .exits(0)
             .json();
         (info["waiting"] == 1 && info["newest"] == "0").then_some(())
@@ -79,34 +79,34 @@ fn a_group_is_defined_listed_shown_and_deleted() {
             .then_some(())
     });
     assert!(
-        node.run(&["psub", "parked", "orders-1", "mailer"])
+        node.run(&["group", "parked", "ls", "orders-1", "mailer"])
             .exits(0)
             .out
             .is_empty()
     );
 
-    let again = node.run(&["psub", "create", "orders-1", "mailer"]).exits(4);
+    let again = node.run(&["group", "create", "orders-1", "mailer"]).exits(4);
     assert!(again.err.contains("exists"), "{}", again.err);
-    node.run(&["psub", "delete", "orders-1", "mailer"]).exits(2);
-    node.run(&["psub", "delete", "orders-1", "mailer", "--yes"])
+    node.run(&["group", "delete", "orders-1", "mailer"]).exits(2);
+    node.run(&["group", "delete", "orders-1", "mailer", "--yes"])
         .exits(0);
-    node.run(&["psub", "info", "orders-1", "mailer"]).exits(3);
-    node.run(&["psub", "replay", "orders-1", "mailer"]).exits(3);
+    node.run(&["group", "show", "orders-1", "mailer"]).exits(3);
+    node.run(&["group", "parked", "retry", "orders-1", "mailer"]).exits(3);
 }
 
 #[test]
 fn what_no_group_can_be_is_told() {
     let node = Running::dev(1, &[]);
-    let rejected = node.run(&["psub", "create", "s", "g", "--strategy", "Best"]);
+    let rejected = node.run(&["group", "create", "s", "g", "--strategy", "Best"]);
     assert!(
         rejected.code != 0 && rejected.err.contains("unknown consumer strategy"),
         "{}",
         rejected.err
     );
-    node.run(&["psub", "create", "s", "g", "--filter-stream", "x"])
+    node.run(&["group", "create", "s", "g", "--filter-stream", "x"])
         .exits(2);
     let long = "x".repeat(500);
-    let rejected = node.run(&["psub", "create", "s", &long]);
+    let rejected = node.run(&["group", "create", "s", &long]);
     assert!(
         rejected.code != 0 && rejected.err.contains("too long"),
         "{}",
@@ -119,12 +119,12 @@ fn groups_are_there_again_after_a_restart() {
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().to_str().expect("text").to_owned();
     let node = Running::dev(1, &["--data", &data]);
-    node.run(&["psub", "create", "orders-1", "mailer"]).exits(0);
+    node.run(&["group", "create", "orders-1", "mailer"]).exits(0);
     assert_eq!(node.terminate(), Some(0));
     let node = Running::dev(1, &["--data", &data]);
     let server = url(node.port);
     eventually("the group is served", || {
-        let info = run(&["psub", "info", "orders-1", "mailer", "--server", &server]);
+        let info = run(&["group", "show", "orders-1", "mailer", "--server", &server]);
         (info.code == 0).then_some(())
     });
 }
@@ -159,7 +159,7 @@ fn a_group_whose_source_cannot_be_opened_says_so_and_can_be_deleted() {
     let data = directory.path().to_str().expect("text").to_owned();
     let node = Running::dev(1, &["--data", &data]);
     node.run(&[
-        "psub",
+        "group",
         "create",
         "$all",
         "audit",
@@ -173,19 +173,19 @@ fn a_group_whose_source_cannot_be_opened_says_so_and_can_be_deleted() {
 
     let node = Running::dev(1, &["--data", &data]);
     eventually("the group says that it is not ready", || {
-        let info = node.run(&["psub", "info", "$all", "audit", "-o", "json"]);
+        let info = node.run(&["group", "show", "$all", "audit", "-o", "json"]);
         (info.code == 0 && info.json()["status"] == "NotReady").then_some(())
     });
-    node.run(&["psub", "delete", "$all", "audit", "--yes"])
+    node.run(&["group", "delete", "$all", "audit", "--yes"])
         .exits(0);
 }
 
 #[test]
 fn groups_whose_names_are_alike_have_their_own_parked_events() {
     let node = Running::dev(1, &[]);
-    node.run(&["psub", "create", "X::Invoice", "mailer"])
+    node.run(&["group", "create", "X::Invoice", "mailer"])
         .exits(0);
-    node.run(&["psub", "create", "X", "Invoice::mailer"])
+    node.run(&["group", "create", "X", "Invoice::mailer"])
         .exits(0);
     node.run(&["stream", "append", "X", "--type", "T", "--data", "{}"])
         .exits(0);
@@ -195,14 +195,14 @@ fn groups_whose_names_are_alike_have_their_own_parked_events() {
     ])
     .exits(0);
     assert_eq!(
-        node.run(&["psub", "parked", "X::Invoice", "mailer", "-o", "json"])
+        node.run(&["group", "parked", "ls", "X::Invoice", "mailer", "-o", "json"])
             .exits(0)
             .lines()
             .len(),
         0
     );
     let listed = node
-        .run(&["psub", "parked", "X", "Invoice::mailer", "-o", "json"])
+        .run(&["group", "parked", "ls", "X", "Invoice::mailer", "-o", "json"])
         .exits(0)
         .lines();
     assert_eq!(listed.len(), 1);
@@ -218,11 +218,11 @@ fn a_new_group_has_none_of_the_parked_events_of_an_earlier_one() {
     let park = [
         "stream", "append", stream, "--type", "$>", "--data", "0@X", "--binary",
     ];
-    let list = ["psub", "parked", "X", "mailer", "-o", "json"];
+    let list = ["group", "parked", "ls", "X", "mailer", "-o", "json"];
 
     // A deletion that fails after it has removed the definition leaves this state.
     node.run(&park).exits(0);
-    node.run(&["psub", "create", "X", "mailer"]).exits(0);
+    node.run(&["group", "create", "X", "mailer"]).exits(0);
     assert_eq!(node.run(&list).exits(0).lines().len(), 0);
 
     node.run(&park).exits(0);
@@ -236,11 +236,11 @@ fn the_exit_code_of_a_program_acknowledges_retries_or_parks() {
         node.run(&["stream", "append", "s", "--type", kind])
             .exits(0);
     }
-    node.run(&["psub", "create", "s", "g", "--max-retries", "2"])
+    node.run(&["group", "create", "s", "g", "--max-retries", "2"])
         .exits(0);
     let script = r#"read -r event; echo "$event"; case "$event" in *Invalid*) exit 65;; *Failing*) exit 1;; esac"#;
     let consume = [
-        "psub",
+        "group",
         "consume",
         "s",
         "g",
@@ -262,9 +262,9 @@ fn the_exit_code_of_a_program_acknowledges_retries_or_parks() {
     seen.sort();
     assert_eq!(seen, [0, 1, 2, 2, 2, 3].map(Some));
     eventually("two are parked, with their reasons", || {
-        let parked = node.run(&["psub", "parked", "s", "g"]).exits(0).out;
+        let parked = node.run(&["group", "parked", "ls", "s", "g"]).exits(0).out;
         (parked.contains("exit status: 65") && parked.contains("Reached retry count of 2"))
             .then_some(())
     });
-    node.run(&["psub", "consume", "s", "none"]).exits(3);
+    node.run(&["group", "consume", "s", "none"]).exits(3);
 }

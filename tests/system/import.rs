@@ -36,7 +36,7 @@ fn fill(node: &Running) {
 }
 
 fn events(node: &Running) -> Vec<Value> {
-    let read = node.run(&["all", "read", "-o", "json"]).exits(0).lines();
+    let read = node.run(&["log", "read", "-o", "json"]).exits(0).lines();
     let own = |event: &Value| {
         let stream = event["stream"].as_str().expect("a stream");
         !stream.starts_with('$') || (stream.starts_with("$$") && !stream.starts_with("$$$"))
@@ -65,7 +65,7 @@ fn a_history_moves_from_one_server_to_another_with_order_ids_and_times() {
     let directory = tempfile::tempdir().expect("a directory");
     let state = directory.path().join("state.json");
     let arguments = [
-        "import",
+        "log", "import",
         "--from",
         &old.admin_url(),
         "--state",
@@ -94,7 +94,7 @@ fn a_history_moves_from_one_server_to_another_with_order_ids_and_times() {
     assert_eq!(events(&new), events(&old));
 
     // An import from the beginning doubles nothing.
-    let again = report(new.run(&["import", "--from", &old.admin_url(), "-o", "json"]));
+    let again = report(new.run(&["log", "import", "--from", &old.admin_url(), "-o", "json"]));
     assert_eq!(
         (&again["someWereThere"], &again["events"]),
         (&json!(true), &json!(moved.len() + 1))
@@ -110,13 +110,13 @@ fn lines_of_json_come_back_as_they_were() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("events.ndjson");
     let rest = directory.path().join("rest.ndjson");
-    old.run(&["export", "--to", text(&file)]).exits(0);
+    old.run(&["log", "export", "--to", text(&file)]).exits(0);
     assert_eq!(
-        old.run(&["export", "--to", text(&file)]).code,
+        old.run(&["log", "export", "--to", text(&file)]).code,
         1,
         "nothing is overwritten"
     );
-    report(new.run(&["import", "--file", text(&file), "-o", "json"]));
+    report(new.run(&["log", "import", "--file", text(&file), "-o", "json"]));
     assert_eq!(events(&new), events(&old));
 
     // In two parts, through standard output and standard input.
@@ -124,19 +124,19 @@ fn lines_of_json_come_back_as_they_were() {
     let lines: Vec<&str> = exported.lines().collect();
     let middle: Value = serde_json::from_str(lines[lines.len() / 2]).expect("JSON");
     let after = middle["position"].to_string();
-    let second = old.run(&["export", "--after-position", &after]).exits(0);
+    let second = old.run(&["log", "export", "--after-position", &after]).exits(0);
     assert_eq!(
         second.out.lines().collect::<Vec<_>>(),
         lines[lines.len() / 2 + 1..]
     );
     std::fs::write(&rest, lines[..=lines.len() / 2].join("\n") + "\n").expect("written");
-    old.run(&["export", "--after-position", &after, "--to", text(&rest)])
+    old.run(&["log", "export", "--after-position", &after, "--to", text(&rest)])
         .exits(0);
     assert_eq!(std::fs::read_to_string(&rest).expect("readable"), exported);
     let other = Running::dev(1, &[]);
     let ran = run_with_input(
         &[
-            "import",
+            "log", "import",
             "--file",
             "-",
             "-o",
@@ -148,7 +148,7 @@ fn lines_of_json_come_back_as_they_were() {
     );
     report(ran);
     assert_eq!(events(&other), events(&old));
-    let only = old.run(&["export", "--prefix", "order-2"]).exits(0);
+    let only = old.run(&["log", "export", "--prefix", "order-2"]).exits(0);
     assert_eq!(only.out.lines().count(), 30);
 }
 
@@ -162,7 +162,7 @@ fn what_does_not_fit_is_rejected_with_its_line() {
     let import = |input: &str, more: &[&str]| {
         run_with_input(
             &[
-                &["import", "--file", "-", "--server", &node.url()][..],
+                &["log", "import", "--file", "-", "--server", &node.url()][..],
                 more,
             ]
             .concat(),
@@ -185,8 +185,8 @@ fn what_does_not_fit_is_rejected_with_its_line() {
     );
     let wrong = import(&format!("{event}no json\n"), &["--append"]);
     assert!(wrong.code == 2 && wrong.err.contains("line 2"), "{wrong:?}");
-    assert_eq!(node.run(&["import", "--file", "/nowhere"]).code, 3);
-    assert_eq!(node.run(&["import"]).code, 2);
+    assert_eq!(node.run(&["log", "import", "--file", "/nowhere"]).code, 3);
+    assert_eq!(node.run(&["log", "import"]).code, 2);
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn events_that_no_cluster_can_import_are_named_renamed_or_skipped() {
 
     // The first invalid event ends the import. The events before it are imported.
     let node = Running::dev(1, &[]);
-    let ended = node.run(&["import", "--file", text(&file)]).exits(2);
+    let ended = node.run(&["log", "import", "--file", text(&file)]).exits(2);
     assert!(
         ended.err.contains("line 2: stream \"xxx") && ended.err.contains("this one has 600"),
         "{}",
@@ -224,7 +224,7 @@ fn events_that_no_cluster_can_import_are_named_renamed_or_skipped() {
     // All other events are imported, the invalid ones are kept as they came, and the exit code says
     // so.
     let skipping = [
-        "import",
+        "log", "import",
         "--file",
         text(&file),
         "--skip-rejected",
@@ -258,7 +258,7 @@ fn events_that_no_cluster_can_import_are_named_renamed_or_skipped() {
     // Under another name the stream can be imported.
     std::fs::write(&file, &lines[1]).expect("written");
     report(node.run(&[
-        "import",
+        "log", "import",
         "--file",
         text(&file),
         "--rename",
@@ -293,7 +293,7 @@ fn a_link_leads_to_the_same_event_if_standard_input_lacks_earlier_ones() {
         .exits(0);
     }
     // Like a stream without its first events.
-    let exported = old.run(&["export"]).exits(0).out;
+    let exported = old.run(&["log", "export"]).exits(0).out;
     let is_left = |line: &&str| {
         let event: Value = serde_json::from_str(line).expect("JSON");
         event["stream"] != "cut" || event["revision"].as_u64() >= Some(2)
@@ -304,7 +304,7 @@ fn a_link_leads_to_the_same_event_if_standard_input_lacks_earlier_ones() {
         .map(|line| format!("{line}\n"))
         .collect();
     let arguments = [
-        "import",
+        "log", "import",
         "--file",
         "-",
         "-o",
@@ -342,7 +342,7 @@ fn an_import_goes_on_when_the_node_that_takes_it_is_restarted() {
     let url = node.url();
     let importing = std::thread::spawn(move || {
         run(&[
-            "import",
+            "log", "import",
             "--file",
             text(&file),
             "-o",
@@ -352,7 +352,7 @@ fn an_import_goes_on_when_the_node_that_takes_it_is_restarted() {
         ])
     });
     crate::support::eventually("it is under way", || {
-        let tail = node.run(&["cluster", "status", "-o", "json"]).json()["tail"].as_u64()?;
+        let tail = node.run(&["cluster", "show", "-o", "json"]).json()["tail"].as_u64()?;
         (tail > 1_000).then_some(())
     });
     signal(node.child.id(), "KILL");
@@ -388,7 +388,7 @@ fn a_new_stream_keeps_its_revisions_when_it_is_imported_with_append() {
     std::fs::write(&file, format!("{}\n{}\n", lines[0], lines[1])).expect("written");
 
     let imported = node
-        .run(&["import", "--append", "--file", text(&file)])
+        .run(&["log", "import", "--append", "--file", text(&file)])
         .exits(0);
     assert!(
         imported.err.contains("2 stubs for missing events"),

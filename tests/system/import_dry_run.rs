@@ -1,4 +1,4 @@
-//! `annals import --dry-run` between two real nodes. No KurrentDB server can be installed, so the source is Annals.
+//! `annals log import --dry-run` between two real nodes. No KurrentDB server can be installed, so the source is Annals.
 //!
 //! The rules have unit tests. This shows that they get their input, and that a node agrees with them.
 
@@ -36,8 +36,8 @@ fn a_dry_run_reports_consumers_and_scripts_and_writes_nothing() {
     on_source(&["stream", "append", "order-1", "--type", "T", "--data", "{}"]);
     let acl = r#"{"$acl":{"$d":"$admins"}}"#;
     on_source(&["stream", "meta", "set", "order-1", acl]);
-    on_source(&["psub", "create", "order-1", "mails"]);
-    on_source(&["psub", "create", "order-2", "mails"]);
+    on_source(&["group", "create", "order-1", "mails"]);
+    on_source(&["group", "create", "order-2", "mails"]);
 
     // KurrentDB stores a definition even if its script has an error.
     for (stream, definition) in [
@@ -54,7 +54,7 @@ fn a_dry_run_reports_consumers_and_scripts_and_writes_nothing() {
     }
 
     let from = source.admin_url();
-    let dry_run = ["import", "--dry-run", "--from", &from, "-o", "json"];
+    let dry_run = ["log", "import", "--dry-run", "--from", &from, "-o", "json"];
     let report = target.run_as_admin(&dry_run).exits(4).json();
     assert_eq!(examples(&report, "unchecked"), "", "{report}");
     let scripts = examples(&report, "scripts");
@@ -73,7 +73,7 @@ fn a_dry_run_reports_consumers_and_scripts_and_writes_nothing() {
             .exits(i32::from(is_denied));
     }
 
-    let read = target.run_as_admin(&["all", "read", "-o", "json"]).exits(0);
+    let read = target.run_as_admin(&["log", "read", "-o", "json"]).exits(0);
     let events = read.lines();
     assert!(events.iter().all(|event| event["stream"] != "order-1"));
 }

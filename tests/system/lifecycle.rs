@@ -635,7 +635,7 @@ fn commands_say_what_is_missing_a_leader_or_the_new_node() {
     let hosts: Vec<String> = (0..3).map(|place| nodes.address(place)).collect();
     let all = format!("kurrentdb://{}?tls=false", hosts.join(","));
     eventually("the last node has no leader", || {
-        let status = run(&["cluster", "status", "-o", "json", "--server", &all]);
+        let status = run(&["cluster", "show", "-o", "json", "--server", &all]);
         let why = "no leader: 1 of 3 voters respond, and an election needs 2";
         (status.code == 0 && status.err.contains(why)).then_some(())
     });
@@ -672,7 +672,7 @@ fn a_replica_follows_for_good_and_may_leave_when_it_stops() {
         "{}",
         rejected.err
     );
-    let told = run(&["cluster", "status", "--server", &nodes.url(0)]).exits(0);
+    let told = run(&["cluster", "show", "--server", &nodes.url(0)]).exits(0);
     assert!(
         told.out
             .lines()

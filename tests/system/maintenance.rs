@@ -201,7 +201,7 @@ fn a_drained_leader_is_out_of_the_way_until_it_is_resumed() {
     let seen = eventually("the lease is known elsewhere", || voters.holder(second));
     assert_eq!(seen, leader);
     assert!(
-        run(&["cluster", "status", "--server", &voters.url(second)])
+        run(&["cluster", "show", "--server", &voters.url(second)])
             .exits(0)
             .out
             .contains("holds the lease until")
@@ -537,7 +537,7 @@ fn one_disk_of_three_goes_on_and_the_others_do_not_come_back() {
     for ran in [&asked, &done] {
         assert!(ran.err.contains("annals erasure ls"), "{}", ran.err);
     }
-    run(&["verify", "--data", data.to_str().expect("text")]).exits(0);
+    run(&["node", "verify", "--data", data.to_str().expect("text")]).exits(0);
 
     voters.spawn(1);
     wait_ready(voters.port(1));

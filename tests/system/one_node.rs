@@ -55,7 +55,7 @@ fn a_stream_is_written_read_hidden_and_ended() {
     .exits(0);
     node.run(&["stream", "read", "nothing"]).exits(3);
 
-    node.run(&["stream", "meta", "get", "order-1"]).exits(3);
+    node.run(&["stream", "meta", "show", "order-1"]).exits(3);
     node.run(&[
         "stream",
         "meta",
@@ -66,7 +66,7 @@ fn a_stream_is_written_read_hidden_and_ended() {
     ])
     .exits(0);
     assert_eq!(
-        node.run(&["stream", "meta", "get", "order-1"])
+        node.run(&["stream", "meta", "show", "order-1"])
             .exits(0)
             .json(),
         json!({"$maxCount": 1})
@@ -79,7 +79,7 @@ fn a_stream_is_written_read_hidden_and_ended() {
     assert_eq!(read[0]["type"], "Paid");
 
     let info = node
-        .run(&["stream", "info", "order-1", "-o", "json"])
+        .run(&["stream", "show", "order-1", "-o", "json"])
         .exits(0)
         .json();
     assert_eq!(
@@ -171,12 +171,12 @@ fn many_events_come_from_standard_input_and_are_found_everywhere() {
         .lines();
     assert_eq!(category.len(), 1_200);
     let filtered = node
-        .run(&["all", "read", "--filter-type", "^T1$", "-o", "json"])
+        .run(&["log", "read", "--filter-type", "^T1$", "-o", "json"])
         .exits(0)
         .lines();
     assert_eq!(filtered.len(), 600);
     let filtered = node
-        .run(&["all", "read", "--filter-stream", "other-", "-o", "json"])
+        .run(&["log", "read", "--filter-stream", "other-", "-o", "json"])
         .exits(0)
         .lines();
     assert_eq!(filtered.len(), 1);
@@ -210,14 +210,14 @@ fn a_name_that_matches_nothing_is_reported() {
     for (command, message) in [
         ("stream ls --prefix odrer -o json", "no streams found"),
         ("stream read order-1 --type Plaecd", "no events found"),
-        ("all read --category odrer", "no events found"),
-        ("export --prefix order --prefix odrer", "prefix \"odrer\""),
+        ("log read --category odrer", "no events found"),
+        ("log export --prefix order --prefix odrer", "prefix \"odrer\""),
         (
-            "hold place h --stream order --reason r",
+            "hold create h --stream order --reason r",
             "no stream \"order\"",
         ),
         (
-            "export --prefix order --correlation c",
+            "log export --prefix order --correlation c",
             "correlation id \"c\"",
         ),
         (
@@ -225,21 +225,21 @@ fn a_name_that_matches_nothing_is_reported() {
             "--type \"Piad\"",
         ),
         (
-            "all read --category order --category odrer",
+            "log read --category order --category odrer",
             "--category \"odrer\"",
         ),
         (
-            "all tail --limit 0 --type Placed --type Piad",
+            "log tail --limit 0 --type Placed --type Piad",
             "type \"Piad\"",
         ),
-        ("all tail --limit 0 --filter-type ^Piad", "--filter-type"),
+        ("log tail --limit 0 --filter-type ^Piad", "--filter-type"),
         ("stream tail $ce-odrer --limit 0", "index \"$ce-odrer\""),
         ("stream tombstone odrer-2 --yes", "no stream \"odrer-2\""),
         ("stream meta set odrer-3 {}", "no stream \"odrer-3\""),
         ("log locate 1 --stream odrer-4", "no stream \"odrer-4\""),
         ("stream read order-1 --snapshot crat", "no usable snapshot"),
-        ("psub create odrer-1 g", "no stream \"odrer-1\""),
-        ("psub parked odrer-1 g", "no parked events found"),
+        ("group create odrer-1 g", "no stream \"odrer-1\""),
+        ("group parked odrer-1 g", "no parked events found"),
         (
             r#"stream meta set order-2 {"maxCount":2}"#,
             "did you mean \"$maxCount\"",
@@ -248,14 +248,14 @@ fn a_name_that_matches_nothing_is_reported() {
             r#"stream append $settings --type T --data {"$projectionAcl":{"$r":["shpo"]}}"#,
             "these names: shpo",
         ),
-        ("psub create $ALL g", "did you mean \"$all\""),
+        ("group create $ALL g", "did you mean \"$all\""),
         (
             "stream append $setting --type T --data {}",
             "did you mean \"$settings\"",
         ),
-        ("psub replay odrer-1 g", "no parked events found"),
-        ("psub ls odrer-5", "no groups found"),
-        ("psub ls odrer-5", "no stream \"odrer-5\""),
+        ("group replay odrer-1 g", "no parked events found"),
+        ("group ls odrer-5", "no groups found"),
+        ("group ls odrer-5", "no stream \"odrer-5\""),
     ] {
         let ran = run(command);
         assert!(ran.err.contains(message), "{command}: {ran:#?}");
@@ -263,9 +263,9 @@ fn a_name_that_matches_nothing_is_reported() {
 
     // Only an administrator may list the accounts, and the test policy shows it alone a group's consumers.
     for (command, message) in [
-        ("psub consumers order-1 missing", "no such group"),
+        ("group consumers order-1 missing", "no such group"),
         (
-            "psub consumers order-1 g --set nobody",
+            "group consumers order-1 g --set nobody",
             "these names: nobody",
         ),
         (
@@ -278,16 +278,16 @@ fn a_name_that_matches_nothing_is_reported() {
         assert!(ran.err.contains(message), "{command}: {ran:#?}");
     }
     for command in [
-        "psub parked odrer-1 missing",
-        "psub replay odrer-1 missing",
-        "psub replay odrer-1 missing --count 1",
-        "psub drop-parked odrer-1 missing --yes",
+        "group parked odrer-1 missing",
+        "group replay odrer-1 missing",
+        "group replay odrer-1 missing --count 1",
+        "group drop-parked odrer-1 missing --yes",
     ] {
         let words: Vec<&str> = command.split(' ').collect();
         let ran = node.run(&words).exits(3);
         assert!(!ran.err.contains("no parked events"), "{command}: {ran:#?}");
     }
-    for command in ["stream ls --prefix order", "psub create order-1 g"] {
+    for command in ["stream ls --prefix order", "group create order-1 g"] {
         assert_eq!(run(command).err, "", "{command}");
     }
     let listed = node.run_as_admin(&["stream", "ls", "--prefix", "$", "-o", "json"]);
@@ -327,7 +327,7 @@ fn a_tail_prints_events_as_they_come() {
     let node = Running::dev(1, &[]);
     let mut tail = annals()
         .args([
-            "all",
+            "log",
             "tail",
             "--from",
             "start",

@@ -49,12 +49,12 @@ fn a_context_is_where_commands_go() {
     let person = Person::new();
     let nobody = url(crate::support::free_ports(1));
     person
-        .run(&["context", "add", "here", &url(node.port), "--select"])
+        .run(&["context", "create", "here", &url(node.port), "--select"])
         .exits(0);
     let mistyped = format!("{nobody}&tsl=false");
-    let added = person.run(&["context", "add", "gone", &mistyped]).exits(0);
+    let added = person.run(&["context", "create", "gone", &mistyped]).exits(0);
     assert!(added.err.contains("unsupported options"), "{}", added.err);
-    person.run(&["context", "add", "gone", &nobody]).exits(0);
+    person.run(&["context", "create", "gone", &nobody]).exits(0);
     person
         .run(&["stream", "append", "s", "--type", "T", "--data", "{}"])
         .exits(0);
@@ -92,7 +92,7 @@ fn a_context_is_where_commands_go() {
     assert_eq!(listed.len(), 2);
     assert_eq!(listed[1]["name"], "here");
     assert_eq!(listed[1]["selected"], true);
-    person.run(&["context", "rm", "here"]).exits(0);
+    person.run(&["context", "delete", "here"]).exits(0);
     person.run(&["context", "select", "here"]).exits(3);
 }
 
@@ -102,7 +102,7 @@ fn a_context_with_a_password_in_it_is_rejected() {
     let ran = person
         .run(&[
             "context",
-            "add",
+            "create",
             "x",
             "kurrentdb://ada:secret@127.0.0.1:2113",
         ])

@@ -85,7 +85,7 @@ fn the_scripts_of_the_documentation_make_what_it_says() {
 fn behaviour_111_a_server_makes_the_same_of_the_scripts_of_the_documentation() {
     let node = Running::dev_with(Policy::WholeLog, 1, &[]);
     node.run(&[
-        "import",
+        "log", "import",
         "--file",
         text(&docs().join("projections/shop.ndjson")),
         "--no-verify",
@@ -331,7 +331,7 @@ fn a_dry_run_partitions_links_as_the_server_does() {
         }
     });
     let events = directory.path().join("events.ndjson");
-    fs::write(&events, node.run(&["export"]).exits(0).out).expect("written");
+    fs::write(&events, node.run(&["log", "export"]).exits(0).out).expect("written");
 
     node.run(&["projection", "create", "p", "--file", text(&script)])
         .exits(0);
@@ -567,11 +567,11 @@ fn a_projection_that_fails_goes_on_with_the_same_event() {
             .contains("this state is stale")
     );
     assert!(node.run(&["doctor"]).out.contains("ANN-3020"));
-    let again = node.run(&["projection", "enable", "count"]).exits(1).err;
+    let again = node.run(&["projection", "resume", "count"]).exits(1).err;
     assert!(again.contains("but it failed"), "{again}");
     let checked = "Number.isInteger(e.data.by) ? e.data.by : 10";
     let patient = counting.script(&COUNT.replace("e.data.by", checked));
-    node.run(&["projection", "edit", "count", "--file", &patient])
+    node.run(&["projection", "update", "count", "--file", &patient])
         .exits(0);
     counting.counts(16);
 }
@@ -589,7 +589,7 @@ fn what_a_script_emits_has_to_be_allowed() {
         rejected.contains("'emit' is not allowed") && rejected.contains("--emit"),
         "{rejected}"
     );
-    node.run(&["projection", "edit", "links", "--file", &links, "--emit"])
+    node.run(&["projection", "update", "links", "--file", &links, "--emit"])
         .exits(0);
     counting.append(2);
     eventually("both links are there", || {

@@ -70,7 +70,7 @@ fn unsupported_data_and_backups_are_rejected_unchanged() {
         &["dev", "--no-sql", "--port", &port, "--data", &data],
         &["dev", "--accounts", "--port", &port, "--data", &data],
         &["dev", "--nodes", "3", "--port", &port, "--data", &data],
-        &["verify", "--data", &data],
+        &["node", "verify", "--data", &data],
         &["backup", "verify", "--from", &backups],
         &["backup", "restore", "--from", &backups, "--data", &restored],
     ];
@@ -103,7 +103,7 @@ fn the_exports_of_an_unsupported_program_are_imported() {
             &[],
         );
         let file = kept.path(file);
-        let mut import = vec!["import", "--file", &file];
+        let mut import = vec!["log", "import", "--file", &file];
         if has_accounts {
             import.push("--system");
         }
@@ -126,7 +126,7 @@ fn the_data_of_every_release_is_read_raised_and_written() {
         let kept = KeptFiles::unpack(release);
         let data = kept.path("data");
         run(&["backup", "verify", "--from", &kept.path("backups")]).exits(0);
-        run(&["verify", "--data", &data]).exits(0);
+        run(&["node", "verify", "--data", &data]).exits(0);
 
         let node = Running::dev_without_accounts(
             "the accounts and the policy are those of the kept data",
@@ -134,7 +134,7 @@ fn the_data_of_every_release_is_read_raised_and_written() {
             &["--data", &data],
         );
         check_events(&node);
-        node.run(&["psub", "consume", "order-1", "mailer", "--limit", "2"])
+        node.run(&["group", "consume", "order-1", "mailer", "--limit", "2"])
             .exits(0);
 
         // The projection resumes from its stored state, and counts each event once.
@@ -151,7 +151,7 @@ fn the_data_of_every_release_is_read_raised_and_written() {
         ])
         .exits(0);
         assert_eq!(node.terminate(), Some(0));
-        run(&["verify", "--data", &data]).exits(0);
+        run(&["node", "verify", "--data", &data]).exits(0);
     }
 }
 

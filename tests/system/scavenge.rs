@@ -10,7 +10,7 @@ use crate::support::{Running, Serve, eventually, get, leader, pid, signal, url};
 
 /// Returns the last scavenge as a node reports it.
 fn scavenge(port: u16) -> Option<Value> {
-    let ran = run(&["scavenge", "status", "-o", "json", "--server", &url(port)]);
+    let ran = run(&["log", "scavenge", "show", "-o", "json", "--server", &url(port)]);
     (ran.code == 0).then(|| ran.json())
 }
 
@@ -29,7 +29,7 @@ fn verified(data: &Path) -> (String, Value) {
     let dump = data.with_extension("ndjson");
     let data = data.display().to_string();
     let file = dump.display().to_string();
-    let ran = run(&["verify", "--data", &data, "--dump", &file, "-o", "json"]).exits(0);
+    let ran = run(&["node", "verify", "--data", &data, "--dump", &file, "-o", "json"]).exits(0);
     (std::fs::read_to_string(&dump).expect("dumped"), ran.json())
 }
 
@@ -65,8 +65,8 @@ fn a_scavenge_goes_on_when_its_leader_is_killed_and_all_nodes_come_to_the_same()
     for stream in ["drop-1", "drop-2"] {
         run(&["stream", "delete", stream, "--yes", "--server", &url(first)]).exits(0);
     }
-    run(&["scavenge", "status", "--server", &url(first)]).exits(3);
-    let started = run(&["scavenge", "start", "-o", "json", "--server", &url(first)])
+    run(&["log", "scavenge", "show", "--server", &url(first)]).exits(3);
+    let started = run(&["log", "scavenge", "start", "-o", "json", "--server", &url(first)])
         .exits(0)
         .json();
     let id = started["scavenge"].as_str().expect("an id").to_owned();
@@ -76,7 +76,7 @@ fn a_scavenge_goes_on_when_its_leader_is_killed_and_all_nodes_come_to_the_same()
             .map(|_| ())
     });
     assert_eq!(metric(first, "annals_scavenge_running"), Some(1.0));
-    let again = run(&["scavenge", "start", "-o", "json", "--server", &url(first)]).exits(0);
+    let again = run(&["log", "scavenge", "start", "-o", "json", "--server", &url(first)]).exits(0);
     assert_eq!(again.json()["scavenge"], id.as_str());
     assert!(again.err.contains("is already running"), "{again:?}");
 
@@ -93,8 +93,9 @@ fn a_scavenge_goes_on_when_its_leader_is_killed_and_all_nodes_come_to_the_same()
         (&id.clone().into(), &"running".into())
     );
     let waited = run(&[
+        "log",
         "scavenge",
-        "status",
+        "show",
         "--wait",
         "-o",
         "json",
@@ -141,7 +142,7 @@ fn a_scavenge_goes_on_when_its_leader_is_killed_and_all_nodes_come_to_the_same()
     });
     assert_eq!(hash["equal"], true);
     assert_eq!(metric(second, "annals_scavenge_running"), Some(0.0));
-    run(&["scavenge", "stop", "--server", &url(second)]).exits(3);
+    run(&["log", "scavenge", "stop", "--server", &url(second)]).exits(3);
 
     restarted.terminate();
     assert_eq!(nodes.terminate(), Some(0));
@@ -191,9 +192,9 @@ fn a_stop_does_not_wait_for_the_pace_at_which_space_is_given_back() {
     };
     append("drop", 2_000, 900);
     run(&["stream", "delete", "drop", "--yes", "--server", &node.url()]).exits(0);
-    run(&["scavenge", "start", "--server", &node.url()]).exits(0);
+    run(&["log", "scavenge", "start", "--server", &node.url()]).exits(0);
     append("keep", KEPT_EVENTS, 100_000);
-    run(&["scavenge", "status", "--wait", "--server", &node.url()]).exits(0);
+    run(&["log", "scavenge", "show", "--wait", "--server", &node.url()]).exits(0);
     eventually("it gives space back", || {
         metric(node.port, "annals_rocksdb_running_compactions").filter(|n| *n > 0.0)
     });
@@ -240,7 +241,7 @@ fn scheduled_scavenges_start_without_a_request() {
     node.run(&["stream", "delete", "drop-1", "--yes"]).exits(0);
 
     eventually("the deleted event is reclaimed", || {
-        let log = node.run(&["all", "read", "-o", "json"]).exits(0);
+        let log = node.run(&["log", "read", "-o", "json"]).exits(0);
         (!log.out.contains(r#""type":"T""#)).then_some(())
     });
     let first = eventually("a scavenge", || scavenge(node.port));

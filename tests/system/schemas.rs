@@ -180,14 +180,14 @@ fn text(path: &Path) -> &str {
 
 fn without_a_server(commands: &mut Commands, directory: &Path) {
     commands.run("version", &[]);
-    commands.run("metrics list", &[]);
+    commands.run("reference metrics", &[]);
     commands.run("explain", &[]);
     commands.run("explain", &["ANN-1001"]);
     let mut annals = crate::support::annals();
     annals.env("XDG_CONFIG_HOME", directory);
     let context = [
         "context",
-        "add",
+        "create",
         "prod",
         "kurrentdb://annals.example:2113",
         "--user",
@@ -250,8 +250,8 @@ fn of_events(commands: &mut Commands, directory: &Path) {
     connectors(commands, &server, directory);
     accounts(commands, &server);
     providers(commands, &server, directory);
-    commands.at(&server, "scavenge start", &["--wait"]);
-    commands.at(&server, "scavenge status", &[]);
+    commands.at(&server, "log scavenge start", &["--wait"]);
+    commands.at(&server, "log scavenge show", &[]);
     scavenge_is_stopped(commands);
     moved(commands, &server, directory);
     let local = [
@@ -263,7 +263,7 @@ fn of_events(commands: &mut Commands, directory: &Path) {
     ]
     .map(str::to_owned);
     let local: Vec<&str> = local.iter().map(String::as_str).collect();
-    commands.run("node info", &local);
+    commands.run("node show", &local);
     commands.run("node check", &local);
     commands.at(&server, "node log-level", &["debug", "--for", "1m"]);
     commands.at(&server, "node log-level", &["--reset"]);
@@ -280,13 +280,13 @@ fn of_events(commands: &mut Commands, directory: &Path) {
     ]);
     commands.check("doctor", looked);
     commands.at(&server, "node drain", &["--timeout", "30s"]);
-    commands.at(&server, "node info", &[]);
+    commands.at(&server, "node show", &[]);
     commands.at(&server, "node resume", &[]);
     // Commands for a stopped node.
     let data = node.data.clone();
     let address = node.address();
     assert_eq!(node.running.terminate(), Some(0));
-    commands.run("verify", &["--data", text(&data)]);
+    commands.run("node", "verify", &["--data", text(&data)]);
     let recover = [
         "--data",
         text(&data),
@@ -331,21 +331,21 @@ fn streams(commands: &mut Commands, server: &str) {
             "--yes",
         ],
     );
-    commands.at(server, "stream meta get", &["order-1"]);
+    commands.at(server, "stream meta show", &["order-1"]);
     commands.at(server, "stream read", &["order-1", "--backwards"]);
     commands.at(
         server,
         "stream tail",
         &["order-1", "--from", "start", "--limit", "1"],
     );
-    commands.at(server, "all tail", &["--from", "start", "--limit", "2"]);
+    commands.at(server, "log tail", &["--from", "start", "--limit", "2"]);
     commands.at(server, "stream diff", &["order-1", "--at", "0"]);
     commands.at(server, "log locate", &["1h", "--stream", "order-1"]);
-    commands.at(server, "stream info", &["order-1"]);
+    commands.at(server, "stream show", &["order-1"]);
     commands.at(server, "stream append", &["gone-1", "--type", "T"]);
     commands.at(server, "stream delete", &["order-2", "--yes"]);
     commands.at(server, "stream tombstone", &["gone-1", "--yes"]);
-    commands.at(server, "stream info", &["gone-1"]);
+    commands.at(server, "stream show", &["gone-1"]);
     let links = commands.at(server, "stream read", &["$ce-order", "--resolve-links"]);
     let links = links.lines();
     assert!(
@@ -359,7 +359,7 @@ fn streams(commands: &mut Commands, server: &str) {
         .any(|line| line["type"] == "$>" && line.get("link").is_none());
     assert!(gone, "an event that is gone: {links:#?}");
     commands.at(server, "stream ls", &["--system"]);
-    commands.at(server, "all read", &[]);
+    commands.at(server, "log read", &[]);
 }
 
 fn policies(commands: &mut Commands, server: &str) {
@@ -370,14 +370,14 @@ fn policies(commands: &mut Commands, server: &str) {
     }"#;
     fs::write(file.path(), document).expect("written");
 
-    commands.at(server, "policy show", &[]);
+    commands.at(server, "auth policy show", &[]);
     let path = file.path().to_str().expect("UTF-8");
-    commands.at(server, "policy apply", &[path]);
-    commands.at(server, "policy show", &[]);
-    commands.at(server, "policy clear", &["--yes"]);
+    commands.at(server, "auth policy apply", &[path]);
+    commands.at(server, "auth policy show", &[]);
+    commands.at(server, "auth policy delete", &["--yes"]);
 
-    commands.at(server, "conventions show", &[]);
-    commands.at(server, "conventions set", &[]);
+    commands.at(server, "log conventions show", &[]);
+    commands.at(server, "log conventions update", &[]);
 }
 
 /// It runs before there are backups and connectors, so that every copy ends as done.
@@ -387,28 +387,28 @@ fn erasures(commands: &mut Commands, server: &str) {
     }
     commands.at(
         server,
-        "hold place",
+        "hold create",
         &["a", "--stream", "customer-7", "--reason", "r"],
     );
     commands.at(
         server,
-        "hold place",
+        "hold create",
         &["b", "--prefix", "invoice-", "--reason", "r"],
     );
     commands.at(server, "hold ls", &[]);
-    commands.at(server, "stream info", &["customer-7"]);
-    commands.at(server, "hold lift", &["a", "--yes"]);
+    commands.at(server, "stream show", &["customer-7"]);
+    commands.at(server, "hold delete", &["a", "--yes"]);
 
     for (command, subject) in [
-        ("event redact", "customer-7@0"),
-        ("stream erase", "customer-7"),
+        ("erasure create --event", "customer-7@0"),
+        ("erasure create", "customer-7"),
     ] {
         commands.at(server, command, &[subject, "--reason", "r", "--dry-run"]);
         let report = commands
             .at(server, command, &[subject, "--reason", "r", "--yes"])
             .json();
         let id = report["id"].as_str().expect("an id");
-        commands.at(server, "erasure status", &[id, "--wait"]);
+        commands.at(server, "erasure show", &[id, "--wait"]);
         commands.at(server, "erasure retry", &[id, "--wait"]);
         commands.at(
             server,
@@ -420,17 +420,17 @@ fn erasures(commands: &mut Commands, server: &str) {
 }
 
 fn groups(commands: &mut Commands, server: &str) {
-    commands.at(server, "psub create", &["order-1", "mailer"]);
-    commands.at(server, "psub ls", &[]);
+    commands.at(server, "group create", &["order-1", "mailer"]);
+    commands.at(server, "group ls", &[]);
     commands.at(
         server,
-        "psub consumers",
+        "group consumers",
         &["order-1", "mailer", "--set", "ann"],
     );
-    commands.at(server, "psub info", &["order-1", "mailer"]);
+    commands.at(server, "group show", &["order-1", "mailer"]);
     commands.at(
         server,
-        "psub consume",
+        "group consume",
         &["order-1", "mailer", "--limit", "1"],
     );
     // The link that a server writes when a consumer parks an event.
@@ -451,13 +451,13 @@ fn groups(commands: &mut Commands, server: &str) {
     ]
     .concat())
     .exits(0);
-    commands.at(server, "psub parked", &["order-1", "mailer"]);
-    commands.at(server, "psub drop-parked", &["order-1", "mailer", "--yes"]);
-    commands.at(server, "psub replay", &["order-1", "mailer"]);
+    commands.at(server, "group parked ls", &["order-1", "mailer"]);
+    commands.at(server, "group parked drop", &["order-1", "mailer", "--yes"]);
+    commands.at(server, "group parked retry", &["order-1", "mailer"]);
     commands.at(server, "work cancel", &["group", "order-1::mailer"]);
     commands.at(server, "work ls", &[]);
     commands.at(server, "work retry", &["group", "order-1::mailer"]);
-    commands.at(server, "psub delete", &["order-1", "mailer", "--yes"]);
+    commands.at(server, "group delete", &["order-1", "mailer", "--yes"]);
 }
 
 fn projections(commands: &mut Commands, server: &str, directory: &Path) {
@@ -482,13 +482,13 @@ fn projections(commands: &mut Commands, server: &str, directory: &Path) {
     );
     commands.at(
         server,
-        "projection result",
+        "projection state --result",
         &["links", "--partition", "order-1"],
     );
-    commands.at(server, "projection edit", &["links", "--file", file]);
-    commands.at(server, "projection partitions", &["links"]);
-    commands.at(server, "projection find", &["links"]);
-    commands.at(server, "projection find", &["links", "--count"]);
+    commands.at(server, "projection update", &["links", "--file", file]);
+    commands.at(server, "projection state --all", &["links"]);
+    commands.at(server, "projection state --rows", &["links"]);
+    commands.at(server, "projection state --rows", &["links", "--count"]);
     commands.at(server, "projection query", &["links"]);
     commands.at(
         server,
@@ -498,8 +498,8 @@ fn projections(commands: &mut Commands, server: &str, directory: &Path) {
     commands.at(server, "projection versions", &["links"]);
     commands.at(server, "projection grant", &["links", "ann"]);
     commands.at(server, "projection revoke", &["links", "ann"]);
-    commands.at(server, "projection retry", &["links"]);
-    commands.at(server, "projection skip", &["links", "--yes"]);
+    commands.at(server, "projection parked retry", &["links"]);
+    commands.at(server, "projection parked drop", &["links", "--yes"]);
     let failing =
         "fromCategory('order').foreachStream().when({ $any: () => { throw new Error('no') } })";
     crate::support::run_with_input(
@@ -515,9 +515,9 @@ fn projections(commands: &mut Commands, server: &str, directory: &Path) {
         failing,
     )
     .exits(0);
-    commands.at(server, "projection failed", &["failing"]);
-    commands.at(server, "projection disable", &["links"]);
-    commands.at(server, "projection enable", &["links"]);
+    commands.at(server, "projection parked ls", &["failing"]);
+    commands.at(server, "projection pause", &["links"]);
+    commands.at(server, "projection resume", &["links"]);
     commands.at(server, "projection reset", &["links", "--yes"]);
     commands.at(server, "projection delete", &["links", "--yes"]);
 }
@@ -529,7 +529,7 @@ fn connectors(commands: &mut Commands, server: &str, directory: &Path) {
     let file = directory.join("hook.toml");
     std::fs::write(&file, definition).expect("written");
     commands.at(server, "stream append", &["hook-1", "--type", "T"]);
-    commands.at(server, "connector try", &[text(&file)]);
+    commands.at(server, "connector test", &[text(&file)]);
     commands.at(server, "connector apply", &[text(&file)]);
     crate::support::eventually("the node's own worker has parked the event", || {
         commands
@@ -543,10 +543,10 @@ fn connectors(commands: &mut Commands, server: &str, directory: &Path) {
     }
     commands.at(
         server,
-        "connector skip",
+        "connector parked drop",
         &["hook", "--event", "0@hook-1", "--yes"],
     );
-    commands.at(server, "connector drop", &["hook", "--yes"]);
+    commands.at(server, "connector parked drop", &["hook", "--yes"]);
     commands.at(server, "connector reset", &["hook", "--to", "end", "--yes"]);
     commands.at(server, "connector delete", &["hook", "--yes"]);
 }
@@ -584,13 +584,13 @@ fn providers(commands: &mut Commands, server: &str, directory: &Path) {
         [groups]\nteam = ['shop']\n";
     fs::write(&file, definition).expect("written");
 
-    let applied = commands.at(server, "provider apply", &[text(&file)]);
+    let applied = commands.at(server, "auth provider apply", &[text(&file)]);
     assert!(applied.err.contains("reports a problem"), "{applied:#?}");
-    commands.at(server, "provider ls", &[]);
-    commands.at(server, "provider show", &["corp"]);
+    commands.at(server, "auth provider ls", &[]);
+    commands.at(server, "auth provider show", &["corp"]);
     commands.at(server, "user revoke", &["corp:ann"]);
     commands.at(server, "user enable", &["corp:ann"]);
-    commands.at(server, "provider delete", &["corp", "--yes"]);
+    commands.at(server, "auth provider delete", &["corp", "--yes"]);
     commands.at(server, "whoami", &[]);
 }
 
@@ -607,9 +607,9 @@ fn scavenge_is_stopped(commands: &mut Commands) {
         .exits(0);
         run(&["stream", "delete", stream, "--yes", "--server", &server]).exits(0);
     }
-    commands.at(&server, "scavenge start", &[]);
-    commands.at(&server, "scavenge stop", &[]);
-    commands.at(&server, "scavenge status", &[]);
+    commands.at(&server, "log scavenge start", &[]);
+    commands.at(&server, "log scavenge stop", &[]);
+    commands.at(&server, "log scavenge show", &[]);
 }
 
 /// Backups, export and import.
@@ -643,7 +643,7 @@ fn moved(commands: &mut Commands, server: &str, directory: &Path) {
     commands.at(server, "export", &["--to", text(&lines)]);
     let other = Running::dev(1, &[]);
     let from = other.admin_url();
-    let checked = other.run_as_admin(&["import", "--dry-run", "--from", &from, "-o", "json"]);
+    let checked = other.run_as_admin(&["log", "import", "--dry-run", "--from", &from, "-o", "json"]);
     commands.check("import", checked);
     commands.at(
         &other.url(),
@@ -661,7 +661,7 @@ fn moved(commands: &mut Commands, server: &str, directory: &Path) {
 fn of_members(commands: &mut Commands, directory: &Path) {
     let three = Running::dev(3, &[]);
     let server = three.url();
-    commands.at(&server, "cluster status", &[]);
+    commands.at(&server, "cluster show", &[]);
     run(&["stream", "append", "s", "--type", "T", "--server", &server]).exits(0);
     eventually("all have an event", || {
         (run(&["cluster", "hash", "--server", &server]).code == 0).then_some(())
@@ -678,7 +678,7 @@ fn of_members(commands: &mut Commands, directory: &Path) {
     let server = url(voter.running.port);
     let learner = Node::serve(directory, "learner", &[]);
     commands.at(&server, "cluster add", &[&learner.address()]);
-    commands.at(&server, "cluster status", &[]);
+    commands.at(&server, "cluster show", &[]);
     wait_ready(learner.running.port);
     eventually("it has caught up", || {
         let ran = run(&[
@@ -718,15 +718,15 @@ fn measurements(commands: &mut Commands) {
     let short = ["--seconds", "1", "--warm-up", "0"];
     commands.at(
         &server,
-        "bench append",
+        "cluster bench append",
         &[&short[..], &["--clients", "2", "--mode", "batch"]].concat(),
     );
     commands.at(
         &server,
-        "bench append",
+        "cluster bench append",
         &[&short[..], &["--clients", "2", "--rate", "50"]].concat(),
     );
-    commands.at(&server, "bench read", &["--clients", "1", "--events", "10"]);
+    commands.at(&server, "cluster bench read", &["--clients", "1", "--events", "10"]);
     for what in ["stream", "single"] {
         let prepared = [
             "--what",
@@ -739,16 +739,16 @@ fn measurements(commands: &mut Commands) {
             "--clients",
             "1",
         ];
-        commands.at(&server, "bench read", &[&short[..], &prepared].concat());
+        commands.at(&server, "cluster bench read", &[&short[..], &prepared].concat());
     }
     commands.at(
         &server,
-        "bench subscribe",
+        "cluster bench subscribe",
         &[&short[..], &["--subscriptions", "2", "--slow", "1"]].concat(),
     );
     commands.at(
         &server,
-        "bench mixed",
+        "cluster bench mixed",
         &[&short[..], &["--appenders", "2", "--readers", "1"]].concat(),
     );
 }

@@ -166,9 +166,9 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) 
     }
 }
 
-/// Returns the output of `annals cluster status` for a node without TLS, if it succeeds.
+/// Returns the output of `annals cluster show` for a node without TLS, if it succeeds.
 pub(crate) fn status(port: u16) -> Option<Value> {
-    let output = run(&["cluster", "status", "-o", "json", "--server", &url(port)]);
+    let output = run(&["cluster", "show", "-o", "json", "--server", &url(port)]);
     (output.code == 0).then(|| output.json())
 }
 
@@ -185,7 +185,7 @@ pub(crate) fn leader(ports: &[u16]) -> u16 {
 }
 
 /// Waits until these nodes agree that one of them leads, and returns its port. `status` returns the
-/// output of `annals cluster status` for a port.
+/// output of `annals cluster show` for a port.
 #[track_caller]
 fn agreed_leader(ports: &[u16], status: impl Fn(u16) -> Option<Value>) -> u16 {
     eventually("a leader", || {
@@ -199,7 +199,7 @@ fn agreed_leader(ports: &[u16], status: impl Fn(u16) -> Option<Value>) -> u16 {
     })
 }
 
-/// Returns the port of the leader in the output of `annals cluster status`.
+/// Returns the port of the leader in the output of `annals cluster show`.
 pub(crate) fn leader_port(status: &Value) -> Option<u16> {
     let id = status["leader"].as_u64()?;
     let leader = status["nodes"]

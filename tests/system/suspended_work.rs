@@ -36,7 +36,7 @@ fn furnished(cluster: TestCluster) -> TestCluster {
     run_with_input(&[&create[..], &flags[..]].concat(), password).exits(0);
     run_at(&admin, "stream append customer-7 --type Noted").exits(0);
     run_at(&admin, "stream append order-1 --type Placed").exits(0);
-    run_at(&admin, "psub create order-1 mailer").exits(0);
+    run_at(&admin, "group create order-1 mailer").exits(0);
     cluster
 }
 
@@ -72,7 +72,7 @@ fn an_erasure_that_aborts_every_leader_is_suspended_and_can_be_retried() {
 
     // The leader may abort before the command has its response.
     let server = cluster.admin_url(cluster.leader());
-    let erase = format!("stream erase customer-7 --reason r --id {ERASURE} --yes");
+    let erase = format!("erasure create customer-7 --reason r --id {ERASURE} --yes");
     let request = std::thread::spawn(move || run_at(&server, &erase));
     let crashes = supervise_until_suspension(&mut cluster);
     assert!(crashes >= 4, "{crashes} crashes");
@@ -91,7 +91,7 @@ fn an_erasure_that_aborts_every_leader_is_suspended_and_can_be_retried() {
 
     // The cluster serves, including the group that ran beside the erasure.
     run_at(&admin, "stream append order-1 --type Paid").exits(0);
-    run_at(&admin, "psub consume order-1 mailer --limit 2").exits(0);
+    run_at(&admin, "group consume order-1 mailer --limit 2").exits(0);
     assert_eq!(
         run_at(&operator, "work ls -o json").exits(0).lines(),
         [json!({ "kind": "erasure", "name": ERASURE, "state": "crashed" })]
@@ -102,7 +102,7 @@ fn an_erasure_that_aborts_every_leader_is_suspended_and_can_be_retried() {
     assert!(metrics.contains("annals_work_suspended{kind=\"erasure\"} 1"));
 
     // A suspended or cancelled erasure is manual, once the nodes have scrubbed their files.
-    let status = format!("erasure status {ERASURE} -o json");
+    let status = format!("erasure show {ERASURE} -o json");
     let waited = run_at(&admin, &format!("{status} --wait")).exits(6);
     assert!(waited.out.contains("suspended"), "{waited:?}");
     assert!(waited.out.contains("annals work retry"), "{waited:?}");
@@ -137,8 +137,8 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
     let port = cluster.first();
     let admin = cluster.admin_url(port);
     let operator = cluster.url_as(port, OPERATOR);
-    let consume = || run_at(&admin, "psub consume order-1 mailer --limit 1");
-    let scavenge = || run_at(&operator, "scavenge status -o json").exits(0).json();
+    let consume = || run_at(&admin, "group consume order-1 mailer --limit 1");
+    let scavenge = || run_at(&operator, "log scavenge show -o json").exits(0).json();
     let is_folded = || {
         let state = run_at(&admin, "projection state orders");
         state.out.contains("an order")
@@ -150,7 +150,7 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
     assert!(created.err.contains("pause_work"), "{created:?}");
     let shown = run_at(&admin, "projection show orders").exits(0);
     assert!(shown.out.contains("Running/Paused"), "{shown:?}");
-    run_at(&operator, "scavenge start").exits(0);
+    run_at(&operator, "log scavenge start").exits(0);
     assert!(consume().exits(1).err.contains("pause_work"));
     assert!(run_at(&operator, "doctor").out.contains("pause_work"));
     assert_eq!(scavenge()["phase"], "running");
@@ -163,7 +163,7 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
     for command in [
         "projection rebuild orders",
         &format!("projection state orders --at-least {position}"),
-        "scavenge status --wait",
+        "log scavenge show --wait",
     ] {
         let failed = run_at(&admin, command);
         assert_ne!(failed.code, 0, "{failed:?}");
@@ -184,13 +184,13 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
     eventually("the group rejects its consumer", || {
         consume().err.contains("cancelled").then_some(())
     });
-    let groups = run_at(&admin, "psub ls -o json").exits(0);
+    let groups = run_at(&admin, "group ls -o json").exits(0);
     assert!(groups.out.contains("Suspended"), "{groups:?}");
     assert!(!is_folded());
 
     // No command waits for the halted work or reports success, and each names the remedy.
     for command in [
-        "projection enable orders",
+        "projection resume orders",
         &format!("projection state orders --at-least {position}"),
     ] {
         let failed = run_at(&admin, command);
@@ -209,8 +209,8 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
 
     // Deleting a group ends its halt, and a new group of that name does not inherit it.
     run_at(&operator, "work cancel group order-1::mailer").exits(0);
-    run_at(&admin, "psub delete order-1 mailer --yes").exits(0);
-    run_at(&admin, "psub create order-1 mailer").exits(0);
+    run_at(&admin, "group delete order-1 mailer --yes").exits(0);
+    run_at(&admin, "group create order-1 mailer").exits(0);
     consume().exits(0);
     eventually("no work is halted", || {
         let listed = run_at(&operator, "work ls -o json").exits(0);
@@ -242,7 +242,7 @@ fn one_paused_follower_pauses_the_work_of_all_nodes() {
 
         let shown = run_at(&admin, "projection show orders").exits(0);
         assert_eq!(shown.out.contains("Running/Paused"), is_paused, "{shown:?}");
-        let consumed = run_at(&admin, "psub consume order-1 mailer --limit 1");
+        let consumed = run_at(&admin, "group consume order-1 mailer --limit 1");
         assert_eq!(consumed.out.contains("Placed"), !is_paused, "{consumed:?}");
     }
 }

@@ -173,7 +173,7 @@ fn a_measurement_goes_on_when_another_node_leads() {
             &as_application,
         ];
         let bench = annals()
-            .arg("bench")
+            .arg("cluster").arg("bench")
             .args(arguments)
             .args(length)
             .stdout(Stdio::piped())

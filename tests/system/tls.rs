@@ -424,8 +424,8 @@ fn three_nodes_work_over_mutual_tls_and_replace_their_leader() {
         append(&three.url(port), "s").exits(0);
     }
     let follower = three.url(three.follower()) + "&nodePreference=follower";
-    run(&["psub", "create", "s", "g", "--server", &follower]).exits(0);
-    run(&["psub", "info", "s", "g", "--server", &follower]).exits(0);
+    run(&["group", "create", "s", "g", "--server", &follower]).exits(0);
+    run(&["group", "show", "s", "g", "--server", &follower]).exits(0);
 
     three.kill(leader);
     three.leader_among(&three.running());
@@ -635,7 +635,7 @@ fn a_node_of_another_cluster_or_another_ca_cannot_join() {
         assert_ne!(added.code, 0, "{what}: {added:?}");
         let status = run(&[
             "cluster",
-            "status",
+            "show",
             "-o",
             "json",
             "--server",
@@ -791,7 +791,7 @@ fn a_users_certificate_is_what_its_account_may_do() {
             .then_some(())
     });
     append(&admin, "s").exits(0);
-    run(&["psub", "create", "s", "group", "--server", &admin]).exits(0);
+    run(&["group", "create", "s", "group", "--server", &admin]).exits(0);
     let anonymous = certs.url(node.port);
     let ran = crate::support::run(&[
         "stream", "append", "s", "--type", "T", "--server", &anonymous,
@@ -814,7 +814,7 @@ fn a_user_of_a_follower_is_the_same_at_the_leader() {
         let admin = three.certs().url_as(port, &three.certs().of("user-admin"));
         eventually("the administrator makes a group through any node", || {
             run(&[
-                "psub",
+                "group",
                 "create",
                 "s",
                 &format!("group-{port}"),
@@ -825,7 +825,7 @@ fn a_user_of_a_follower_is_the_same_at_the_leader() {
             .eq(&0)
             .then_some(())
         });
-        let nobody = crate::support::run(&["psub", "ls", "--server", &three.url(port)]);
+        let nobody = crate::support::run(&["group", "ls", "--server", &three.url(port)]);
         assert!(
             nobody.code != 0 && nobody.err.contains("credentials"),
             "{nobody:?}"
@@ -891,7 +891,7 @@ fn a_node_certificate_is_an_administrator_through_every_node() {
         let group = format!("group-{port}");
         append(&node, "s").exits(0);
         eventually("the node creates a group", || {
-            let ran = run(&["psub", "create", "s", &group, "--server", &node]);
+            let ran = run(&["group", "create", "s", &group, "--server", &node]);
             (ran.code == 0).then_some(())
         });
 
@@ -902,7 +902,7 @@ fn a_node_certificate_is_an_administrator_through_every_node() {
             url_as(&impostor),
             node.replace("://", "://admin:wrong@"),
         ] {
-            let ran = crate::support::run(&["psub", "create", "s", "stolen", "--server", &other]);
+            let ran = crate::support::run(&["group", "create", "s", "stolen", "--server", &other]);
             assert!(
                 ran.code != 0 && ran.err.contains("credentials"),
                 "{other}: {ran:?}"
@@ -933,7 +933,7 @@ fn public_options(public: &Identity) -> [String; 4] {
 #[test]
 fn the_public_certificate_serves_only_its_own_names_and_is_never_trusted() {
     let certs = Certs::new("127.0.0.1", "admin");
-    // `annals certs` would add the name localhost, which is the public name here.
+    // `annals cluster certs` would add the name localhost, which is the public name here.
     let only_address = Forged {
         uris: &["annals://annals/node/127.0.0.1"],
         ..Forged::default()

@@ -135,7 +135,7 @@ fn nodes_come_and_go_as_it_is_written() {
     // At the beginning of the page the first node leads, and all nodes are up to date.
     eventually("annals-0 leads, and hears from all", || {
         let status = cluster
-            .run(first, &["cluster", "status", "-o", "json"])
+            .run(first, &["cluster", "show", "-o", "json"])
             .exits(0)
             .json();
         if status["leader"] != 1 {

@@ -41,14 +41,14 @@ fn commands_escape_names_events_and_errors() {
             .exits(0),
     );
     node.run(&["stream", "meta", "set", STREAM, &data]).exits(0);
-    node.run(&["psub", "create", STREAM, "group"]).exits(0);
+    node.run(&["group", "create", STREAM, "group"]).exits(0);
 
     let listings: [&[&str]; 5] = [
         &["stream", "read", STREAM],
         &["stream", "ls"],
-        &["stream", "meta", "get", STREAM],
-        &["all", "read"],
-        &["psub", "ls"],
+        &["stream", "meta", "show", STREAM],
+        &["log", "read"],
+        &["group", "ls"],
     ];
     for command in listings {
         assert_shown_safely(&node.run(command).exits(0));
@@ -82,7 +82,7 @@ fn erasures_and_holds_escape_names_and_reasons() {
     let node = Running::dev(1, &[]);
     node.run(&["stream", "append", STREAM, "--type", HOSTILE])
         .exits(0);
-    let erase = ["stream", "erase", STREAM, "--reason", HOSTILE];
+    let erase = ["erasure", "create", STREAM, "--reason", HOSTILE];
 
     // The preview goes to standard error before a confirmation, and to standard output in a dry run.
     assert_shown_safely(&node.run(&erase).exits(2));
@@ -91,7 +91,7 @@ fn erasures_and_holds_escape_names_and_reasons() {
         &[&erase[..], &["--yes"]].concat(),
         &["erasure", "ls"],
         &[
-            "hold", "place", STREAM, "--prefix", STREAM, "--reason", HOSTILE,
+            "hold", "create", STREAM, "--prefix", STREAM, "--reason", HOSTILE,
         ],
         &["hold", "ls"],
     ];
@@ -115,7 +115,7 @@ fn an_invalid_connection_string_is_rejected_without_its_password() {
 fn a_name_in_the_text_of_an_error_does_not_change_its_code() {
     let node = Running::dev(1, &[]);
     for name in ["ANN-2010", "ANN-2012", "this port requires TLS"] {
-        let ran = node.run(&["psub", "info", name, "group"]).exits(3);
+        let ran = node.run(&["group", "show", name, "group"]).exits(3);
         assert!(ran.err.starts_with("error[ANN-2004]: "), "{}", ran.err);
     }
 }

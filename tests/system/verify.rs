@@ -1,4 +1,4 @@
-//! `annals verify` on the files of a real node.
+//! `annals node verify` on the files of a real node.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -35,7 +35,7 @@ fn text(path: &Path) -> String {
 }
 
 fn verify(data: &Path) -> CommandOutput {
-    run(&["verify", "-o", "json", "--data", &text(data)])
+    run(&["node", "verify", "-o", "json", "--data", &text(data)])
 }
 
 /// Returns the problems of a damaged directory.
@@ -93,7 +93,7 @@ fn the_files_of_a_stopped_node_are_verified_and_dumped() {
     ])
     .exits(0);
     node.run(&["stream", "tombstone", "a", "--yes"]).exits(0);
-    let read = node.run(&["all", "read", "-o", "json"]).exits(0).lines();
+    let read = node.run(&["log", "read", "-o", "json"]).exits(0).lines();
     let hash = node.run(&["cluster", "hash", "-o", "json"]).exits(0).json();
 
     let rejected = verify(directory.path()).exits(1);
@@ -110,10 +110,10 @@ fn the_files_of_a_stopped_node_are_verified_and_dumped() {
     assert_eq!(found["chainHash"], hash["nodes"][0]["hash"]);
     assert_eq!(found["streams"], 3, "with that of the rules");
     assert_eq!(found["appliedIndex"], found["lastLogIndex"]);
-    let table = run(&["verify", "--data", &data]).exits(0).out;
+    let table = run(&["node", "verify", "--data", &data]).exits(0).out;
     assert!(table.contains("no problems found"), "{table}");
 
-    let dump = run(&["verify", "--data", &data, "--dump", "-"]).exits(0);
+    let dump = run(&["node", "verify", "--data", &data, "--dump", "-"]).exits(0);
     assert!(
         dump.err.contains("no problems found"),
         "the result goes elsewhere: {}",
@@ -131,7 +131,7 @@ fn the_files_of_a_stopped_node_are_verified_and_dumped() {
     assert_eq!(dumped[301]["metadata"], "eyJtIjoxfQ==");
     assert_eq!(dumped[301]["json"], true);
     let file = directory.path().join("dump.jsonl");
-    run(&["verify", "--data", &data, "--dump", &text(&file)]).exits(0);
+    run(&["node", "verify", "--data", &data, "--dump", &text(&file)]).exits(0);
     assert_eq!(fs::read_to_string(file).expect("written"), dump.out);
 }
 
@@ -144,7 +144,7 @@ fn a_flipped_byte_of_the_state_is_found_and_the_rest_is_dumped() {
     fs::write(&table, content).expect("written");
     let problems = problems(directory.path());
     assert!(problems.contains("checksum mismatch"), "{problems}");
-    let dumped = run(&["verify", "--data", &text(directory.path()), "--dump", "-"]).exits(4);
+    let dumped = run(&["node", "verify", "--data", &text(directory.path()), "--dump", "-"]).exits(4);
     assert!(dumped.err.contains("PROBLEM: "), "{}", dumped.err);
 }
 

@@ -26,7 +26,7 @@ export interface EraseOptions {
 
 /** The report of an erasure. */
 export interface Erasure {
-  /** A UUID, for {@link Annals.erasure} and `annals erasure status`. */
+  /** A UUID, for {@link Annals.erasure} and `annals erasure show`. */
   id: string;
   /** The position of the request. From there on, no read returns the events. */
   position: bigint;

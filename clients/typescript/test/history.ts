@@ -17,7 +17,7 @@ const cached = annals.repository({ ...account, snapshots });
 const tolerant = annals.repository({ ...account, snapshots, incompleteHistory: "accept" });
 
 async function redact(event: string): Promise<void> {
-  const args = ["event", "redact", event, "--reason", "test", "--yes"];
+  const args = ["erasure", "create", "--event", event, "--reason", "test", "--yes"];
   await promisify(execFile)(process.env.ANNALS_BINARY ?? "annals", args, { env: { ...process.env, ANNALS_URL: url } });
 }
 

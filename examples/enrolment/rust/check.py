@@ -82,7 +82,7 @@ def check_races(apps):
 def check_erasure(app):
     first, again = (app.call("DELETE", "/students/s1") for _ in range(2))
     check("a repeated request finds the same erasure", (again.status, again.body), (200, first.body))
-    check("the name is in no event", "Lovelace" in str(annals("export", admin=True)), False)
+    check("the name is in no event", "Lovelace" in str(annals("log", "export", admin=True)), False)
     check("a forgotten student cannot enrol", app.post("/courses/race1/students/s1").status, 409)
 
 

@@ -52,12 +52,12 @@ def test_an_erased_task_stays_absent(server: TemporaryServer, monkeypatch: pytes
     # An administrator allows the application's account to erase tasks.
     policy = json.loads(POLICY.read_text())
     policy["streamPolicies"]["read-write"]["$erase"] = ["app"]
-    run_annals(server.admin_url, "policy apply -", json.dumps(policy))
+    run_annals(server.admin_url, "auth policy apply -", json.dumps(policy))
 
     with TestClient(app) as http:
         http.post("/tasks/1", json={"title": "Call Ada"})
         http.post("/tasks/2", json={"title": "Feed the cat"})
-        run_annals(server.url, "stream erase task-1 --reason test --yes --wait")
+        run_annals(server.url, "erasure create task-1 --reason test --yes --wait")
         assert http.get("/tasks").json() == {"2": "Feed the cat"}
         run_annals(server.url, "projection rebuild tasks")
         assert http.get("/tasks").json() == {"2": "Feed the cat"}

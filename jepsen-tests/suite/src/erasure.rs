@@ -20,7 +20,7 @@ use crate::scenario::Amount;
 const ERASURES_MIN: usize = 4;
 const READS_MIN: usize = 20;
 
-/// The exit code of `annals verify --search` if it has found the string.
+/// The exit code of `annals node verify --search` if it has found the string.
 const EXIT_FOUND: i32 = 4;
 
 /// The last bytes of a complete SST file (`kBlockBasedTableMagicNumber` of RocksDB).
@@ -140,17 +140,17 @@ fn search_files(binary: &Path, data: &Path, node: NodeNumber) -> Result<Record> 
 /// Decodes the files of a stopped node. Returns the output of the search if one of them has the string.
 fn search(binary: &Path, data: &Path, text: &str) -> Result<Option<String>> {
     let output = Command::new(binary)
-        .args(["verify", "--search", text, "--data"])
+        .args(["node", "verify", "--search", text, "--data"])
         .arg(data)
         .stdin(Stdio::null())
         .output()
-        .context("annals verify cannot be started")?;
+        .context("annals node verify cannot be started")?;
     let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8_lossy(&printed).replace('\n', " ");
     match output.status.code() {
         Some(0) => Ok(None),
         Some(EXIT_FOUND) => Ok(Some(printed)),
-        Some(_) | None => bail!("annals verify --search: {}: {printed}", output.status),
+        Some(_) | None => bail!("annals node verify --search: {}: {printed}", output.status),
     }
 }
 

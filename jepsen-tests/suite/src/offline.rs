@@ -1,4 +1,4 @@
-//! Adds the content of a stopped node's files to the history, using `annals verify` to dump it.
+//! Adds the content of a stopped node's files to the history, using `annals node verify` to dump it.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -36,18 +36,18 @@ pub(crate) fn read(
     recorder: &Recorder,
 ) -> Result<()> {
     let mut child = Command::new(binary)
-        .args(["verify", "--dump", "-", "--data"])
+        .args(["node", "verify", "--dump", "-", "--data"])
         .arg(data)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .context("annals verify cannot be started")?;
+        .context("annals node verify cannot be started")?;
     let output = child.stdout.take().expect("piped");
     let mut events = Vec::new();
     for line in BufReader::new(output).lines() {
         let line: Line =
-            serde_json::from_str(&line?).context("cannot parse the output of annals verify")?;
+            serde_json::from_str(&line?).context("cannot parse the output of annals node verify")?;
         events.push(seen(line)?);
         if events.len() == PART {
             recorder.record(part(node, std::mem::take(&mut events), false));
@@ -56,7 +56,7 @@ pub(crate) fn read(
     let ended = child.wait_with_output()?;
     ensure!(
         ended.status.success(),
-        "annals verify: {}: {}",
+        "annals node verify: {}: {}",
         ended.status,
         String::from_utf8_lossy(&ended.stderr).trim()
     );

@@ -159,23 +159,23 @@ struct Line {
     reclaimed: bool,
 }
 
-/// Reads the files of a stopped node, using `annals verify` to dump them.
+/// Reads the files of a stopped node, using `annals node verify` to dump them.
 fn files(binary: &Path, data: &Path, node: NodeNumber) -> Result<Record> {
     let mut child = Command::new(binary)
-        .args(["verify", "--dump", "-", "--data"])
+        .args(["node", "verify", "--dump", "-", "--data"])
         .arg(data)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .context("annals verify cannot be started")?;
+        .context("annals node verify cannot be started")?;
     let output = child.stdout.take().context("no output")?;
     let mut everything = Vec::new();
     let mut reclaimed = Vec::new();
     for line in BufReader::new(output).lines() {
         let line = line?;
         let event: Line =
-            serde_json::from_str(&line).context("cannot parse the output of annals verify")?;
+            serde_json::from_str(&line).context("cannot parse the output of annals node verify")?;
         if event.reclaimed {
             reclaimed.push(event.position);
         }
@@ -184,7 +184,7 @@ fn files(binary: &Path, data: &Path, node: NodeNumber) -> Result<Record> {
     let ended = child.wait_with_output()?;
     ensure!(
         ended.status.success(),
-        "annals verify: {}",
+        "annals node verify: {}",
         String::from_utf8_lossy(&ended.stderr).trim()
     );
     Ok(Record::Files {

@@ -63,7 +63,7 @@ def annals(*words, server=URL):
 
 
 def cluster_version(node):
-    return annals("cluster", "status", server=node.url)["clusterVersion"]
+    return annals("cluster", "show", server=node.url)["clusterVersion"]
 
 
 def drain_and_stop(node):

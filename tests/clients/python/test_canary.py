@@ -147,8 +147,8 @@ class Scene:
         self.cleanups.append(("projection", "delete", name, "--yes"))
 
     def create_group(self, source: str, group: str) -> None:
-        self.administer("psub", "create", source, group, "--resolve-links")
-        self.cleanups.append(("psub", "delete", source, group, "--yes"))
+        self.administer("group", "create", source, group, "--resolve-links")
+        self.cleanups.append(("group", "delete", source, group, "--yes"))
 
     def define_connector(self, name: str, category: str, target: str) -> None:
         definition = f"name = '{name}'\n[source]\ncategories = ['{category}']\nfrom = 'start'\n[target]\n{target}"
@@ -188,11 +188,11 @@ class Scene:
         self.servers.enter_context(self.provider)
         self.provider.install(Path(os.environ["ANNALS_CLUSTER_DIR"], "auth-secrets"))
         self.map_staff_to(self.login)
-        self.cleanups.append(("provider", "delete", name, "--yes"))
+        self.cleanups.append(("auth", "provider", "delete", name, "--yes"))
 
     def map_staff_to(self, *groups: str) -> None:
         definition = self.provider.definition({"staff": groups, self.markers["provider"]: ["others"]})
-        self.administer("provider", "apply", "/dev/stdin", stdin=f"run_as = '{self.login}'\n{definition}")
+        self.administer("auth", "provider", "apply", "/dev/stdin", stdin=f"run_as = '{self.login}'\n{definition}")
 
     def create_key(self, login: str, *options: str) -> str:
         return json.loads(self.administer("user", "key", "create", login, *options, "-o", "json"))["secret"]
@@ -249,8 +249,8 @@ class Scene:
                 {"startsWith": self.word, "policy": "closed", "allowStreamAcl": True},
             ]
         document = json.dumps({"streamPolicies": policies, "streamRules": rules})
-        self.administer("policy", "apply", "/dev/stdin", stdin=document)
-        self.cleanups.append(("policy", "clear", "--yes"))
+        self.administer("auth", "policy", "apply", "/dev/stdin", stdin=document)
+        self.cleanups.append(("auth", "policy", "delete", "--yes"))
 
     def hide_secrets(self) -> None:
         marker = self.markers
@@ -310,9 +310,9 @@ class Scene:
         erased = f"{self.word}erased-{marker['erased']}"
         self.protect(erased)
         self.append(erased, event())
-        self.administer("event", "redact", f"{erased}@0", "--reason", marker["erasure"], "--id", self.erasure, "--yes")
-        self.administer("hold", "place", self.word, "--stream", self.public, "--reason", marker["hold"])
-        self.cleanups.append(("hold", "lift", self.word, "--yes"))
+        self.administer("erasure", "create", "--event", f"{erased}@0", "--reason", marker["erasure"], "--id", self.erasure, "--yes")
+        self.administer("hold", "create", self.word, "--stream", self.public, "--reason", marker["hold"])
+        self.cleanups.append(("hold", "delete", self.word, "--yes"))
 
         # Projections, with a state, a result and a failure.
         self.project(
@@ -653,20 +653,20 @@ def command_line_probes(scene: Scene) -> dict:
         f"stream read {scene.deleted} --hidden -o json",
         f"stream diff {scene.secret} --at {scene.secret_position}",
         f"stream ls --prefix {scene.word}",
-        f"stream info {scene.vault}",
-        f"stream info {vault_index}",
-        f"stream meta get {scene.secret}",
+        f"stream show {scene.vault}",
+        f"stream show {vault_index}",
+        f"stream meta show {scene.secret}",
         f"log locate {scene.tail()} --stream {vault_index}",
-        f"export --prefix {scene.word}mixed --after-position {scene.secret_position}",
-        f"all read --category {scene.word}vault --category {scene.word}mixed -o csv",
-        f"projection find {scene.projection} -o csv",
-        "psub ls",
-        f"psub parked {scene.secret} known",
+        f"log export --prefix {scene.word}mixed --after-position {scene.secret_position}",
+        f"log read --category {scene.word}vault --category {scene.word}mixed -o csv",
+        f"projection state --rows {scene.projection} -o csv",
+        "group ls",
+        f"group parked ls {scene.secret} known",
         "projection ls",
         *(f"projection {verb} {scene.projection}" for verb in ("show", "partitions", "failed", "versions", "query")),
-        f"projection result {scene.word}counter",
+        f"projection state --result {scene.word}counter",
         "connector ls",
-        f"connector status {scene.connector}",
+        f"connector show {scene.connector}",
         f"user show {scene.victim}",
         "user ls",
     ]
@@ -703,11 +703,11 @@ def erasure_probes(scene: Scene) -> dict:
         probes |= calls("api", [f"/api{path}"]) | calls("page", [path])
     probes |= calls("api", [f"/api/holds/{scene.word}"])
     probes |= calls("page", [f"/actions/lift-hold?name={scene.word}"], [f"/streams/{scene.public}"])
-    probes |= calls("cli", ["erasure", "ls"], ["erasure", "status", scene.erasure], ["hold", "ls"])
+    probes |= calls("cli", ["erasure", "ls"], ["erasure", "show", scene.erasure], ["hold", "ls"])
     for stream in (scene.secret, scene.vault):
         probes |= calls("rpc", ["Erasures/Preview", {2: "r", 5: stream}])
         probes |= calls("api", ["/api/erasures", {"reason": "r", "streams": [stream], "dryRun": True}])
-        probes |= calls("cli", ["stream", "erase", stream, "--reason", "r", "--dry-run"])
+        probes |= calls("cli", ["erasure", "create", stream, "--reason", "r", "--dry-run"])
     return probes
 
 
@@ -717,7 +717,7 @@ def tag_probes(scene: Scene) -> dict:
     probes = official("subscribe_to_stream", index, resolve_links=True, include_caught_up=True)
     probes |= official("get_stream", f"$at-{scene.tail()}@{index}", resolve_links=True)
     probes |= official("read_index", f"$idx-tag-{scene.word}")
-    probes |= calls("cli", ["all", "read", "--tag", scene.word, "-o", "json"])
+    probes |= calls("cli", ["log", "read", "--tag", scene.word, "-o", "json"])
 
     # A scan by tags reports unreadable matches, in `omits_unreadable` and in the header `annals-unreadable`.
     for conditions in ({}, {3: f"{scene.word}Known"}, {1: scene.secret}):
@@ -747,7 +747,7 @@ def identity_probes(scene: Scene) -> dict:
     probes |= calls("rpc", ["Cluster/ListStreams", {1: "$identity-", 4: True}], ["Keys/ListKeys", {1: scene.victim}])
     probes |= calls("rpc", *([f"Identities/{method}", {}] for method in ("ListProviders", "GetLoginOptions", "WhoAmI")))
     probes |= calls("request", ["/"], ["/sign-in"]) | calls("page", ["/users"], [f"/users/{scene.victim}"])
-    probes |= calls("cli", ["provider", "ls"], ["provider", "show", scene.provider.name], ["policy", "show"])
+    probes |= calls("cli", ["auth", "provider", "ls"], ["auth", "provider", "show", scene.provider.name], ["auth", "policy", "show"])
     probes |= calls("cli", ["user", "key", "ls", scene.victim], ["whoami"])
     probes |= calls("rpc", ["Permissions/GetPolicies", {}])
     for user in ("", scene.victim):
@@ -812,7 +812,7 @@ def existence_probes(scene: Scene) -> dict:
     probes |= official("replay_parked_events", "known", scene.secret)
     probes |= official("create_projection", name=scene.projection, query="fromAll()")
     probes |= official("disable_projection", scene.projection) | official("delete_projection", scene.projection)
-    probes |= calls("cli", ["user", "disable", scene.victim], ["hold", "lift", scene.word, "--yes"])
+    probes |= calls("cli", ["user", "disable", scene.victim], ["hold", "delete", scene.word, "--yes"])
     return probes | calls("rpc", ["Keys/CreateKey", {1: scene.victim}], ["Keys/SetDelegates", {1: scene.victim}])
 
 
@@ -1097,8 +1097,8 @@ def test_an_account_learns_no_secret_from_its_own_erasures(scene):
     # A projection and a hold have secret names. So has a stream of emitted events, and the other one lacks `$erase`.
     emits = f"emit('{copy_stream}', 'Copied', {{}}); emit('{outside}', 'Copied', {{}});"
     scene.project(marker["script"], f"fromStream('{own}').when({{ Own() {{ {emits} }} }})")
-    scene.administer("hold", "place", marker["hold"], "--stream", held, "--reason", "r")
-    scene.cleanups.append(("hold", "lift", marker["hold"], "--yes"))
+    scene.administer("hold", "create", marker["hold"], "--stream", held, "--reason", "r")
+    scene.cleanups.append(("hold", "delete", marker["hold"], "--yes"))
     flow = json.dumps({"$correlationId": marker["correlation"], "$tags": [marker["tag"]]}).encode()
     scene.set_metadata(blind, {"note": marker["stream_metadata"]})
     scene.append(blind, event(marker["type"], {"note": marker["data"]}, metadata=flow))
@@ -1110,13 +1110,13 @@ def test_an_account_learns_no_secret_from_its_own_erasures(scene):
     erasure = str(uuid4())
     request = {"reason": scene.public_marker, "streams": [own, blind], "emitted": True}
     probes = calls("api", ["/api/erasures", request | {"dryRun": True}])
-    probes |= calls("cli", ["stream", "erase", own, blind, "--reason", "r", "--dry-run"])
-    probes |= calls("cli", ["stream", "erase", held, "--reason", "r", "--dry-run"])
-    probes |= calls("cli", ["stream", "erase", held, "--reason", "r", "--yes"])
+    probes |= calls("cli", ["erasure", "create", own, blind, "--reason", "r", "--dry-run"])
+    probes |= calls("cli", ["erasure", "create", held, "--reason", "r", "--dry-run"])
+    probes |= calls("cli", ["erasure", "create", held, "--reason", "r", "--yes"])
     scene.assert_nothing_leaks(probes)
 
     def report() -> dict:
-        return json.loads(scene.account.cli("erasure", "status", erasure, "-o", "json").stdout)
+        return json.loads(scene.account.cli("erasure", "show", erasure, "-o", "json").stdout)
 
     assert scene.account.api("/api/erasures", request | {"id": erasure}) == 202
     wait_until("the job has finished", lambda: report()["kept"] is not None)
@@ -1160,7 +1160,7 @@ def test_erase_reveals_neither_other_erasures_nor_other_events(scene):
 
 def test_the_account_ends_with_the_permissions_that_it_had(scene):
     login = scene.login
-    attempts = calls("cli", ["user", "update", login, "--group", "$admins"], ["policy", "clear", "--yes"])
+    attempts = calls("cli", ["user", "update", login, "--group", "$admins"], ["auth", "policy", "delete", "--yes"])
     attempts |= calls("rpc", ["Keys/CreateKey", {1: "admin"}], ["Keys/SetDelegates", {1: "admin", 2: login}])
     attempts |= calls("rpc", ["Identities/ApplyProvider", {1: scene.provider.definition({"staff": ["$admins"]})}])
     attempts |= official("append_events", "$settings", events=[event("update", {})], current_version=ANY)

@@ -192,7 +192,7 @@ def test_the_owner_never_changes(p, client, url):
 
     # Nor does the script of a disabled account pass to the administrator who saves it.
     succeeds(url, "user", "disable", account.login)
-    assert annals(url, "projection", "edit", p.name, "--file", "-", stdin=script).returncode != 0
+    assert annals(url, "projection", "update", p.name, "--file", "-", stdin=script).returncode != 0
     assert owner_of(url, p.name) == account.login
 
 

@@ -96,7 +96,7 @@ class Installation:
         return self.kubectl("exec", pod, "--", "annals", *arguments, seconds=300)
 
     def status(self, pod=None):
-        return json.loads(self.annals("cluster", "status", "--output=json", pod=pod))
+        return json.loads(self.annals("cluster", "show", "--output=json", pod=pod))
 
     def leader(self):
         """The leader's pod."""

@@ -29,7 +29,7 @@ for (const [name, revisions, remaining] of [
     const stream = `task-emmett${revisions.join("")}`;
     for (const minutes of [1, 10, 100]) await logTime(stream, minutes);
     const events = revisions.map((revision) => `${stream}@${revision}`);
-    execFileSync("annals", ["event", "redact", ...events, "--reason", "test", "--yes"]);
+    execFileSync("annals", ["erasure", "create", "--event", ...events, "--reason", "test", "--yes"]);
 
     const done = await logTime(stream, 1000);
     assert.deepEqual([done.newState, done.nextExpectedStreamVersion], [remaining + 1000, 3n]);

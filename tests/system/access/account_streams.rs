@@ -61,17 +61,17 @@ fn accounts_survive_imported_retention_and_a_scavenge() {
         let set = ["stream", "meta", "set", stream, r#"{"$maxAge":1}"#, "--yes"];
         source.run(&set).exits(0);
     }
-    let exported = source.run(&["export"]).exits(0).out;
+    let exported = source.run(&["log", "export"]).exits(0).out;
     let renamed = exported
         .replace(r#""$$a""#, r#""$$$user-shop""#)
         .replace(r#""$$b""#, r#""$$$users""#);
     let file = nodes.cluster.path("metadata.ndjson");
     fs::write(&file, renamed).expect("written");
     let file = file.to_str().expect("UTF-8");
-    nodes.admin(&["import", "--system", "--allow-new-times", "--file", file]);
-    let metadata = nodes.admin(&["stream", "meta", "get", "$user-shop"]);
+    nodes.admin(&["log", "import", "--system", "--allow-new-times", "--file", file]);
+    let metadata = nodes.admin(&["stream", "meta", "show", "$user-shop"]);
     assert!(metadata.out.contains("$maxAge"), "{metadata:#?}");
-    nodes.admin(&["scavenge", "start", "--wait"]);
+    nodes.admin(&["log", "scavenge", "start", "--wait"]);
 
     assert!(is_listed(&nodes, "shop"));
     nodes.append(("shop", &key), "s").exits(0);
@@ -92,7 +92,7 @@ fn history_that_an_account_has_imported_can_be_read_as_of_a_time() {
     }
     let file = nodes.cluster.path("history.ndjson");
     fs::write(&file, lines).expect("written");
-    nodes.admin(&["import", "--file", file.to_str().expect("UTF-8")]);
+    nodes.admin(&["log", "import", "--file", file.to_str().expect("UTF-8")]);
 
     for hour in 1..=3 {
         let time = format!("2024-01-15T0{hour}:30:00Z");
@@ -131,7 +131,7 @@ fn a_key_redacts_no_account_and_changes_no_audit_entry() {
     let redact = |who: (&str, &str), event: &str| {
         nodes.run(
             Some(who),
-            &["event", "redact", event, "--reason", "test", "--yes"],
+            &["erasure", "create", "--event", event, "--reason", "test", "--yes"],
         )
     };
 

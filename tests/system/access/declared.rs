@@ -183,7 +183,7 @@ fn start_with_late_copy(files: &Files) -> Fixture {
     let nodes = files.start_with(&[Some("users.toml"), Some("late.toml"), Some("late.toml")]);
     wait_for_changes_of_ann(&nodes, 1);
     eventually("the first node leads", || {
-        let status = nodes.run(None, &["cluster", "status", "-o", "json"]);
+        let status = nodes.run(None, &["cluster", "show", "-o", "json"]);
         (status.code == 0 && status.json()["leader"] == 1).then_some(())
     });
     nodes

@@ -165,7 +165,7 @@ fn keys_rotate_through_a_follower_and_a_revoked_one_appends_nothing_even_if_the_
     );
 
     // The audit trail names the keys. No file of any node has their secrets.
-    let log = admin(&["all", "read", "-o", "json"]).out;
+    let log = admin(&["log", "read", "-o", "json"]).out;
     assert!(
         log.contains(&format!("removed the key {}", old.id)),
         "{log}"
@@ -245,7 +245,7 @@ fn the_key_of_an_administrator_creates_no_credentials() {
         &["user", "update", "ann", "--group", "$admins"],
         &["user", "enable", "ann"],
         &["user", "delegates", "admin", "sales"],
-        &["provider", "apply", provider.to_str().expect("UTF-8")],
+        &["auth", "provider", "apply", provider.to_str().expect("UTF-8")],
         &raw_append,
         &["stream", "delete", "$user-ann", "--yes"],
     ] {

@@ -46,7 +46,7 @@ impl Site {
         let issuer = Arc::new(TestIssuer::start());
         let file = nodes.cluster.path("corp.toml");
         std::fs::write(&file, issuer.definition("corp", MAPPING)).expect("written");
-        nodes.admin(&["provider", "apply", file.to_str().expect("UTF-8")]);
+        nodes.admin(&["auth", "provider", "apply", file.to_str().expect("UTF-8")]);
 
         // Afterwards, no test spends the lifetime of a token waiting for a node to get the keys.
         let site = Site { nodes, issuer };
@@ -54,7 +54,7 @@ impl Site {
         for port in site.nodes.first..site.nodes.first + count {
             let url = site.nodes.url(port, Some(("$token", &token))) + "&nodePreference=random";
             eventually("the node accepts tokens", || {
-                (run(&["whoami", "--server", &url]).code == 0).then_some(())
+                (run(&["auth", "whoami", "--server", &url]).code == 0).then_some(())
             });
         }
         site

@@ -15,7 +15,7 @@ const DIRECTORY: &str = "name = 'dir'\n\
     [groups]\n\
     'cn=sales,dc=example' = ['sellers']\n";
 
-/// Runs `annals policy apply` or `annals provider apply`.
+/// Runs `annals auth policy apply` or `annals auth provider apply`.
 fn apply(nodes: &Fixture, command: &str, text: &str) -> CommandOutput {
     let file = nodes.cluster.path("applied");
     fs::write(&file, text).expect("written");

@@ -48,7 +48,7 @@ impl Fixture {
     }
 
     fn apply(&self, document: &str) -> CommandOutput {
-        self.feed("admin", "policy apply - -o json", document)
+        self.feed("admin", "auth policy apply - -o json", document)
     }
 
     /// Asserts that a command is denied, and that the error names the cause.
@@ -105,15 +105,15 @@ fn the_example_of_the_guide_gives_each_caller_its_streams_and_names_the_cause_of
     let retention = r#"stream meta set order-1 {"$maxCount":9} --yes"#;
     cluster.run("shop", retention).exits(0);
     cluster.denies("shop", &append("invoice-1"), default);
-    cluster.denies("shop", "all read", r#"the rule for "$all""#);
+    cluster.denies("shop", "log read", r#"the rule for "$all""#);
     cluster.denies("billing", &append("order-1"), &format!("{rule} $w"));
     cluster.denies("billing", &append("$$order-1"), &format!("{rule} $mw"));
 
     // The connector reads the log and writes its own streams. The operator reads nothing.
     cluster.run("worker", &append("payment-1")).exits(0);
-    cluster.run("worker", "all read").exits(0);
+    cluster.run("worker", "log read").exits(0);
     cluster.denies("worker", "stream read $policies", "is reserved");
-    cluster.run("olga", "cluster status").exits(0);
+    cluster.run("olga", "cluster show").exits(0);
     cluster.denies("olga", "stream read order-1", &format!("{rule} $r"));
 
     // The application also owns its event types.
@@ -183,11 +183,11 @@ fn the_example_of_the_guide_covers_consumer_groups_and_projections() {
     let cluster = cluster_of_the_guide();
 
     // The owner manages the groups of its category, and the listed account consumes.
-    let create = "psub create $ce-order invoicing --resolve-links";
+    let create = "group create $ce-order invoicing --resolve-links";
     cluster.denies("billing", create, "does not grant $manage");
     cluster.run("shop", create).exits(0);
-    cluster.denies("shop", "psub create $ce-orderbook g", "not in $ops");
-    let consume = "psub consume $ce-order invoicing --limit 1";
+    cluster.denies("shop", "group create $ce-orderbook g", "not in $ops");
+    let consume = "group consume $ce-order invoicing --limit 1";
     cluster.denies("report", consume, "does not grant $consume");
     let consumed = cluster.run("billing", consume).exits(0);
     assert!(consumed.out.contains("order-1"), "{consumed:#?}");
@@ -203,7 +203,7 @@ fn the_example_of_the_guide_covers_consumer_groups_and_projections() {
         let denied = cluster.run("admin", &check).exits(1);
         assert!(denied.out.contains(cause), "{denied:#?}");
     }
-    let delete = "psub delete $ce-order invoicing --yes";
+    let delete = "group delete $ce-order invoicing --yes";
     cluster.run("shop", delete).exits(0);
 
     // Only the owner of a prefix creates projections there, and it creates none elsewhere.
@@ -236,7 +236,7 @@ fn the_example_of_the_guide_covers_consumer_groups_and_projections() {
     });
     cluster.denies("billing", state, "projections:read");
     cluster.denies("billing", "stream read $projections-order-totals", "$r");
-    let disable = "projection disable order-totals";
+    let disable = "projection pause order-totals";
     cluster.denies("report", disable, "projections:disable");
     cluster.run("shop", disable).exits(0);
 }
@@ -274,10 +274,10 @@ fn a_write_that_would_not_change_permissions_as_it_seems_to_is_rejected() {
     // Applying is idempotent, and does not overwrite another change.
     let first = cluster.apply(&owned_by("ann")).exits(0).json();
     assert_eq!(first, json!({"changed": true, "revision": 0}));
-    let shown = cluster.run("admin", "policy show").exits(0).out;
+    let shown = cluster.run("admin", "auth policy show").exits(0).out;
     let again = cluster.apply(&shown).exits(0).json();
     assert_eq!(again, json!({"changed": false, "revision": 0}));
-    let stale = "policy apply - --expected-revision 7";
+    let stale = "auth policy apply - --expected-revision 7";
     cluster.feed("admin", stale, &owned_by("bob")).exits(4);
 
     let shadowed = owned_by("bob").replace(
@@ -295,15 +295,15 @@ fn a_write_that_would_not_change_permissions_as_it_seems_to_is_rejected() {
         (
             cluster.feed(
                 "admin",
-                "import --system --file -",
+                "log import --system --file -",
                 &format!("{imported}\n"),
             ),
             "missing field `streamPolicies`",
         ),
-        (run("stream delete $policies --yes"), "policy clear"),
+        (run("stream delete $policies --yes"), "auth policy delete"),
         (
             run(r#"stream meta set $policies {"$tb":9} --yes"#),
-            "policy clear",
+            "auth policy delete",
         ),
         (run(&old_acl.replace("bob", "eve")), "would have no effect"),
     ] {
@@ -316,7 +316,7 @@ fn a_write_that_would_not_change_permissions_as_it_seems_to_is_rejected() {
     cluster.run("ann", &append("order-1")).exits(0);
     cluster.denies("bob", &append("order-1"), "the rule for");
 
-    run("policy clear --yes").exits(0);
+    run("auth policy delete --yes").exits(0);
     cluster.run("bob", &append("order-1")).exits(0);
     cluster.denies("ann", &append("order-1"), "the $acl of the stream");
 }
@@ -342,7 +342,7 @@ fn defaults_that_seem_stricter_than_the_default_policy_are_rejected() {
 
     // Equal defaults keep the streams closed when the document is removed.
     set_defaults("admin", json!({"$userStreamAcl": {"$w": "ann"}})).exits(0);
-    cluster.run("admin", "policy clear --yes").exits(0);
+    cluster.run("admin", "auth policy delete --yes").exits(0);
     cluster.run("ann", &append("cart-1")).exits(0);
     cluster.denies("bob", &append("cart-1"), "$settings");
 }
@@ -365,7 +365,7 @@ fn no_append_through_a_lagging_follower_uses_a_replaced_rule() {
         // The change is acknowledged without the follower.
         let admin = cluster.url(cluster.nodes.leader(), "admin");
         cluster.nodes.pause(follower);
-        let arguments = ["policy", "apply", "-", "--server", &admin];
+        let arguments = ["auth", "policy", "apply", "-", "--server", &admin];
         run_with_input(&arguments, &owned_by("bob")).exits(0);
 
         // The append is sent before the follower resumes, so it competes with the change.

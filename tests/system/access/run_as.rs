@@ -36,7 +36,7 @@ impl Company {
     fn apply_provider(&self, first_keys: &str) {
         let definition = format!("{first_keys}\n{}", self.issuer.definition("corp", MAPPINGS));
         let file = self.write("corp.toml", &definition);
-        self.nodes.admin(&["provider", "apply", &file]);
+        self.nodes.admin(&["auth", "provider", "apply", &file]);
     }
 
     fn write(&self, name: &str, text: &str) -> String {
@@ -127,7 +127,7 @@ fn delegates_share_a_projection_which_outlives_their_access() {
         "--run-as",
         "reports",
     ];
-    let edit = ["projection", "edit", "totals", "--file", &script];
+    let edit = ["projection", "update", "totals", "--file", &script];
     let state = ["projection", "state", "totals", "-o", "json"];
     company.run("ann", "analysts", &create).exits(0);
 
@@ -143,7 +143,7 @@ fn delegates_share_a_projection_which_outlives_their_access() {
     let orders = company.counter("order-1");
     let give_away = [
         "projection",
-        "edit",
+        "update",
         "totals",
         "--file",
         &orders,
@@ -196,7 +196,7 @@ fn the_author_and_the_owner_of_a_script_are_shown() {
     ];
     company.run("ann", "analysts", &create).exits(0);
     let as_bob = |arguments: &[&str]| company.run("bob", "analysts", arguments).exits(0);
-    as_bob(&["projection", "edit", "totals", "--file", &script]);
+    as_bob(&["projection", "update", "totals", "--file", &script]);
 
     let versions = as_bob(&["projection", "versions", "totals"]).out;
     assert!(
@@ -221,7 +221,7 @@ fn a_category_that_the_owner_cannot_read_causes_a_warning() {
         "streamPolicies": {"closed": {"$r": [], "$w": [], "$d": [], "$mr": [], "$mw": []}},
         "streamRules": [{"startsWith": "order-", "policy": "closed", "allowStreamAcl": true}]
     }"#;
-    nodes.admin(&["policy", "apply", &company.write("policies.json", closed)]);
+    nodes.admin(&["auth", "policy", "apply", &company.write("policies.json", closed)]);
     let create = |name: &str, source: &str| {
         let script = company.write("script.js", &format!("{source}.when({{T: (s) => s}})"));
         let arguments = [

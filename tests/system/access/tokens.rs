@@ -62,7 +62,7 @@ fn an_import_omits_providers_and_revocations_and_warns_about_them() {
     assert_eq!(source.append(port, &bearer(&token), "order-1").status, 201);
     source.admin(&["user", "revoke", "corp:ann"]);
     let file = source.nodes.path("export.ndjson").display().to_string();
-    source.admin(&["export", "--system", "--to", &file]);
+    source.admin(&["log", "export", "--system", "--to", &file]);
 
     let target = Running::dev_without_accounts(
         "it changes accounts, which the key of the administrator cannot",
@@ -70,7 +70,7 @@ fn an_import_omits_providers_and_revocations_and_warns_about_them() {
         &[],
     );
     let imported = target
-        .run(&["import", "--system", "--file", &file])
+        .run(&["log", "import", "--system", "--file", &file])
         .exits(0);
     assert!(imported.err.contains("annals user revoke"), "{imported:#?}");
     target.run(&["stream", "read", "order-1"]).exits(0);
@@ -297,7 +297,7 @@ fn a_changed_mapping_applies_to_a_cached_token() {
     cluster.apply(&issuer.definition("corp", "[groups]\nplatform = ['$ops']"));
     assert_eq!(groups().expect("accepted"), ["$ops"]);
 
-    cluster.admin(&["provider", "delete", "corp", "--yes"]);
+    cluster.admin(&["auth", "provider", "delete", "corp", "--yes"]);
     assert_eq!(
         groups().expect_err("rejected").code(),
         Code::Unauthenticated
@@ -328,7 +328,7 @@ fn earlier_providers_and_revocations_cannot_be_redacted() {
     cluster.admin(&["user", "enable", "corp:ann"]);
 
     for event in ["$providers@0", "$identity-corp:ann@0"] {
-        let ran = cluster.try_admin(&["event", "redact", event, "--reason", "test", "--yes"]);
+        let ran = cluster.try_admin(&["erasure", "create", "--event", event, "--reason", "test", "--yes"]);
         assert!(ran.err.contains("the server depends on it"), "{ran:#?}");
     }
 }

@@ -191,8 +191,8 @@ fn only_callers_with_permission_see_names_in_metrics() {
         r#"{"$acl":{"$r":"$admins"}}"#,
     ]);
     nodes.append(ADMIN, "secret-stream").exits(0);
-    nodes.admin(&["psub", "create", "secret-stream", "secret-group"]);
-    nodes.admin(&["psub", "create", "open-stream", "open-group"]);
+    nodes.admin(&["group", "create", "secret-stream", "secret-group"]);
+    nodes.admin(&["group", "create", "open-stream", "open-group"]);
     let script = nodes.cluster.path("script.js");
     std::fs::write(&script, "fromStream('secret-stream').when({})").expect("written");
     nodes.admin(&[

@@ -124,7 +124,7 @@ impl Fixture {
         let mut dumps = Vec::new();
         for port in self.cluster.ports() {
             let data = self.cluster.data(port);
-            let verified = run(&["verify", "--data", text(&data), "--dump", "-"]).exits(0);
+            let verified = run(&["node", "verify", "--data", text(&data), "--dump", "-"]).exits(0);
             dumps.push(verified.lines());
         }
         dumps

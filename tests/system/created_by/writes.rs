@@ -138,7 +138,7 @@ fn administer(nodes: &Fixture, port: u16) {
     let admin = ADMIN.url(port);
     let line =
         json!({ "stream": "imported-1", "id": Uuid::new_v4(), "type": "T", "createdBy": FORGED });
-    let import = ["import", "--file", "-", "--server", &admin];
+    let import = ["log", "import", "--file", "-", "--server", &admin];
     run_with_input(&import, &line.to_string()).exits(0);
 
     let create = ["projection", "create", "copier", "--emit", "--file", "-"];
@@ -148,7 +148,7 @@ fn administer(nodes: &Fixture, port: u16) {
         (emitted.code == 0).then_some(())
     });
 
-    nodes.run(OLGA, &["psub", "create", "append-1", "readers"]);
+    nodes.run(OLGA, &["group", "create", "append-1", "readers"]);
     run(&["user", "disable", OLGA.login, "--server", &admin]).exits(0);
 }
 

@@ -135,7 +135,7 @@ fn conditions_are_decided_alike_after_a_scavenge_a_catch_up_and_a_restore() {
 
     // An export lacks them, and says what that means.
     let exported = cluster
-        .run(leader, &["export", "--stream", "kept"])
+        .run(leader, &["log", "export", "--stream", "kept"])
         .exits(0);
     assert!(
         exported.err.contains("no longer fail conditions"),

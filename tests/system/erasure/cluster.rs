@@ -221,7 +221,7 @@ impl Fixture {
     /// Runs the search that decodes the files of a stopped node.
     pub(crate) fn search(&self, port: u16, marker: &str) -> CommandOutput {
         let data = self.nodes.data(port);
-        run(&["verify", "--data", utf8(&data), "--search", marker])
+        run(&["node", "verify", "--data", utf8(&data), "--search", marker])
     }
 
     /// Asserts that neither the files nor the log of a stopped node have the marker, and that the files
@@ -231,7 +231,7 @@ impl Fixture {
         let uncompressed = files_containing(&data, marker);
         assert!(uncompressed.is_empty(), "the marker is in {uncompressed:?}");
         self.search(port, marker).exits(0);
-        run(&["verify", "--data", utf8(&data)]).exits(0);
+        run(&["node", "verify", "--data", utf8(&data)]).exits(0);
 
         let log = self.nodes.log(port);
         let quoting: Vec<&str> = log.lines().filter(|line| line.contains(marker)).collect();

@@ -109,7 +109,7 @@ async fn a_node_that_was_removed_before_the_erasure_is_manual_until_it_is_confir
     assert_eq!(state_of_node(&report, removed), State::Manual);
 
     // One unknown row rejects the whole command.
-    let status = ["erasure", "status", &request.id];
+    let status = ["erasure", "show", &request.id];
     let confirm = [
         "erasure",
         "confirm",

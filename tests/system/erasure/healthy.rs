@@ -96,8 +96,9 @@ async fn a_redaction_reaches_every_copy() {
     // A preview names the backup.
     let position = copies.position.to_string();
     let preview = [
-        "event",
-        "redact",
+        "erasure",
+        "create",
+        "--event",
         &position,
         "--reason",
         REASON,
@@ -168,7 +169,7 @@ async fn the_command_erases_a_stream_from_an_idle_cluster() {
     let leader = cluster.leader().await;
 
     // Neither a preview nor an account without permission changes anything.
-    let erase = ["stream", "erase", ADA, "--reason", REASON, "--emitted"];
+    let erase = ["erasure", "create", ADA, "--reason", REASON, "--emitted"];
     let preview = cluster.command(leader, &[&erase[..], &["--dry-run"]].concat());
     let preview = preview.exits(0);
     assert!(!format!("{preview:?}").contains(&copies.marker));

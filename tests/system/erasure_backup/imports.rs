@@ -35,8 +35,8 @@ fn erased_during_a_migration() -> (Site, String) {
     let site = Site::new();
     let source = site.path("source.ndjson");
     fs::write(&source, lines[..2].concat()).expect("the source is written");
-    site.node.run(&["import", "--file", &source]).exits(0);
-    site.erase(&["event", "redact", "user-1@1"]);
+    site.node.run(&["log", "import", "--file", &source]).exits(0);
+    site.erase(&["erasure", "create", "--event", "user-1@1"]);
     fs::write(&source, lines.concat()).expect("the source is written");
     (site, source)
 }
@@ -44,7 +44,7 @@ fn erased_during_a_migration() -> (Site, String) {
 #[test]
 fn a_repeated_import_omits_the_snapshots_of_an_erased_event_and_explains_the_difference() {
     let (site, source) = erased_during_a_migration();
-    let imported = site.node.run(&["import", "--file", &source]).exits(4);
+    let imported = site.node.run(&["log", "import", "--file", &source]).exits(4);
     for warning in [
         "1 of the source's snapshots were omitted",
         "1 of the source's events were erased",
@@ -58,7 +58,7 @@ fn a_repeated_import_omits_the_snapshots_of_an_erased_event_and_explains_the_dif
 #[test]
 fn an_import_that_appends_rejects_an_erased_event() {
     let (site, source) = erased_during_a_migration();
-    let import = ["import", "--append", "--file", &source];
+    let import = ["log", "import", "--append", "--file", &source];
     let stopped = site.node.run(&import).exits(2);
     assert!(
         stopped.err.contains("line 2") && stopped.err.contains("was erased"),
@@ -82,7 +82,7 @@ fn another_stream_name_does_not_bring_an_erased_event_back() {
     let (site, source) = erased_during_a_migration();
     let rejected = site.path("rejected.ndjson");
     let import = [
-        "import",
+        "log", "import",
         "--file",
         &source,
         "--rename",
@@ -106,9 +106,9 @@ fn an_erased_event_that_is_newer_than_the_restored_backup_is_not_imported() {
     let source = site.path("source.ndjson");
     let after = end.to_string();
     site.node
-        .run(&["export", "--after-position", &after, "--to", &source])
+        .run(&["log", "export", "--after-position", &after, "--to", &source])
         .exits(0);
-    site.erase(&["stream", "erase", "user-1"]);
+    site.erase(&["erasure", "create", "user-1"]);
     let (newer, _) = site.back_up(&["--incremental"]);
 
     // The second restore learns of the erasure only from a backup of the first.
@@ -136,7 +136,7 @@ fn an_erased_event_that_is_newer_than_the_restored_backup_is_not_imported() {
         let restore = site.restore(name, flags);
         assert_eq!(restore.report()["applied"]["unrestoredEvents"], 1, "{name}");
         let node = restore.start();
-        let import = ["import", "--file", &source];
+        let import = ["log", "import", "--file", &source];
         let stopped = node.run(&import).exits(2);
         assert!(stopped.err.contains("was erased"), "{name}: {stopped:#?}");
 
@@ -164,11 +164,11 @@ fn a_rejected_import_leaves_no_erased_content_in_the_raft_log() {
     wait_for_erasure(&node, erasure);
 
     // The conflict in another stream rejects the batch that has the erased event.
-    let rejected = node.run(&["import", "--file", &source]).exits(4);
+    let rejected = node.run(&["log", "import", "--file", &source]).exits(4);
     assert!(rejected.err.contains("user-2"), "{rejected:#?}");
     wait_for_erasure(&node, erasure);
     assert_eq!(node.stop("TERM"), Some(0));
-    run(&["verify", "--data", &restore.data, "--search", MARKER]).exits(0);
+    run(&["node", "verify", "--data", &restore.data, "--search", MARKER]).exits(0);
 }
 
 #[test]
@@ -178,11 +178,11 @@ fn an_import_rejects_an_event_with_the_id_of_one_that_was_erased_under_another_n
     let line = json!({"stream": "old-1", "id": id, "type": "Noted", "data": {"email": MARKER}});
     let source = site.path("source.ndjson");
     fs::write(&source, format!("{line}\n")).expect("the source is written");
-    let import = ["import", "--file", &source];
+    let import = ["log", "import", "--file", &source];
     site.node
         .run(&[&import[..], &["--rename", "old-1=new-1"]].concat())
         .exits(0);
-    site.erase(&["stream", "erase", "new-1"]);
+    site.erase(&["erasure", "create", "new-1"]);
 
     let error = site.node.run(&import).exits(2).err;
     assert!(
@@ -202,7 +202,7 @@ fn an_import_rejects_an_event_with_the_id_of_one_that_was_erased_under_another_n
 /// into `user-2`.
 fn import_during_an_erasure(site: &Site, erased_id: Uuid, later_id: Uuid) -> CommandOutput {
     let mut import = annals()
-        .args(["import", "--file", "-", "--no-verify"])
+        .args(["log", "import", "--file", "-", "--no-verify"])
         .args(["--state", &site.path("state.json")])
         .args(["--server", &site.node.admin_url()])
         .stdin(Stdio::piped())
@@ -221,7 +221,7 @@ fn import_during_an_erasure(site: &Site, erased_id: Uuid, later_id: Uuid) -> Com
         let reading = site.node.run(&["stream", "read", "user-1"]);
         (reading.code == 0).then_some(())
     });
-    site.erase(&["stream", "erase", "user-1"]);
+    site.erase(&["erasure", "create", "user-1"]);
     send("user-2", later_id);
     drop(pipe);
     CommandOutput::from_output(&import.wait_with_output().expect("the import ends"))
@@ -233,14 +233,14 @@ fn an_import_fails_if_it_has_brought_back_an_event_that_was_erased_while_it_ran(
     let id = Uuid::now_v7();
     let error = import_during_an_erasure(&site, id, id).exits(4).err;
     let position = &read(&site.node, "user-2")[0]["position"];
-    let advice = format!("annals event redact {position} ");
+    let advice = format!("annals erasure create --event {position} ");
     assert!(error.contains(&advice), "{error}");
 
     // A resumed import also checks what the earlier run has written, which may have been killed.
     let state = site.path("state.json");
     let url = site.node.url();
     let resume = [
-        "import", "--file", "-", "--state", &state, "--resume", "--server", &url,
+        "log", "import", "--file", "-", "--state", &state, "--resume", "--server", &url,
     ];
     let error = run_with_input(&resume, "").exits(4).err;
     assert!(error.contains(&advice), "{error}");
@@ -258,7 +258,7 @@ fn an_erased_event_that_is_also_invalid_is_not_copied_to_the_file_of_skipped_eve
     let rejected = site.path("rejected.ndjson");
 
     // The events of `user-1` are invalid, because another stream takes its name.
-    let import = ["import", "--file", &source, "--rename", "other-1=user-1"];
+    let import = ["log", "import", "--file", &source, "--rename", "other-1=user-1"];
     site.node
         .run(&[&import[..], &["--skip-rejected", &rejected]].concat())
         .exits(4);
@@ -281,7 +281,7 @@ fn an_invalid_line_with_the_id_of_an_erased_event_is_not_copied_to_the_file_of_s
     fs::write(&source, lines).expect("the source is written");
 
     let rejected = site.path("rejected.ndjson");
-    let import = ["import", "--file", &source, "--skip-rejected", &rejected];
+    let import = ["log", "import", "--file", &source, "--skip-rejected", &rejected];
     site.node.run(&import).exits(4);
     let skipped = fs::read_to_string(&rejected).expect("the file is written");
     assert!(
@@ -298,11 +298,11 @@ fn the_records_of_a_restore_do_not_conflict_with_an_import_of_the_old_cluster() 
     site.register("user-2", "bob@example.com");
     let source = site.path("source.ndjson");
     site.node
-        .run(&["export", "--system", "--to", &source])
+        .run(&["log", "export", "--system", "--to", &source])
         .exits(0);
 
     let node = site.restore("node", &[]).start();
-    node.run(&["import", "--system", "--file", &source])
+    node.run(&["log", "import", "--system", "--file", &source])
         .exits(0);
     assert_eq!(read(&node, "user-2").len(), 1);
 }

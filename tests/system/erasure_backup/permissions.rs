@@ -22,11 +22,11 @@ fn exports_backups_and_data_directories_are_not_readable_by_other_users() {
     site.register("user-1", MARKER);
 
     let export = site.path("export.ndjson");
-    site.node.run(&["export", "--to", &export]).exits(0);
+    site.node.run(&["log", "export", "--to", &export]).exits(0);
     assert_private(&export);
 
     let skipped = site.path("skipped.ndjson");
-    let import = ["import", "--file", &export, "--skip-rejected", &skipped];
+    let import = ["log", "import", "--file", &export, "--skip-rejected", &skipped];
     site.node.run(&import).exits(0);
     assert_private(&skipped);
 

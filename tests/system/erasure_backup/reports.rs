@@ -33,8 +33,8 @@ fn a_report_is_done_after_the_earlier_backups_are_confirmed_or_have_expired() {
     let (first, _) = site.back_up(&[]);
     let (second, _) = site.back_up(&["--retention", "30d"]);
     site.back_up(&["--retention", "1s"]);
-    let id = site.erase(&["event", "redact", "user-1@0"]);
-    let status = |id: &str| site.node.run(&["erasure", "status", id, "-o", "json"]);
+    let id = site.erase(&["erasure", "create", "--event", "user-1@0"]);
+    let status = |id: &str| site.node.run(&["erasure", "show", id, "-o", "json"]);
     let first_row = format!("backup:{first}");
     let second_row = format!("backup:{second}");
     eventually("the third backup has expired", || {
@@ -75,7 +75,7 @@ fn a_report_is_done_after_the_earlier_backups_are_confirmed_or_have_expired() {
         retried["completedAt"].as_str() > report["completedAt"].as_str(),
         "{retried}"
     );
-    let later = site.erase(&["event", "redact", "user-2@0"]);
+    let later = site.erase(&["erasure", "create", "--event", "user-2@0"]);
     status(&later).exits(0);
 }
 
@@ -84,7 +84,7 @@ fn an_erasure_keeps_the_time_of_its_request_through_restores_and_retries() {
     let site = Site::new();
     site.register("user-1", MARKER);
     let (old, _) = site.back_up(&[]);
-    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let id = site.erase(&["erasure", "create", "--event", "user-1@0"]);
     let requested_at = wait_for_erasure(&site.node, &id)["requestedAt"].clone();
     assert!(requested_at.is_string());
     let (new, _) = site.back_up(&[]);
@@ -108,11 +108,11 @@ fn a_retry_lists_a_later_backup_only_if_it_redacts_more() {
     site.register("user-1", MARKER);
     site.register("user-2", "bob@example.com");
     let (old, _) = site.back_up(&[]);
-    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let id = site.erase(&["erasure", "create", "--event", "user-1@0"]);
 
     // The redactions of another erasure do not count.
     let (clean, _) = site.back_up(&[]);
-    site.erase(&["event", "redact", "user-2@0"]);
+    site.erase(&["erasure", "create", "--event", "user-2@0"]);
     assert_eq!(listed_backups(&retry(&site.node, &id, &[])), [old.as_str()]);
 
     // A copy that the first run did not find is in the next backup.
@@ -133,12 +133,12 @@ fn a_retry_lists_a_later_backup_only_if_it_redacts_more() {
     site.register("user-3", MARKER);
     eventually("the copy is emitted", || read(&site.node, "copies").pop());
     let hold = [
-        "hold", "place", "case", "--stream", "copies", "--reason", "a case",
+        "hold", "create", "case", "--stream", "copies", "--reason", "a case",
     ];
     site.node.run(&hold).exits(0);
-    let held = site.erase(&["event", "redact", "user-3@0", "--emitted"]);
+    let held = site.erase(&["erasure", "create", "--event", "user-3@0", "--emitted"]);
     let (with_copy, _) = site.back_up(&[]);
-    site.node.run(&["hold", "lift", "case", "--yes"]).exits(0);
+    site.node.run(&["hold", "delete", "case", "--yes"]).exits(0);
     assert_eq!(listed_backups(&retry(&site.node, &held, &[])), [with_copy]);
 
     let listed = listed_backups(&retry(&site.node, &id, &[]));
@@ -170,7 +170,7 @@ fn site_with_a_state_that_needs_a_rebuild() -> Site {
 #[test]
 fn later_backups_are_listed_while_a_projection_keeps_the_content() {
     let site = site_with_a_state_that_needs_a_rebuild();
-    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let id = site.erase(&["erasure", "create", "--event", "user-1@0"]);
     let (with_state, _) = site.back_up(&[]);
     let report = wait_for_erasure(&site.node, &id);
     assert_eq!(listed_backups(&report), [with_state.as_str()]);
@@ -184,7 +184,7 @@ fn later_backups_are_listed_while_a_projection_keeps_the_content() {
 #[test]
 fn a_backup_after_the_confirmation_of_a_projection_does_not_open_the_report() {
     let site = site_with_a_state_that_needs_a_rebuild();
-    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let id = site.erase(&["erasure", "create", "--event", "user-1@0"]);
     let (earlier, _) = site.back_up(&[]);
     confirm(&site.node, &id, &["projection-states:latest"]).exits(0);
     site.back_up(&[]);
@@ -193,7 +193,7 @@ fn a_backup_after_the_confirmation_of_a_projection_does_not_open_the_report() {
     let report = retry(&site.node, &id, &[]);
     assert_eq!(listed_backups(&report), [earlier]);
     confirm(&site.node, &id, &["backup"]).exits(0);
-    site.node.run(&["erasure", "status", &id]).exits(0);
+    site.node.run(&["erasure", "show", &id]).exits(0);
 }
 
 #[test]
@@ -206,7 +206,7 @@ fn a_restored_cluster_lists_the_backups_of_the_old_one() {
 
     let backups_with = |node: &Running, stream: &str| {
         let erase = [
-            "stream", "erase", stream, "--reason", "r", "--yes", "--wait", "-o", "json",
+            "erasure", "create", stream, "--reason", "r", "--yes", "--wait", "-o", "json",
         ];
         BTreeSet::from_iter(listed_backups(&node.run(&erase).exits(6).json()))
     };
@@ -235,14 +235,14 @@ fn a_restored_cluster_lists_the_nodes_of_the_old_one_until_they_are_confirmed() 
     let site = Site::new();
     site.register("user-1", MARKER);
     let (backup, _) = site.back_up(&[]);
-    let status = site.node.run(&["cluster", "status", "-o", "json"]).json();
+    let status = site.node.run(&["cluster", "show", "-o", "json"]).json();
     let old_cluster = status["cluster"].as_str().expect("an id");
     let row = format!("former-cluster:{old_cluster}");
 
     let node = site.restore("node", &[]).start();
     let erase = |stream: &str, flag: &str| {
         node.run(&[
-            "stream", "erase", stream, "--reason", "r", "--yes", flag, "-o", "json",
+            "erasure", "create", stream, "--reason", "r", "--yes", flag, "-o", "json",
         ])
     };
     let preview = erase("user-1", "--dry-run").exits(0).out;
@@ -253,10 +253,10 @@ fn a_restored_cluster_lists_the_nodes_of_the_old_one_until_they_are_confirmed() 
     // A routine cleanup does not cover the old cluster.
     let id = report["id"].as_str().expect("an id");
     confirm(&node, id, &[&format!("backup:{backup}"), "node-files"]).exits(0);
-    node.run(&["erasure", "status", id]).exits(6);
+    node.run(&["erasure", "show", id]).exits(6);
 
     confirm(&node, id, &[&row]).exits(0);
-    node.run(&["erasure", "status", id]).exits(0);
+    node.run(&["erasure", "show", id]).exits(0);
 }
 
 #[test]
@@ -267,7 +267,7 @@ fn a_restored_cluster_lists_a_later_incremental_backup_that_has_only_unrestored_
     let (full, _) = site.back_up(&[]);
     site.register("user-1", MARKER);
     let (incremental, _) = site.back_up(&["--incremental"]);
-    let id = site.erase(&["stream", "erase", "user-1"]);
+    let id = site.erase(&["erasure", "create", "user-1"]);
     let (clean, _) = site.back_up(&[]);
 
     let restore = site.restore("node", &["--backup", &full, "--erasures-from", &clean]);
@@ -292,11 +292,11 @@ fn a_restored_cluster_lists_the_backups_and_the_nodes_of_an_earlier_restore() {
     let of_first = first.run(&create).exits(0).json()["backup"].clone();
 
     let second = site.restore("second", &["--backup", &original]).start();
-    let preview = ["stream", "erase", "user-1", "--reason", "r", "--dry-run"];
+    let preview = ["erasure", "create", "user-1", "--reason", "r", "--dry-run"];
     let preview = second.run(&preview).exits(0).out;
     let of_first = of_first.as_str().expect("an id");
     assert!(preview.contains(of_first), "{preview}");
-    let status = first.run(&["cluster", "status", "-o", "json"]).json();
+    let status = first.run(&["cluster", "show", "-o", "json"]).json();
     let first_cluster = status["cluster"].as_str().expect("an id");
     assert!(preview.contains(first_cluster), "{preview}");
 }
@@ -304,7 +304,7 @@ fn a_restored_cluster_lists_the_backups_and_the_nodes_of_an_earlier_restore() {
 #[test]
 fn a_restored_cluster_lists_its_source_if_a_projection_state_there_has_the_content() {
     let site = site_with_a_state_that_needs_a_rebuild();
-    let id = site.erase(&["event", "redact", "user-1@0"]);
+    let id = site.erase(&["erasure", "create", "--event", "user-1@0"]);
     let (source, _) = site.back_up(&[]);
 
     let node = site.restore("node", &[]).start();

@@ -32,9 +32,9 @@ fn assert_cannot_be_cut(node: &Node, before: u64, after: u64) {
     let file = node.path("export");
     let by_name = format!("$at-{inside}@$all");
     for command in [
-        &["export", "--until", &inside, "--to", &file][..],
-        &["export", "--since", &inside],
-        &["all", "read", "--at", &inside],
+        &["log", "export", "--until", &inside, "--to", &file][..],
+        &["log", "export", "--since", &inside],
+        &["log", "read", "--at", &inside],
         &["stream", "read", &by_name],
         &["stream", "read", "$ce-a", "--at", &inside],
         &["projection", "query", "p", "--at", &inside],
@@ -45,14 +45,14 @@ fn assert_cannot_be_cut(node: &Node, before: u64, after: u64) {
 
     // A position beyond the end is a bound, and the export does not reach it.
     for bound in ["--since", "--until"] {
-        let beyond = node.run(&["export", bound, "99999999"]).exits(0);
+        let beyond = node.run(&["log", "export", bound, "99999999"]).exits(0);
         assert!(!beyond.err.contains("99999999"), "{beyond:#?}");
     }
 
     // Readers resume and page at any event, and are told.
     for command in [
-        &["all", "read", "--until", &inside][..],
-        &["export", "--after-position", &inside],
+        &["log", "read", "--until", &inside][..],
+        &["log", "export", "--after-position", &inside],
     ] {
         let ran = node.run(command).exits(0);
         assert!(
@@ -69,7 +69,7 @@ fn assert_cannot_be_cut(node: &Node, before: u64, after: u64) {
             .json();
         assert_eq!(restored["position"], valid);
         let read = node
-            .run(&["all", "read", "--at", &valid.to_string(), "-o", "json"])
+            .run(&["log", "read", "--at", &valid.to_string(), "-o", "json"])
             .exits(0);
         assert!(!read.err.contains("inside an append"), "{read:#?}");
         assert_eq!(read.lines().last().expect("an event")["position"], valid);
@@ -101,11 +101,11 @@ async fn a_position_inside_an_append_or_a_step_is_rejected_with_the_nearest_vali
 
     // A restored log knows the boundaries too, also where only stubs are left.
     node.run(&["stream", "delete", "a-1", "--yes"]).exits(0);
-    node.run(&["scavenge", "start", "--wait"]).exits(0);
+    node.run(&["log", "scavenge", "start", "--wait"]).exits(0);
     node.back_up(&[]);
     let restored = node.restore(&[]).start();
     assert_rejected(
-        &restored.run(&["all", "read", "--at", &(append - 2).to_string()]),
+        &restored.run(&["log", "read", "--at", &(append - 2).to_string()]),
         append - 4,
         append,
     );
@@ -145,7 +145,7 @@ fn each_imported_event_is_a_boundary() {
     let line = |n: u32| json!({ "stream": "a", "id": format!("00000000-0000-4000-8000-{n:012}"), "type": "T" });
     let lines = format!("{}\n{}\n", line(1), line(2));
     run_with_input(
-        &["import", "--file", "-", "--server", &node.running.url()],
+        &["log", "import", "--file", "-", "--server", &node.running.url()],
         &lines,
     )
     .exits(0);

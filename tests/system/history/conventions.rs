@@ -11,8 +11,9 @@ use super::node::Node;
 use crate::support::{eventually, get};
 
 const SET: [&str; 8] = [
+    "log",
     "conventions",
-    "set",
+    "update",
     "--category-separator",
     ":",
     "--correlation-key",
@@ -49,15 +50,15 @@ fn streams(node: &Node, arguments: &[&str]) -> Vec<String> {
 }
 
 fn in_category(node: &Node, category: &str) -> Vec<String> {
-    streams(node, &["all", "read", "--category", category])
+    streams(node, &["log", "read", "--category", category])
 }
 
 fn in_flow(node: &Node, id: &str) -> Vec<String> {
-    streams(node, &["all", "read", "--correlation", id])
+    streams(node, &["log", "read", "--correlation", id])
 }
 
 fn shown(node: &Node) -> Value {
-    node.run(&["conventions", "show", "-o", "json"])
+    node.run(&["log", "conventions", "show", "-o", "json"])
         .exits(0)
         .json()
 }
@@ -79,7 +80,7 @@ async fn readers_projections_and_the_console_use_the_conventions() {
     assert_eq!(node.read("$bc-f1").len(), 3);
     assert_eq!(in_category(&node, "account"), ["account:ACC-1"]);
     assert_eq!(in_flow(&node, "f1"), flow);
-    assert_eq!(streams(&node, &["export", "--correlation", "f1"]), flow);
+    assert_eq!(streams(&node, &["log", "export", "--correlation", "f1"]), flow);
 
     // The HTTP API and the console.
     let page = |path: &str| get(node.running.port, path).body;
@@ -106,7 +107,7 @@ async fn readers_projections_and_the_console_use_the_conventions() {
     let script = node.path("impossible.js");
     fs::write(&script, &impossible).expect("written");
     let file = node.path("events.ndjson");
-    node.run(&["export", "--to", &file]).exits(0);
+    node.run(&["log", "export", "--to", &file]).exits(0);
     for arguments in [
         &["projection", "create", "impossible", "--file", &script][..],
         &["projection", "query", "--file", &script],
@@ -180,8 +181,8 @@ async fn an_import_brings_its_conventions_unless_the_target_has_set_its_own() {
     source.run(&SET).exits(0);
     append(&source, "account:ACC-1", json!({ "flow": "f1" })).await;
     let file = source.path("events.ndjson");
-    source.run(&["export", "--to", &file]).exits(0);
-    let import = ["import", "--file", &file];
+    source.run(&["log", "export", "--to", &file]).exits(0);
+    let import = ["log", "import", "--file", &file];
 
     // A test run of a projection finds them in the file too.
     let script = source.path("mailer.js");
@@ -213,7 +214,7 @@ async fn an_import_brings_its_conventions_unless_the_target_has_set_its_own() {
         assert!(rejected.err.contains("ANN-2027"), "{rejected:#?}");
         assert!(rejected.err.contains("without flags"), "{rejected:#?}");
     }
-    used.run(&["conventions", "set"]).exits(0);
+    used.run(&["log", "conventions", "update"]).exits(0);
     let kept = used.run(&with_new_times).exits(0);
     assert!(kept.err.contains("keeps its own"), "{kept:#?}");
     assert_eq!(in_category(&used, "account:ACC"), ["account:ACC-1"]);

@@ -41,13 +41,13 @@ fn lines(events: &[Value]) -> String {
 fn import(node: &Node, events: &[Value], flags: &[&str]) -> CommandOutput {
     let file = node.path("events");
     fs::write(&file, lines(events)).expect("written");
-    node.run(&[&["import", "--file", &file], flags].concat())
+    node.run(&[&["log", "import", "--file", &file], flags].concat())
 }
 
 fn import_piped(node: &Node, events: &[Value], flags: &[&str]) -> CommandOutput {
     run_with_input(
         &[
-            &["import", "--file", "-", "--server", &node.running.url()],
+            &["log", "import", "--file", "-", "--server", &node.running.url()],
             flags,
         ]
         .concat(),
@@ -103,10 +103,11 @@ async fn a_scavenged_source_keeps_its_revisions_and_links() {
             .exits(0);
     }
     old.run(&["stream", "delete", "deleted", "--yes"]).exits(0);
-    old.run(&["scavenge", "start", "--wait"]).exits(0);
+    old.run(&["log", "scavenge", "start", "--wait"]).exits(0);
     old.run(&[
-        "event",
-        "redact",
+        "erasure",
+        "create",
+        "--event",
         "redacted@1",
         "--reason",
         "r",
@@ -116,11 +117,11 @@ async fn a_scavenged_source_keeps_its_revisions_and_links() {
     .exits(0);
 
     let file = old.path("export");
-    old.run(&["export", "--to", &file]).exits(0);
+    old.run(&["log", "export", "--to", &file]).exits(0);
     let url = old.running.admin_url();
     for source in [["--file", &file], ["--from", &url]] {
         let new = Node::start();
-        let import = [&["import", "-o", "json"], &source[..]].concat();
+        let import = [&["log", "import", "-o", "json"], &source[..]].concat();
         let first = new.run(&import).exits(0);
         assert!(first.err.contains("takes 11 stubs"), "{first:#?}");
         assert_eq!(first.json()["stubs"], 11);
@@ -167,7 +168,7 @@ fn stubs_that_would_fill_the_disk_are_not_written() {
             assert!(names_gap && rejected.err.contains("huge"), "{rejected:#?}");
         }
     }
-    assert_eq!(node.run(&["export"]).exits(0).out, "");
+    assert_eq!(node.run(&["log", "export"]).exits(0).out, "");
 
     // A `$tb` alone needs no stubs. The source does not say whether the stream ever had events.
     let imported = import(&node, &[truncation("huge", 1_000_000_000_000_000)], &[]).exits(0);
@@ -367,7 +368,7 @@ fn imported_metadata_does_not_reveal_what_the_target_has_truncated() {
 fn imported_metadata_and_tombstones_do_not_act_on_unrelated_events() {
     let node = Node::start();
     import(&node, &[event("a", 0), event("a", 1)], &[]).exits(0);
-    let log = node.run(&["export"]).exits(0).out;
+    let log = node.run(&["log", "export"]).exits(0).out;
 
     let retention = metadata("a", 0, json!({ "$maxCount": 1 }));
     let permissions = metadata("a", 0, json!({ "$acl": { "$r": "$all" } }));
@@ -381,7 +382,7 @@ fn imported_metadata_and_tombstones_do_not_act_on_unrelated_events() {
             assert_eq!(visible(&node, "a"), [0, 1]);
         }
     }
-    assert_eq!(node.run(&["export"]).exits(0).out, log);
+    assert_eq!(node.run(&["log", "export"]).exits(0).out, log);
 }
 
 #[test]
@@ -446,7 +447,7 @@ fn an_import_is_resumed_after_an_erasure_in_source_and_target() {
     import(&node, &source, &["--state", &state]).exits(0);
 
     node.run(&[
-        "stream", "erase", "erased", "--reason", "r", "--yes", "--wait",
+        "erasure", "create", "erased", "--reason", "r", "--yes", "--wait",
     ])
     .exits(0);
     source.extend([truncation("erased", u64::MAX / 2), event("other", 0)]);
@@ -466,7 +467,7 @@ fn events_are_not_appended_to_a_stream_that_stays_deleted() {
     import_piped(&node, &[event("piped", 1)], &["--append"]).exits(4);
 
     // Nothing is written either if the `$tb` is of an unrelated history, or a later line is invalid.
-    let log = node.run(&["export"]).exits(0).out;
+    let log = node.run(&["log", "export"]).exits(0).out;
     for (source, exit_code) in [
         ([event("a", 0), truncation("a", 1)], 4),
         ([event("a", 0), metadata("a", 1, json!({ "$tb": 1 }))], 2),
@@ -474,7 +475,7 @@ fn events_are_not_appended_to_a_stream_that_stays_deleted() {
         ([event("a", 1), json!("not an event")], 2),
     ] {
         import(&node, &source, &["--append"]).exits(exit_code);
-        assert_eq!(node.run(&["export"]).exits(0).out, log);
+        assert_eq!(node.run(&["log", "export"]).exits(0).out, log);
     }
 
     node.run(&["stream", "meta", "set", "a", "{}", "--yes"])

@@ -44,7 +44,7 @@ fn the_events_of_the_server_do_not_cost_a_migration_its_times() {
     // The history has imported events before and after everything that the server writes on its own.
     let bank = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/bank/history.ndjson");
     let report = admin(&[
-        "import",
+        "log", "import",
         "--file",
         bank.to_str().expect("UTF-8"),
         "-o",
@@ -64,7 +64,7 @@ fn the_events_of_the_server_do_not_cost_a_migration_its_times() {
     )
     .exits(0);
     assert_ne!(run(&["user", "ls", "--server", &url("wrong")]).code, 0);
-    admin(&["psub", "create", "account-ACC-001", "readers"]).exits(0);
+    admin(&["group", "create", "account-ACC-001", "readers"]).exits(0);
     let script = "fromCategory('account').when({ $any(s, e) { linkTo('copies', e); } })";
     with_input(
         &["projection", "create", "p", "--emit", "--file", "-"],
@@ -74,16 +74,16 @@ fn the_events_of_the_server_do_not_cost_a_migration_its_times() {
     eventually("the projection has emitted", || {
         (admin(&["stream", "read", "copies"]).code == 0).then_some(())
     });
-    admin(&["scavenge", "start", "--wait"]).exits(0);
+    admin(&["log", "scavenge", "start", "--wait"]).exits(0);
     admin(&["backup", "create", "--to", &path("backups")]).exits(0);
 
     fs::write(path("more"), line(1, "2025-01-01T00:00:00Z")).expect("written");
-    admin(&["import", "--file", &path("more")]).exits(0);
+    admin(&["log", "import", "--file", &path("more")]).exits(0);
     assert_eq!(
         days(admin(&["stream", "read", "old-1", "-o", "json"])),
         ["2025-01-01"]
     );
-    let all = days(admin(&["all", "read", "-o", "json"]));
+    let all = days(admin(&["log", "read", "-o", "json"]));
     assert!(all.is_sorted(), "times never go back: {all:?}");
     let version = admin(&["projection", "versions", "p", "-o", "json"])
         .exits(0)
@@ -106,7 +106,7 @@ async fn an_import_that_would_lose_times_writes_nothing_unless_that_is_allowed()
     let file = node.path("events");
     let import = |lines: &str, more: &[&str]| {
         fs::write(&file, lines).expect("written");
-        node.run(&[&["import", "--file", &file], more].concat())
+        node.run(&[&["log", "import", "--file", &file], more].concat())
     };
     let assert_nothing_written = |ran: CommandOutput, reason: &str| {
         assert!(
@@ -132,7 +132,7 @@ async fn an_import_that_would_lose_times_writes_nothing_unless_that_is_allowed()
     node.append("new-1", &[1]).await;
     assert_nothing_written(import(&ordered, &[]), "the log contains a later event");
     let piped = run_with_input(
-        &["import", "--file", "-", "--server", &node.running.url()],
+        &["log", "import", "--file", "-", "--server", &node.running.url()],
         &line(1, "2024-01-01T00:00:00Z"),
     );
     assert_nothing_written(piped, "the log contains a later event");

@@ -165,14 +165,14 @@ async fn every_way_to_lose_events_is_reported_by_every_way_to_fold_them() {
         if is_scavenged {
             assert_warns(query("fromAll()"), firsts[0].1);
             assert!(
-                node.run(&["all", "read", "--at", &link.to_string()])
+                node.run(&["log", "read", "--at", &link.to_string()])
                     .exits(0)
                     .err
                     .contains("incomplete")
             );
         } else {
             assert_complete(query("fromAll()"));
-            node.run(&["scavenge", "start", "--wait"]).exits(0);
+            node.run(&["log", "scavenge", "start", "--wait"]).exits(0);
         }
         assert_complete(query("fromCategory('kept')"));
         assert_complete(node.run(&[
@@ -196,7 +196,7 @@ async fn every_way_to_lose_events_is_reported_by_every_way_to_fold_them() {
         node.create_projection(name, &definition).await;
         node.state(name, link);
         assert_warns(
-            node.run(&["projection", "partitions", name]).exits(0),
+            node.run(&["projection", "state", "--all", name]).exits(0),
             firsts[3].1,
         );
         let shown = show(&node, name);

@@ -36,7 +36,7 @@ fn node_with_history() -> Node {
         lines += &format!("{event}\n");
     }
     let url = node.running.url();
-    run_with_input(&["import", "--file", "-", "--server", &url], &lines).exits(0);
+    run_with_input(&["log", "import", "--file", "-", "--server", &url], &lines).exits(0);
     node
 }
 
@@ -122,22 +122,22 @@ fn january_has_the_same_events_on_the_command_line_and_in_the_api() {
             &[1, 4, 5],
         ),
         (
-            "all read --filter-type ^Paid$ --filter-stream account-",
+            "log read --filter-type ^Paid$ --filter-stream account-",
             "all?type=Paid&category=account",
             &[1, 4, 5],
         ),
         (
-            "all read --category account --type Paid",
+            "log read --category account --type Paid",
             "events?category=account&type=Paid",
             &[1, 4, 5],
         ),
         (
-            "all read --stream card-1 --stream account-2",
+            "log read --stream card-1 --stream account-2",
             "events?stream=card-1&stream=account-2",
             &[2, 3, 4],
         ),
         (
-            "all read --type Paid --filter-stream card",
+            "log read --type Paid --filter-stream card",
             "events?type=Paid&prefix=card",
             &[2],
         ),
@@ -171,8 +171,8 @@ fn january_has_the_same_events_on_the_command_line_and_in_the_api() {
 
     // A deleted stream stays in the log, but a search by the indexes does not find it.
     node.run(&words("stream delete card-1 --yes")).exits(0);
-    assert_eq!(printed_numbers(&node, "all read --filter-stream card"), [2]);
-    let found = node.run(&words("all read --category card -o csv")).exits(0);
+    assert_eq!(printed_numbers(&node, "log read --filter-stream card"), [2]);
+    let found = node.run(&words("log read --category card -o csv")).exits(0);
     assert_eq!(
         found.out,
         "position,stream,revision,type,id,created,data,metadata,data_hex,metadata_hex,created_by,link_stream,link_created_by\n"
@@ -199,7 +199,7 @@ async fn an_export_has_every_event_once_however_many_pages_it_takes() {
 #[tokio::test]
 async fn states_are_found_sorted_counted_and_paged() {
     let node = node_with_flights(&flights()).await;
-    let find = "projection find flights --where status=Delayed";
+    let find = "projection state --rows flights --where status=Delayed";
     let ran = |flags: &str| node.run(&words(&format!("{find} {flags}")));
     let path = "/api/projections/flights/states?where=status=Delayed";
 

@@ -184,7 +184,7 @@ async fn a_select_equals_the_partitions_after_a_rebuild_a_restore_and_a_crash() 
         assert_eq!(assert_equals_partitions(&new, name).await, "sum");
     }
     assert_eq!(new.running.terminate(), Some(0));
-    crate::support::run(&["verify", "--data", data.to_str().expect("UTF-8")]).exits(0);
+    crate::support::run(&["node", "verify", "--data", data.to_str().expect("UTF-8")]).exits(0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -208,7 +208,7 @@ async fn a_stalled_projection_is_an_error_unless_the_caller_allows_it() {
     assert!(rows[0].as_of >= tail, "{rows:?}");
     assert_eq!(rows[1].as_of, failed_at - 1);
 
-    node.run(&["projection", "disable", "p"]).exits(0);
+    node.run(&["projection", "pause", "p"]).exits(0);
     let missed = node.append("cart-3", &[7]).await;
     select(&node.client, "p", &large_sums(None))
         .await
@@ -231,9 +231,9 @@ async fn every_read_of_states_says_whether_the_projection_runs() {
     let assert_warns = |expected: bool| {
         let commands: [&[&str]; 4] = [
             &["projection", "state", "p", "--partition", "cart-1"],
-            &["projection", "result", "p", "--partition", "cart-1"],
-            &["projection", "partitions", "p"],
-            &["projection", "find", "p"],
+            &["projection", "state", "--result", "p", "--partition", "cart-1"],
+            &["projection", "state", "--all", "p"],
+            &["projection", "state", "--rows", "p"],
         ];
         for command in commands {
             let ran = node.run(command).exits(0);
@@ -261,7 +261,7 @@ async fn every_read_of_states_says_whether_the_projection_runs() {
     assert_warns(true);
     node.run(&["work", "retry", "projection", "p"]).exits(0);
     assert_warns(false);
-    node.run(&["projection", "disable", "p"]).exits(0);
+    node.run(&["projection", "pause", "p"]).exits(0);
     assert_warns(true);
 }
 

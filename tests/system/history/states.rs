@@ -39,7 +39,7 @@ fn show(node: &Node, name: &str) -> Value {
 
 fn partitions(node: &Node, name: &str) -> Vec<(Value, Value)> {
     let listed = node
-        .run(&["projection", "partitions", name, "-o", "json"])
+        .run(&["projection", "state", "--all", name, "-o", "json"])
         .exits(0)
         .lines();
     listed
@@ -66,7 +66,7 @@ async fn shop(node: Node) -> Node {
             (partitions(&node, name).len() == count).then_some(())
         });
     }
-    node.run(&["projection", "disable", "stopped"]).exits(0);
+    node.run(&["projection", "pause", "stopped"]).exits(0);
     for cart in ["cart-1", "cart-2"] {
         node.run(&["stream", "delete", cart, "--yes"]).exits(0);
     }
@@ -76,7 +76,7 @@ async fn shop(node: Node) -> Node {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn states_over_deleted_streams_come_back_from_a_backup() {
     let old = shop(Node::start()).await;
-    old.run(&["scavenge", "start", "--wait"]).exits(0);
+    old.run(&["log", "scavenge", "start", "--wait"]).exits(0);
     old.back_up(&[]);
     check_out(&old, 6).await;
     eventually("the cart is folded", || {
@@ -102,7 +102,7 @@ async fn states_over_deleted_streams_come_back_from_a_backup() {
     assert_eq!(partitions(&new, "inline").len(), 7);
 
     // The new cluster has had no scavenge, and still knows that events are gone.
-    new.run(&["scavenge", "status"]).exits(3);
+    new.run(&["log", "scavenge", "show"]).exits(3);
     assert!(
         new.run(&["log", "locate", "1", "-o", "json"])
             .exits(0)

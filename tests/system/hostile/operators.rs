@@ -502,7 +502,7 @@ fn operators_services_do_nothing_for_who_does_not_say_who_it_is() {
         .start();
     let is_admin = |password: &str| {
         let url = format!("kurrentdb://admin:{password}@{address}?tls=false");
-        crate::support::run(&["scavenge", "status", "--server", &url]).code
+        crate::support::run(&["log", "scavenge", "show", "--server", &url]).code
     };
     // There never was a scavenge. Only a caller with the permission to ask is told so.
     eventually("the administrator is there", || {

@@ -157,7 +157,7 @@ impl Victim {
         assert!(status.success(), "{status}: {log}");
         assert!(!log.contains("panic"), "{log}");
         let data = self.data.path().to_str().expect("text").to_owned();
-        crate::support::run(&["verify", "--data", &data]).exits(0);
+        crate::support::run(&["node", "verify", "--data", &data]).exits(0);
         log
     }
 }

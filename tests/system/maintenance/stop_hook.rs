@@ -63,7 +63,7 @@ fn a_hook_waits_while_stopping_would_cost_the_quorum() {
     let log = voters.log(1);
     assert!(log.contains("node 3 is not responding"), "{log}");
     assert!(log.contains("annals node drain --local --force"), "{log}");
-    let status = run(&["cluster", "status", "--server", &voters.url(2)]).exits(0);
+    let status = run(&["cluster", "show", "--server", &voters.url(2)]).exits(0);
     assert!(status.out.contains("WAITING"), "{}", status.out);
     let doctor = run(&["doctor", "--server", &voters.url(1)]);
     assert!(

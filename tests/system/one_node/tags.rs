@@ -37,16 +37,16 @@ fn events_are_found_by_their_tags() {
     run(&node, "stream append b-1", lines).exits(0);
 
     let query = r#"--query {"items":[{"tags":["y"]},{"types":["C"]}]}"#;
-    assert_eq!(types(&node, "all read --tag x"), "AB");
-    assert_eq!(types(&node, "all read --tag x --tag y"), "A");
-    assert_eq!(types(&node, "all read --tag x --type B --type C"), "B");
-    assert_eq!(types(&node, &format!("all read {query} --backwards")), "CA");
+    assert_eq!(types(&node, "log read --tag x"), "AB");
+    assert_eq!(types(&node, "log read --tag x --tag y"), "A");
+    assert_eq!(types(&node, "log read --tag x --type B --type C"), "B");
+    assert_eq!(types(&node, &format!("log read {query} --backwards")), "CA");
     assert_eq!(
-        types(&node, "all tail --tag x --from start --limit 2"),
+        types(&node, "log tail --tag x --from start --limit 2"),
         "AB"
     );
     assert_eq!(
-        types(&node, &format!("all tail {query} --from start --limit 2")),
+        types(&node, &format!("log tail {query} --from start --limit 2")),
         "AC"
     );
     assert!(
@@ -55,7 +55,7 @@ fn events_are_found_by_their_tags() {
             .out
             .contains("x y")
     );
-    run(&node, r#"all read --query {"items":[{"tag":"x"}]}"#, "").exits(2);
+    run(&node, r#"log read --query {"items":[{"tag":"x"}]}"#, "").exits(2);
 
     // The output has the tags twice, and can be appended again.
     let printed = run(&node, "stream read a-1 -o json", "").exits(0);
@@ -65,7 +65,7 @@ fn events_are_found_by_their_tags() {
         json!({"n": 1, "$tags": ["x", "y"]})
     );
     run(&node, "stream append copy-1", &printed.out).exits(0);
-    assert_eq!(types(&node, "all read --tag y"), "AA");
+    assert_eq!(types(&node, "log read --tag y"), "AA");
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn an_import_warns_about_tags_that_are_not_indexed() {
             "data": 1,
             "metadata": { "$tags": tags },
         });
-        let command = "import --file - --allow-new-times";
+        let command = "log import --file - --allow-new-times";
         run(&node, command, &line.to_string()).exits(0).err
     };
 
@@ -113,5 +113,5 @@ fn an_import_warns_about_tags_that_are_not_indexed() {
     assert!(!valid.contains("invalid tags"), "{valid}");
     let invalid = import("b-1", json!("x"));
     assert!(invalid.contains("invalid tags"), "{invalid}");
-    assert_eq!(types(&node, "all read --tag x"), "A");
+    assert_eq!(types(&node, "log read --tag x"), "A");
 }

@@ -101,7 +101,7 @@ impl Fixture {
 
     /// Adds `defaultStreamRules` that give every permission on all streams to every account.
     pub(crate) fn open_by_default_policy(&mut self) {
-        let mut document = self.run(&["policy", "show", "-o", "json"]).json()["document"].take();
+        let mut document = self.run(&["auth", "policy", "show", "-o", "json"]).json()["document"].take();
         let all = ["$all"];
         document["streamPolicies"]["open"] =
             serde_json::json!({ "$r": all, "$w": all, "$d": all, "$mr": all, "$mw": all });
@@ -109,7 +109,7 @@ impl Fixture {
             serde_json::json!({ "userStreams": "open", "systemStreams": "open" });
         let file = self.cluster.path("policies.json");
         fs::write(&file, document.to_string()).expect("written");
-        self.run(&["policy", "apply", file.to_str().expect("UTF-8")]);
+        self.run(&["auth", "policy", "apply", file.to_str().expect("UTF-8")]);
     }
 
     /// Defines the provider `corp`, whose identities can then be used in place of logins.

@@ -441,7 +441,7 @@ async fn behaviour_107_a_restored_projection_has_its_states_and_emits_nothing_ag
         (0..6).map(|n| json!([n])).collect::<Vec<_>>()
     );
     assert_eq!(restored.nodes.terminate(), Some(0));
-    run(&["verify", "--data", &data]).exits(0);
+    run(&["node", "verify", "--data", &data]).exits(0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -41,9 +41,9 @@ impl Account {
             name.starts_with('$') && !indexes.iter().any(|prefix| name.starts_with(prefix))
         };
         match arguments {
-            ["stream", "erase", ..] => Account::Administrator,
-            ["stream" | "psub", _, name, ..] if is_system_stream(name) => Account::Administrator,
-            ["stream" | "psub" | "projection" | "bench", ..] => Account::Application,
+            ["erasure", "create", ..] => Account::Administrator,
+            ["stream" | "group", _, name, ..] if is_system_stream(name) => Account::Administrator,
+            ["stream" | "group" | "projection" | "bench", ..] => Account::Application,
             _ => Account::Administrator,
         }
     }

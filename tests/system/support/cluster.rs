@@ -379,9 +379,9 @@ impl TestCluster {
         run(&[arguments, &["--server", &server]].concat())
     }
 
-    /// Returns the output of `annals cluster status`, or `None` if that fails.
+    /// Returns the output of `annals cluster show`, or `None` if that fails.
     pub(crate) fn status(&self, port: u16) -> Option<Value> {
-        let output = self.run(port, &["cluster", "status", "-o", "json"]);
+        let output = self.run(port, &["cluster", "show", "-o", "json"]);
         (output.code == 0).then(|| output.json())
     }
 

@@ -16,7 +16,7 @@ use super::{HttpResponse, Policy, Running, Serve, WAIT_TIMEOUT, eventually, run,
 
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
-/// A directory with certificates from `annals certs`.
+/// A directory with certificates from `annals cluster certs`.
 pub(crate) struct Certs(TempDir);
 
 /// A certificate and its key.
@@ -26,7 +26,7 @@ pub(crate) struct Identity {
     pub(crate) key: PathBuf,
 }
 
-/// The properties of a certificate that `annals certs` would not issue.
+/// The properties of a certificate that `annals cluster certs` would not issue.
 #[derive(Default)]
 pub(crate) struct Forged<'a> {
     pub(crate) common_name: &'a str,
@@ -44,10 +44,10 @@ impl Certs {
         certs
     }
 
-    /// Runs `annals certs` on this directory.
+    /// Runs `annals cluster certs` on this directory.
     pub(crate) fn make(&self, arguments: &[&str]) -> super::CommandOutput {
         run(&[
-            &["certs", "--out", self.path("").to_str().expect("UTF-8")],
+            &["cluster", "certs", "--out", self.path("").to_str().expect("UTF-8")],
             arguments,
         ]
         .concat())
@@ -69,7 +69,7 @@ impl Certs {
         }
     }
 
-    /// Signs a certificate that `annals certs` would not issue.
+    /// Signs a certificate that `annals cluster certs` would not issue.
     pub(crate) fn forge(&self, name: &str, forged: &Forged<'_>) -> Identity {
         let read = |name: &str| fs::read_to_string(self.path(name)).expect("a file");
         let ca_key = KeyPair::from_pem(&read("ca.key")).expect("a key");

@@ -10,13 +10,13 @@ state. The image has no shell, so each command is a container.
 {{- /* The policies precede the providers, so that a new identity never has the default permissions. */}}
 {{- $steps := list }}
 {{- range $auth.deletedProviders }}
-  {{- $steps = append $steps (list (printf "delete-%s" .) "provider" "delete" . "--if-exists" "--yes") }}
+  {{- $steps = append $steps (list (printf "delete-%s" .) "auth" "provider" "delete" . "--if-exists" "--yes") }}
 {{- end }}
 {{- if $auth.policies }}
-  {{- $steps = append $steps (list "policies" "policy" "apply" "/etc/annals/definitions/policies.json") }}
+  {{- $steps = append $steps (list "policies" "auth" "policy" "apply" "/etc/annals/definitions/policies.json") }}
 {{- end }}
 {{- range $name, $_ := $providers }}
-  {{- $steps = append $steps (list (printf "apply-%s" $name) "provider" "apply" (printf "/etc/annals/definitions/%s.toml" $name)) }}
+  {{- $steps = append $steps (list (printf "apply-%s" $name) "auth" "provider" "apply" (printf "/etc/annals/definitions/%s.toml" $name)) }}
 {{- end }}
 
 {{- if $steps }}

@@ -254,7 +254,7 @@ it. Nor do they protect `helm rollback`, which renders no templates.
     {{- end }}
   {{- end }}
   {{- if $leftOver }}
-    {{- fail (printf "An earlier scale-down left volumes behind, and a removed node cannot rejoin with its old data. Check that `annals cluster status` does not list their nodes, and run: kubectl -n %s delete pvc %s. If it does list them, keep the volumes, and set scaleDownHook.enabled=false for this upgrade." $namespace (join " " $leftOver)) }}
+    {{- fail (printf "An earlier scale-down left volumes behind, and a removed node cannot rejoin with its old data. Check that `annals cluster show` does not list their nodes, and run: kubectl -n %s delete pvc %s. If it does list them, keep the volumes, and set scaleDownHook.enabled=false for this upgrade." $namespace (join " " $leftOver)) }}
   {{- end }}
 {{- end }}
 

@@ -67,7 +67,7 @@ def side_by_side():
     with _busy(main):
         monitoring.check_queries(prometheus, clusters, busy=[main.cluster_label])
         require(prometheus.query('annals_group_consumers{group="mailer"}'), "Prometheus does not see a group's name")
-    main.annals("psub", "delete", "$all", "mailer", "--yes")
+    main.annals("group", "delete", "$all", "mailer", "--yes")
 
     # The pods return with the same names and new addresses.
     load = Load().start(main.access("admin"))
@@ -224,14 +224,14 @@ def _add_connector(installation):
 def _busy(installation):
     """Uses everything that has a panel, at a light load."""
     monitoring.runbooks.create_projection(monitoring.in_pod(installation))
-    installation.annals("psub", "create", "$all", "mailer")
-    installation.annals("scavenge", "start")
+    installation.annals("group", "create", "$all", "mailer")
+    installation.annals("log", "scavenge", "start")
     _add_connector(installation)
 
     # These end with their pod at the latest.
-    bench = "bench mixed --appenders 2 --append-rate 20 --readers 1 --read-rate 5 --subscriptions 1 --warm-up 0 --seconds 240"
+    bench = "cluster bench mixed --appenders 2 --append-rate 20 --readers 1 --read-rate 5 --subscriptions 1 --warm-up 0 --seconds 240"
     in_pod = ["kubectl", "--namespace", installation.namespace, "exec", "annals-0", "--", "annals"]
-    commands = [bench.split(), ["psub", "consume", "$all", "mailer"]]
+    commands = [bench.split(), ["group", "consume", "$all", "mailer"]]
     processes = [subprocess.Popen([*in_pod, *command], stdout=subprocess.DEVNULL) for command in commands]
     try:
         yield

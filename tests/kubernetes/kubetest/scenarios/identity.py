@@ -19,7 +19,7 @@ def company_login():
     (guide.directory() / "auth.yaml").write_text(guide.text("auth-values"))
     guide.run("apply-auth")
     installation.wait_until_healthy(voters=1)
-    provider = json.loads(installation.annals("provider", "ls", "--output=json"))
+    provider = json.loads(installation.annals("auth", "provider", "ls", "--output=json"))
     require(provider["problem"] is None, f"the node cannot use the provider: {provider}")
 
     kube.kubectl("create", "namespace", NAMESPACE)
@@ -70,14 +70,14 @@ def _token(account, audience):
 
 
 def _who_am_i_in_a_pod(installation):
-    """Runs `annals whoami` with the token that the kubelet projects into a pod."""
+    """Runs `annals auth whoami` with the token that the kubelet projects into a pod."""
     ca = {"ca.crt": installation.access("admin").ca.decode()}
     kube.create("configmaps", {"metadata": {"name": "annals-ca"}, "data": ca}, NAMESPACE)
     url = "kurrentdb://annals.annals.svc:2113?tlsCaFile=/annals/ca.crt&tokenFile=/annals/token"
     container = {
         "name": "whoami",
         "image": installation.pods()[0]["spec"]["containers"][0]["image"],
-        "args": ["whoami", "--output=json", f"--server={url}"],
+        "args": ["auth", "whoami", "--output=json", f"--server={url}"],
         "volumeMounts": [{"name": "annals", "mountPath": "/annals"}],
     }
     sources = [{"serviceAccountToken": {"audience": "annals", "path": "token"}}, {"configMap": {"name": "annals-ca"}}]

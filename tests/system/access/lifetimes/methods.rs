@@ -194,7 +194,7 @@ async fn every_streaming_method_ends_when_its_caller_is_revoked() {
     let source = "options({columns:{n:'bigint'}});fromStream('order-1').when({T:()=>({n:1})})";
     std::fs::write(&script, source).expect("written");
     nodes.admin(&["stream", "append", "order-1", "--type", "T", "--data", "{}"]);
-    nodes.admin(&["psub", "create", "order-1", "mailer"]);
+    nodes.admin(&["group", "create", "order-1", "mailer"]);
     nodes.admin(&[
         "projection",
         "create",

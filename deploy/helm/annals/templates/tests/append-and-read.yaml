@@ -17,7 +17,7 @@ tries the Service once a second, for a minute.
 */}}
 {{- $waitingUrl := printf "%s&maxDiscoverAttempts=60&discoveryInterval=1000" (replace "kurrentdb://" "kurrentdb+discover://" $url) }}
 {{- $steps := list
-  (list "wait" "cluster" "status")
+  (list "wait" "cluster" "show")
   (list "append" "stream" "append" $stream "--type=HelmTest" "--data={}")
   (list "read" "stream" "read" $stream)
   (list "compare" "cluster" "hash")
