@@ -137,11 +137,11 @@ class Connector:
         return self
 
     def __call__(self, command, *options):
-        return annals("connector", command, self.name, *options)
+        return annals("connector", *command.split(), self.name, *options)
 
     def wait(self, holds=lambda _: True, **fields):
         def look():
-            [self.status] = self("status")
+            [self.status] = self("show")
             return self.status.items() >= fields.items() and holds(self.status) or time.sleep(0.4)
 
         try:

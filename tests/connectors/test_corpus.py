@@ -61,7 +61,7 @@ def run_sink(target, events):
 
     def has_ended():
         assert worker.process.poll() is None, "the worker has died"
-        [status] = connector("status")
+        [status] = connector("show")
         assert status["state"] != "stopped", status
         return worker.metric("position") >= events[-1].position or time.sleep(0.4)
 
@@ -80,7 +80,7 @@ def parked(connector, events):
 
 def parked_reasons(connector):
     """Returns the reason for each parked event or record, by its origin."""
-    return {entry["origin"]: entry["reason"] for entry in connector("parked")}
+    return {entry["origin"]: entry["reason"] for entry in connector("parked ls")}
 
 
 def assert_same_events(lines, events):

@@ -270,7 +270,7 @@ def test_a_rejection_that_arrives_after_the_redaction_is_not_parked():
     release.set()
     append(sink, 1)
     assert [data["n"] for data in sink.found()] == [1]
-    assert sink("parked") == []
+    assert sink("parked ls") == []
 
 
 def test_only_the_parked_record_quotes_an_event_and_its_redaction_leaves_a_gap():
@@ -278,15 +278,15 @@ def test_only_the_parked_record_quotes_an_event_and_its_redaction_leaves_a_gap()
     sql(f"alter table {sink.name} alter s type uuid using null")
     positions = [append(sink, n, s=value) for n, value in enumerate(["first", f"{marker}@example.com", "third"])]
     sink.wait(parked=3)
-    assert marker in sink("parked")[1]["reason"]
+    assert marker in sink("parked ls")[1]["reason"]
     assert "SQLSTATE 22P02" in worker.log.read_text()
 
     redact(positions[1])
     sink.wait(parked=2)
-    assert [parked["origin"] for parked in sink("parked")] == [f"0@{sink.name}-0", f"0@{sink.name}-2"]
+    assert [parked["origin"] for parked in sink("parked ls")] == [f"0@{sink.name}-0", f"0@{sink.name}-2"]
     assert marker not in json.dumps(annals("log", "export", "--system", "--prefix", "$")) + worker.log.read_text()
     sql(f"alter table {sink.name} alter s type text")
-    sink("replay")
+    sink("parked retry")
     sink.wait(parked=0)
     assert [data["s"] for data in sink.found()] == ["first", "third"]
 

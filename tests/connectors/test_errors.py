@@ -19,17 +19,17 @@ def test_c5_poison_is_parked_and_replayed_once():
     events[700]["data"]["n"] = "seven hundred"
     sink.last, worker = load(events), Worker()
     sink.verify(without=[13, 400, 700])
-    reasons = [parked["reason"] for parked in sink("parked")]
+    reasons = [parked["reason"] for parked in sink("parked ls")]
     assert all(word in why for word, why in zip(["lucky", "not JSON", "seven hundred"], reasons, strict=True))
     sql(f"alter table {sink.name} drop constraint lucky")
-    sink("replay")
+    sink("parked retry")
     until("the other two are parked again", lambda: len(sink.system.read(sink.name)) == 998)
     sink.wait(parked=2)
     number = '(.stream | split("-")[1] | tonumber)'
     sink.apply(
         sink.source, sink.target.replace(".data.n + 0", f"{number} + 500 * .revision").replace(".data.s", number)
     )
-    sink("replay")
+    sink("parked retry")
     worker.restart()
     sink.wait(parked=0)
     sink.verify(ordered=False)
@@ -66,7 +66,7 @@ def test_too_many_rejections_stop_a_connector_until_it_is_resumed():
     sink.append(150)
     sink.wait(state="stopped", parked=100)
     sql(f"alter table {sink.name} drop constraint never")
-    sink("replay")
+    sink("parked retry")
     sink.verify()
 
 

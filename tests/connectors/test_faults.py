@@ -114,7 +114,7 @@ def test_c4_what_is_parked_outlives_worker_and_leader(**variables):
     kill_leader()
     worker.start()
     sink.verify(without=[5])
-    assert len(sink("parked")) == 1, "an event is neither delivered nor parked"
+    assert len(sink("parked ls")) == 1, "an event is neither delivered nor parked"
 
 
 def test_c9_a_rare_filter_does_not_read_the_log_again():

@@ -44,7 +44,7 @@ def test_a_replaced_worker_does_not_park_what_its_successor_has_delivered():
     replaced.set()
     resume()
     until("the first worker has noticed", lambda: has_given_up(first))
-    assert sink("parked") == []
+    assert sink("parked ls") == []
 
 
 def test_a_replaced_worker_does_not_write_its_batch_beside_the_files_of_a_new_definition():

@@ -136,7 +136,7 @@ def test_a_token_that_the_receiver_repeats_in_any_form_is_not_kept():
     sink.append(len(echoes))
     worker = Worker()
     sink.wait(parked=len(echoes))
-    assert {parked["reason"] for parked in sink("parked")} == {"422 Unprocessable Entity"}
+    assert {parked["reason"] for parked in sink("parked ls")} == {"422 Unprocessable Entity"}
     assert marker not in stored_and_logged(worker)
 
 

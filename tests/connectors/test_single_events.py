@@ -10,7 +10,7 @@ FAILURES = {"500": lambda: (500, {}, []), "404": lambda: (404, {}, []), "closed"
 
 
 def origins(sink):
-    return [event["origin"] for event in sink("parked")]
+    return [event["origin"] for event in sink("parked ls")]
 
 
 @pytest.mark.parametrize("failure", FAILURES)
@@ -24,7 +24,7 @@ def test_an_event_that_fails_while_others_are_accepted_is_parked(failure):
     sink.verify(without=[7])
     assert origins(sink) == [f"0@{sink.name}-7"] and len(attempts) >= 3
     # A replay that fails again blocks nothing either.
-    sink("replay")
+    sink("parked retry")
     sink.append(1)
     sink.verify(without=[7])
     sink.wait(parked=1)
@@ -86,7 +86,7 @@ def test_an_event_that_stops_the_connector_is_skipped_and_nothing_is_repeated():
     worker = Worker()
     assert sink.wait(state="stopped")["error"].startswith(f"0@{sink.name}-7: 500")
     worker.restart()
-    sink("skip", "--event", f"0@{sink.name}-7", "--yes")
+    sink("parked drop", "--event", f"0@{sink.name}-7", "--yes")
     sink.verify(without=[7])
     assert sink.status["parked"] == 0
 
@@ -98,15 +98,15 @@ def test_parked_events_are_skipped_and_replayed_singly():
     worker, event = Worker(), lambda n: f"0@{sink.name}-{n}"
     sink.wait(parked=4)
     # One that fails again moves to the end of the list.
-    sink("replay", "--event", event(0))
+    sink("parked retry", "--event", event(0))
     until("it is parked again", lambda: origins(sink) == [event(n) for n in (1, 2, 3, 0)])
     sql(f"alter table {sink.name} drop constraint large")
-    sink("replay", "--event", event(2))
+    sink("parked retry", "--event", event(2))
     worker.restart()
-    sink("skip", "--event", event(3), "--yes")
+    sink("parked drop", "--event", event(3), "--yes")
     sink.wait(parked=2)
     assert origins(sink) == [event(1), event(0)]
     sink.verify(without=[0, 1, 3])
-    sink("replay")
+    sink("parked retry")
     sink.wait(parked=0)
     sink.verify(without=[3])

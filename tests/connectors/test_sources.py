@@ -99,4 +99,4 @@ def test_c14_each_committed_record_of_kafka_is_in_the_log_once():
 
     until("all have come", lambda: set(found()) >= set(expected))
     assert found() == expected
-    assert len(source("parked")) == 1
+    assert len(source("parked ls")) == 1

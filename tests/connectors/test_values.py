@@ -31,7 +31,7 @@ def test_the_table_of_events_takes_every_document():
     connector = define(system("postgres").head + "table = 'NAME'")
     caught_up = append(connector, documents, metadata=True)
     caught_up(Worker())
-    assert connector("parked") == []
+    assert connector("parked ls") == []
     originals = "convert_from(bytes, 'utf8'), convert_from(decode(metadata->>'base64', 'base64'), 'utf8')"
     rows = sql(f"select data is null, {originals} from {connector.name} where bytes is not null order by position")
     assert rows == [f"{'f' if DUPLICATE_KEYS in json else 't'}|{json}|{json}" for json in documents[: -len(PLAIN)]]
@@ -102,7 +102,7 @@ def test_arguments_keep_their_values_or_are_parked():
     connector = define(f"{system('postgres').head}{rule}\n[errors]\nattempts = 1")
     caught_up = append(connector, [f'{{"{column}":{value}}}' for column, value, *_ in parked + stored])
     caught_up(Worker())
-    assert [event["origin"] for event in connector("parked")] == [f"{n}@{connector.name}-1" for n in range(len(parked))]
+    assert [event["origin"] for event in connector("parked ls")] == [f"{n}@{connector.name}-1" for n in range(len(parked))]
     values = ", ".join(f"to_json({column})" for column in columns)
     assert sql(f"select coalesce({values}) from typed order by arrival") == [value for *_, value in stored]
 
@@ -145,7 +145,7 @@ def test_a_value_that_would_be_rounded_or_lose_its_offset_is_parked():
     connector = define(f"{system('postgres').head}{on}[errors]\nattempts = 1")
     caught_up = append(connector, [f'{{"{column}":{value}}}' for column, value, *_ in parked + stored])
     caught_up(Worker())
-    assert [event["origin"] for event in connector("parked")] == [f"{n}@{connector.name}-1" for n in range(len(parked))]
+    assert [event["origin"] for event in connector("parked ls")] == [f"{n}@{connector.name}-1" for n in range(len(parked))]
     value = "concat(euros, at, cash::numeric, double, hundreds, named)"
     assert sql(f"select {value} from exact where {value} <> '' order by arrival") == [value for *_, value in stored]
 
@@ -207,7 +207,7 @@ def test_a_value_that_would_be_shortened_is_parked():
     last, worker = load(events), Worker()
     until("it has caught up", lambda: worker.metric("position") >= last)
 
-    parked_events = [events[int(event["origin"].split("@")[0])] for event in connector("parked")]
+    parked_events = [events[int(event["origin"].split("@")[0])] for event in connector("parked ls")]
     assert [(event["type"], event["data"]["v"]) for event in parked_events] == expected
     for case, (_, _, stored, _) in enumerate(SHORTENING):
         assert sql(f"select count(*) from short{case}") == [str(len(stored))]
@@ -219,7 +219,7 @@ def test_a_column_is_widened_while_the_connector_runs():
     until("the statement has been used", lambda: sink.system.read(sink.name))
     sql(f"alter table {sink.name} alter n type bigint")
     append(sink, ['{"n":5000000000}'])
-    until("it is done", lambda: len(sink.system.read(sink.name)) == 2 or sink("parked"))
+    until("it is done", lambda: len(sink.system.read(sink.name)) == 2 or sink("parked ls"))
     assert [row["n"] for row in sink.system.read(sink.name)] == [0, 5_000_000_000]
 
 
@@ -286,7 +286,7 @@ def test_a_body_is_json_with_the_values_of_the_event_or_is_not_sent():
     values = [r'1,"n":1,"other":"\ud83d"', r'"\ud83d","n":1', '1,"n":1e999']
     caught_up = append(sink, [f'{{"user":"ada","v":{value}}}' for value in values], metadata=True)
     caught_up(Worker())
-    assert len(sink("parked")) == 2
+    assert len(sink("parked ls")) == 2
     assert [(body["user"], body["v"], body["twice"]) for body in sink.system.read(sink.name)] == [("ada", 1, 2)]
 
 

@@ -69,8 +69,8 @@ def test_a_projection_that_copies_the_content(nodes, admin, page, written):
     for path in ("/projections/copying", "/projections/copying/states", "/projections/inline/states"):
         page(path)
     for output in ("table", "json"):
-        for command in ("show", "failed", "partitions", "find"):
-            nodes.annals("projection", command, "copying", "-o", output)
+        for command in ("show", "parked ls", "state --all", "state --rows"):
+            nodes.annals("projection", *command.split(), "copying", "-o", output)
 
 
 def test_states_are_returned_unchanged(nodes, admin, written):
@@ -86,7 +86,7 @@ def test_states_are_returned_unchanged(nodes, admin, written):
     assert all(state == expected for state in states.values()), states
 
 
-def test_a_dry_run_of_a_projection(nodes, written):
+def test_a_dry_run_of_a_projection(nodes, written, tmp_path):
     # A dry run ends at the first failure, so this script copies only what is too short to be too deep.
     script = f"""
     fromCategory("{corpus.CATEGORY}").when({{
@@ -97,8 +97,11 @@ def test_a_dry_run_of_a_projection(nodes, written):
       }},
     }});
     """
-    nodes.annals("projection", "test", "-", "--limit", 10_000, stdin=script.encode())
-    output = nodes.annals("projection", "test", "-", "--limit", 10_000, "-o", "json", stdin=script.encode())
+    events = tmp_path / "events.ndjson"
+    nodes.annals("log", "export", "--to", events)
+    test = ("projection", "test", "-", "--events", events, "--limit", 10_000)
+    nodes.annals(*test, stdin=script.encode())
+    output = nodes.annals(*test, "-o", "json", stdin=script.encode())
     assert b"healthy-sentinel" in output.splitlines()[-1], "the sentinel was not reached"
     assert b'"state":{"data":{"%s":"1"}}' % corpus.RAW_VALUE in output, "a state has changed"
 

@@ -74,11 +74,11 @@ def test_the_command_line_prints_stream_metadata(nodes, written):
 
     # The commands may report that they cannot decode these, but they must not crash.
     for event in with_owner("deep-arrays", "deep-objects", "surrogate", "huge-exponent", "overflow"):
-        run(["meta", "get"], event)
+        run(["meta", "show"], event)
         run(["info"], event)
 
     events = with_owner("raw-value", "raw-value-invalid", "raw-value-lines")
-    changed = [event.name for event in events if corpus.RAW_VALUE not in run(["meta", "get"], event).stdout]
+    changed = [event.name for event in events if corpus.RAW_VALUE not in run(["meta", "show"], event).stdout]
     assert_none(changed, "documents have changed")
 
 

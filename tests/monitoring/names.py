@@ -4,7 +4,6 @@ names.py ROOT BINARY
 """
 
 import glob
-import json
 import os
 import re
 import subprocess
@@ -36,12 +35,12 @@ URL = "https://github.com/annals-db/annals/blob/main/docs/runbooks/"
 
 def declared(binary):
     """The names of all series that a node may tell."""
-    listed = subprocess.run([binary, "reference", "metrics", "-o", "json"], check=True, capture_output=True, text=True)
+    table = subprocess.check_output([binary, "reference", "metrics"], text=True)
     names = set()
-    for metric in map(json.loads, listed.stdout.splitlines()):
-        names.add(metric["name"])
-        if metric["type"] == "histogram":
-            names |= {metric["name"] + suffix for suffix in ("_bucket", "_sum", "_count")}
+    for name, kind in re.findall(r"^\| [^|]+ \| `(\w+)` \| (\w+) \|", table, re.MULTILINE):
+        names.add(name)
+        if kind == "histogram":
+            names |= {name + suffix for suffix in ("_bucket", "_sum", "_count")}
     return names
 
 

@@ -57,7 +57,7 @@ LAST = (
     "annals projection resume",
     "annals group delete",
 )
-FIRST = ("annals backup create",)
+FIRST = ("annals backup create", "annals log scavenge start")
 
 BLOCK_OR_SPAN = re.compile(r"```(\w*)\n(.*?)```|`((?:annals|kubectl)\s[^`]*)`", re.S)
 

@@ -180,7 +180,15 @@ fn each_measurement_reports_its_figures() {
     );
 
     let table = node
-        .run(&["cluster", "bench", "append", "--seconds", "1", "--warm-up", "0"])
+        .run(&[
+            "cluster",
+            "bench",
+            "append",
+            "--seconds",
+            "1",
+            "--warm-up",
+            "0",
+        ])
         .exits(0);
     assert!(
         table.out.starts_with("METRIC") && table.out.contains("p999_ms"),
@@ -204,14 +212,23 @@ fn a_wrong_answer_ends_the_run() {
     bench(&node, &write);
     // The stream is there already, so the first append must be rejected.
     let ran = node
-        .run(&[&["cluster", "bench"], &write[..], &["--seconds", "60", "-o", "json"]].concat())
+        .run(
+            &[
+                &["cluster", "bench"],
+                &write[..],
+                &["--seconds", "60", "-o", "json"],
+            ]
+            .concat(),
+        )
         .exits(1);
     assert!(
         ran.err.contains("taken-0") && ran.err.contains("rejected"),
         "{}",
         ran.err
     );
-    let missing = ["cluster", "bench", "read", "--what", "stream", "--prefix", "nothing"];
+    let missing = [
+        "cluster", "bench", "read", "--what", "stream", "--prefix", "nothing",
+    ];
     let ran = node.run(&missing).exits(1);
     assert!(ran.err.contains("stream not found"), "{}", ran.err);
     let fewer = [

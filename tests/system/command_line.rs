@@ -143,12 +143,19 @@ fn a_closed_standard_error_does_not_change_the_exit_code() {
         // An error, a warning before an error, and the messages of a command that succeeds.
         &["auth", "policy", "apply", "/no/such/file"][..],
         &["user", "revoke", "ann", "--server", with_unknown_option],
-        &["cluster", "certs", "--nodes", "127.0.0.1", "--out", certificates],
+        &[
+            "cluster",
+            "certs",
+            "--nodes",
+            "127.0.0.1",
+            "--out",
+            certificates,
+        ],
     ] {
         let (reader, writer) = std::io::pipe().expect("a pipe");
         drop(reader);
         let ran = annals().args(arguments).stderr(writer).output();
-        let expected = if arguments[0] == "certs" { 0 } else { 2 };
+        let expected = if arguments[1] == "certs" { 0 } else { 2 };
         let code = ran.expect("the binary runs").status.code();
         assert_eq!(code, Some(expected), "{arguments:?}");
     }

@@ -68,7 +68,7 @@ impl Person {
 fn commands_flags_and_values_are_offered() {
     let person = Person::new(&url(crate::support::free_ports(1)));
     assert_eq!(person.offered("annals clu"), ["cluster"]);
-    assert_eq!(person.offered("annals stream meta ")[..2], ["get", "set"]);
+    assert_eq!(person.offered("annals stream meta ")[..2], ["show", "set"]);
     assert_eq!(person.offered("annals stream read --back"), ["--backwards"]);
     assert_eq!(person.offered("annals stream ls -o j"), ["json"]);
     assert_eq!(person.offered("annals explain ANN-2001"), ["ANN-2001"]);
@@ -121,7 +121,8 @@ fn a_server_is_asked_for_what_it_has() {
         .exits(0);
     }
     node.run(&["group", "create", "order-1", "mailer"]).exits(0);
-    node.run(&["group", "create", "order-2", "billing"]).exits(0);
+    node.run(&["group", "create", "order-2", "billing"])
+        .exits(0);
     let person = Person::new(&node.admin_url());
     assert_eq!(
         person.offered("annals stream read order"),
@@ -137,10 +138,7 @@ fn a_server_is_asked_for_what_it_has() {
         person.offered("annals group show order-2 ma").is_empty(),
         "a group of another stream"
     );
-    let nodes = node
-        .run(&["cluster", "show", "-o", "json"])
-        .exits(0)
-        .json();
+    let nodes = node.run(&["cluster", "show", "-o", "json"]).exits(0).json();
     let name = nodes["nodes"][0]["name"]
         .as_str()
         .expect("a name")

@@ -174,15 +174,13 @@ async fn projections_see_the_author() {
         }
     }
 
-    // A test run gets the authors from the server or from an export.
+    // A test run gets the authors from an export.
     let export = nodes.cluster.path("export.ndjson");
     fs::write(&export, nodes.run(ADMIN, &["log", "export"]).out).expect("written");
-    for source in [["--server", &server], ["--events", text(&export)]] {
-        let test = [&["projection", "test", "-"][..], &source].concat();
-        let steps = run_with_input(&test, SCRIPT).exits(0).out;
-        assert!(steps.contains(r#"{"by":"ann"}"#), "{steps}");
-        assert!(steps.contains(r#"{"by":"bob"}"#), "{steps}");
-    }
+    let test = ["projection", "test", "-", "--events", text(&export)];
+    let steps = run_with_input(&test, SCRIPT).exits(0).out;
+    assert!(steps.contains(r#"{"by":"ann"}"#), "{steps}");
+    assert!(steps.contains(r#"{"by":"bob"}"#), "{steps}");
 }
 
 #[tokio::test]
@@ -232,11 +230,9 @@ async fn a_link_does_not_pass_for_an_event_of_its_targets_author() {
 
     let export = nodes.cluster.path("export.ndjson");
     fs::write(&export, nodes.run(ADMIN, &["log", "export"]).out).expect("written");
-    for source in [["--server", &server], ["--events", text(&export)]] {
-        let test = [&["projection", "test", "-"][..], &source].concat();
-        let steps = run_with_input(&test, SCRIPT).exits(0).out;
-        assert!(steps.contains(&expected.to_string()), "{steps}");
-    }
+    let test = ["projection", "test", "-", "--events", text(&export)];
+    let steps = run_with_input(&test, SCRIPT).exits(0).out;
+    assert!(steps.contains(&expected.to_string()), "{steps}");
 }
 
 #[tokio::test]

@@ -21,7 +21,11 @@ const DESTROY: &[(&str, &[&str], &str)] = &[
         "--yes",
     ),
     ("erasure create", &["order-1", "--reason", "r"], "--yes"),
-    ("erasure create --event", &["order-1@0", "--reason", "r"], "--yes"),
+    (
+        "erasure create",
+        &["--event", "order-1@0", "--reason", "r"],
+        "--yes",
+    ),
     (
         "erasure retry",
         &["0f6d5b52-3b1c-4b62-9a53-7d5f3f1f4a10", "--rebuild"],
@@ -76,6 +80,7 @@ const KEEP: &[&str] = &[
     "log read",
     "log tail",
     "group create",
+    "group update",
     "group ls",
     "group show",
     "group consume",
@@ -84,13 +89,11 @@ const KEEP: &[&str] = &[
     // Parked events go back to the consumers.
     "group parked retry",
     "projection test",
+    "projection apply",
     "projection create",
     "projection ls",
     "projection show",
     "projection state",
-    "projection state --result",
-    "projection state --all",
-    "projection state --rows",
     "projection query",
     "sql",
     "projection parked ls",
@@ -129,10 +132,10 @@ const KEEP: &[&str] = &[
     "auth provider apply",
     "auth provider ls",
     "auth provider show",
-    "login",
-    "logout",
-    "token",
-    "whoami",
+    "auth login",
+    "auth logout",
+    "auth token",
+    "auth whoami",
     "cluster show",
     "cluster add",
     "cluster promote",
@@ -171,16 +174,16 @@ const KEEP: &[&str] = &[
     // Writes only into an empty directory.
     "backup restore",
     // Writes only to a new file.
-    "export",
-    "import",
+    "log export",
+    "log import",
     "cluster bench append",
     "cluster bench read",
     "cluster bench subscribe",
     "cluster bench mixed",
     // Overwrites nothing.
-    "certs",
+    "cluster certs",
     // Writes events only to a new file.
-    "verify",
+    "node verify",
     "doctor",
     "explain",
     // Changes a file of the user, not a server.
@@ -189,11 +192,8 @@ const KEEP: &[&str] = &[
     "context select",
     "context delete",
     "node config",
-    "reference limits",
-    "reference metrics",
     "new",
     "completion",
-    "version",
 ];
 
 #[test]
@@ -207,11 +207,9 @@ fn every_command_is_known_to_destroy_or_to_keep() {
         .map(str::to_owned)
         .collect();
     assert_eq!(all, listed);
-    assert_eq!(
-        listed.len(),
-        KEEP.len() + DESTROY.len(),
-        "each is in one list"
-    );
+    for (command, ..) in DESTROY {
+        assert!(!KEEP.contains(command), "{command} is in both lists");
+    }
     for (command, help) in &commands {
         let destroys = DESTROY.iter().find(|(name, ..)| name == command);
         let asks = help.contains("--yes");
@@ -246,7 +244,9 @@ fn furnished() -> Running {
             "r",
         ])
         .exits(0);
-    nodes.run(&["group", "create", "order-1", "mailer"]).exits(0);
+    nodes
+        .run(&["group", "create", "order-1", "mailer"])
+        .exits(0);
     let parked = "$persistentsubscription-order-1::mailer-parked";
     nodes
         .run(&[
@@ -370,7 +370,10 @@ fn a_stopped_node_keeps_its_cluster_where_nobody_can_be_asked() {
     ];
     let ran = run(&recover).exits(2);
     assert!(ran.err.contains("use --yes-lose-data"), "{}", ran.err);
-    assert_eq!(run(&["node", "verify", "--data", data]).exits(0).out, before);
+    assert_eq!(
+        run(&["node", "verify", "--data", data]).exits(0).out,
+        before
+    );
 }
 
 /// Runs a command at a terminal and types a line. Returns the exit code and the output.
@@ -444,7 +447,8 @@ fn a_dump_overwrites_nothing() {
     let file = directory.path().join("mine");
     std::fs::write(&file, "mine").expect("written");
     let ran = run(&[
-        "node", "verify",
+        "node",
+        "verify",
         "--data",
         &data,
         "--dump",

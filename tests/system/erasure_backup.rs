@@ -279,7 +279,15 @@ fn a_restore_from_before_a_redaction_never_has_the_marker() {
     site.restore("undecided", &["--backup", &old])
         .assert_rejected(2, "--erasures-from");
     let ignored = site.restore("ignored", &["--backup", &old, "--ignore-later-erasures"]);
-    run(&["node", "verify", "--data", &ignored.data, "--search", MARKER]).exits(4);
+    run(&[
+        "node",
+        "verify",
+        "--data",
+        &ignored.data,
+        "--search",
+        MARKER,
+    ])
+    .exits(4);
     assert!(serves_marker(&ignored.start()));
 
     let restore = site.restore("erased", &["--backup", &old, "--erasures-from", &new]);
@@ -356,7 +364,9 @@ fn a_restore_erases_all_streams_of_an_erasure_and_keeps_the_emitted_events_that_
         (read(&site.node, "mails").len() == 4).then_some(())
     });
     let (old, _) = site.back_up(&[]);
-    let id = site.erase(&["erasure", "create", "user-1", "user-3", "--event", "user-4@0"]);
+    let id = site.erase(&[
+        "erasure", "create", "user-1", "user-3", "--event", "user-4@0",
+    ]);
     let (kept, _) = site.back_up(&[]);
     site.node
         .run(&["erasure", "retry", &id, "--emitted", "--yes"])
@@ -611,7 +621,9 @@ fn an_import_keeps_the_revisions_of_redacted_events_and_reports_holds() {
     for stream in ["user-2", "user-2", "user-3"] {
         site.register(stream, MARKER);
     }
-    site.erase(&["erasure", "create", "--event", "user-1@1", "user-2@0", "user-2@1"]);
+    site.erase(&[
+        "erasure", "create", "--event", "user-1@1", "user-2@0", "user-2@1",
+    ]);
     site.erase(&["erasure", "create", "user-3"]);
     let hold = [
         "hold", "create", "case-9", "--prefix", "user-", "--reason", "a case",

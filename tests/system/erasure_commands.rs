@@ -43,7 +43,11 @@ fn erasures(node: &Running) -> Vec<Value> {
 #[test]
 fn a_dry_run_shows_what_remains_and_changes_nothing() {
     let node = node_with_events();
-    let event = run(&node, "event redact customer-7@1 --reason r --dry-run").exits(0);
+    let event = run(
+        &node,
+        "erasure create --event customer-7@1 --reason r --dry-run",
+    )
+    .exits(0);
     assert!(event.out.contains("customer-7@1, type Noted"), "{event:?}");
 
     // Only a stream that stays has placeholders.
@@ -80,7 +84,7 @@ fn a_command_that_is_repeated_with_its_id_starts_one_erasure() {
     // The id cannot be used for another request.
     run(
         &node,
-        &format!("event redact customer-7@3 --reason r --id {ID} --yes"),
+        &format!("erasure create --event customer-7@3 --reason r --id {ID} --yes"),
     )
     .exits(4);
 }
@@ -93,7 +97,8 @@ fn a_manual_copy_has_an_exit_code_of_its_own() {
     node.run(&["backup", "create", "--to", &backups.to_string_lossy()])
         .exits(0);
 
-    let redact = format!("event redact customer-7@1 --reason r --id {ID} --yes --wait -o json");
+    let redact =
+        format!("erasure create --event customer-7@1 --reason r --id {ID} --yes --wait -o json");
     assert_eq!(run(&node, &redact).exits(6).json()["state"], "manual");
     assert_eq!(visible_revisions(&node), [0, 2]);
     let status = run(&node, &format!("erasure show {ID}")).exits(6);
@@ -114,7 +119,7 @@ fn an_erasure_that_waits_for_a_node_is_pending_at_the_timeout() {
     wait_ready(learner.port);
     drop(learner);
 
-    let redact = "event redact customer-7@0 --reason r --yes --wait --timeout 2s -o json";
+    let redact = "erasure create --event customer-7@0 --reason r --yes --wait --timeout 2s -o json";
     assert_eq!(run(&node, redact).exits(5).json()["state"], "pending");
 }
 
@@ -134,7 +139,7 @@ fn a_hold_rejects_an_erasure_until_it_is_lifted() {
             .is_empty()
     );
 
-    let redact = "event redact customer-7@1 --reason r --yes --wait";
+    let redact = "erasure create --event customer-7@1 --reason r --yes --wait";
     let rejected = run(&node, redact).exits(4);
     assert!(rejected.err.contains("case-17"), "{rejected:?}");
     assert_eq!(visible_revisions(&node), [0, 1, 2]);
@@ -147,7 +152,11 @@ fn a_hold_rejects_an_erasure_until_it_is_lifted() {
 #[test]
 fn what_does_not_exist_is_not_found() {
     let node = node_with_events();
-    run(&node, "event redact customer-7@3 --reason r --yes").exits(3);
+    run(
+        &node,
+        "erasure create --event customer-7@3 --reason r --yes",
+    )
+    .exits(3);
     run(&node, "erasure create customer-8 --reason r --yes").exits(3);
     run(&node, &format!("erasure show {ID}")).exits(3);
     run(&node, "hold delete case-17 --yes").exits(3);
@@ -160,7 +169,9 @@ fn import(node: &Running, stream: &str, created: &str) {
     let event =
         json!({"stream": stream, "id": id, "type": "Noted", "created": created, "data": {}});
     let server = node.url();
-    let arguments = ["log", "import", "--append", "--file", "-", "--server", &server];
+    let arguments = [
+        "log", "import", "--append", "--file", "-", "--server", &server,
+    ];
     run_with_input(&arguments, &format!("{event}\n")).exits(0);
 }
 
@@ -168,7 +179,11 @@ fn import(node: &Running, stream: &str, created: &str) {
 fn an_erasure_after_an_import_has_the_current_time() {
     let node = Running::dev(1, &[]);
     import(&node, "customer-7", "2020-01-01T00:00:00Z");
-    run(&node, "event redact customer-7@0 --reason r --yes --wait").exits(0);
+    run(
+        &node,
+        "erasure create --event customer-7@0 --reason r --yes --wait",
+    )
+    .exits(0);
 
     for stream in ["$redactions", "$erasures"] {
         let first = run(&node, &format!("stream read {stream} --limit 1 -o json"));
@@ -202,7 +217,11 @@ async fn a_connector_that_is_deleted_during_an_import_may_have_sent_the_next_eve
     connectors.delete("crm").await.expect("it is deleted");
     import(&node, "customer-8", "2022-01-01T00:00:00Z");
 
-    let erased = run(&node, "event redact customer-8@0 --reason r --yes --wait").exits(6);
+    let erased = run(
+        &node,
+        "erasure create --event customer-8@0 --reason r --yes --wait",
+    )
+    .exits(6);
     assert!(
         erased.out.contains("the CRM may have the events"),
         "{erased:?}"
@@ -212,7 +231,11 @@ async fn a_connector_that_is_deleted_during_an_import_may_have_sent_the_next_eve
     let garbage = NewEvent::new(REPORT, true, "7");
     let reported = client.append(&stream, Expected::Any, vec![garbage]).await;
     reported.expect("the report is appended");
-    let erased = run(&node, "event redact customer-7@0 --reason r --yes --wait").exits(6);
+    let erased = run(
+        &node,
+        "erasure create --event customer-7@0 --reason r --yes --wait",
+    )
+    .exits(6);
     assert!(
         erased.out.contains("$connector-crm cannot be read"),
         "{erased:?}"

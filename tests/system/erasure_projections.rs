@@ -203,7 +203,15 @@ async fn a_partition_is_folded_again_with_its_results_and_index() {
     let secret = cluster.fill(&["p"]).await;
     let find = |value: &str| {
         let condition = format!("second={value}");
-        let arguments = ["projection", "state", "--rows", "p", "--where", &condition, "--count"];
+        let arguments = [
+            "projection",
+            "state",
+            "--rows",
+            "p",
+            "--where",
+            &condition,
+            "--count",
+        ];
         cluster.nodes.run(&arguments).exits(0).out
     };
     assert_eq!(find(SECRET).trim(), "1");

@@ -70,7 +70,14 @@ fn used_node(directory: &Path) -> Running {
     let script = text(&script);
     let create = ["projection", "create", "people", "--file", script];
     run(&[&create[..], &["--server", &server]].concat()).exits(0);
-    let find = ["projection", "state", "--rows", "people", "--server", &server];
+    let find = [
+        "projection",
+        "state",
+        "--rows",
+        "people",
+        "--server",
+        &server,
+    ];
     eventually("the event is folded", || {
         run(&find).out.contains(MARKER).then_some(())
     });
@@ -79,7 +86,9 @@ fn used_node(directory: &Path) -> Running {
 
 fn search(data: &Path, marker: &str) -> CommandOutput {
     let data = text(data);
-    run(&["node", "verify", "--data", data, "--search", marker, "-o", "json"])
+    run(&[
+        "node", "verify", "--data", data, "--search", marker, "-o", "json",
+    ])
 }
 
 #[test]

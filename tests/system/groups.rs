@@ -85,13 +85,17 @@ fn a_group_is_defined_listed_shown_and_deleted() {
             .is_empty()
     );
 
-    let again = node.run(&["group", "create", "orders-1", "mailer"]).exits(4);
+    let again = node
+        .run(&["group", "create", "orders-1", "mailer"])
+        .exits(4);
     assert!(again.err.contains("exists"), "{}", again.err);
-    node.run(&["group", "delete", "orders-1", "mailer"]).exits(2);
+    node.run(&["group", "delete", "orders-1", "mailer"])
+        .exits(2);
     node.run(&["group", "delete", "orders-1", "mailer", "--yes"])
         .exits(0);
     node.run(&["group", "show", "orders-1", "mailer"]).exits(3);
-    node.run(&["group", "parked", "retry", "orders-1", "mailer"]).exits(3);
+    node.run(&["group", "parked", "retry", "orders-1", "mailer"])
+        .exits(3);
 }
 
 #[test]
@@ -119,7 +123,8 @@ fn groups_are_there_again_after_a_restart() {
     let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().to_str().expect("text").to_owned();
     let node = Running::dev(1, &["--data", &data]);
-    node.run(&["group", "create", "orders-1", "mailer"]).exits(0);
+    node.run(&["group", "create", "orders-1", "mailer"])
+        .exits(0);
     assert_eq!(node.terminate(), Some(0));
     let node = Running::dev(1, &["--data", &data]);
     let server = url(node.port);
@@ -195,14 +200,30 @@ fn groups_whose_names_are_alike_have_their_own_parked_events() {
     ])
     .exits(0);
     assert_eq!(
-        node.run(&["group", "parked", "ls", "X::Invoice", "mailer", "-o", "json"])
-            .exits(0)
-            .lines()
-            .len(),
+        node.run(&[
+            "group",
+            "parked",
+            "ls",
+            "X::Invoice",
+            "mailer",
+            "-o",
+            "json"
+        ])
+        .exits(0)
+        .lines()
+        .len(),
         0
     );
     let listed = node
-        .run(&["group", "parked", "ls", "X", "Invoice::mailer", "-o", "json"])
+        .run(&[
+            "group",
+            "parked",
+            "ls",
+            "X",
+            "Invoice::mailer",
+            "-o",
+            "json",
+        ])
         .exits(0)
         .lines();
     assert_eq!(listed.len(), 1);

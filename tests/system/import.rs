@@ -65,7 +65,8 @@ fn a_history_moves_from_one_server_to_another_with_order_ids_and_times() {
     let directory = tempfile::tempdir().expect("a directory");
     let state = directory.path().join("state.json");
     let arguments = [
-        "log", "import",
+        "log",
+        "import",
         "--from",
         &old.admin_url(),
         "--state",
@@ -124,19 +125,29 @@ fn lines_of_json_come_back_as_they_were() {
     let lines: Vec<&str> = exported.lines().collect();
     let middle: Value = serde_json::from_str(lines[lines.len() / 2]).expect("JSON");
     let after = middle["position"].to_string();
-    let second = old.run(&["log", "export", "--after-position", &after]).exits(0);
+    let second = old
+        .run(&["log", "export", "--after-position", &after])
+        .exits(0);
     assert_eq!(
         second.out.lines().collect::<Vec<_>>(),
         lines[lines.len() / 2 + 1..]
     );
     std::fs::write(&rest, lines[..=lines.len() / 2].join("\n") + "\n").expect("written");
-    old.run(&["log", "export", "--after-position", &after, "--to", text(&rest)])
-        .exits(0);
+    old.run(&[
+        "log",
+        "export",
+        "--after-position",
+        &after,
+        "--to",
+        text(&rest),
+    ])
+    .exits(0);
     assert_eq!(std::fs::read_to_string(&rest).expect("readable"), exported);
     let other = Running::dev(1, &[]);
     let ran = run_with_input(
         &[
-            "log", "import",
+            "log",
+            "import",
             "--file",
             "-",
             "-o",
@@ -224,7 +235,8 @@ fn events_that_no_cluster_can_import_are_named_renamed_or_skipped() {
     // All other events are imported, the invalid ones are kept as they came, and the exit code says
     // so.
     let skipping = [
-        "log", "import",
+        "log",
+        "import",
         "--file",
         text(&file),
         "--skip-rejected",
@@ -258,7 +270,8 @@ fn events_that_no_cluster_can_import_are_named_renamed_or_skipped() {
     // Under another name the stream can be imported.
     std::fs::write(&file, &lines[1]).expect("written");
     report(node.run(&[
-        "log", "import",
+        "log",
+        "import",
         "--file",
         text(&file),
         "--rename",
@@ -304,7 +317,8 @@ fn a_link_leads_to_the_same_event_if_standard_input_lacks_earlier_ones() {
         .map(|line| format!("{line}\n"))
         .collect();
     let arguments = [
-        "log", "import",
+        "log",
+        "import",
         "--file",
         "-",
         "-o",
@@ -342,7 +356,8 @@ fn an_import_goes_on_when_the_node_that_takes_it_is_restarted() {
     let url = node.url();
     let importing = std::thread::spawn(move || {
         run(&[
-            "log", "import",
+            "log",
+            "import",
             "--file",
             text(&file),
             "-o",

@@ -434,7 +434,7 @@ fn whoever_has_the_nodes_token_operates_it_over_loopback_and_no_more() {
     let drained = ran(locally(&data, port, &["drain", "--timeout", "80s"])).exits(0);
     assert!(drained.out.contains("the only voter"), "{}", drained.out);
     ran(locally(&data, port, &["check"])).exits(6);
-    let info = ran(locally(&data, port, &["info", "-o", "json"]))
+    let info = ran(locally(&data, port, &["show", "-o", "json"]))
         .exits(0)
         .json();
     assert_eq!(

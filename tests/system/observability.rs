@@ -303,7 +303,8 @@ fn dashboards_of_other_products_find_their_names() {
         node.run(&["stream", "append", "orders-1", "--type", "Placed"])
             .exits(0);
     }
-    node.run(&["group", "create", "orders-1", "mailer"]).exits(0);
+    node.run(&["group", "create", "orders-1", "mailer"])
+        .exits(0);
     node.run(&["group", "create", "$all", "audit"]).exits(0);
     node.run(&["stream", "read", "orders-1"]).exits(0);
     let text = eventually("groups tell where they stand", || {

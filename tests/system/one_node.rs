@@ -211,7 +211,10 @@ fn a_name_that_matches_nothing_is_reported() {
         ("stream ls --prefix odrer -o json", "no streams found"),
         ("stream read order-1 --type Plaecd", "no events found"),
         ("log read --category odrer", "no events found"),
-        ("log export --prefix order --prefix odrer", "prefix \"odrer\""),
+        (
+            "log export --prefix order --prefix odrer",
+            "prefix \"odrer\"",
+        ),
         (
             "hold create h --stream order --reason r",
             "no stream \"order\"",
@@ -239,7 +242,7 @@ fn a_name_that_matches_nothing_is_reported() {
         ("log locate 1 --stream odrer-4", "no stream \"odrer-4\""),
         ("stream read order-1 --snapshot crat", "no usable snapshot"),
         ("group create odrer-1 g", "no stream \"odrer-1\""),
-        ("group parked odrer-1 g", "no parked events found"),
+        ("group parked ls odrer-1 g", "no parked events found"),
         (
             r#"stream meta set order-2 {"maxCount":2}"#,
             "did you mean \"$maxCount\"",
@@ -253,7 +256,7 @@ fn a_name_that_matches_nothing_is_reported() {
             "stream append $setting --type T --data {}",
             "did you mean \"$settings\"",
         ),
-        ("group replay odrer-1 g", "no parked events found"),
+        ("group parked retry odrer-1 g", "no parked events found"),
         ("group ls odrer-5", "no groups found"),
         ("group ls odrer-5", "no stream \"odrer-5\""),
     ] {
@@ -278,10 +281,10 @@ fn a_name_that_matches_nothing_is_reported() {
         assert!(ran.err.contains(message), "{command}: {ran:#?}");
     }
     for command in [
-        "group parked odrer-1 missing",
-        "group replay odrer-1 missing",
-        "group replay odrer-1 missing --count 1",
-        "group drop-parked odrer-1 missing --yes",
+        "group parked ls odrer-1 missing",
+        "group parked retry odrer-1 missing",
+        "group parked retry odrer-1 missing --count 1",
+        "group parked drop odrer-1 missing --yes",
     ] {
         let words: Vec<&str> = command.split(' ').collect();
         let ran = node.run(&words).exits(3);
@@ -303,7 +306,7 @@ fn a_table_that_starts_with_a_placeholder_has_one_heading() {
     };
     run("stream append s --type T --data {} --tag a:1");
     run("stream append s --type T --data {} --tag a:1");
-    run("event redact s@0 --reason r --yes");
+    run("erasure create --event s@0 --reason r --yes");
 
     let table = run("stream read s").out;
     assert!(table.contains("$erased"), "{table}");

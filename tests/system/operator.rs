@@ -52,7 +52,9 @@ fn a_context_is_where_commands_go() {
         .run(&["context", "create", "here", &url(node.port), "--select"])
         .exits(0);
     let mistyped = format!("{nobody}&tsl=false");
-    let added = person.run(&["context", "create", "gone", &mistyped]).exits(0);
+    let added = person
+        .run(&["context", "create", "gone", &mistyped])
+        .exits(0);
     assert!(added.err.contains("unsupported options"), "{}", added.err);
     person.run(&["context", "create", "gone", &nobody]).exits(0);
     person

@@ -85,7 +85,8 @@ fn the_scripts_of_the_documentation_make_what_it_says() {
 fn behaviour_111_a_server_makes_the_same_of_the_scripts_of_the_documentation() {
     let node = Running::dev_with(Policy::WholeLog, 1, &[]);
     node.run(&[
-        "log", "import",
+        "log",
+        "import",
         "--file",
         text(&docs().join("projections/shop.ndjson")),
         "--no-verify",
@@ -115,9 +116,9 @@ fn behaviour_111_a_server_makes_the_same_of_the_scripts_of_the_documentation() {
             "--emit",
         ])
         .exits(0);
-        for command in ["partitions", "query"] {
+        for command in [["state", "--all", name].as_slice(), &["query", name]] {
             let lines = node
-                .run(&["projection", command, name, "-o", "json"])
+                .run(&[&["projection"], command, &["-o", "json"]].concat())
                 .exits(0)
                 .lines();
             let states: Value = lines
@@ -129,7 +130,7 @@ fn behaviour_111_a_server_makes_the_same_of_the_scripts_of_the_documentation() {
                     )
                 })
                 .collect();
-            assert_eq!(states, tried["states"], "{command} {name}");
+            assert_eq!(states, tried["states"], "{command:?}");
         }
         let emitted = tried["emitted"].as_array().cloned().unwrap_or_default();
         for stream in emitted.iter().filter_map(|event| event["stream"].as_str()) {
@@ -225,7 +226,7 @@ fn scripts_are_tried_in_the_time_zone_of_servers() {
 }
 
 #[test]
-fn events_are_read_from_a_server_as_the_script_selects_them() {
+fn events_are_read_from_an_export_as_the_script_selects_them() {
     let node = Running::dev_with(Policy::WholeLog, 1, &[]);
     for (stream, event_type) in [
         ("order-1", "A"),
@@ -244,9 +245,19 @@ fn events_are_read_from_a_server_as_the_script_selects_them() {
         ])
         .exits(0);
     }
+    let directory = tempfile::tempdir().expect("a directory");
+    let export = directory.path().join("events.ndjson");
+    fs::write(&export, node.run(&["log", "export"]).exits(0).out).expect("written");
     let tested = |script: &str, more: &[&str]| {
-        let server = node.url();
-        let command = ["projection", "test", "-", "-o", "json", "--server", &server];
+        let command = [
+            "projection",
+            "test",
+            "-",
+            "-o",
+            "json",
+            "--events",
+            text(&export),
+        ];
         let lines = run_with_input(&[&command, more].concat(), script)
             .exits(0)
             .lines();
@@ -283,14 +294,6 @@ fn events_are_read_from_a_server_as_the_script_selects_them() {
                 .to_vec(),
             json!({ "n": 2 })
         )
-    );
-    assert_eq!(
-        tested(&format!("fromAll(){handlers}"), &["--stream", "order-1"]).1,
-        json!({ "n": 2 })
-    );
-    assert_eq!(
-        tested(&format!("fromAll(){handlers}"), &["--category", "other"]).1,
-        json!({ "n": 1 })
     );
     assert_eq!(
         tested(&format!("fromAll(){handlers}"), &["--limit", "1"]).1,
@@ -336,7 +339,6 @@ fn a_dry_run_partitions_links_as_the_server_does() {
     node.run(&["projection", "create", "p", "--file", text(&script)])
         .exits(0);
     let expected = json!({ "k-a": ["src", "k", "k-a"], "k-b": ["k-b", "k", "k-b"] });
-    let dry_run = ["projection", "test", text(&script)];
     let from_file = [
         "projection",
         "test",
@@ -344,7 +346,7 @@ fn a_dry_run_partitions_links_as_the_server_does() {
         "--events",
         text(&events),
     ];
-    for command in [&["projection", "query", "p"][..], &dry_run, &from_file] {
+    for command in [&["projection", "query", "p"][..], &from_file] {
         let lines = node
             .run(&[command, &["-o", "json"]].concat())
             .exits(0)
@@ -429,7 +431,10 @@ fn a_projection_is_created_read_changed_and_deleted() {
     counting.append(2);
     counting.counts(3);
     assert_eq!(projection(&["state", "count"]).exits(0).out, "{\"n\":3}\n");
-    assert_eq!(projection(&["result", "count"]).exits(0).out, "{\"n\":3}\n");
+    assert_eq!(
+        projection(&["state", "count", "--result"]).exits(0).out,
+        "{\"n\":3}\n"
+    );
     assert_eq!(
         projection(&["state", "count", "--partition", "none"])
             .exits(0)
@@ -459,23 +464,23 @@ fn a_projection_is_created_read_changed_and_deleted() {
     );
 
     // What comes while it stands still is folded afterwards, once.
-    projection(&["disable", "count"]).exits(0);
+    projection(&["pause", "count"]).exits(0);
     assert_eq!(counting.status()["status"], "Stopped");
     counting.append(4);
     assert_eq!(projection(&["state", "count"]).exits(0).out, "{\"n\":3}\n");
-    projection(&["enable", "count"]).exits(0);
+    projection(&["resume", "count"]).exits(0);
     counting.counts(7);
-    projection(&["disable", "count", "--abort"]).exits(0);
+    projection(&["pause", "count", "--abort"]).exits(0);
     assert!(
         counting.status()["status"]
             .as_str()
             .is_some_and(|status| status.contains("Aborted"))
     );
-    projection(&["enable", "count"]).exits(0);
+    projection(&["resume", "count"]).exits(0);
 
     // The new script goes on with the old state.
     let minus = counting.script(&COUNT.replace("+=", "-="));
-    projection(&["edit", "count", "--file", &minus]).exits(0);
+    projection(&["update", "count", "--file", &minus]).exits(0);
     counting.append(1);
     counting.counts(6);
     projection(&["reset", "count"]).exits(2);
@@ -498,7 +503,7 @@ fn a_script_with_an_error_is_rejected_and_shown() {
     let counting = Counting::begin();
     let node = &counting.node;
     let wrong = counting.script("fromStream('s').when({\n  A: (s, e) => { s.n += ; },\n});\n");
-    for command in [["create", "wrong"], ["edit", "count"]] {
+    for command in [["create", "wrong"], ["update", "count"]] {
         let rejected = node
             .run(&["projection", command[0], command[1], "--file", &wrong])
             .exits(1)
@@ -514,6 +519,34 @@ fn a_script_with_an_error_is_rejected_and_shown() {
 }
 
 #[test]
+fn applying_a_script_rebuilds_only_if_it_has_changed() {
+    let counting = Counting::begin();
+    let apply = |script: &str| {
+        let file = counting.script(script);
+        counting
+            .node
+            .run(&["projection", "apply", "count", "--file", &file])
+            .exits(0)
+            .out
+    };
+    counting.append(1);
+    counting.counts(2);
+    assert!(apply(COUNT).contains("is unchanged"));
+    assert!(apply(&COUNT.replace("e.data.by", "100")).contains("was rebuilt"));
+    counting.counts(200);
+
+    let misspelt = counting
+        .node
+        .run(&["projection", "show", "counts"])
+        .exits(3);
+    assert!(
+        misspelt.err.ends_with("did you mean: count\n"),
+        "{}",
+        misspelt.err
+    );
+}
+
+#[test]
 fn a_state_is_printed_although_it_is_too_deep_for_protobuf() {
     let counting = Counting::begin();
     let node = &counting.node;
@@ -521,10 +554,10 @@ fn a_state_is_printed_although_it_is_too_deep_for_protobuf() {
     let file = counting.script(&format!("fromStream('s').when({{ A: () => ({deep}) }})"));
     node.run(&["projection", "create", "deep", "--file", &file])
         .exits(0);
-    for command in ["state", "result"] {
+    for flags in [&[][..], &["--result"]] {
         eventually("it has folded the event", || {
             let ran = node
-                .run(&["projection", command, "deep", "-o", "json"])
+                .run(&[&["projection", "state", "deep", "-o", "json"], flags].concat())
                 .exits(0);
             (ran.out.split_whitespace().collect::<String>() == deep).then_some(())
         });

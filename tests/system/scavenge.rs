@@ -10,7 +10,15 @@ use crate::support::{Running, Serve, eventually, get, leader, pid, signal, url};
 
 /// Returns the last scavenge as a node reports it.
 fn scavenge(port: u16) -> Option<Value> {
-    let ran = run(&["log", "scavenge", "show", "-o", "json", "--server", &url(port)]);
+    let ran = run(&[
+        "log",
+        "scavenge",
+        "show",
+        "-o",
+        "json",
+        "--server",
+        &url(port),
+    ]);
     (ran.code == 0).then(|| ran.json())
 }
 
@@ -29,7 +37,10 @@ fn verified(data: &Path) -> (String, Value) {
     let dump = data.with_extension("ndjson");
     let data = data.display().to_string();
     let file = dump.display().to_string();
-    let ran = run(&["node", "verify", "--data", &data, "--dump", &file, "-o", "json"]).exits(0);
+    let ran = run(&[
+        "node", "verify", "--data", &data, "--dump", &file, "-o", "json",
+    ])
+    .exits(0);
     (std::fs::read_to_string(&dump).expect("dumped"), ran.json())
 }
 
@@ -66,9 +77,17 @@ fn a_scavenge_goes_on_when_its_leader_is_killed_and_all_nodes_come_to_the_same()
         run(&["stream", "delete", stream, "--yes", "--server", &url(first)]).exits(0);
     }
     run(&["log", "scavenge", "show", "--server", &url(first)]).exits(3);
-    let started = run(&["log", "scavenge", "start", "-o", "json", "--server", &url(first)])
-        .exits(0)
-        .json();
+    let started = run(&[
+        "log",
+        "scavenge",
+        "start",
+        "-o",
+        "json",
+        "--server",
+        &url(first),
+    ])
+    .exits(0)
+    .json();
     let id = started["scavenge"].as_str().expect("an id").to_owned();
     eventually("it is under way", || {
         scavenge(first)
@@ -76,7 +95,16 @@ fn a_scavenge_goes_on_when_its_leader_is_killed_and_all_nodes_come_to_the_same()
             .map(|_| ())
     });
     assert_eq!(metric(first, "annals_scavenge_running"), Some(1.0));
-    let again = run(&["log", "scavenge", "start", "-o", "json", "--server", &url(first)]).exits(0);
+    let again = run(&[
+        "log",
+        "scavenge",
+        "start",
+        "-o",
+        "json",
+        "--server",
+        &url(first),
+    ])
+    .exits(0);
     assert_eq!(again.json()["scavenge"], id.as_str());
     assert!(again.err.contains("is already running"), "{again:?}");
 

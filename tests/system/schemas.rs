@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use crate::support::signed_in::{run, run_with_input};
 use crate::support::{
-    CommandOutput, Policy, Running, Serve, eventually, free_ports, url, wait_listening, wait_ready,
+    CommandOutput, Running, Serve, eventually, free_ports, url, wait_listening, wait_ready,
 };
 
 /// The output of a command, as documented on the page.
@@ -123,11 +123,10 @@ fn what_commands_print_is_as_their_schemas_say() {
     without_a_server(&mut commands, directory.path());
     of_events(&mut commands, directory.path());
     of_members(&mut commands, directory.path());
-    measurements(&mut commands);
     // It needs annals-sql, and prints any object. `tests/sql/test_cli_and_api.py` checks its output.
     commands.seen.insert("sql".to_owned());
     // It needs a provider, and prints what `whoami` does. `tests/identity/test_login.py` compares the two.
-    commands.seen.insert("login".to_owned());
+    commands.seen.insert("auth login".to_owned());
     let missing: Vec<&String> = commands
         .printed
         .keys()
@@ -179,8 +178,6 @@ fn text(path: &Path) -> &str {
 }
 
 fn without_a_server(commands: &mut Commands, directory: &Path) {
-    commands.run("version", &[]);
-    commands.run("reference metrics", &[]);
     commands.run("explain", &[]);
     commands.run("explain", &["ANN-1001"]);
     let mut annals = crate::support::annals();
@@ -399,10 +396,8 @@ fn erasures(commands: &mut Commands, server: &str) {
     commands.at(server, "stream show", &["customer-7"]);
     commands.at(server, "hold delete", &["a", "--yes"]);
 
-    for (command, subject) in [
-        ("erasure create --event", "customer-7@0"),
-        ("erasure create", "customer-7"),
-    ] {
+    let command = "erasure create";
+    for subject in ["--event=customer-7@0", "customer-7"] {
         commands.at(server, command, &[subject, "--reason", "r", "--dry-run"]);
         let report = commands
             .at(server, command, &[subject, "--reason", "r", "--yes"])
@@ -454,6 +449,11 @@ fn groups(commands: &mut Commands, server: &str) {
     commands.at(server, "group parked ls", &["order-1", "mailer"]);
     commands.at(server, "group parked drop", &["order-1", "mailer", "--yes"]);
     commands.at(server, "group parked retry", &["order-1", "mailer"]);
+    commands.at(
+        server,
+        "group update",
+        &["order-1", "mailer", "--max-retries", "3"],
+    );
     commands.at(server, "work cancel", &["group", "order-1::mailer"]);
     commands.at(server, "work ls", &[]);
     commands.at(server, "work retry", &["group", "order-1::mailer"]);
@@ -467,12 +467,15 @@ fn projections(commands: &mut Commands, server: &str, directory: &Path) {
                   .transformBy((state) => state.n)";
     fs::write(&file, script).expect("written");
     let file = text(&file);
-    commands.at(server, "projection test", &[file]);
+    let events = directory.join("order.ndjson");
+    fs::write(&events, r#"{"stream": "order-1", "type": "T", "data": {}}"#).expect("written");
+    commands.run("projection test", &[file, "--events", text(&events)]);
     commands.at(
         server,
         "projection create",
         &["links", "--file", file, "--emit"],
     );
+    commands.at(server, "projection apply", &["links", "--file", file]);
     commands.at(server, "projection ls", &["--system"]);
     commands.at(server, "projection show", &["links"]);
     commands.at(
@@ -538,7 +541,7 @@ fn connectors(commands: &mut Commands, server: &str, directory: &Path) {
             .contains("\"parked\":1")
             .then_some(())
     });
-    for command in ["status", "parked", "pause", "resume", "replay"] {
+    for command in ["show", "parked ls", "pause", "resume", "parked retry"] {
         commands.at(server, &format!("connector {command}"), &["hook"]);
     }
     commands.at(
@@ -591,7 +594,7 @@ fn providers(commands: &mut Commands, server: &str, directory: &Path) {
     commands.at(server, "user revoke", &["corp:ann"]);
     commands.at(server, "user enable", &["corp:ann"]);
     commands.at(server, "auth provider delete", &["corp", "--yes"]);
-    commands.at(server, "whoami", &[]);
+    commands.at(server, "auth whoami", &[]);
 }
 
 /// Stops a scavenge that takes long enough.
@@ -640,19 +643,20 @@ fn moved(commands: &mut Commands, server: &str, directory: &Path) {
         "backup restore",
         &["--from", text(&place), "--data", text(&data)],
     );
-    commands.at(server, "export", &["--to", text(&lines)]);
+    commands.at(server, "log export", &["--to", text(&lines)]);
     let other = Running::dev(1, &[]);
     let from = other.admin_url();
-    let checked = other.run_as_admin(&["log", "import", "--dry-run", "--from", &from, "-o", "json"]);
-    commands.check("import", checked);
+    let checked =
+        other.run_as_admin(&["log", "import", "--dry-run", "--from", &from, "-o", "json"]);
+    commands.check("log import", checked);
     commands.at(
         &other.url(),
-        "import",
+        "log import",
         &["--file", text(&lines), "--state", text(&state)],
     );
     commands.at(
         &other.url(),
-        "import",
+        "log import",
         &["--file", text(&lines), "--no-verify"],
     );
 }
@@ -710,45 +714,4 @@ fn of_members(commands: &mut Commands, directory: &Path) {
     // This removes the only voter, which first makes the other node a voter.
     wait_ready(new.running.port);
     commands.at(&url(new.running.port), "cluster scale", &["1", "--yes"]);
-}
-
-fn measurements(commands: &mut Commands) {
-    let node = Running::dev_with(Policy::WholeLog, 1, &[]);
-    let server = node.url();
-    let short = ["--seconds", "1", "--warm-up", "0"];
-    commands.at(
-        &server,
-        "cluster bench append",
-        &[&short[..], &["--clients", "2", "--mode", "batch"]].concat(),
-    );
-    commands.at(
-        &server,
-        "cluster bench append",
-        &[&short[..], &["--clients", "2", "--rate", "50"]].concat(),
-    );
-    commands.at(&server, "cluster bench read", &["--clients", "1", "--events", "10"]);
-    for what in ["stream", "single"] {
-        let prepared = [
-            "--what",
-            what,
-            "--prepare",
-            "--streams",
-            "2",
-            "--events",
-            "5",
-            "--clients",
-            "1",
-        ];
-        commands.at(&server, "cluster bench read", &[&short[..], &prepared].concat());
-    }
-    commands.at(
-        &server,
-        "cluster bench subscribe",
-        &[&short[..], &["--subscriptions", "2", "--slow", "1"]].concat(),
-    );
-    commands.at(
-        &server,
-        "cluster bench mixed",
-        &[&short[..], &["--appenders", "2", "--readers", "1"]].concat(),
-    );
 }

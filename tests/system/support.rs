@@ -110,18 +110,20 @@ pub(crate) fn commands() -> BTreeMap<String, String> {
 
 fn collect_leaf_commands(path: &[&str], leaves: &mut BTreeMap<String, String>) {
     let help = run(&[path, &["--help"]].concat()).exits(0).out;
-    let commands = help
-        .lines()
-        .skip_while(|line| *line != "Commands:")
+
+    // Commands are listed between the usage and the options, under one heading or several.
+    let (_, after_usage) = help.split_once("Usage: ").expect("a usage");
+    let commands: Vec<&str> = after_usage
+        .split("\n\n")
         .skip(1)
-        .take_while(|line| line.starts_with("  "))
-        .filter_map(|line| {
-            line.split_whitespace()
-                .next()
-                .filter(|_| !line.starts_with("   "))
+        .take_while(|part| {
+            part.starts_with("Commands:") || (path.is_empty() && !part.starts_with("Options:"))
         })
-        .filter(|name| *name != "help");
-    let commands: Vec<_> = commands.collect();
+        .flat_map(str::lines)
+        .filter(|line| line.starts_with("  ") && !line.starts_with("   "))
+        .filter_map(|line| line.split_whitespace().next())
+        .filter(|name| *name != "help")
+        .collect();
     if commands.is_empty() {
         leaves.insert(path.join(" "), help.clone());
     }

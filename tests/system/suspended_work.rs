@@ -138,7 +138,11 @@ fn work_that_is_cancelled_on_a_paused_node_runs_only_after_a_retry() {
     let admin = cluster.admin_url(port);
     let operator = cluster.url_as(port, OPERATOR);
     let consume = || run_at(&admin, "group consume order-1 mailer --limit 1");
-    let scavenge = || run_at(&operator, "log scavenge show -o json").exits(0).json();
+    let scavenge = || {
+        run_at(&operator, "log scavenge show -o json")
+            .exits(0)
+            .json()
+    };
     let is_folded = || {
         let state = run_at(&admin, "projection state orders");
         state.out.contains("an order")

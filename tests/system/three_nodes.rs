@@ -173,7 +173,7 @@ fn a_measurement_goes_on_when_another_node_leads() {
             &as_application,
         ];
         let bench = annals()
-            .arg("cluster").arg("bench")
+            .args(["cluster", "bench"])
             .args(arguments)
             .args(length)
             .stdout(Stdio::piped())

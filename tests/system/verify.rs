@@ -144,7 +144,15 @@ fn a_flipped_byte_of_the_state_is_found_and_the_rest_is_dumped() {
     fs::write(&table, content).expect("written");
     let problems = problems(directory.path());
     assert!(problems.contains("checksum mismatch"), "{problems}");
-    let dumped = run(&["node", "verify", "--data", &text(directory.path()), "--dump", "-"]).exits(4);
+    let dumped = run(&[
+        "node",
+        "verify",
+        "--data",
+        &text(directory.path()),
+        "--dump",
+        "-",
+    ])
+    .exits(4);
     assert!(dumped.err.contains("PROBLEM: "), "{}", dumped.err);
 }
 

@@ -168,7 +168,7 @@ fn ask(check: &Check<'_>, pid: u32, verdict: &mut ImageVerdict) {
         let line = out.lines().next().context("no answer")?;
         Ok(serde_json::from_str(line).or_else(|_| serde_json::from_str(&out))?)
     };
-    match ask("status") {
+    match ask("show") {
         Ok(status) => verdict.tail = status["tail"].as_u64(),
         Err(error) => verdict.hangs = Some(format!("ready, but without an answer: {error:#}")),
     }

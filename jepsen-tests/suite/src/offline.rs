@@ -46,8 +46,8 @@ pub(crate) fn read(
     let output = child.stdout.take().expect("piped");
     let mut events = Vec::new();
     for line in BufReader::new(output).lines() {
-        let line: Line =
-            serde_json::from_str(&line?).context("cannot parse the output of annals node verify")?;
+        let line: Line = serde_json::from_str(&line?)
+            .context("cannot parse the output of annals node verify")?;
         events.push(seen(line)?);
         if events.len() == PART {
             recorder.record(part(node, std::mem::take(&mut events), false));

@@ -663,7 +663,7 @@ def command_line_probes(scene: Scene) -> dict:
         "group ls",
         f"group parked ls {scene.secret} known",
         "projection ls",
-        *(f"projection {verb} {scene.projection}" for verb in ("show", "partitions", "failed", "versions", "query")),
+        *(f"projection {verb} {scene.projection}" for verb in ("show", "state --all", "parked ls", "versions", "query")),
         f"projection state --result {scene.word}counter",
         "connector ls",
         f"connector show {scene.connector}",
@@ -748,7 +748,7 @@ def identity_probes(scene: Scene) -> dict:
     probes |= calls("rpc", *([f"Identities/{method}", {}] for method in ("ListProviders", "GetLoginOptions", "WhoAmI")))
     probes |= calls("request", ["/"], ["/sign-in"]) | calls("page", ["/users"], [f"/users/{scene.victim}"])
     probes |= calls("cli", ["auth", "provider", "ls"], ["auth", "provider", "show", scene.provider.name], ["auth", "policy", "show"])
-    probes |= calls("cli", ["user", "key", "ls", scene.victim], ["whoami"])
+    probes |= calls("cli", ["user", "key", "ls", scene.victim], ["auth", "whoami"])
     probes |= calls("rpc", ["Permissions/GetPolicies", {}])
     for user in ("", scene.victim):
         for stream in (scene.secret, scene.vault, scene.public):

@@ -70,13 +70,13 @@ def test_83_a_projection_is_read_only_with_a_grant(p, url):
         ]
         for suffix in ("", "-result", f"-{p.s}-result", "-partitions", "-failed"):
             reads.append(lambda suffix=suffix: reader.get_stream(f"$projections-{p.name}{suffix}"))
-        commands = ("result", "partitions", "failed", "versions", "show")
+        commands = (["state", "--result"], ["state", "--all"], ["parked", "ls"], ["versions"], ["show"])
 
         def assert_closed():
             for read in reads:
                 with denied():
                     read()
-            assert all(is_denied(account.url, "projection", command, p.name) for command in commands)
+            assert all(is_denied(account.url, "projection", *command, p.name) for command in commands)
             assert p.name not in names(reader)
             assert is_denied(account.url, "cluster", "hash")
 
@@ -89,7 +89,7 @@ def test_83_a_projection_is_read_only_with_a_grant(p, url):
         for read in reads:
             read()
         for command in commands:
-            succeeds(account.url, "projection", command, p.name)
+            succeeds(account.url, "projection", *command, p.name)
         for change in (reader.disable_projection, reader.reset_projection):
             with denied():
                 change(p.name)
@@ -138,8 +138,8 @@ def test_operators_see_the_status_and_start_and_stop(p, url):
                 call(p.name)
         with denied():
             operator.update_projection(p.name, query=p.text(COUNT))
-    for command in (["query"], ["versions"], ["rebuild"], ["rebuild", "--cancel"], ["retry"], ["skip", "--yes"]):
-        assert is_denied(account.url, "projection", *command, p.name), command
+    for command in ("query", "versions", "rebuild", "rebuild --cancel", "parked retry", "parked drop --yes"):
+        assert is_denied(account.url, "projection", *command.split(), p.name), command
 
 
 @with_users

@@ -68,7 +68,14 @@ fn accounts_survive_imported_retention_and_a_scavenge() {
     let file = nodes.cluster.path("metadata.ndjson");
     fs::write(&file, renamed).expect("written");
     let file = file.to_str().expect("UTF-8");
-    nodes.admin(&["log", "import", "--system", "--allow-new-times", "--file", file]);
+    nodes.admin(&[
+        "log",
+        "import",
+        "--system",
+        "--allow-new-times",
+        "--file",
+        file,
+    ]);
     let metadata = nodes.admin(&["stream", "meta", "show", "$user-shop"]);
     assert!(metadata.out.contains("$maxAge"), "{metadata:#?}");
     nodes.admin(&["log", "scavenge", "start", "--wait"]);
@@ -131,7 +138,9 @@ fn a_key_redacts_no_account_and_changes_no_audit_entry() {
     let redact = |who: (&str, &str), event: &str| {
         nodes.run(
             Some(who),
-            &["erasure", "create", "--event", event, "--reason", "test", "--yes"],
+            &[
+                "erasure", "create", "--event", event, "--reason", "test", "--yes",
+            ],
         )
     };
 

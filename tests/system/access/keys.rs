@@ -245,7 +245,12 @@ fn the_key_of_an_administrator_creates_no_credentials() {
         &["user", "update", "ann", "--group", "$admins"],
         &["user", "enable", "ann"],
         &["user", "delegates", "admin", "sales"],
-        &["auth", "provider", "apply", provider.to_str().expect("UTF-8")],
+        &[
+            "auth",
+            "provider",
+            "apply",
+            provider.to_str().expect("UTF-8"),
+        ],
         &raw_append,
         &["stream", "delete", "$user-ann", "--yes"],
     ] {

@@ -19,7 +19,7 @@ const DIRECTORY: &str = "name = 'dir'\n\
 fn apply(nodes: &Fixture, command: &str, text: &str) -> CommandOutput {
     let file = nodes.cluster.path("applied");
     fs::write(&file, text).expect("written");
-    nodes.admin(&[command, "apply", file.to_str().expect("UTF-8")])
+    nodes.admin(&["auth", command, "apply", file.to_str().expect("UTF-8")])
 }
 
 #[test]

@@ -221,7 +221,12 @@ fn a_category_that_the_owner_cannot_read_causes_a_warning() {
         "streamPolicies": {"closed": {"$r": [], "$w": [], "$d": [], "$mr": [], "$mw": []}},
         "streamRules": [{"startsWith": "order-", "policy": "closed", "allowStreamAcl": true}]
     }"#;
-    nodes.admin(&["auth", "policy", "apply", &company.write("policies.json", closed)]);
+    nodes.admin(&[
+        "auth",
+        "policy",
+        "apply",
+        &company.write("policies.json", closed),
+    ]);
     let create = |name: &str, source: &str| {
         let script = company.write("script.js", &format!("{source}.when({{T: (s) => s}})"));
         let arguments = [

@@ -328,7 +328,9 @@ fn earlier_providers_and_revocations_cannot_be_redacted() {
     cluster.admin(&["user", "enable", "corp:ann"]);
 
     for event in ["$providers@0", "$identity-corp:ann@0"] {
-        let ran = cluster.try_admin(&["erasure", "create", "--event", event, "--reason", "test", "--yes"]);
+        let ran = cluster.try_admin(&[
+            "erasure", "create", "--event", event, "--reason", "test", "--yes",
+        ]);
         assert!(ran.err.contains("the server depends on it"), "{ran:#?}");
     }
 }

@@ -35,7 +35,9 @@ fn erased_during_a_migration() -> (Site, String) {
     let site = Site::new();
     let source = site.path("source.ndjson");
     fs::write(&source, lines[..2].concat()).expect("the source is written");
-    site.node.run(&["log", "import", "--file", &source]).exits(0);
+    site.node
+        .run(&["log", "import", "--file", &source])
+        .exits(0);
     site.erase(&["erasure", "create", "--event", "user-1@1"]);
     fs::write(&source, lines.concat()).expect("the source is written");
     (site, source)
@@ -44,7 +46,10 @@ fn erased_during_a_migration() -> (Site, String) {
 #[test]
 fn a_repeated_import_omits_the_snapshots_of_an_erased_event_and_explains_the_difference() {
     let (site, source) = erased_during_a_migration();
-    let imported = site.node.run(&["log", "import", "--file", &source]).exits(4);
+    let imported = site
+        .node
+        .run(&["log", "import", "--file", &source])
+        .exits(4);
     for warning in [
         "1 of the source's snapshots were omitted",
         "1 of the source's events were erased",
@@ -82,7 +87,8 @@ fn another_stream_name_does_not_bring_an_erased_event_back() {
     let (site, source) = erased_during_a_migration();
     let rejected = site.path("rejected.ndjson");
     let import = [
-        "log", "import",
+        "log",
+        "import",
         "--file",
         &source,
         "--rename",
@@ -168,7 +174,15 @@ fn a_rejected_import_leaves_no_erased_content_in_the_raft_log() {
     assert!(rejected.err.contains("user-2"), "{rejected:#?}");
     wait_for_erasure(&node, erasure);
     assert_eq!(node.stop("TERM"), Some(0));
-    run(&["node", "verify", "--data", &restore.data, "--search", MARKER]).exits(0);
+    run(&[
+        "node",
+        "verify",
+        "--data",
+        &restore.data,
+        "--search",
+        MARKER,
+    ])
+    .exits(0);
 }
 
 #[test]
@@ -258,7 +272,14 @@ fn an_erased_event_that_is_also_invalid_is_not_copied_to_the_file_of_skipped_eve
     let rejected = site.path("rejected.ndjson");
 
     // The events of `user-1` are invalid, because another stream takes its name.
-    let import = ["log", "import", "--file", &source, "--rename", "other-1=user-1"];
+    let import = [
+        "log",
+        "import",
+        "--file",
+        &source,
+        "--rename",
+        "other-1=user-1",
+    ];
     site.node
         .run(&[&import[..], &["--skip-rejected", &rejected]].concat())
         .exits(4);
@@ -281,7 +302,14 @@ fn an_invalid_line_with_the_id_of_an_erased_event_is_not_copied_to_the_file_of_s
     fs::write(&source, lines).expect("the source is written");
 
     let rejected = site.path("rejected.ndjson");
-    let import = ["log", "import", "--file", &source, "--skip-rejected", &rejected];
+    let import = [
+        "log",
+        "import",
+        "--file",
+        &source,
+        "--skip-rejected",
+        &rejected,
+    ];
     site.node.run(&import).exits(4);
     let skipped = fs::read_to_string(&rejected).expect("the file is written");
     assert!(

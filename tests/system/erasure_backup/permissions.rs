@@ -26,7 +26,14 @@ fn exports_backups_and_data_directories_are_not_readable_by_other_users() {
     assert_private(&export);
 
     let skipped = site.path("skipped.ndjson");
-    let import = ["log", "import", "--file", &export, "--skip-rejected", &skipped];
+    let import = [
+        "log",
+        "import",
+        "--file",
+        &export,
+        "--skip-rejected",
+        &skipped,
+    ];
     site.node.run(&import).exits(0);
     assert_private(&skipped);
 

@@ -145,7 +145,14 @@ fn each_imported_event_is_a_boundary() {
     let line = |n: u32| json!({ "stream": "a", "id": format!("00000000-0000-4000-8000-{n:012}"), "type": "T" });
     let lines = format!("{}\n{}\n", line(1), line(2));
     run_with_input(
-        &["log", "import", "--file", "-", "--server", &node.running.url()],
+        &[
+            "log",
+            "import",
+            "--file",
+            "-",
+            "--server",
+            &node.running.url(),
+        ],
         &lines,
     )
     .exits(0);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::node::Node;
 use crate::support::{eventually, get};
 
-const SET: [&str; 8] = [
+const SET: [&str; 9] = [
     "log",
     "conventions",
     "update",
@@ -80,7 +80,10 @@ async fn readers_projections_and_the_console_use_the_conventions() {
     assert_eq!(node.read("$bc-f1").len(), 3);
     assert_eq!(in_category(&node, "account"), ["account:ACC-1"]);
     assert_eq!(in_flow(&node, "f1"), flow);
-    assert_eq!(streams(&node, &["log", "export", "--correlation", "f1"]), flow);
+    assert_eq!(
+        streams(&node, &["log", "export", "--correlation", "f1"]),
+        flow
+    );
 
     // The HTTP API and the console.
     let page = |path: &str| get(node.running.port, path).body;
@@ -111,7 +114,6 @@ async fn readers_projections_and_the_console_use_the_conventions() {
     for arguments in [
         &["projection", "create", "impossible", "--file", &script][..],
         &["projection", "query", "--file", &script],
-        &["projection", "test", &script],
         &["projection", "test", &script, "--events", &file],
     ] {
         let rejected = node.run(arguments);

@@ -47,7 +47,14 @@ fn import(node: &Node, events: &[Value], flags: &[&str]) -> CommandOutput {
 fn import_piped(node: &Node, events: &[Value], flags: &[&str]) -> CommandOutput {
     run_with_input(
         &[
-            &["log", "import", "--file", "-", "--server", &node.running.url()],
+            &[
+                "log",
+                "import",
+                "--file",
+                "-",
+                "--server",
+                &node.running.url(),
+            ],
             flags,
         ]
         .concat(),

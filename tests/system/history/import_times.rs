@@ -44,7 +44,8 @@ fn the_events_of_the_server_do_not_cost_a_migration_its_times() {
     // The history has imported events before and after everything that the server writes on its own.
     let bank = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/bank/history.ndjson");
     let report = admin(&[
-        "log", "import",
+        "log",
+        "import",
         "--file",
         bank.to_str().expect("UTF-8"),
         "-o",
@@ -132,7 +133,14 @@ async fn an_import_that_would_lose_times_writes_nothing_unless_that_is_allowed()
     node.append("new-1", &[1]).await;
     assert_nothing_written(import(&ordered, &[]), "the log contains a later event");
     let piped = run_with_input(
-        &["log", "import", "--file", "-", "--server", &node.running.url()],
+        &[
+            "log",
+            "import",
+            "--file",
+            "-",
+            "--server",
+            &node.running.url(),
+        ],
         &line(1, "2024-01-01T00:00:00Z"),
     );
     assert_nothing_written(piped, "the log contains a later event");

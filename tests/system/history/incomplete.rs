@@ -146,12 +146,6 @@ async fn every_way_to_lose_events_is_reported_by_every_way_to_fold_them() {
             let stream = format!("{category}-1");
             assert_warns(query(&format!("fromCategory('{category}')")), first);
             assert_warns(query(&format!("fromStreams('kept-1', '{stream}')")), first);
-            let dry_run = node.run(&[
-                "projection",
-                "test",
-                &script(&node, &format!("fromCategory('{category}')")),
-            ]);
-            assert!(dry_run.exits(0).err.contains("incomplete"), "{category}");
             if category != "ended" {
                 assert_warns(
                     node.run(&["stream", "read", &stream, "--at", &(first + 1).to_string()]),

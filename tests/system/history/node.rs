@@ -179,7 +179,13 @@ impl Restore {
 
     fn start_with(self, configure: impl FnOnce(Serve) -> Serve) -> Node {
         self.ran.exits(0);
-        run(&["node", "verify", "--data", self.data.to_str().expect("UTF-8")]).exits(0);
+        run(&[
+            "node",
+            "verify",
+            "--data",
+            self.data.to_str().expect("UTF-8"),
+        ])
+        .exits(0);
         let running = configure(Serve::new(self.port, &self.data))
             .log_level("warn")
             .start();

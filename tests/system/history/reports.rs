@@ -239,7 +239,7 @@ async fn states_are_found_sorted_counted_and_paged() {
         assert_eq!(response.status, 400, "{condition}");
     }
 
-    let described = node.run(&words("projection describe flights -o json"));
+    let described = node.run(&words("projection show flights -o json"));
     let described = described.exits(0).json();
     assert_eq!(described["indexes"], json!([["status", "delay"]]));
     let delay = json!({ "name": "delay", "type": "bigint", "pointer": "/delay" });

@@ -231,7 +231,14 @@ async fn every_read_of_states_says_whether_the_projection_runs() {
     let assert_warns = |expected: bool| {
         let commands: [&[&str]; 4] = [
             &["projection", "state", "p", "--partition", "cart-1"],
-            &["projection", "state", "--result", "p", "--partition", "cart-1"],
+            &[
+                "projection",
+                "state",
+                "--result",
+                "p",
+                "--partition",
+                "cart-1",
+            ],
             &["projection", "state", "--all", "p"],
             &["projection", "state", "--rows", "p"],
         ];

@@ -117,7 +117,9 @@ impl World {
         }
         let file = world.new_path("history");
         fs::write(&file, lines)?;
-        world.node.command(&["log", "import", "--file", text(&file)])?;
+        world
+            .node
+            .command(&["log", "import", "--file", text(&file)])?;
         world.finish_step().await?;
 
         // The rules are in force, and they close every other stream.
@@ -412,7 +414,14 @@ impl World {
         }
         let file = self.new_path("events");
         fs::write(&file, lines)?;
-        let import = ["log", "import", "--append", "--no-verify", "--file", text(&file)];
+        let import = [
+            "log",
+            "import",
+            "--append",
+            "--no-verify",
+            "--file",
+            text(&file),
+        ];
 
         if self.model.would_exceed_max_count(stream, 2) {
             let server = Account::Administrator.sign_in(&url(self.node.port));
@@ -670,7 +679,8 @@ impl World {
         self.node.command(&["log", "export", "--to", text(&file)])?;
         let data = self.new_path("imported");
         self.move_to(&data, free_ports(1)).await?;
-        self.node.command(&["log", "import", "--file", text(&file)])?;
+        self.node
+            .command(&["log", "import", "--file", text(&file)])?;
         self.model = self.model.exported_and_imported();
         self.steps.clear();
         self.inside_appends.clear();

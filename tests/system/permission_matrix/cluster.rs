@@ -101,7 +101,8 @@ impl Fixture {
 
     /// Adds `defaultStreamRules` that give every permission on all streams to every account.
     pub(crate) fn open_by_default_policy(&mut self) {
-        let mut document = self.run(&["auth", "policy", "show", "-o", "json"]).json()["document"].take();
+        let mut document =
+            self.run(&["auth", "policy", "show", "-o", "json"]).json()["document"].take();
         let all = ["$all"];
         document["streamPolicies"]["open"] =
             serde_json::json!({ "$r": all, "$w": all, "$d": all, "$mr": all, "$mw": all });

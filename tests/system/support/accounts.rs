@@ -41,9 +41,11 @@ impl Account {
             name.starts_with('$') && !indexes.iter().any(|prefix| name.starts_with(prefix))
         };
         match arguments {
-            ["erasure", "create", ..] => Account::Administrator,
+            ["group", "parked", _, name, ..] if is_system_stream(name) => Account::Administrator,
             ["stream" | "group", _, name, ..] if is_system_stream(name) => Account::Administrator,
-            ["stream" | "group" | "projection" | "bench", ..] => Account::Application,
+            ["stream" | "group" | "projection", ..] | ["cluster", "bench", ..] => {
+                Account::Application
+            }
             _ => Account::Administrator,
         }
     }

@@ -47,7 +47,12 @@ impl Certs {
     /// Runs `annals cluster certs` on this directory.
     pub(crate) fn make(&self, arguments: &[&str]) -> super::CommandOutput {
         run(&[
-            &["cluster", "certs", "--out", self.path("").to_str().expect("UTF-8")],
+            &[
+                "cluster",
+                "certs",
+                "--out",
+                self.path("").to_str().expect("UTF-8"),
+            ],
             arguments,
         ]
         .concat())

@@ -545,7 +545,7 @@ fn parked(groups: impl Iterator<Item = (String, i64)>) -> Finding {
         return Finding::warn(
             GROUPS,
             found,
-            "annals group parked ls SOURCE GROUP shows the reasons; then use replay or drop-parked",
+            "annals group parked ls SOURCE GROUP shows the reasons; then use retry or drop",
         );
     }
     Finding::pass(GROUPS, format!("{count}, nothing parked"))
