@@ -19,7 +19,7 @@ use serde::Serialize;
 use crate::colour::{self, Style};
 
 /// An output format.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
     /// Human-readable text.
     Table,
@@ -27,7 +27,7 @@ pub(crate) enum Format {
     Json,
 }
 
-/// The value of `-o` in a command that connects to a server.
+/// The value of `-o`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Output {
     /// Human-readable text.

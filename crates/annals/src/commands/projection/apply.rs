@@ -126,7 +126,8 @@ async fn differs_in_settings(
     }
     let stream = format!("{}{}", names::PROJECTION, flags.name);
     let definition = event_at(client, &stream, Cursor::At(current.revision)).await?;
-    let may_emit = definition.and_then(|event| annals_json::field(&event.data, "emitEnabled"));
+    let may_emit: Option<bool> =
+        definition.and_then(|event| annals_json::field(&event.data, "emitEnabled"));
     Ok(may_emit != Some(true))
 }
 

@@ -1,4 +1,4 @@
-//! `annals projection state --rows`: filters, sorts and counts states by their columns.
+//! `annals projection state NAME --rows`: filters, sorts and counts states by their columns.
 
 use std::io;
 
