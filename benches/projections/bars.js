@@ -37,7 +37,9 @@ const median = (numbers) => quantile(numbers, 0.5);
 const peakMiB = (pids) => Math.max(...pids.map((pid) => (/VmHWM:\s*(\d+)/.exec(proc(pid, "status"))?.[1] ?? 0) / 1024));
 const written = (pids) => sum(pids.map((pid) => Number(/^write_bytes: (\d+)/m.exec(proc(pid, "io"))[1]))) / pids.length;
 const appends = (cluster, seconds, ...more) =>
-  cluster.lines("cluster", "bench", "append", "--seconds", seconds, "--warm-up", 1, ...more).then((lines) => lines.at(-1));
+  cluster
+    .lines("cluster", "bench", "append", "--seconds", seconds, "--warm-up", 1, ...more)
+    .then((lines) => lines.at(-1));
 
 async function milliseconds(work) {
   const began = performance.now();

@@ -143,7 +143,9 @@ def delays(app):
     create_projection()
     expected = most_delayed()
     check("the 50 most delayed", [pick(leg, "flight", "delay") for leg in app.get("/delays").body], expected)
-    rows = table("projection", "state", "--rows", "flights", "--where", "status=Delayed", "--order", "-delay", "--limit", 50)
+    rows = table(
+        "projection", "state", "--rows", "flights", "--where", "status=Delayed", "--order", "-delay", "--limit", 50
+    )
     check("the same from the command line", [(row["flight"], int(row["delay"])) for row in rows], expected)
     app.post("/legs/124/delay", {"minutes": 600})
     check("a new delay is there at once", pick(app.get("/delays").body[0], "flight", "delay"), ("SK1240", 600))

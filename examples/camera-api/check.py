@@ -95,7 +95,8 @@ def alarms(app):
         return {line for line in app.lines() if line.startswith("told") and camera.body["cameraId"] in line}
 
     parked = until(
-        "all are handled", lambda: len(told()) >= 99 and annals("group", "parked", "ls", "$et-AlarmOn", "alarm-notifier")
+        "all are handled",
+        lambda: len(told()) >= 99 and annals("group", "parked", "ls", "$et-AlarmOn", "alarm-notifier"),
     )
     # Across a failover a group may park the same event twice.
     check("one alarm is parked, 99 are told", ({each["streamRevision"] for each in parked}, len(told())), ({41}, 99))

@@ -29,7 +29,9 @@ def fill():
 
 
 def appends(seconds, prefix):
-    return annals("cluster", "bench", "append", "--rate", 1_000, "--seconds", seconds, "--warm-up", 1, "--prefix", prefix)[-1]
+    return annals(
+        "cluster", "bench", "append", "--rate", 1_000, "--seconds", seconds, "--warm-up", 1, "--prefix", prefix
+    )[-1]
 
 
 def into_table(source=SOURCE):

@@ -233,7 +233,9 @@ def test_a_kafka_source_appends_the_record_or_parks_it():
 
     def has_sentinel():
         assert worker.process.poll() is None, "the worker has died"
-        return '"id":"sentinel"' in "".join(output_lines(["log", "export", "--stream", connector.name])) or time.sleep(0.4)
+        return '"id":"sentinel"' in "".join(output_lines(["log", "export", "--stream", connector.name])) or time.sleep(
+            0.4
+        )
 
     until("the sentinel is appended", has_sentinel)
     names = list(sent)

@@ -95,7 +95,9 @@ def test_c14_each_committed_record_of_kafka_is_in_the_log_once():
     expected = sorted((n for n in range(200 * rounds) if n // 100 % 2 == 0 and n != 5), key=lambda n: n % 7)
 
     def found():
-        return sorted((event["data"] for event in annals("log", "export", "--prefix", source.name)), key=lambda n: n % 7)
+        return sorted(
+            (event["data"] for event in annals("log", "export", "--prefix", source.name)), key=lambda n: n % 7
+        )
 
     until("all have come", lambda: set(found()) >= set(expected))
     assert found() == expected

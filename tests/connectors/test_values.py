@@ -102,7 +102,9 @@ def test_arguments_keep_their_values_or_are_parked():
     connector = define(f"{system('postgres').head}{rule}\n[errors]\nattempts = 1")
     caught_up = append(connector, [f'{{"{column}":{value}}}' for column, value, *_ in parked + stored])
     caught_up(Worker())
-    assert [event["origin"] for event in connector("parked ls")] == [f"{n}@{connector.name}-1" for n in range(len(parked))]
+    assert [event["origin"] for event in connector("parked ls")] == [
+        f"{n}@{connector.name}-1" for n in range(len(parked))
+    ]
     values = ", ".join(f"to_json({column})" for column in columns)
     assert sql(f"select coalesce({values}) from typed order by arrival") == [value for *_, value in stored]
 
@@ -145,7 +147,9 @@ def test_a_value_that_would_be_rounded_or_lose_its_offset_is_parked():
     connector = define(f"{system('postgres').head}{on}[errors]\nattempts = 1")
     caught_up = append(connector, [f'{{"{column}":{value}}}' for column, value, *_ in parked + stored])
     caught_up(Worker())
-    assert [event["origin"] for event in connector("parked ls")] == [f"{n}@{connector.name}-1" for n in range(len(parked))]
+    assert [event["origin"] for event in connector("parked ls")] == [
+        f"{n}@{connector.name}-1" for n in range(len(parked))
+    ]
     value = "concat(euros, at, cash::numeric, double, hundreds, named)"
     assert sql(f"select {value} from exact where {value} <> '' order by arrival") == [value for *_, value in stored]
 

@@ -103,7 +103,9 @@ def nodes(directory, sql_address):
         policies = directory / "policies.json"
         policies.write_text(json.dumps(POLICIES))
         # A new cluster raises its version just after it has started.
-        nodes.wait_until(lambda: nodes.run("auth", "policy", "apply", policies).returncode == 0, "the policies are in force")
+        nodes.wait_until(
+            lambda: nodes.run("auth", "policy", "apply", policies).returncode == 0, "the policies are in force"
+        )
         yield nodes
 
 

@@ -82,7 +82,9 @@ CONCURRENT = [
         Row("hold create {s} --stream {s}-read --reason test", creates=True),
         Row("hold ls"),
         Row("hold delete {s} --yes"),
-        Row("erasure create --event {s}-redacted@0 --reason test --yes -o json", creates=True, remember=("erasure", ID)),
+        Row(
+            "erasure create --event {s}-redacted@0 --reason test --yes -o json", creates=True, remember=("erasure", ID)
+        ),
         Row("erasure create {s}-erased --reason test --yes"),
         Row("erasure show {erasure}", codes=(0, 5)),  # 5: it is pending.
         Row("erasure ls"),

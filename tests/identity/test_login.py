@@ -44,7 +44,17 @@ def name_of(workstation, *flags):
 @contextlib.contextmanager
 def pending_login(workstation, oidc):
     """Starts `annals auth login`. Yields the process, and the URL that it prints."""
-    command = [workstation.binary, "auth", "login", "--provider", oidc.name, "--provider-ca-file", oidc.ca_file, "-o", "json"]
+    command = [
+        workstation.binary,
+        "auth",
+        "login",
+        "--provider",
+        oidc.name,
+        "--provider-ca-file",
+        oidc.ca_file,
+        "-o",
+        "json",
+    ]
     pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen(command, text=True, env=workstation.environment, **pipes) as process:
         try:

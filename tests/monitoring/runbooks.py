@@ -148,7 +148,9 @@ def run(root, annals, kubectl, placeholders):
     """
     values = {**PLACEHOLDERS, **placeholders}
     skipped = (
-        NOT_EXECUTED if "CONNECTOR" in values else (*NOT_EXECUTED, "annals connector show", "annals connector parked ls")
+        NOT_EXECUTED
+        if "CONNECTOR" in values
+        else (*NOT_EXECUTED, "annals connector show", "annals connector parked ls")
     )
     values.setdefault("CONNECTOR", "runbook")
     placeholder = re.compile(r"\bHOST:PORT\b|\b(?<![-\w])[A-Z]{3,}\b(?![-_]\d)")

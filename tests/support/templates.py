@@ -20,7 +20,17 @@ def extend_policy(binary, environment, policy_file):
     policies["read-write"]["$erase"] = ["app"]
     policies["manage"] = policies["closed"] | {"$manage": ["app"]}
     document["streamRules"].append({"startsWith": f"$projections-{PROJECTION}", "policy": "manage"})
-    _run(binary, environment, "auth", "policy", "apply", "-", "--server", environment["ADMIN_URL"], stdin=json.dumps(document))
+    _run(
+        binary,
+        environment,
+        "auth",
+        "policy",
+        "apply",
+        "-",
+        "--server",
+        environment["ADMIN_URL"],
+        stdin=json.dumps(document),
+    )
 
 
 def deploy_and_select(binary, environment, position):

@@ -64,6 +64,17 @@ def interrupted(action: Callable[[], object], times: int = 1) -> Callable[[Accou
 
 def redact(server: TemporaryServer, stream: str, revision: int) -> None:
     program = os.environ.get("ANNALS_BINARY", "annals")
-    command = [program, "erasure", "create", "--event", f"{stream}@{revision}", "--reason", "test", "--yes", "--server", server.url]
+    command = [
+        program,
+        "erasure",
+        "create",
+        "--event",
+        f"{stream}@{revision}",
+        "--reason",
+        "test",
+        "--yes",
+        "--server",
+        server.url,
+    ]
     result = subprocess.run(command, capture_output=True, text=True)
     assert result.returncode == 0, result.stdout + result.stderr

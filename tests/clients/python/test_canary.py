@@ -310,7 +310,9 @@ class Scene:
         erased = f"{self.word}erased-{marker['erased']}"
         self.protect(erased)
         self.append(erased, event())
-        self.administer("erasure", "create", "--event", f"{erased}@0", "--reason", marker["erasure"], "--id", self.erasure, "--yes")
+        self.administer(
+            "erasure", "create", "--event", f"{erased}@0", "--reason", marker["erasure"], "--id", self.erasure, "--yes"
+        )
         self.administer("hold", "create", self.word, "--stream", self.public, "--reason", marker["hold"])
         self.cleanups.append(("hold", "delete", self.word, "--yes"))
 
@@ -663,7 +665,10 @@ def command_line_probes(scene: Scene) -> dict:
         "group ls",
         f"group parked ls {scene.secret} known",
         "projection ls",
-        *(f"projection {verb} {scene.projection}" for verb in ("show", "state --all", "parked ls", "versions", "query")),
+        *(
+            f"projection {verb} {scene.projection}"
+            for verb in ("show", "state --all", "parked ls", "versions", "query")
+        ),
         f"projection state --result {scene.word}counter",
         "connector ls",
         f"connector show {scene.connector}",
@@ -747,7 +752,9 @@ def identity_probes(scene: Scene) -> dict:
     probes |= calls("rpc", ["Cluster/ListStreams", {1: "$identity-", 4: True}], ["Keys/ListKeys", {1: scene.victim}])
     probes |= calls("rpc", *([f"Identities/{method}", {}] for method in ("ListProviders", "GetLoginOptions", "WhoAmI")))
     probes |= calls("request", ["/"], ["/sign-in"]) | calls("page", ["/users"], [f"/users/{scene.victim}"])
-    probes |= calls("cli", ["auth", "provider", "ls"], ["auth", "provider", "show", scene.provider.name], ["auth", "policy", "show"])
+    probes |= calls(
+        "cli", ["auth", "provider", "ls"], ["auth", "provider", "show", scene.provider.name], ["auth", "policy", "show"]
+    )
     probes |= calls("cli", ["user", "key", "ls", scene.victim], ["auth", "whoami"])
     probes |= calls("rpc", ["Permissions/GetPolicies", {}])
     for user in ("", scene.victim):
