@@ -68,7 +68,7 @@ pub enum Rejection {
     /// The log has an event or a deletion of an application stream.
     #[error(
         "the naming conventions cannot be changed, because the log has application events that are \
-         indexed by them. Export the events, run `annals conventions set` on a new cluster, and import \
+         indexed by them. Export the events, run `annals log conventions update` on a new cluster, and import \
          them there"
     )]
     HasEvents = 1,
@@ -81,7 +81,7 @@ pub enum Rejection {
     /// A connector was defined.
     #[error(
         "the naming conventions cannot be changed after a connector was defined. Run `annals \
-         conventions set` on a new cluster first"
+         log conventions update` on a new cluster first"
     )]
     HasConnectors = 3,
 }

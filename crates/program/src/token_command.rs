@@ -1,4 +1,4 @@
-//! Tokens that a shell command prints, such as `az account get-access-token` or `annals token`.
+//! Tokens that a shell command prints, such as `az account get-access-token` or `annals auth token`.
 //!
 //! The command comes from the user's own configuration or environment. A connection string cannot
 //! name one, because connection strings are copied from other people.

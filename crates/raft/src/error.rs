@@ -34,7 +34,7 @@ pub enum OpenError {
     /// The data directory has a format that this release does not read. It was not changed.
     #[error(
         "the data directory {} has format {found}, but this release reads format {known}: start it \
-         with the program that wrote it, run `annals export`, and import that file into a new cluster",
+         with the program that wrote it, run `annals log export`, and import that file into a new cluster",
         path.display()
     )]
     Format {

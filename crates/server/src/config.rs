@@ -1,7 +1,7 @@
 //! The configuration of a node: one flat struct, every option documented once.
 //!
 //! Options are defined only in the `options!` block below. An option's doc comment is the text that
-//! `annals config explain` prints. In configuration files, an option has the same name as here. Its
+//! `annals node config` prints. In configuration files, an option has the same name as here. Its
 //! environment variable is that name in upper case, prefixed with `ANNALS_`.
 //!
 //! The binary reads a [`Config`] from its layers (defaults, files, environment, flags) and
@@ -26,7 +26,7 @@ pub use self::error::{ConfigError, OtlpError};
 
 const MIB: u64 = 1024 * 1024;
 
-/// An option as `annals config explain` prints it.
+/// An option as `annals node config` prints it.
 #[derive(Clone, Copy, Debug)]
 pub struct OptionDoc {
     /// The name in configuration files. The environment variable is `ANNALS_` plus this name in
@@ -492,7 +492,7 @@ options! {
 
     /// The size, in bytes, of the RocksDB memtable, which buffers applied events before they are
     /// flushed to disk. As with the other memory limits, the default is lower in a small container;
-    /// run `annals config explain` there to see it.
+    /// run `annals node config` there to see it.
     memtable_bytes: u64 = 64 * MIB,
 
     /// The size of the RocksDB block cache, in bytes.

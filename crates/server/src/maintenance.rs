@@ -270,7 +270,7 @@ async fn lease(
         if Instant::now() + RETRY_INTERVAL >= limits.until {
             return Err(NotDrained(format!(
                 "timed out; this node continues to serve: {why}. Retry later, or run `annals \
-                 cluster status` to see what blocks the drain"
+                 cluster show` to see what blocks the drain"
             )));
         }
         if why != reported {

@@ -1,6 +1,6 @@
 //! All metrics of a node, each declared together with its help text.
 //!
-//! `annals metrics list` prints the declarations, so no metric can exist without help text or
+//! `annals reference metrics` prints the declarations, so no metric can exist without help text or
 //! outside these files. Label cardinality is bounded: a value is never a stream name or anything
 //! else that a client can choose freely.
 //!

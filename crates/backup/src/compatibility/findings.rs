@@ -199,7 +199,7 @@ impl Rule {
             }
             Rule::Consumers => {
                 "These accounts may read the source of a group, but may not consume from it unless they \
-                 are listed. Run `annals psub consumers SOURCE GROUP --set NAMES`."
+                 are listed. Run `annals group consumers SOURCE GROUP --set NAMES`."
             }
             Rule::LostPermission => {
                 "These accounts lose a permission. If they need it, name them in the ACL. Without $mw, \
@@ -228,8 +228,8 @@ impl Rule {
                  with `annals projection rebuild`."
             }
             Rule::Conventions => {
-                "These system projections have other than the default settings. Run `annals conventions \
-                 set` before the import, because the indexes cannot be changed afterwards."
+                "These system projections have other than the default settings. Run `annals log \
+                 conventions update` before the import, because the indexes cannot be changed afterwards."
             }
             Rule::IndexRetention => {
                 "$maxCount and $maxAge do not apply to an index. Set them on the indexed streams."

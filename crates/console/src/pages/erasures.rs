@@ -55,7 +55,7 @@ pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
             @if page.erasures.is_empty() {
                 (empty(
                     "Nothing has been erased. Start an erasure on the page of an event or a stream, or with:",
-                    "annals stream erase customer-7 --reason 'ticket 4711'",
+                    "annals erasure create customer-7 --reason 'ticket 4711'",
                 ))
             } @else {
                 (table("Erasures", &["Requested", "State", "Completed", "Erases", "By", "Reason"], &rows))
@@ -194,7 +194,7 @@ pub(super) async fn holds(context: &RequestContext) -> Result<WebPage> {
         @if holds.is_empty() {
             (empty(
                 "There are no legal holds. A hold preserves events against retention, deletion and erasure:",
-                "annals hold place case-17 --stream customer-7 --reason 'court order 17/26'",
+                "annals hold create case-17 --stream customer-7 --reason 'court order 17/26'",
             ))
         } @else {
             (table("Legal holds", &["Name", "Covers", "Kind", "Reason", "Actions"], &rows))

@@ -50,7 +50,7 @@ pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
             @if groups.is_empty() {
                 (empty(
                     "There are no consumer groups yet. A group distributes events among its consumers:",
-                    "annals psub create '$ce-order' billing",
+                    "annals group create '$ce-order' billing",
                 ))
             } @else {
                 (table("Groups", &columns, &rows))
@@ -123,7 +123,7 @@ fn consumers(context: &RequestContext, group: &Group, info: &SubscriptionInfo) -
     let (consumers, pager) = paged(context, &info.connections);
     if consumers.is_empty() {
         let command = format!(
-            "annals psub consume {} {}",
+            "annals group consume {} {}",
             shell_quote(&group.source),
             shell_quote(&group.name)
         );

@@ -85,7 +85,7 @@ fn subscribe_command(context: &RequestContext) -> String {
     match &context.login {
         // The name of an external identity is not a login name.
         Some(login) if login.contains(':') => {
-            format!("curl -N -H \"Authorization: Bearer $(annals token)\" {address}")
+            format!("curl -N -H \"Authorization: Bearer $(annals auth token)\" {address}")
         }
         Some(login) => format!("curl -N -u {} {address}", shell_quote(login)),
         None => format!("curl -N {address}"),

@@ -1,4 +1,4 @@
-//! `/providers`: the identity providers. They are changed only with `annals provider`.
+//! `/providers`: the identity providers. They are changed only with `annals auth provider`.
 
 use annals_client::identities::Provider;
 use maud::{Markup, html};
@@ -15,10 +15,10 @@ pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
     let columns = ["Name", "Protocol", "Address", "State on this node"];
     let body = html! {
         @if providers.is_empty() {
-            (empty("No identity provider is defined.", "annals provider apply corp.toml"))
+            (empty("No identity provider is defined.", "annals auth provider apply corp.toml"))
         } @else {
             (table("Identity providers", &columns, &rows))
-            p.quiet { code { "annals provider show NAME" } " prints a provider's settings and group mappings." }
+            p.quiet { code { "annals auth provider show NAME" } " prints a provider's settings and group mappings." }
         }
     };
     Ok(WebPage::new("Identity providers", html! {}, body))

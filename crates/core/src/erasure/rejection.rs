@@ -94,7 +94,7 @@ pub enum Rejection {
     /// The imported snapshot may have been computed from an event that was redacted in this log.
     #[error(
         "An event of stream '{stream}' was erased, so its snapshots cannot be imported. Run `annals \
-         import` again, which omits them."
+         log import` again, which omits them."
     )]
     SnapshotImported {
         /// The name of the stream that the snapshot covers.

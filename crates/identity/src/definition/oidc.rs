@@ -48,7 +48,7 @@ pub struct Oidc {
     /// Enables signing in to the console.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub console: Option<ConsoleLogin>,
-    /// Enables `annals login`.
+    /// Enables `annals auth login`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cli: Option<CliLogin>,
 }

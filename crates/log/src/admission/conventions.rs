@@ -21,6 +21,6 @@ pub(super) fn check_deletion(stream: &StreamName) -> Result<(), Failure> {
     if stream.as_str() != STREAM {
         return Ok(());
     }
-    let why = format!("{STREAM} cannot be deleted or expire. Use `annals conventions set`");
+    let why = format!("{STREAM} cannot be deleted or expire. Use `annals log conventions update`");
     Err(Failure::invalid("stream", why))
 }

@@ -60,7 +60,7 @@ fn metadata_of_definitions(metastream: &StreamName, event: &Event) -> Option<Met
 fn rejection(field: &str) -> Failure {
     let why = format!(
         "{GROUP_DEFINITIONS} is truncated automatically, and cannot be deleted, truncated or expire. \
-         To delete a group, run `annals psub delete`"
+         To delete a group, run `annals group delete`"
     );
     Failure::invalid(field, why)
 }

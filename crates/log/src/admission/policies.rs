@@ -35,7 +35,7 @@ pub(super) fn check_deletion(stream: &StreamName) -> Result<(), Failure> {
         return Ok(());
     }
     let why = format!(
-        "{STREAM} cannot be deleted or expire. To remove all rules, run `annals policy clear`"
+        "{STREAM} cannot be deleted or expire. To remove all rules, run `annals auth policy delete`"
     );
     Err(Failure::invalid("stream", why))
 }

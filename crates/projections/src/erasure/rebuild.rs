@@ -65,7 +65,7 @@ fn status_blocker(entry: &Projection) -> Option<String> {
     let name = &entry.name;
     if matches!(entry.status, RunStatus::Stopped | RunStatus::Aborted) {
         return Some(format!(
-            "It is stopped. Run `annals projection enable {name}` and then `annals erasure retry` with \
+            "It is stopped. Run `annals projection resume {name}` and then `annals erasure retry` with \
              `--rebuild`, or delete the projection"
         ));
     }

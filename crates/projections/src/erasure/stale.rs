@@ -101,7 +101,7 @@ fn results_entry(
     if let Some(results) = uncertain.describe() {
         details.push(format!(
             "results were kept because it is unknown whether their partitions received the events: \
-             {results}. Redact those that have erased content with `annals event redact`"
+             {results}. Redact those that have erased content with `annals erasure create --event EVENT`"
         ));
     }
     if details.is_empty() {

@@ -196,7 +196,7 @@ impl Recovery {
         let log = data.join("log");
         let scan = segments::scan(&log).map_err(|error| {
             unusable(format!(
-                "its log cannot be read ({error}). Inspect it with `annals verify`, or recover \
+                "its log cannot be read ({error}). Inspect it with `annals node verify`, or recover \
                  from another node's disk"
             ))
         })?;

@@ -8,7 +8,7 @@ pub enum ConfigError {
     /// The node would serve the network without TLS.
     #[error(
         "cannot listen on {listen} without TLS: anyone who can reach this address could read and \
-         write all data. Configure a certificate (--tls-cert, --tls-key, --tls-ca; `annals certs` \
+         write all data. Configure a certificate (--tls-cert, --tls-key, --tls-ca; `annals cluster certs` \
          creates test certificates), listen on 127.0.0.1, or set `insecure` (--insecure) if the \
          network is trusted"
     )]
@@ -20,7 +20,7 @@ pub enum ConfigError {
     #[error(
         "cannot form a cluster with {peer} without TLS: traffic between nodes could be read and \
          modified. Configure a certificate on every node (--tls-cert, --tls-key, --tls-ca; `annals \
-         certs` creates test certificates), or set `insecure` (--insecure) if the network is \
+         cluster certs` creates test certificates), or set `insecure` (--insecure) if the network is \
          trusted"
     )]
     InsecurePeer {

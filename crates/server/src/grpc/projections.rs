@@ -123,7 +123,7 @@ fn name(name: String) -> Result<Name, Failure> {
     if BUILT_IN.contains(&&*name) {
         return Err(Failure::ProjectionRejected(format!(
             "{name} is built in: its streams are indexes, which are always available and cannot be \
-             stopped or replaced. To configure categories and correlation ids, use `annals conventions set`."
+             stopped or replaced. To configure categories and correlation ids, use `annals log conventions update`."
         )));
     }
     if name.trim().is_empty() {

@@ -17,7 +17,7 @@ pub(super) const SECONDS: [f64; 18] = [
 /// Buckets for the number of events in one append.
 pub(super) const EVENTS: [f64; 9] = [1.0, 2.0, 5.0, 10.0, 50.0, 100.0, 500.0, 1_000.0, 10_000.0];
 
-/// A metric as `annals metrics list` prints it.
+/// A metric as `annals reference metrics` prints it.
 #[derive(Clone, Debug)]
 pub struct Declaration {
     /// The part of the system it belongs to.

@@ -121,7 +121,7 @@ pub enum LoadError {
     #[error(
         "the certificate in {certificate} does not identify this node: its subject alternative \
          names must include the URI {uri} (from `cluster_name` and the host of `node_address`), or \
-         peers will reject it. `annals certs` creates such certificates"
+         peers will reject it. `annals cluster certs` creates such certificates"
     )]
     Unnamed {
         /// The file.

@@ -70,7 +70,7 @@ pub(super) fn response_frame(json: Option<&[u8]>) -> Result<Vec<u8>, Failure> {
     let mut frame = encoder.out;
     if frame.len() > RESPONSE_BYTES_MAX {
         return Err(Failure::QuotaExceeded(format!(
-            "The state takes more than {} MiB in this protocol. Read it as JSON with `annals projection partitions` \
+            "The state takes more than {} MiB in this protocol. Read it as JSON with `annals projection state NAME --all` \
              or over HTTP.",
             RESPONSE_BYTES_MAX >> 20
         )));
@@ -78,7 +78,7 @@ pub(super) fn response_frame(json: Option<&[u8]>) -> Result<Vec<u8>, Failure> {
     // A script that replaces built-in functions can store JSON that has no `Value`, such as `1e999`.
     encoded.map_err(|error| {
         Failure::ProjectionRejected(format!(
-            "This protocol cannot represent the state: {error}. Read it as JSON with `annals projection partitions` \
+            "This protocol cannot represent the state: {error}. Read it as JSON with `annals projection state NAME --all` \
              or over HTTP."
         ))
     })?;

@@ -1,4 +1,4 @@
-//! Imports, as a client other than `annals import` may send them.
+//! Imports, as a client other than `annals log import` may send them.
 
 use annals_proto::annals::v1::backup_client::BackupClient;
 use annals_proto::annals::v1::{ImportAnswer, ImportBatch, import_batch};
