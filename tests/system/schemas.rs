@@ -283,7 +283,7 @@ fn of_events(commands: &mut Commands, directory: &Path) {
     let data = node.data.clone();
     let address = node.address();
     assert_eq!(node.running.terminate(), Some(0));
-    commands.run("node", "verify", &["--data", text(&data)]);
+    commands.run("node verify", &["--data", text(&data)]);
     let recover = [
         "--data",
         text(&data),
