@@ -45,7 +45,7 @@ def store_unchecked(target):
 
 
 def stored_and_logged(worker):
-    return json.dumps(annals("export", "--system", "--prefix", "$")) + worker.log.read_text()
+    return json.dumps(annals("log", "export", "--system", "--prefix", "$")) + worker.log.read_text()
 
 
 def test_no_field_reads_a_file_or_variable_that_is_not_allowed():
@@ -136,7 +136,7 @@ def test_a_token_that_the_receiver_repeats_in_any_form_is_not_kept():
     sink.append(len(echoes))
     worker = Worker()
     sink.wait(parked=len(echoes))
-    assert {parked["reason"] for parked in sink("parked")} == {"422 Unprocessable Entity"}
+    assert {parked["reason"] for parked in sink("parked ls")} == {"422 Unprocessable Entity"}
     assert marker not in stored_and_logged(worker)
 
 

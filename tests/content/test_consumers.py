@@ -69,8 +69,8 @@ def test_a_projection_that_copies_the_content(nodes, admin, page, written):
     for path in ("/projections/copying", "/projections/copying/states", "/projections/inline/states"):
         page(path)
     for output in ("table", "json"):
-        for command in ("show", "failed", "partitions", "find"):
-            nodes.annals("projection", command, "copying", "-o", output)
+        for command in ("show", "parked ls", "state --all", "state --rows"):
+            nodes.annals("projection", *command.split(), "copying", "-o", output)
 
 
 def test_states_are_returned_unchanged(nodes, admin, written):
@@ -86,7 +86,7 @@ def test_states_are_returned_unchanged(nodes, admin, written):
     assert all(state == expected for state in states.values()), states
 
 
-def test_a_dry_run_of_a_projection(nodes, written):
+def test_a_dry_run_of_a_projection(nodes, written, tmp_path):
     # A dry run ends at the first failure, so this script copies only what is too short to be too deep.
     script = f"""
     fromCategory("{corpus.CATEGORY}").when({{
@@ -97,15 +97,18 @@ def test_a_dry_run_of_a_projection(nodes, written):
       }},
     }});
     """
-    nodes.annals("projection", "test", "-", "--limit", 10_000, stdin=script.encode())
-    output = nodes.annals("projection", "test", "-", "--limit", 10_000, "-o", "json", stdin=script.encode())
+    events = tmp_path / "events.ndjson"
+    nodes.annals("log", "export", "--to", events)
+    test = ("projection", "test", "-", "--events", events, "--limit", 10_000)
+    nodes.annals(*test, stdin=script.encode())
+    output = nodes.annals(*test, "-o", "json", stdin=script.encode())
     assert b"healthy-sentinel" in output.splitlines()[-1], "the sentinel was not reached"
     assert b'"state":{"data":{"%s":"1"}}' % corpus.RAW_VALUE in output, "a state has changed"
 
 
 def test_a_group_delivers_parks_and_replays(nodes, admin, page, written):
     # This strategy looks into the metadata of every event.
-    nodes.annals("psub", "create", INDEX, "group", "--resolve-links", "--strategy", "PinnedByCorrelation")
+    nodes.annals("group", "create", INDEX, "group", "--resolve-links", "--strategy", "PinnedByCorrelation")
     received = []
     with admin.official.read_subscription_to_stream("group", INDEX, timeout=60) as subscription:
         for event in subscription:
@@ -122,11 +125,11 @@ def test_a_group_delivers_parks_and_replays(nodes, admin, page, written):
     assert_same_bytes(received, written.events)
 
     page(f"/groups/{INDEX}/group")
-    nodes.annals("psub", "parked", INDEX, "group")
-    parked_events = nodes.annals("psub", "parked", INDEX, "group", "--limit", 10_000, "-o", "json")
+    nodes.annals("group", "parked", "ls", INDEX, "group")
+    parked_events = nodes.annals("group", "parked", "ls", INDEX, "group", "--limit", 10_000, "-o", "json")
     parked_ids = {json.loads(line)["id"] for line in parked_events.splitlines()}
     assert parked_ids == {str(event.id) for event in written.events}, "the parked events differ"
 
-    nodes.annals("psub", "replay", INDEX, "group")
-    replayed = nodes.annals("psub", "consume", INDEX, "group", "--limit", len(written.events), "-o", "json")
+    nodes.annals("group", "parked", "retry", INDEX, "group")
+    replayed = nodes.annals("group", "consume", INDEX, "group", "--limit", len(written.events), "-o", "json")
     assert_has_lines(replayed, written.events)

@@ -36,11 +36,11 @@ def test_other_keys_do_not_hide_the_tags_from_the_index(admin, written):
 
 
 def test_the_command_line_prints_json(nodes, written):
-    assert_has_lines(nodes.annals("all", "read", "-o", "json"), written.accepted)
+    assert_has_lines(nodes.annals("log", "read", "-o", "json"), written.accepted)
 
 
 def test_the_command_line_prints_csv(nodes, written):
-    assert_has_rows(nodes.annals("all", "read", "--category", corpus.CATEGORY, "-o", "csv"), written.events)
+    assert_has_rows(nodes.annals("log", "read", "--category", corpus.CATEGORY, "-o", "csv"), written.events)
 
 
 def test_the_command_line_prints_a_table(nodes, written):
@@ -74,11 +74,11 @@ def test_the_command_line_prints_stream_metadata(nodes, written):
 
     # The commands may report that they cannot decode these, but they must not crash.
     for event in with_owner("deep-arrays", "deep-objects", "surrogate", "huge-exponent", "overflow"):
-        run(["meta", "get"], event)
+        run(["meta", "show"], event)
         run(["info"], event)
 
     events = with_owner("raw-value", "raw-value-invalid", "raw-value-lines")
-    changed = [event.name for event in events if corpus.RAW_VALUE not in run(["meta", "get"], event).stdout]
+    changed = [event.name for event in events if corpus.RAW_VALUE not in run(["meta", "show"], event).stdout]
     assert_none(changed, "documents have changed")
 
 

@@ -4,7 +4,6 @@ names.py ROOT BINARY
 """
 
 import glob
-import json
 import os
 import re
 import subprocess
@@ -16,7 +15,7 @@ import sources
 # Told by Prometheus itself.
 OF_PROMETHEUS = {"up", "ALERTS"}
 SEVERITIES = {"warning", "critical"}
-# Reported by connector workers, which `annals metrics list` does not cover. live.py scrapes one.
+# Reported by connector workers, which `annals reference metrics` does not cover. live.py scrapes one.
 OF_WORKERS = {
     f"annals_connector_{name}"
     for name in (
@@ -36,12 +35,12 @@ URL = "https://github.com/annals-db/annals/blob/main/docs/runbooks/"
 
 def declared(binary):
     """The names of all series that a node may tell."""
-    listed = subprocess.run([binary, "metrics", "list", "-o", "json"], check=True, capture_output=True, text=True)
+    table = subprocess.check_output([binary, "reference", "metrics"], text=True)
     names = set()
-    for metric in map(json.loads, listed.stdout.splitlines()):
-        names.add(metric["name"])
-        if metric["type"] == "histogram":
-            names |= {metric["name"] + suffix for suffix in ("_bucket", "_sum", "_count")}
+    for name, kind in re.findall(r"^\| [^|]+ \| `(\w+)` \| (\w+) \|", table, re.MULTILINE):
+        names.add(name)
+        if kind == "histogram":
+            names |= {name + suffix for suffix in ("_bucket", "_sum", "_count")}
     return names
 
 

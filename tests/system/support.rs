@@ -110,18 +110,20 @@ pub(crate) fn commands() -> BTreeMap<String, String> {
 
 fn collect_leaf_commands(path: &[&str], leaves: &mut BTreeMap<String, String>) {
     let help = run(&[path, &["--help"]].concat()).exits(0).out;
-    let commands = help
-        .lines()
-        .skip_while(|line| *line != "Commands:")
+
+    // Commands are listed between the usage and the options, under one heading or several.
+    let (_, after_usage) = help.split_once("Usage: ").expect("a usage");
+    let commands: Vec<&str> = after_usage
+        .split("\n\n")
         .skip(1)
-        .take_while(|line| line.starts_with("  "))
-        .filter_map(|line| {
-            line.split_whitespace()
-                .next()
-                .filter(|_| !line.starts_with("   "))
+        .take_while(|part| {
+            part.starts_with("Commands:") || (path.is_empty() && !part.starts_with("Options:"))
         })
-        .filter(|name| *name != "help");
-    let commands: Vec<_> = commands.collect();
+        .flat_map(str::lines)
+        .filter(|line| line.starts_with("  ") && !line.starts_with("   "))
+        .filter_map(|line| line.split_whitespace().next())
+        .filter(|name| *name != "help")
+        .collect();
     if commands.is_empty() {
         leaves.insert(path.join(" "), help.clone());
     }
@@ -166,9 +168,9 @@ pub(crate) fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) 
     }
 }
 
-/// Returns the output of `annals cluster status` for a node without TLS, if it succeeds.
+/// Returns the output of `annals cluster show` for a node without TLS, if it succeeds.
 pub(crate) fn status(port: u16) -> Option<Value> {
-    let output = run(&["cluster", "status", "-o", "json", "--server", &url(port)]);
+    let output = run(&["cluster", "show", "-o", "json", "--server", &url(port)]);
     (output.code == 0).then(|| output.json())
 }
 
@@ -185,7 +187,7 @@ pub(crate) fn leader(ports: &[u16]) -> u16 {
 }
 
 /// Waits until these nodes agree that one of them leads, and returns its port. `status` returns the
-/// output of `annals cluster status` for a port.
+/// output of `annals cluster show` for a port.
 #[track_caller]
 fn agreed_leader(ports: &[u16], status: impl Fn(u16) -> Option<Value>) -> u16 {
     eventually("a leader", || {
@@ -199,7 +201,7 @@ fn agreed_leader(ports: &[u16], status: impl Fn(u16) -> Option<Value>) -> u16 {
     })
 }
 
-/// Returns the port of the leader in the output of `annals cluster status`.
+/// Returns the port of the leader in the output of `annals cluster show`.
 pub(crate) fn leader_port(status: &Value) -> Option<u16> {
     let id = status["leader"].as_u64()?;
     let leader = status["nodes"]

@@ -15,11 +15,11 @@ const DIRECTORY: &str = "name = 'dir'\n\
     [groups]\n\
     'cn=sales,dc=example' = ['sellers']\n";
 
-/// Runs `annals policy apply` or `annals provider apply`.
+/// Runs `annals auth policy apply` or `annals auth provider apply`.
 fn apply(nodes: &Fixture, command: &str, text: &str) -> CommandOutput {
     let file = nodes.cluster.path("applied");
     fs::write(&file, text).expect("written");
-    nodes.admin(&[command, "apply", file.to_str().expect("UTF-8")])
+    nodes.admin(&["auth", command, "apply", file.to_str().expect("UTF-8")])
 }
 
 #[test]

@@ -13,9 +13,9 @@ pub(crate) mod context;
 pub(crate) mod conventions;
 pub(crate) mod doctor;
 pub(crate) mod erasure;
-pub(crate) mod event;
 pub(crate) mod explain;
 pub(crate) mod export;
+pub(crate) mod group;
 pub(crate) mod hold;
 pub(crate) mod import;
 mod known_names;
@@ -23,21 +23,19 @@ pub(crate) mod log;
 pub(crate) mod login;
 pub(crate) mod logs;
 pub(crate) mod member;
-pub(crate) mod metrics;
 pub(crate) mod new;
 mod no_match;
 pub(crate) mod node;
+pub(crate) mod not_found;
 pub(crate) mod policy;
 pub(crate) mod projection;
 pub(crate) mod provider;
-pub(crate) mod psub;
 pub(crate) mod reference;
 pub(crate) mod scavenge;
 pub(crate) mod sql;
 pub(crate) mod stream;
 pub(crate) mod user;
 pub(crate) mod verify;
-pub(crate) mod version;
 pub(crate) mod whoami;
 pub(crate) mod work;
 
@@ -52,16 +50,6 @@ use crate::Connection;
 use crate::events::Events;
 use crate::failure::Failure;
 use crate::output::{Format, Output};
-
-/// Arguments of a command group that connects to a server.
-#[derive(clap::Args)]
-pub(crate) struct At<C: clap::Subcommand> {
-    #[command(flatten)]
-    pub(crate) connection: Connection,
-
-    #[command(subcommand)]
-    pub(crate) command: C,
-}
 
 impl Connection {
     /// Returns the format for everything but rows. Commands that print rows use `output`.
