@@ -28,6 +28,7 @@ mod router;
 mod routes;
 mod scan;
 mod selection;
+mod session;
 mod single_sign_on;
 mod sql;
 mod sse;

@@ -17,7 +17,7 @@ use crate::cookies;
 use crate::node::{SignInCallback, SignInError, SignInProvider};
 use crate::pages::sign_in;
 use crate::parameters::url;
-use crate::router::{is_secure, local_path_or_root};
+use crate::session::{is_secure, local_path_or_root};
 use crate::view::layout::WebPage;
 
 /// The longest path that is kept in the cookie. Browsers drop a cookie above 4 KiB.
