@@ -255,6 +255,8 @@ module.exports = (shop) => {
       ["streams/bad-1?limt=1", {}, 400],
       ["streams/bad-1?from=18446744073709551616", {}, 400],
       ["streams/%ff", {}, 400],
+      ["all", { method: "POST" }, 405],
+      ["streams/bad-1/0", {}, 404],
       ["streams/bad-1", {}, 404],
     ])
       assert.equal((await call(`/api/${path}`, options)).json.status, status, `${path} ${status}`);

@@ -84,63 +84,70 @@ pub(crate) async fn handle(
     Ok(page.with_status(status).respond(context))
 }
 
-async fn plan_action<'a>(
-    context: &'a RequestContext,
-    name: &str,
-    form: &mut ActionForm,
-) -> Planned<'a> {
-    match name {
-        "append" => streams::append(context, form).await,
-        "metadata" => streams::set_metadata(context, form).await,
-        "truncate" => streams::truncate(context, form).await,
-        "delete" => streams::delete(context, form, streams::Deletion::Soft).await,
-        "tombstone" => streams::delete(context, form, streams::Deletion::Tombstone).await,
+/// Defines [`NAMES`] and `plan_action` from one table, so that each action has a route.
+macro_rules! actions {
+    (|$context:ident, $form:ident| $($name:literal => $plan:expr,)*) => {
+        pub(crate) const NAMES: &[&str] = &[$($name),*];
 
-        "redact" => erasures::redact(context, form).await,
-        "erase" => erasures::erase(context, form).await,
-        "retry-erasure" => erasures::retry(context, form),
-        "place-hold" => erasures::place_hold(context, form),
-        "lift-hold" => erasures::lift_hold(context, form).await,
+        async fn plan_action<'a>($context: &'a RequestContext, name: &str, $form: &mut ActionForm) -> Planned<'a> {
+            match name {
+                $($name => $plan,)*
+                _ => Err(HttpProblem::not_found("unknown action")),
+            }
+        }
+    };
+}
 
-        "replay" => groups::replay_parked(context, form).await,
-        "drop" => groups::drop_parked(context, form).await,
-        "group-settings" => groups::change_settings(context, form).await,
+actions! {
+    |context, form|
+    "append" => streams::append(context, form).await,
+    "metadata" => streams::set_metadata(context, form).await,
+    "truncate" => streams::truncate(context, form).await,
+    "delete" => streams::delete(context, form, streams::Deletion::Soft).await,
+    "tombstone" => streams::delete(context, form, streams::Deletion::Tombstone).await,
 
-        "create-projection" => projections::create(context, form).await,
-        "edit-projection" => projections::edit(context, form).await,
-        "retry" => projections::retry(context, form).await,
-        "skip" => projections::skip(context, form).await,
-        "enable-projection" => projections::enable(context, form).await,
-        "disable-projection" => projections::disable(context, form).await,
-        "reset-projection" => projections::reset(context, form).await,
-        "delete-projection" => projections::delete(context, form).await,
-        "confirm-rebuild" => projections::confirm_rebuild(context, form).await,
-        "cancel-rebuild" => projections::cancel_rebuild(context, form).await,
+    "redact" => erasures::redact(context, form).await,
+    "erase" => erasures::erase(context, form).await,
+    "retry-erasure" => erasures::retry(context, form),
+    "place-hold" => erasures::place_hold(context, form),
+    "lift-hold" => erasures::lift_hold(context, form).await,
 
-        "pause-connector" => connectors::pause(context, form),
-        "resume-connector" => connectors::resume(context, form),
-        "replay-connector" => connectors::replay_parked(context, form).await,
-        "drop-connector" => connectors::drop_parked(context, form).await,
+    "replay" => groups::replay_parked(context, form).await,
+    "drop" => groups::drop_parked(context, form).await,
+    "group-settings" => groups::change_settings(context, form).await,
 
-        "add-member" => cluster::add_member(context, form),
-        "remove-member" => cluster::remove_member(context, form).await,
-        "hand-over" => cluster::transfer_leadership(context, form),
-        "drain" => cluster::drain(context, form),
-        "resume" => cluster::resume(context, form),
-        "start-scavenge" => cluster::start_scavenge(context, form),
-        "stop-scavenge" => cluster::stop_scavenge(context, form),
-        "log-level" => cluster::set_log_level(context, form),
+    "create-projection" => projections::create(context, form).await,
+    "edit-projection" => projections::edit(context, form).await,
+    "retry" => projections::retry(context, form).await,
+    "skip" => projections::skip(context, form).await,
+    "enable-projection" => projections::enable(context, form).await,
+    "disable-projection" => projections::disable(context, form).await,
+    "reset-projection" => projections::reset(context, form).await,
+    "delete-projection" => projections::delete(context, form).await,
+    "confirm-rebuild" => projections::confirm_rebuild(context, form).await,
+    "cancel-rebuild" => projections::cancel_rebuild(context, form).await,
 
-        "create-user" => users::create(context, form),
-        "password" => users::set_password(context, form),
-        "enable-user" => users::enable(context, form),
-        "disable-user" => users::disable(context, form),
-        "create-service-account" => users::create_service_account(context, form),
-        "create-key" => keys::create(context, form).await,
-        "revoke-key" => keys::revoke(context, form),
+    "pause-connector" => connectors::pause(context, form),
+    "resume-connector" => connectors::resume(context, form),
+    "replay-connector" => connectors::replay_parked(context, form).await,
+    "drop-connector" => connectors::drop_parked(context, form).await,
 
-        _ => Err(HttpProblem::not_found("unknown action")),
-    }
+    "add-member" => cluster::add_member(context, form),
+    "remove-member" => cluster::remove_member(context, form).await,
+    "hand-over" => cluster::transfer_leadership(context, form),
+    "drain" => cluster::drain(context, form),
+    "resume" => cluster::resume(context, form),
+    "start-scavenge" => cluster::start_scavenge(context, form),
+    "stop-scavenge" => cluster::stop_scavenge(context, form),
+    "log-level" => cluster::set_log_level(context, form),
+
+    "create-user" => users::create(context, form),
+    "password" => users::set_password(context, form),
+    "enable-user" => users::enable(context, form),
+    "disable-user" => users::disable(context, form),
+    "create-service-account" => users::create_service_account(context, form),
+    "create-key" => keys::create(context, form).await,
+    "revoke-key" => keys::revoke(context, form),
 }
 
 async fn execute(

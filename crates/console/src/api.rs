@@ -16,15 +16,15 @@ use std::sync::Arc;
 use annals_client::event_json::EventJson;
 use annals_client::select::StateHealth;
 use annals_client::{Client, Direction, Place};
-use axum::body::Body;
+use axum::extract::Request;
 use axum::response::{IntoResponse as _, Redirect, Response};
-use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Method, header};
+use http::{HeaderMap, HeaderValue, header};
 use serde::Serialize;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
 use self::json::{ApiPage, ApiState};
+use self::openapi::Endpoint;
 use crate::budget::{SMALL_BYTES, render_blocking};
 use crate::context::Console;
 use crate::export::{self, EventSource};
@@ -62,22 +62,37 @@ impl BodyFormat {
     }
 }
 
-/// Handles a request. `path` contains the segments after `/api`.
+/// A request that is valid for its endpoint.
+pub(crate) struct ApiCall {
+    console: Arc<Console>,
+    /// A client of this node, with the caller's credentials.
+    client: Client,
+    path_params: Parameters,
+    params: Parameters,
+    headers: HeaderMap,
+}
+
+impl ApiCall {
+    /// Returns the segment that the endpoint calls `{name}`.
+    fn segment(&self, name: &str) -> &str {
+        self.path_params
+            .raw(name)
+            .expect("the endpoint has this segment")
+    }
+}
+
+/// Validates a request, and passes it to the handler of its endpoint.
 pub(crate) async fn handle(
-    console: &Arc<Console>,
-    path: &[&str],
-    request: &Parts,
-    body: Body,
+    endpoint: &Endpoint,
+    console: Arc<Console>,
     channel: Channel,
+    path_params: Parameters,
+    request: Request,
 ) -> Result<Response> {
+    let (request, body) = request.into_parts();
     let params = Parameters::parse(&[], request.uri.query());
-    let method = if request.method == Method::HEAD {
-        &Method::GET
-    } else {
-        &request.method
-    };
-    openapi::validate(method, path, &params)?;
-    reject_ignored_parameters(path, &params)?;
+    endpoint.validate(&params)?;
+    reject_empty_parameters(&params)?;
 
     let headers = forwarded_headers(&request.headers)?;
     let mut client = Client::on_channel(channel, MetadataMap::from_headers(headers));
@@ -85,11 +100,8 @@ pub(crate) async fn handle(
         client = client.at_least(position);
     }
 
-    // Reads that can load large events or many states need a response slot.
-    let is_large_read = method == Method::GET
-        && matches!(path, ["streams" | "all" | "events", ..] | [_, _, "states"]);
     let mut _slot = None;
-    if is_large_read {
+    if endpoint.is_expensive() {
         // Authenticate and wait for `minPosition` first, so that neither happens while a slot is held.
         client.events().locate(Place::Position(0), None).await?;
         // An export takes a slot for each of its chunks instead.
@@ -98,67 +110,29 @@ pub(crate) async fn handle(
         }
     }
 
-    match *path {
-        ["streams", name] if method == Method::POST => {
-            append::append(console, &client, name, &request.headers, body).await
-        }
-        ["streams", name] => {
-            let selection = EventSelection::parse(Some(name), &params, Direction::Forwards)?;
-            read_events(console, &client, selection.into(), &params).await
-        }
-        ["append"] => append_if::append(console, &client, &request.headers, body).await,
-        ["query"] => query::read(console, &client, &params, &request.headers, body).await,
-        ["all"] => {
-            let selection = EventSelection::parse(None, &params, Direction::Forwards)?;
-            read_events(console, &client, selection.into(), &params).await
-        }
-        ["events"] => {
-            let source = EventSource::Scan(ScanSelection::parse(&params)?);
-            read_events(console, &client, source, &params).await
-        }
-        ["sql"] => sql::run(console, &client, &params, &request.headers, body).await,
-        ["subscribe"] => subscribe::subscribe(console, &client, &params, &request.headers).await,
-        ["events", name] => read_event(console, &client, name, &params).await,
-        ["projections", name, "state"] => {
-            read_state(console, &client, name, params.text("partition")).await
-        }
-        ["projections", name, "states"] => states::read(console, &client, name, &params).await,
-        ["erasures"] if method == Method::POST => {
-            erasures::start(console, &client, &request.headers, body).await
-        }
-        ["erasures"] => erasures::list(console, &client, &params).await,
-        ["erasures", id] => erasures::read(console, &client, id).await,
-        ["erasures", id, "retry"] => {
-            erasures::retry(console, &client, id, &request.headers, body).await
-        }
-        ["erasures", id, "confirm"] => {
-            erasures::confirm(console, &client, id, &request.headers, body).await
-        }
-        ["holds"] => erasures::list_holds(console, &client).await,
-        ["holds", name] if method == Method::PUT => {
-            erasures::place_hold(console, &client, name, &request.headers, body).await
-        }
-        ["holds", name] if method == Method::DELETE => erasures::lift_hold(&client, name).await,
-        ["holds", name] => erasures::read_hold(console, &client, name).await,
-        _ => Err(HttpProblem::not_found("unknown endpoint")),
-    }
+    let request = ApiCall {
+        console,
+        client,
+        path_params,
+        params,
+        headers: request.headers,
+    };
+    (endpoint.handler)(&request, body).await
 }
 
-/// Rejects known parameters that would have no effect.
-fn reject_ignored_parameters(path: &[&str], params: &Parameters) -> Result<()> {
-    // A form sends its empty fields, so pages ignore them. In a script, the cause is usually an unset
-    // variable, and ignoring it would select too much, or not wait for a write.
+/// A form sends its empty fields, so pages ignore them. In a script, the cause is usually an unset
+/// variable, and ignoring it would select too much, or not wait for a write.
+fn reject_empty_parameters(params: &Parameters) -> Result<()> {
     for (name, value) in params.iter() {
         if value.is_empty() && !MAY_BE_EMPTY.contains(&name) {
             return Err(HttpProblem::invalid(format!("`{name}` must not be empty")));
         }
     }
+    Ok(())
+}
 
-    let stream = match *path {
-        ["streams", name] => Some(name),
-        ["subscribe"] => params.get("stream"),
-        _ => None,
-    };
+/// Rejects the parameter `system` where it would have no effect. `None` is the log.
+fn reject_system_for_stream(stream: Option<&str>, params: &Parameters) -> Result<()> {
     if stream.is_some_and(|name| name != "$all") && params.get("system").is_some() {
         return Err(HttpProblem::invalid(
             "`system` applies only to the whole log, not to one stream",
@@ -180,6 +154,25 @@ fn forwarded_headers(headers: &HeaderMap) -> Result<HeaderMap> {
         }
     }
     Ok(forwarded)
+}
+
+/// Reads the stream in the path, or the log if the endpoint names no stream.
+async fn read_stream(call: &ApiCall) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        params,
+        ..
+    } = call;
+    let stream = call.path_params.raw("name");
+    reject_system_for_stream(stream, params)?;
+    let selection = EventSelection::parse(stream, params, Direction::Forwards)?;
+    read_events(console, client, selection.into(), params).await
+}
+
+async fn find_events(call: &ApiCall) -> Result<Response> {
+    let source = EventSource::Scan(ScanSelection::parse(&call.params)?);
+    read_events(&call.console, &call.client, source, &call.params).await
 }
 
 async fn read_events(
@@ -244,12 +237,14 @@ fn page_body(page: &EventPage) -> Vec<u8> {
     body
 }
 
-async fn read_event(
-    console: &Console,
-    client: &Client,
-    id_or_position: &str,
-    params: &Parameters,
-) -> Result<Response> {
+async fn read_event(call: &ApiCall) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        params,
+        ..
+    } = call;
+    let id_or_position = call.segment("id");
     match selection::find(client, id_or_position, params.number("from")?).await? {
         EventSearch::Found(event) => {
             respond(console, client, event.position, &EventJson::new(&event))
@@ -260,12 +255,12 @@ async fn read_event(
     }
 }
 
-async fn read_state(
-    console: &Console,
-    client: &Client,
-    name: &str,
-    partition: &str,
-) -> Result<Response> {
+async fn read_state(call: &ApiCall) -> Result<Response> {
+    let ApiCall {
+        console, client, ..
+    } = call;
+    let name = call.segment("name");
+    let partition = call.params.text("partition");
     let projections = client.projections();
 
     // This fails if the partition has failed before the position that the caller waits for.
@@ -395,14 +390,17 @@ mod tests {
 
     #[test]
     fn a_parameter_without_effect_is_rejected() {
-        let is_accepted =
-            |path: &[&str], query: &str| reject_ignored_parameters(path, &params(query)).is_ok();
-        assert!(is_accepted(&["all"], "from=&prefix=&system=true"));
-        assert!(is_accepted(&["streams", "$all"], "system=true"));
-        assert!(!is_accepted(&["all"], "minPosition="));
-        assert!(!is_accepted(&["projections", "p", "states"], "where="));
-        assert!(!is_accepted(&["streams", "$ce-order"], "system=false"));
-        assert!(!is_accepted(&["subscribe"], "stream=a&system=true"));
+        let is_accepted = |stream: Option<&str>, query: &str| {
+            let params = params(query);
+            reject_empty_parameters(&params).is_ok()
+                && reject_system_for_stream(stream, &params).is_ok()
+        };
+        assert!(is_accepted(None, "from=&prefix=&system=true"));
+        assert!(is_accepted(Some("$all"), "system=true"));
+        assert!(!is_accepted(None, "minPosition="));
+        assert!(!is_accepted(None, "where="));
+        assert!(!is_accepted(Some("$ce-order"), "system=false"));
+        assert!(!is_accepted(Some("a"), "system=true"));
     }
 
     #[test]

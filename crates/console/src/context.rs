@@ -77,8 +77,10 @@ pub(crate) struct RequestContext {
     /// A client of this node, with the caller's credentials.
     pub(crate) client: Client,
     pub(crate) peer: SocketAddr,
-    /// The path as it was sent, still percent-encoded.
+    /// The path without empty segments, still percent-encoded.
     pub(crate) path: String,
+    /// The segments that the route names, decoded.
+    pub(crate) path_params: Parameters,
     /// The form fields, followed by the query parameters.
     pub(crate) params: Parameters,
     /// The token that every form must send back.
@@ -105,6 +107,13 @@ impl RequestContext {
         }
         self.status = self.client.cluster().status().await?;
         Ok(())
+    }
+
+    /// Returns the segment that the route calls `{name}`.
+    pub(crate) fn segment(&self, name: &str) -> &str {
+        self.path_params
+            .raw(name)
+            .expect("the route has this segment")
     }
 
     pub(crate) fn is_authenticated(&self) -> bool {

@@ -1,102 +1,54 @@
-//! Maps paths to pages, and keeps open pages up to date.
+//! The pages, and their live updates.
 //!
 //! A page is a function from a [`RequestContext`] to markup. For live updates, that function is called
 //! again periodically, and its output is sent as a server-sent event whenever it has changed.
 
-mod accounts;
-mod connectors;
-mod correlation;
+pub(crate) mod accounts;
+pub(crate) mod connectors;
+pub(crate) mod correlation;
 pub(crate) mod erasures;
-mod event;
+pub(crate) mod event;
 mod event_list;
-mod groups;
-mod log;
-mod operations;
-mod overview;
+pub(crate) mod groups;
+pub(crate) mod log;
+pub(crate) mod operations;
+pub(crate) mod overview;
 pub(crate) mod projections;
-mod providers;
+pub(crate) mod providers;
 pub(crate) mod query;
-mod search;
+pub(crate) mod search;
 pub(crate) mod sign_in;
-mod state;
-mod states;
+pub(crate) mod state;
+pub(crate) mod states;
 pub(crate) mod stream;
-mod streams;
+pub(crate) mod streams;
 
 use std::time::{Duration, Instant};
 
+use axum::response::Response;
 use axum::response::sse::Event;
-use axum::response::{IntoResponse as _, Redirect, Response};
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use http::{HeaderValue, header};
 use maud::html;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::context::RequestContext;
-use crate::parameters::segments;
 use crate::problem::{HttpProblem, Result};
 use crate::sse;
 use crate::view::format::escape_bidi_controls;
 use crate::view::layout::{WebPage, as_of};
 use crate::view::markdown;
 
-/// The first segments of the paths of all pages.
-pub(crate) const SECTIONS: &[&str] = &[
-    "actions",
-    "all",
-    "all.csv",
-    "audit",
-    "connectors",
-    "correlations",
-    "erasures",
-    "events",
-    "events.csv",
-    "explain",
-    "groups",
-    "holds",
-    "operations",
-    "projections",
-    "providers",
-    "search",
-    "sign-in",
-    "sign-out",
-    "sql",
-    "streams",
-    "users",
-];
+/// The function that renders a page.
+pub(crate) type RenderPage = fn(&RequestContext) -> BoxFuture<'_, Result<WebPage>>;
 
 /// The bounds of the interval at which an open page is rendered again.
 const REFRESH_MIN: Duration = Duration::from_secs(1);
 const REFRESH_MAX: Duration = Duration::from_secs(10);
 /// After this time a browser must reconnect, which proves that its session is still valid.
 const FOLLOW_MAX: Duration = Duration::from_secs(600);
-
-/// Responds with a page, a redirect or a download.
-pub(crate) async fn handle(context: &RequestContext, path: &[&str]) -> Result<Response> {
-    // These wait for `annals-sql` or for the browser, so they must not hold a response slot.
-    match *path {
-        ["sql"] => return Ok(query::page(context).await.respond(context)),
-        ["all.csv"] => return log::csv(context).await,
-        ["events.csv"] => return search::csv(context).await,
-        ["streams", name, "events.csv"] => return stream::csv(context, name).await,
-        ["projections", name, "states.csv"] => return states::csv(context, name).await,
-        _ => {}
-    }
-
-    let _slot = context.console.budget.response_slot(&context.client).await;
-    match *path {
-        ["search"] => Ok(Redirect::to(&streams::search_target(context).await).into_response()),
-        ["sign-in" | "sign-out"] => Ok(Redirect::to("/").into_response()),
-        ["streams", "$all"] => Ok(Redirect::to("/all").into_response()),
-        ["events", name, part] => event::download(context, name, part).await,
-        ["correlations", id, "flow.svg"] => correlation::export(context, id).await,
-        ["projections", name, "states"] if context.params.get("column").is_some() => {
-            Ok(Redirect::to(&states::with_added_filter(name, &context.params)).into_response())
-        }
-        _ => Ok(page(context, path).await?.respond(context)),
-    }
-}
 
 /// Makes the browser save a CSV response as a file that is named after a stream or a projection.
 fn as_download(mut response: Response, name: &str) -> Response {
@@ -112,14 +64,14 @@ fn as_download(mut response: Response, name: &str) -> Response {
 }
 
 /// Responds with the live updates of a page.
-pub(crate) async fn follow(context: RequestContext) -> Result<Response> {
+pub(crate) async fn follow(context: RequestContext, render: RenderPage) -> Result<Response> {
     let console = context.console.clone();
     let client = context.client.clone();
     let slot = console.budget.subscription_slot(&client).await?;
     let events = if context.path == "/all" {
         log::tail(context).await?
     } else {
-        page_updates(context)
+        page_updates(context, render)
     };
 
     let messages = {
@@ -130,9 +82,10 @@ pub(crate) async fn follow(context: RequestContext) -> Result<Response> {
     Ok(sse::respond(&console, slot, messages.boxed()))
 }
 
-fn page_updates(context: RequestContext) -> BoxStream<'static, Result<Event>> {
+fn page_updates(context: RequestContext, render: RenderPage) -> BoxStream<'static, Result<Event>> {
     let page = LivePage {
         context,
+        render,
         last_sent: String::new(),
         interval: REFRESH_MIN,
     };
@@ -146,6 +99,7 @@ fn page_updates(context: RequestContext) -> BoxStream<'static, Result<Event>> {
 /// A page that is open in a browser.
 struct LivePage {
     context: RequestContext,
+    render: RenderPage,
     last_sent: String,
     interval: Duration,
 }
@@ -159,7 +113,7 @@ impl LivePage {
             // Render in a task. This future is not polled while the browser does not read, and it
             // must not hold a response slot during that time.
             let started = Instant::now();
-            let task = tokio::spawn(render_update(self.context.clone()));
+            let task = tokio::spawn(render_update(self.context.clone(), self.render));
             let Ok(rendered) = AbortOnDropHandle::new(task).await else {
                 return Ok(None);
             };
@@ -177,53 +131,17 @@ impl LivePage {
 }
 
 /// Renders the body and the footer line of a page, after verifying the session again.
-async fn render_update(mut context: RequestContext) -> Result<String> {
-    let decoded = segments(&context.path)?;
-    let path: Vec<&str> = decoded.iter().map(String::as_str).collect();
+async fn render_update(mut context: RequestContext, render: RenderPage) -> Result<String> {
     context.authenticate().await?;
 
     let _slot = context.console.budget.response_slot(&context.client).await;
-    let page = page(&context, &path).await?;
+    let page = render(&context).await?;
     let html = page.body.0 + &as_of(&context).0;
     Ok(escape_bidi_controls(html))
 }
 
-async fn page(context: &RequestContext, path: &[&str]) -> Result<WebPage> {
-    match *path {
-        [] => Ok(overview::page(context).await),
-        ["streams"] => streams::page(context).await,
-        ["streams", name] => stream::page(context, name).await,
-        ["streams", name, revision] => {
-            let revision = revision.parse().map_err(|_| not_found())?;
-            event::at_revision(context, name, revision).await
-        }
-        ["events"] => search::page(context).await,
-        ["events", name] => event::page(context, name).await,
-        ["correlations", id] => correlation::page(context, id).await,
-        ["all"] => log::page(context).await,
-        ["groups"] => groups::list(context).await,
-        ["groups", source, name] => groups::page(context, source, name).await,
-        ["projections"] => projections::list(context).await,
-        ["projections", name] => projections::page(context, name).await,
-        ["projections", name, "state"] => state::page(context, name).await,
-        ["projections", name, "states"] => states::page(context, name).await,
-        ["connectors"] => connectors::list(context).await,
-        ["connectors", name] => connectors::page(context, name).await,
-        ["operations"] => operations::page(context, "").await,
-        ["operations", tab] => operations::page(context, tab).await,
-        ["erasures"] => erasures::list(context).await,
-        ["erasures", id] => erasures::page(context, id).await,
-        ["holds"] => erasures::holds(context).await,
-        ["users"] => accounts::users(context).await,
-        ["users", login, "keys"] => accounts::keys(context, login).await,
-        ["providers"] => providers::page(context).await,
-        ["audit"] => accounts::audit(context).await,
-        ["explain", code] => explanation(context, code),
-        _ => Err(not_found()),
-    }
-}
-
-fn explanation(context: &RequestContext, code: &str) -> Result<WebPage> {
+pub(crate) async fn explanation(context: &RequestContext) -> Result<WebPage> {
+    let code = context.segment("code");
     let explanations = context.console.options.explanations;
     let Some((_, document)) = explanations.iter().find(|(known, _)| *known == code) else {
         return Err(not_found());
@@ -233,6 +151,6 @@ fn explanation(context: &RequestContext, code: &str) -> Result<WebPage> {
     Ok(WebPage::new(title, html! {}, body))
 }
 
-fn not_found() -> HttpProblem {
+pub(crate) fn not_found() -> HttpProblem {
     HttpProblem::not_found("page not found")
 }

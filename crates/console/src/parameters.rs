@@ -34,6 +34,17 @@ impl Parameters {
         Parameters(pairs)
     }
 
+    /// Names the segments of a path after the placeholders of its route, such as `/streams/{name}`.
+    pub(crate) fn of_path(pattern: &str, segments: Vec<String>) -> Self {
+        let mut pairs = Vec::new();
+        for (part, segment) in pattern.split('/').skip(1).zip(segments) {
+            if part.starts_with('{') {
+                pairs.push((part.trim_matches(['{', '}']).to_owned(), segment));
+            }
+        }
+        Parameters(pairs)
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0
             .iter()
@@ -205,7 +216,12 @@ mod tests {
     fn every_name_round_trips_through_a_path() {
         for name in ["order-1", ".", "..", "~.", "a/b", "%2e", "ü ?#+", "$ce-x"] {
             let path = format!("/streams/{}", segment(name));
-            assert_eq!(segments(&path).expect("a valid path"), ["streams", name]);
+            let decoded = segments(&path).expect("a valid path");
+            assert_eq!(decoded, ["streams", name]);
+            assert_eq!(
+                Parameters::of_path("/streams/{name}", decoded).text("name"),
+                name
+            );
         }
     }
 

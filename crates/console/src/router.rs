@@ -1,25 +1,30 @@
-//! Routes a request to the API, an asset, the sign-in, an action or a page.
+//! Serves the tables of routes with axum's router.
 //!
 //! Every response gets the security headers here, and every posted form passes the CSRF check here.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::body::Body;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::routing::{MethodFilter, get, on};
+use axum::{Extension, Json, Router};
 use futures::future::BoxFuture;
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
 use tonic::transport::Channel;
+use tower::ServiceExt as _;
 use uuid::Uuid;
 
+use crate::api::openapi::{self, Endpoint};
 use crate::context::{Console, RequestContext};
 use crate::parameters::{Parameters, segments};
 use crate::problem::{HttpProblem, Result};
-use crate::session::{client, is_secure, local_path_or_root, sign_in, sign_out};
+use crate::routes::{self, Handler};
+use crate::session::{client, is_secure, local_path_or_root};
 use crate::view::layout;
-use crate::{actions, api, cookies, pages, routes, single_sign_on};
+use crate::{actions, api, cookies, pages};
 
 /// The size limit of an action's form.
 const FORM_BYTES_MAX: usize = 1024 * 1024;
@@ -38,9 +43,19 @@ const SECURITY_HEADERS: [(&str, &str); 6] = [
     ("cache-control", "no-store"),
 ];
 
-const STYLE_SHEET: &str = include_str!("../assets/console.css");
-const SCRIPT: &str = include_str!("../assets/console.js");
-const ICON: &str = include_str!("../assets/icon.svg");
+static API: LazyLock<Router> = LazyLock::new(api_router);
+static PAGES: LazyLock<Router> = LazyLock::new(page_router);
+
+/// What a handler needs in addition to the request.
+#[derive(Clone)]
+struct Origin {
+    console: Arc<Console>,
+    peer: SocketAddr,
+    channel: Channel,
+    /// The decoded segments of the path. axum's decoding cannot tell `~.` from `%7E.`, which are
+    /// different names.
+    segments: Vec<String>,
+}
 
 impl Console {
     /// Handles an HTTP request. Errors become responses.
@@ -64,144 +79,207 @@ impl Console {
 
     async fn route(
         self: Arc<Self>,
-        request: Request,
+        mut request: Request,
         peer: SocketAddr,
         channel: Channel,
     ) -> Result<Response> {
-        let (request, body) = request.into_parts();
-        let decoded = segments(request.uri.path())?;
-        let path: Vec<&str> = decoded.iter().map(String::as_str).collect();
+        let segments = segments(request.uri().path())?;
+        *request.uri_mut() = without_empty_segments(request.uri())?;
 
-        let not_found = || HttpProblem::not_found(format!("path {} not found", request.uri.path()));
-        let asset = |content_type: &'static str, content: &'static str| {
-            if !routes::exists(&path) {
-                return Err(not_found());
-            }
-            Ok(([(header::CONTENT_TYPE, content_type)], content).into_response())
+        let (router, is_enabled) = match segments.first().map(String::as_str) {
+            Some("api" | "openapi.json") => (&API, self.options.api),
+            Some(_) | None => (&PAGES, self.options.pages),
         };
-        match path[..] {
-            ["openapi.json"] if self.options.api => {
-                Ok(axum::Json(crate::openapi()).into_response())
-            }
-            ["api", ..] if self.options.api => {
-                api::handle(&self, &path[1..], &request, body, channel).await
-            }
-            _ if !self.options.pages => Err(not_found()),
-            ["console.css"] => asset("text/css; charset=utf-8", STYLE_SHEET),
-            ["console.js"] => asset("text/javascript; charset=utf-8", SCRIPT),
-            ["icon.svg"] => asset("image/svg+xml", ICON),
-            // KurrentDB serves its console here.
-            ["web", ..] => Ok(Redirect::permanent("/").into_response()),
-            // Only browsers get an HTML page for an unknown path.
-            [first, ..] if !pages::SECTIONS.contains(&first) && !accepts(&request, "text/html") => {
-                Err(not_found())
-            }
-            _ => Ok(self.serve_page(&path, &request, body, peer, channel).await),
+        if !is_enabled {
+            return Err(path_not_found(request.uri()));
         }
-    }
 
-    /// Handles a request from a browser. Errors are rendered as pages.
-    async fn serve_page(
-        self: Arc<Self>,
-        path: &[&str],
-        request: &Parts,
-        body: Body,
-        peer: SocketAddr,
-        channel: Channel,
-    ) -> Response {
-        // The session is the only credential that pages accept.
-        let session = match cookies::session_token(&request.headers) {
-            Some(token) => self.node.resume_session(&token).await,
-            None => None,
-        };
-        let (login, authorization) = session
-            .map(|session| (session.login, session.authorization))
-            .unzip();
-
-        let csrf_token = cookies::csrf_token(&request.headers);
-        let needs_csrf_cookie = csrf_token.is_none();
-        let mut context = RequestContext {
+        request.extensions_mut().insert(Origin {
             console: self,
-            client: client(channel, authorization),
             peer,
-            // In a link, a path that starts with two slashes would name a host.
-            path: format!("/{}", request.uri.path().trim_start_matches('/')),
-            params: Parameters::parse(&[], request.uri.query()),
-            csrf_token: csrf_token.unwrap_or_else(|| Uuid::new_v4().simple().to_string()),
-            login,
-            user: None,
-            status: Default::default(),
-            parked_denied: Arc::default(),
-        };
-
-        let mut response = match dispatch(&mut context, path, request, body).await {
-            Ok(response) => response,
-            Err(problem) if problem.status() == StatusCode::UNAUTHORIZED => {
-                context.user = None;
-                let back = request
-                    .uri
-                    .path_and_query()
-                    .map_or("/", |target| target.as_str());
-                let is_secure = is_secure(context.console.options.has_tls, request);
-                pages::sign_in::form(&context, local_path_or_root(back), is_secure, None)
-            }
-            Err(problem) => layout::failure(&context, &problem),
-        };
-        if needs_csrf_cookie {
-            let cookie = cookies::set_csrf(&context.csrf_token);
-            response.headers_mut().append(header::SET_COOKIE, cookie);
-        }
-        response
+            channel,
+            segments,
+        });
+        let Ok(response) = Router::clone(router).oneshot(request).await;
+        Ok(response)
     }
+}
+
+/// Makes `/streams/` the same path as `/streams`. The segments stay encoded, so `%2F` separates nothing.
+fn without_empty_segments(uri: &Uri) -> Result<Uri> {
+    let mut segments: Vec<&str> = uri.path().split('/').collect();
+    segments.retain(|segment| !segment.is_empty());
+    let mut target = format!("/{}", segments.join("/"));
+    if let Some(query) = uri.query() {
+        target = format!("{target}?{query}");
+    }
+
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = Some(target.parse().map_err(|_| path_not_found(uri))?);
+    Uri::from_parts(parts).map_err(|_| path_not_found(uri))
+}
+
+fn path_not_found(uri: &Uri) -> HttpProblem {
+    HttpProblem::not_found(format!("path {} not found", uri.path()))
+}
+
+fn api_router() -> Router {
+    let mut router = Router::new().route("/openapi.json", get(|| async { Json(crate::openapi()) }));
+    for endpoint in openapi::endpoints() {
+        let serve = move |Extension(origin), request| serve_api(endpoint, origin, request);
+        router = router.route(&endpoint.full_path(), on(filter(endpoint.method()), serve));
+    }
+    router
+        .method_not_allowed_fallback(|| async { HttpProblem::wrong_method() })
+        .fallback(|| async { HttpProblem::not_found("unknown endpoint; see /openapi.json") })
+}
+
+fn page_router() -> Router {
+    let mut router = Router::new();
+    for route in routes::table() {
+        let mut methods = filter(route.method);
+        if matches!(route.handler, Handler::Action(_) | Handler::SessionForm(_)) {
+            methods = methods.or(MethodFilter::GET);
+        }
+        let path = route.path.clone();
+        let serve = move |Extension(origin), request| {
+            serve_page(route.path.clone(), route.handler, origin, request)
+        };
+        router = router.route(&path, on(methods, serve));
+    }
+    router
+        .method_not_allowed_fallback(|| async { HttpProblem::wrong_method() })
+        .fallback(|Extension(origin), request| {
+            serve_page(String::new(), Handler::NotFound, origin, request)
+        })
+}
+
+fn filter(method: &str) -> MethodFilter {
+    let method: Method = method.parse().expect("the tables have valid methods");
+    MethodFilter::try_from(method).expect("the tables have only standard methods")
+}
+
+async fn serve_api(
+    endpoint: &'static Endpoint,
+    origin: Origin,
+    request: Request,
+) -> Result<Response> {
+    let path_params = Parameters::of_path(&endpoint.full_path(), origin.segments);
+    api::handle(
+        endpoint,
+        origin.console,
+        origin.channel,
+        path_params,
+        request,
+    )
+    .await
+}
+
+/// Handles a request from a browser. Errors are rendered as pages.
+async fn serve_page(
+    pattern: String,
+    handler: Handler,
+    origin: Origin,
+    request: Request,
+) -> Response {
+    let (request, body) = request.into_parts();
+
+    // These responses are the same for every caller.
+    match handler {
+        Handler::Asset(content_type, content) => {
+            return ([(header::CONTENT_TYPE, content_type)], content).into_response();
+        }
+        Handler::Moved(target) => return Redirect::permanent(target).into_response(),
+        // Only browsers get an HTML page for an unknown path.
+        Handler::NotFound if !accepts(&request, "text/html") => {
+            return path_not_found(&request.uri).into_response();
+        }
+        _ => {}
+    }
+
+    // The session is the only credential that pages accept.
+    let session = match cookies::session_token(&request.headers) {
+        Some(token) => origin.console.node.resume_session(&token).await,
+        None => None,
+    };
+    let (login, authorization) = session
+        .map(|session| (session.login, session.authorization))
+        .unzip();
+
+    let csrf_token = cookies::csrf_token(&request.headers);
+    let needs_csrf_cookie = csrf_token.is_none();
+    let mut context = RequestContext {
+        console: origin.console,
+        client: client(origin.channel, authorization),
+        peer: origin.peer,
+        path: request.uri.path().to_owned(),
+        path_params: Parameters::of_path(&pattern, origin.segments),
+        params: Parameters::parse(&[], request.uri.query()),
+        csrf_token: csrf_token.unwrap_or_else(|| Uuid::new_v4().simple().to_string()),
+        login,
+        user: None,
+        status: Default::default(),
+        parked_denied: Arc::default(),
+    };
+
+    let mut response = match dispatch(&mut context, handler, &request, body).await {
+        Ok(response) => response,
+        Err(problem) if problem.status() == StatusCode::UNAUTHORIZED => {
+            context.user = None;
+            let back = request
+                .uri
+                .path_and_query()
+                .map_or("/", |target| target.as_str());
+            let is_secure = is_secure(context.console.options.has_tls, &request);
+            pages::sign_in::form(&context, local_path_or_root(back), is_secure, None)
+        }
+        Err(problem) => layout::failure(&context, &problem),
+    };
+    if needs_csrf_cookie {
+        let cookie = cookies::set_csrf(&context.csrf_token);
+        response.headers_mut().append(header::SET_COOKIE, cookie);
+    }
+    response
 }
 
 async fn dispatch(
     context: &mut RequestContext,
-    path: &[&str],
+    handler: Handler,
     request: &Parts,
     body: Body,
 ) -> Result<Response> {
-    if !routes::exists(path) {
-        context.authenticate().await?;
-        return Err(HttpProblem::not_found("page not found"));
-    }
-    if !routes::allows_method(path, &request.method) {
-        return Err(HttpProblem::wrong_method());
-    }
-    match (&request.method, path) {
-        (&Method::POST, ["sign-in"]) => {
+    // Only signing in and out needs no session.
+    let is_posted = request.method == Method::POST;
+    match handler {
+        Handler::SingleSignOn(respond) => return Ok(respond(context, request).await),
+        Handler::SessionForm(respond) if is_posted => {
             receive_form(context, request, body, SIGN_IN_BYTES_MAX).await?;
-            sign_in(context, request).await
+            return respond(context, request).await;
         }
-        (&Method::GET, ["sign-in", provider]) => {
-            Ok(single_sign_on::start(context, provider, request).await)
+        _ => context.authenticate().await?,
+    }
+    if is_posted && !matches!(handler, Handler::NotFound) {
+        receive_form(context, request, body, FORM_BYTES_MAX).await?;
+    }
+
+    match handler {
+        Handler::Page(render) if accepts(request, "text/event-stream") => {
+            pages::follow(context.clone(), render).await
         }
-        (&Method::GET, ["sign-in", provider, "callback"]) => {
-            Ok(single_sign_on::finish(context, provider, request).await)
+        Handler::Page(render) => {
+            let _slot = context.console.budget.response_slot(&context.client).await;
+            Ok(render(context).await?.respond(context))
         }
-        (&Method::POST, ["sign-out"]) => {
-            receive_form(context, request, body, SIGN_IN_BYTES_MAX).await?;
-            Ok(sign_out(context, request).await)
+        Handler::Expensive(respond) => {
+            let _slot = context.console.budget.response_slot(&context.client).await;
+            respond(context).await
         }
-        (&Method::POST, ["actions", name]) => {
-            context.authenticate().await?;
-            receive_form(context, request, body, FORM_BYTES_MAX).await?;
-            actions::handle(context, name, true).await
+        Handler::Waiting(respond) => respond(context).await,
+        Handler::Action(name) => actions::handle(context, name, is_posted).await,
+        Handler::SessionForm(_) => Ok(Redirect::to("/").into_response()),
+        Handler::Asset(..) | Handler::Moved(_) | Handler::SingleSignOn(_) | Handler::NotFound => {
+            Err(pages::not_found())
         }
-        (&Method::POST, ["sql"]) => {
-            context.authenticate().await?;
-            receive_form(context, request, body, FORM_BYTES_MAX).await?;
-            Ok(pages::query::run(context).await)
-        }
-        (&Method::GET | &Method::HEAD, _) => {
-            context.authenticate().await?;
-            match path {
-                ["actions", name] => actions::handle(context, name, false).await,
-                _ if accepts(request, "text/event-stream") => pages::follow(context.clone()).await,
-                _ => pages::handle(context, path).await,
-            }
-        }
-        _ => Err(HttpProblem::wrong_method()),
     }
 }
 
@@ -262,6 +340,19 @@ mod tests {
     fn request(name: &str, value: &str) -> Parts {
         let request = http::Request::get("/").header(name, value).body(());
         request.expect("a valid request").into_parts().0
+    }
+
+    #[test]
+    fn no_two_routes_conflict() {
+        LazyLock::force(&API);
+        LazyLock::force(&PAGES);
+    }
+
+    #[test]
+    fn empty_segments_are_ignored_and_encoded_slashes_are_kept() {
+        let uri = Uri::from_static("https://host/streams//a%2Fb/?text=//");
+        let normalized = without_empty_segments(&uri).expect("a valid path");
+        assert_eq!(normalized, "https://host/streams/a%2Fb?text=//");
     }
 
     #[test]

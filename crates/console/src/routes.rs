@@ -1,159 +1,230 @@
-//! The table of the console's routes.
+//! The table of the console's routes. The endpoints of the API are in `api/openapi`.
 //!
-//! A path that is not listed here is not served, whatever the handlers match. So [`routes`] is complete,
-//! and the permission matrix test detects every new page and action.
+//! The router is built from these tables. So [`routes`] is complete, and the permission matrix test detects
+//! every new page and action.
 
-use http::Method;
+use axum::response::Response;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use http::request::Parts;
 
+use self::Handler::{Action, Asset, Expensive, Moved, Page, SessionForm, SingleSignOn, Waiting};
 use crate::api::openapi;
+use crate::context::RequestContext;
+use crate::pages::{
+    self, RenderPage, accounts, connectors, correlation, erasures, event, groups, log, operations,
+    overview, projections, providers, query, search, state, states, stream, streams,
+};
+use crate::problem::Result;
+use crate::{actions, session, single_sign_on};
 
-/// The paths for `GET`. `{name}` matches one segment, and `{*name}` matches all remaining segments.
-const PAGES: &[&str] = &[
-    "/",
-    "/all",
-    "/all.csv",
-    "/audit",
-    "/connectors",
-    "/connectors/{name}",
-    "/console.css",
-    "/console.js",
-    "/correlations/{id}",
-    "/correlations/{id}/flow.svg",
-    "/erasures",
-    "/erasures/{id}",
-    "/events",
-    "/events.csv",
-    "/events/{id}",
-    "/events/{id}/{part}",
-    "/explain/{code}",
-    "/groups",
-    "/groups/{source}/{name}",
-    "/holds",
-    "/icon.svg",
-    "/openapi.json",
-    "/operations",
-    "/operations/configuration",
-    "/operations/limits",
-    "/operations/log",
-    "/projections",
-    "/projections/{name}",
-    "/projections/{name}/state",
-    "/projections/{name}/states",
-    "/projections/{name}/states.csv",
-    "/providers",
-    "/search",
-    "/sign-in/{provider}",
-    "/sign-in/{provider}/callback",
-    "/sql",
-    "/streams",
-    "/streams/{name}",
-    "/streams/{name}/events.csv",
-    "/streams/{name}/{revision}",
-    "/users",
-    "/users/{login}/keys",
-    "/web",
-    "/web/{*rest}",
-];
+const STYLE_SHEET: &str = include_str!("../assets/console.css");
+const SCRIPT: &str = include_str!("../assets/console.js");
+const ICON: &str = include_str!("../assets/icon.svg");
+const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
-/// The paths for `POST`. A `GET` shows their form.
-const FORMS: &[&str] = &[
-    "/sign-in",
-    "/sign-out",
-    "/sql",
-    "/actions/add-member",
-    "/actions/append",
-    "/actions/cancel-rebuild",
-    "/actions/confirm-rebuild",
-    "/actions/create-key",
-    "/actions/create-projection",
-    "/actions/create-service-account",
-    "/actions/create-user",
-    "/actions/delete",
-    "/actions/delete-projection",
-    "/actions/disable-projection",
-    "/actions/disable-user",
-    "/actions/drain",
-    "/actions/drop",
-    "/actions/drop-connector",
-    "/actions/edit-projection",
-    "/actions/enable-projection",
-    "/actions/enable-user",
-    "/actions/erase",
-    "/actions/group-settings",
-    "/actions/hand-over",
-    "/actions/lift-hold",
-    "/actions/log-level",
-    "/actions/metadata",
-    "/actions/password",
-    "/actions/pause-connector",
-    "/actions/place-hold",
-    "/actions/redact",
-    "/actions/remove-member",
-    "/actions/replay",
-    "/actions/replay-connector",
-    "/actions/reset-projection",
-    "/actions/resume",
-    "/actions/resume-connector",
-    "/actions/retry",
-    "/actions/retry-erasure",
-    "/actions/revoke-key",
-    "/actions/skip",
-    "/actions/start-scavenge",
-    "/actions/stop-scavenge",
-    "/actions/tombstone",
-    "/actions/truncate",
-];
+pub(crate) struct Route {
+    pub(crate) method: &'static str,
+    /// `{name}` matches one segment, and `{*name}` matches all remaining segments.
+    pub(crate) path: String,
+    pub(crate) handler: Handler,
+}
+
+/// Serves a route. The variant determines whether it needs a session, and whether it holds a response slot.
+/// The node checks all further permissions.
+#[derive(Clone, Copy)]
+pub(crate) enum Handler {
+    /// A content type and a file. It needs no session.
+    Asset(&'static str, &'static str),
+    /// A permanent redirect. It needs no session.
+    Moved(&'static str),
+    /// A step of signing in through a provider. It needs no session.
+    SingleSignOn(for<'a> fn(&'a RequestContext, &'a Parts) -> BoxFuture<'a, Response>),
+    /// A form that needs no session. A `GET` leads to the sign-in, or to the overview.
+    SessionForm(for<'a> fn(&'a RequestContext, &'a Parts) -> BoxFuture<'a, Result<Response>>),
+    /// A page, which a browser can also follow. It holds a slot.
+    Page(RenderPage),
+    /// Another response that holds a slot.
+    Expensive(fn(&RequestContext) -> BoxFuture<'_, Result<Response>>),
+    /// A response that waits for `annals-sql` or for the browser, so it must not hold a slot.
+    Waiting(fn(&RequestContext) -> BoxFuture<'_, Result<Response>>),
+    /// The action with this name. A `GET` shows its form. It holds a slot.
+    Action(&'static str),
+    /// The path of no route.
+    NotFound,
+}
+
+pub(crate) fn table() -> Vec<Route> {
+    let mut routes = vec![
+        get(
+            "/console.css",
+            Asset("text/css; charset=utf-8", STYLE_SHEET),
+        ),
+        get("/console.js", Asset(JAVASCRIPT, SCRIPT)),
+        get("/icon.svg", Asset("image/svg+xml", ICON)),
+        // KurrentDB serves its console here.
+        get("/web", Moved("/")),
+        get("/web/{*rest}", Moved("/")),
+        // Sessions.
+        post(
+            "/sign-in",
+            SessionForm(|context, request| session::sign_in(context, request).boxed()),
+        ),
+        post(
+            "/sign-out",
+            SessionForm(|context, request| session::sign_out(context, request).map(Ok).boxed()),
+        ),
+        get(
+            "/sign-in/{provider}",
+            SingleSignOn(|context, request| single_sign_on::start(context, request).boxed()),
+        ),
+        get(
+            "/sign-in/{provider}/callback",
+            SingleSignOn(|context, request| single_sign_on::finish(context, request).boxed()),
+        ),
+        // Pages.
+        get("/", Page(|context| overview::page(context).boxed())),
+        get("/streams", Page(|context| streams::page(context).boxed())),
+        get(
+            "/streams/{name}",
+            Page(|context| stream::page(context).boxed()),
+        ),
+        get(
+            "/streams/{name}/{revision}",
+            Page(|context| event::at_revision(context).boxed()),
+        ),
+        get("/events", Page(|context| search::page(context).boxed())),
+        get("/events/{id}", Page(|context| event::page(context).boxed())),
+        get(
+            "/correlations/{id}",
+            Page(|context| correlation::page(context).boxed()),
+        ),
+        get("/all", Page(|context| log::page(context).boxed())),
+        get("/groups", Page(|context| groups::list(context).boxed())),
+        get(
+            "/groups/{source}/{name}",
+            Page(|context| groups::page(context).boxed()),
+        ),
+        get(
+            "/projections",
+            Page(|context| projections::list(context).boxed()),
+        ),
+        get(
+            "/projections/{name}",
+            Page(|context| projections::page(context).boxed()),
+        ),
+        get(
+            "/projections/{name}/state",
+            Page(|context| state::page(context).boxed()),
+        ),
+        get(
+            "/projections/{name}/states",
+            Page(|context| states::page(context).boxed()),
+        ),
+        get(
+            "/connectors",
+            Page(|context| connectors::list(context).boxed()),
+        ),
+        get(
+            "/connectors/{name}",
+            Page(|context| connectors::page(context).boxed()),
+        ),
+        get("/erasures", Page(|context| erasures::list(context).boxed())),
+        get(
+            "/erasures/{id}",
+            Page(|context| erasures::page(context).boxed()),
+        ),
+        get("/holds", Page(|context| erasures::holds(context).boxed())),
+        get("/users", Page(|context| accounts::users(context).boxed())),
+        get(
+            "/users/{login}/keys",
+            Page(|context| accounts::keys(context).boxed()),
+        ),
+        get(
+            "/providers",
+            Page(|context| providers::page(context).boxed()),
+        ),
+        get("/audit", Page(|context| accounts::audit(context).boxed())),
+        get(
+            "/operations",
+            Page(|context| operations::page(context, "").boxed()),
+        ),
+        get(
+            "/operations/log",
+            Page(|context| operations::page(context, "log").boxed()),
+        ),
+        get(
+            "/operations/configuration",
+            Page(|context| operations::page(context, "configuration").boxed()),
+        ),
+        get(
+            "/operations/limits",
+            Page(|context| operations::page(context, "limits").boxed()),
+        ),
+        get(
+            "/explain/{code}",
+            Page(|context| pages::explanation(context).boxed()),
+        ),
+        get(
+            "/search",
+            Expensive(|context| streams::search(context).boxed()),
+        ),
+        get(
+            "/sql",
+            Waiting(|context| query::page(context).map(Ok).boxed()),
+        ),
+        post(
+            "/sql",
+            Waiting(|context| query::run(context).map(Ok).boxed()),
+        ),
+        // Downloads.
+        get(
+            "/events/{id}/{part}",
+            Expensive(|context| event::download(context).boxed()),
+        ),
+        get(
+            "/correlations/{id}/flow.svg",
+            Expensive(|context| correlation::export(context).boxed()),
+        ),
+        get("/all.csv", Waiting(|context| log::csv(context).boxed())),
+        get(
+            "/events.csv",
+            Waiting(|context| search::csv(context).boxed()),
+        ),
+        get(
+            "/streams/{name}/events.csv",
+            Waiting(|context| stream::csv(context).boxed()),
+        ),
+        get(
+            "/projections/{name}/states.csv",
+            Waiting(|context| states::csv(context).boxed()),
+        ),
+    ];
+    for name in actions::NAMES {
+        routes.push(post(&format!("/actions/{name}"), Action(name)));
+    }
+    routes
+}
+
+fn get(path: &str, handler: Handler) -> Route {
+    Route {
+        method: "GET",
+        path: path.to_owned(),
+        handler,
+    }
+}
+
+fn post(path: &str, handler: Handler) -> Route {
+    Route {
+        method: "POST",
+        ..get(path, handler)
+    }
+}
 
 /// Returns the method and the path pattern of every route of the console and of the HTTP API.
 pub fn routes() -> Vec<(&'static str, String)> {
-    let pages = PAGES.iter().map(|path| ("GET", (*path).to_owned()));
-    let forms = FORMS.iter().map(|path| ("POST", (*path).to_owned()));
-    pages.chain(forms).chain(openapi::routes()).collect()
-}
-
-/// Returns true if the console has a route with these segments.
-pub(crate) fn exists(path: &[&str]) -> bool {
-    PAGES
-        .iter()
-        .chain(FORMS)
-        .any(|pattern| matches(pattern, path))
-}
-
-/// Returns true if an existing route allows this method.
-pub(crate) fn allows_method(path: &[&str], method: &Method) -> bool {
-    let is_form = FORMS.iter().any(|pattern| matches(pattern, path));
-    method == Method::GET || method == Method::HEAD || (method == Method::POST && is_form)
-}
-
-fn matches(pattern: &str, path: &[&str]) -> bool {
-    let mut segments = path.iter();
-    for expected in pattern.split('/').filter(|segment| !segment.is_empty()) {
-        match segments.next() {
-            Some(_) if expected.starts_with("{*") => return true,
-            Some(segment) if expected.starts_with('{') || *segment == expected => {}
-            Some(_) | None => return false,
-        }
-    }
-    segments.next().is_none()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_listed_paths_exist() {
-        assert!(exists(&[]));
-        assert!(exists(&["streams", "order-1", "0"]));
-        assert!(exists(&["web", "a", "b"]));
-        assert!(!exists(&["streams", "order-1", "0", "more"]));
-        assert!(!exists(&["actions", "unknown"]));
-    }
-
-    #[test]
-    fn only_forms_can_be_posted() {
-        assert!(allows_method(&["actions", "delete"], &Method::POST));
-        assert!(!allows_method(&["actions", "delete"], &Method::DELETE));
-        assert!(!allows_method(&["streams"], &Method::POST));
-    }
+    let pages = table().into_iter().map(|route| (route.method, route.path));
+    let endpoints = openapi::endpoints().map(|endpoint| (endpoint.method(), endpoint.full_path()));
+    let description = ("GET", "/openapi.json".to_owned());
+    pages.chain(endpoints).chain([description]).collect()
 }

@@ -35,7 +35,8 @@ pub(crate) fn start_url(provider: &SignInProvider, back: &str) -> String {
 }
 
 /// Sends the browser to the provider.
-pub(crate) async fn start(context: &RequestContext, provider: &str, request: &Parts) -> Response {
+pub(crate) async fn start(context: &RequestContext, request: &Parts) -> Response {
+    let provider = context.segment("provider");
     let mut back = local_path_or_root(context.params.text("back"));
     if back.len() > BACK_BYTES_MAX {
         back = "/";
@@ -50,7 +51,8 @@ pub(crate) async fn start(context: &RequestContext, provider: &str, request: &Pa
 }
 
 /// Handles the browser's return from the provider.
-pub(crate) async fn finish(context: &RequestContext, provider: &str, request: &Parts) -> Response {
+pub(crate) async fn finish(context: &RequestContext, request: &Parts) -> Response {
+    let provider = context.segment("provider");
     let (secret, back) = cookies::attempt(&request.headers).unwrap_or_default();
     let back = local_path_or_root(&back);
     let params = &context.params;

@@ -11,6 +11,7 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
+use super::ApiCall;
 use super::json::{self, ApiAppended};
 use crate::budget::SMALL_BYTES;
 use crate::context::Console;
@@ -24,13 +25,14 @@ pub(super) const EVENTS_MAX: usize = 10_000;
 /// The gRPC protocol interprets revisions from this one up as other expectations.
 pub(super) const REVISION_END: u64 = 1 << 63;
 
-pub(super) async fn append(
-    console: &Console,
-    client: &Client,
-    stream: &str,
-    headers: &HeaderMap,
-    body: Body,
-) -> Result<Response> {
+pub(super) async fn append(call: &ApiCall, body: Body) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        headers,
+        ..
+    } = call;
+    let stream = call.segment("name");
     require_json(headers)?;
     let expected = expected_revision(headers)?;
 

@@ -5,21 +5,21 @@
 use std::collections::BTreeMap;
 
 use annals_client::event_json::EventInput;
-use annals_client::{Client, Condition, ConditionalAppend, Expected};
+use annals_client::{Condition, ConditionalAppend, Expected};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
-use http::{HeaderMap, StatusCode, header};
+use http::{StatusCode, header};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
+use super::ApiCall;
 use super::append::{self, EVENT_BYTES_MAX, EVENTS_MAX, IdempotencyKey, REVISION_END};
 use super::bounded::at_most;
 use super::json;
 use super::query::ApiQuery;
-use crate::context::Console;
 use crate::problem::{HttpProblem, Result};
 
 /// The node's limit for the streams of an append. It is repeated here to bound the memory for parsing.
@@ -93,12 +93,13 @@ pub(super) struct ApiAppendedIf {
     ids: Vec<Uuid>,
 }
 
-pub(super) async fn append(
-    console: &Console,
-    client: &Client,
-    headers: &HeaderMap,
-    body: Body,
-) -> Result<Response> {
+pub(super) async fn append(call: &ApiCall, body: Body) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        headers,
+        ..
+    } = call;
     append::require_json(headers)?;
     // Ignoring these headers would drop a condition that the caller relies on.
     if headers.contains_key(header::IF_MATCH) || headers.contains_key(header::IF_NONE_MATCH) {

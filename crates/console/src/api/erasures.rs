@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use self::kept::ApiKept;
+use super::ApiCall;
 use super::{json, json_headers, respond};
 use crate::context::Console;
-use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 use crate::view::format::utc;
 
@@ -329,12 +329,13 @@ impl<'a> ApiHold<'a> {
     }
 }
 
-pub(super) async fn start(
-    console: &Console,
-    client: &Client,
-    headers: &HeaderMap,
-    body: Body,
-) -> Result<Response> {
+pub(super) async fn start(call: &ApiCall, body: Body) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        headers,
+        ..
+    } = call;
     let body: ApiNewErasure = receive(console, client, headers, body).await?;
     let is_dry_run = body.dry_run;
     let request = body.into_request()?;
@@ -358,11 +359,13 @@ pub(super) async fn start(
     }
 }
 
-pub(super) async fn list(
-    console: &Console,
-    client: &Client,
-    params: &Parameters,
-) -> Result<Response> {
+pub(super) async fn list(call: &ApiCall) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        params,
+        ..
+    } = call;
     let limit = params.number("limit")?.unwrap_or(LIMIT_DEFAULT);
     if !(1..=LIMIT_MAX).contains(&limit) {
         return Err(HttpProblem::invalid(format!(
@@ -379,18 +382,23 @@ pub(super) async fn list(
     respond(console, client, page.as_of, &body)
 }
 
-pub(super) async fn read(console: &Console, client: &Client, id: &str) -> Result<Response> {
+pub(super) async fn read(call: &ApiCall) -> Result<Response> {
+    let ApiCall {
+        console, client, ..
+    } = call;
+    let id = call.segment("id");
     let report = client.erasures().status(parse_id(id)?).await?;
     respond(console, client, report.as_of, &ApiErasure::of(&report))
 }
 
-pub(super) async fn retry(
-    console: &Console,
-    client: &Client,
-    id: &str,
-    headers: &HeaderMap,
-    body: Body,
-) -> Result<Response> {
+pub(super) async fn retry(call: &ApiCall, body: Body) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        headers,
+        ..
+    } = call;
+    let id = call.segment("id");
     let body: ApiRetry = receive(console, client, headers, body).await?;
     let retry = Retry {
         rebuild: body.rebuild,
@@ -400,13 +408,14 @@ pub(super) async fn retry(
     Ok(accepted(&report))
 }
 
-pub(super) async fn confirm(
-    console: &Console,
-    client: &Client,
-    id: &str,
-    headers: &HeaderMap,
-    body: Body,
-) -> Result<Response> {
+pub(super) async fn confirm(call: &ApiCall, body: Body) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        headers,
+        ..
+    } = call;
+    let id = call.segment("id");
     let body: ApiConfirmation = receive(console, client, headers, body).await?;
     let id = parse_id(id)?;
     let confirmed = client
@@ -417,7 +426,10 @@ pub(super) async fn confirm(
     Ok(changed(report.as_of, &ApiErasure::of(&report)))
 }
 
-pub(super) async fn list_holds(console: &Console, client: &Client) -> Result<Response> {
+pub(super) async fn list_holds(call: &ApiCall) -> Result<Response> {
+    let ApiCall {
+        console, client, ..
+    } = call;
     let (holds, as_of) = client.holds().list_as_of().await?;
     let body = ApiHolds {
         holds: holds.iter().map(ApiHold::of).collect(),
@@ -425,7 +437,11 @@ pub(super) async fn list_holds(console: &Console, client: &Client) -> Result<Res
     respond(console, client, as_of, &body)
 }
 
-pub(super) async fn read_hold(console: &Console, client: &Client, name: &str) -> Result<Response> {
+pub(super) async fn read_hold(call: &ApiCall) -> Result<Response> {
+    let ApiCall {
+        console, client, ..
+    } = call;
+    let name = call.segment("name");
     let (holds, as_of) = client.holds().list_as_of().await?;
     match holds.iter().find(|hold| hold.name == name) {
         Some(hold) => respond(console, client, as_of, &ApiHold::of(hold)),
@@ -433,13 +449,14 @@ pub(super) async fn read_hold(console: &Console, client: &Client, name: &str) ->
     }
 }
 
-pub(super) async fn place_hold(
-    console: &Console,
-    client: &Client,
-    name: &str,
-    headers: &HeaderMap,
-    body: Body,
-) -> Result<Response> {
+pub(super) async fn place_hold(call: &ApiCall, body: Body) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        headers,
+        ..
+    } = call;
+    let name = call.segment("name");
     let body: ApiNewHold = receive(console, client, headers, body).await?;
     let scope = match (body.stream, body.prefix) {
         (Some(stream), None) => Scope::Stream(stream),
@@ -460,7 +477,9 @@ pub(super) async fn place_hold(
     Ok(changed(position, &ApiHoldChanged { position }))
 }
 
-pub(super) async fn lift_hold(client: &Client, name: &str) -> Result<Response> {
+pub(super) async fn lift_hold(call: &ApiCall) -> Result<Response> {
+    let ApiCall { client, .. } = call;
+    let name = call.segment("name");
     let position = client.holds().lift(name).await?;
     Ok(changed(position, &ApiHoldChanged { position }))
 }

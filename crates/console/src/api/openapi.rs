@@ -1,4 +1,4 @@
-//! The table of all API endpoints. Requests are validated against it, and `/openapi.json` is
+//! The table of all API endpoints. Requests are routed and validated with it, and `/openapi.json` is
 //! generated from it.
 
 mod conditions;
@@ -7,7 +7,9 @@ mod erasures;
 mod tests;
 
 use annals_client::event_json::{EventInput, EventJson};
-use http::Method;
+use axum::body::Body;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::Value;
@@ -25,16 +27,18 @@ use utoipa::openapi::{
     Content, Info, OpenApiBuilder, Paths, Ref, Required, Response, ResponseBuilder,
 };
 
+use super::ApiCall;
 use super::append_if::ApiConditionalAppend;
 use super::erasures::{ApiConfirmation, ApiNewErasure, ApiNewHold, ApiPreview, ApiRetry};
 use super::json::{ApiAppended, ApiPage, ApiState};
 use super::query::ApiQueryRequest;
 use super::sql::{ApiSqlResult, ApiStatement};
 use super::states::ApiStatesResponse;
+use crate::api;
 use crate::parameters::{PARAMETERS_MAX, Parameters};
 use crate::problem::{HttpProblem, Result};
 
-struct Endpoint {
+pub(crate) struct Endpoint {
     id: &'static str,
     kind: EndpointKind,
     /// The path after `/api/`. `{name}` matches any one segment.
@@ -43,12 +47,15 @@ struct Endpoint {
     parameters: &'static [&'static [ApiParameter]],
     /// Registers the schema of a successful response, and returns a reference to it.
     response: fn(&mut SchemaGenerator) -> Schema,
+    pub(super) handler: fn(&ApiCall, Body) -> BoxFuture<'_, Result<axum::response::Response>>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
 enum EndpointKind {
     /// `GET`, with a JSON response.
     Read,
+    /// Like `Read`, but it can load large events or many states, so it holds a response slot.
+    LargeRead,
     /// `GET`, with server-sent events.
     Subscribe,
     /// `POST`, with events in the request body.
@@ -300,7 +307,7 @@ const PARTITIONS: &[ApiParameter] = &[
 const ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         id: "readStream",
-        kind: EndpointKind::Read,
+        kind: EndpointKind::LargeRead,
         path: "streams/{name}",
         summary: "Reads a page of events from a stream. Link events are resolved.",
         parameters: &[
@@ -314,6 +321,7 @@ const ENDPOINTS: &[Endpoint] = &[
             CONSISTENCY,
         ],
         response: SchemaGenerator::subschema_for::<ApiPage>,
+        handler: |call, _| api::read_stream(call).boxed(),
     },
     Endpoint {
         id: "append",
@@ -322,10 +330,11 @@ const ENDPOINTS: &[Endpoint] = &[
         summary: "Appends an event, or an array of events, atomically.",
         parameters: &[STREAM, CONDITIONS, conditions::IDEMPOTENCY],
         response: SchemaGenerator::subschema_for::<ApiAppended>,
+        handler: |call, body| api::append::append(call, body).boxed(),
     },
     Endpoint {
         id: "readAll",
-        kind: EndpointKind::Read,
+        kind: EndpointKind::LargeRead,
         path: "all",
         summary: "Reads a page of events from the log.",
         parameters: &[
@@ -338,6 +347,7 @@ const ENDPOINTS: &[Endpoint] = &[
             CONSISTENCY,
         ],
         response: SchemaGenerator::subschema_for::<ApiPage>,
+        handler: |call, _| api::read_stream(call).boxed(),
     },
     Endpoint {
         id: "subscribe",
@@ -346,10 +356,11 @@ const ENDPOINTS: &[Endpoint] = &[
         summary: "Subscribes to a stream or the log with server-sent events. The data of a message is one event.",
         parameters: &[SUBSCRIPTION, FILTERS, TEXT_FILTERS],
         response: SchemaGenerator::subschema_for::<EventJson>,
+        handler: |call, _| api::subscribe::subscribe(call).boxed(),
     },
     Endpoint {
         id: "findEvents",
-        kind: EndpointKind::Read,
+        kind: EndpointKind::LargeRead,
         path: "events",
         summary: "Finds events with the indexes, in all streams that the caller may read. Deleted events are left out, and links are not resolved.",
         parameters: &[
@@ -362,14 +373,16 @@ const ENDPOINTS: &[Endpoint] = &[
             CONSISTENCY,
         ],
         response: SchemaGenerator::subschema_for::<ApiPage>,
+        handler: |call, _| api::find_events(call).boxed(),
     },
     Endpoint {
         id: "readEvent",
-        kind: EndpointKind::Read,
+        kind: EndpointKind::LargeRead,
         path: "events/{id}",
         summary: "Reads one event. A long search by id responds with 307; follow the redirect to continue it.",
         parameters: &[SEARCH, MIN_POSITION, CONSISTENCY],
         response: SchemaGenerator::subschema_for::<EventJson>,
+        handler: |call, _| api::read_event(call).boxed(),
     },
     Endpoint {
         id: "readState",
@@ -378,14 +391,16 @@ const ENDPOINTS: &[Endpoint] = &[
         summary: "Reads the state of one partition of a projection.",
         parameters: &[PROJECTION, PARTITION, MIN_POSITION, CONSISTENCY],
         response: SchemaGenerator::subschema_for::<ApiState>,
+        handler: |call, _| api::read_state(call).boxed(),
     },
     Endpoint {
         id: "readStates",
-        kind: EndpointKind::Read,
+        kind: EndpointKind::LargeRead,
         path: "projections/{name}/states",
         summary: "Lists the states of a projection, or filters, sorts and counts them by their columns.",
         parameters: &[PROJECTION, PARTITIONS, FORMAT, MIN_POSITION, CONSISTENCY],
         response: SchemaGenerator::subschema_for::<ApiStatesResponse>,
+        handler: |call, _| api::states::read(call).boxed(),
     },
     Endpoint {
         id: "runSql",
@@ -394,13 +409,14 @@ const ENDPOINTS: &[Endpoint] = &[
         summary: "Runs a read-only SQL statement with the caller's permissions. Requires annals-sql.",
         parameters: &[AS_OF, FORMAT, MIN_POSITION],
         response: SchemaGenerator::subschema_for::<ApiSqlResult>,
+        handler: |call, body| api::sql::run(call, body).boxed(),
     },
 ];
 
 impl Endpoint {
-    fn method(&self) -> &'static str {
+    pub(crate) fn method(&self) -> &'static str {
         match self.kind {
-            EndpointKind::Read | EndpointKind::Subscribe => "GET",
+            EndpointKind::Read | EndpointKind::LargeRead | EndpointKind::Subscribe => "GET",
             EndpointKind::Append | EndpointKind::Sql => "POST",
             EndpointKind::AppendIf | EndpointKind::Query => "POST",
             EndpointKind::StartErasure | EndpointKind::RetryErasure => "POST",
@@ -410,7 +426,11 @@ impl Endpoint {
         }
     }
 
-    fn full_path(&self) -> String {
+    pub(super) fn is_expensive(&self) -> bool {
+        self.kind == EndpointKind::LargeRead
+    }
+
+    pub(crate) fn full_path(&self) -> String {
         format!("/api/{}", self.path)
     }
 
@@ -418,20 +438,46 @@ impl Endpoint {
         self.parameters.iter().copied().flatten()
     }
 
-    fn matches(&self, path: &[&str]) -> bool {
-        let pattern: Vec<&str> = self.path.split('/').collect();
-        if pattern.len() != path.len() {
-            return false;
+    /// Rejects query parameters that are not in the table, so that a misspelled or repeated filter is not
+    /// silently ignored.
+    pub(super) fn validate(&self, params: &Parameters) -> Result<()> {
+        if params.iter().count() >= PARAMETERS_MAX {
+            return Err(HttpProblem::invalid(format!(
+                "a request must have fewer than {PARAMETERS_MAX} parameters"
+            )));
         }
-        let mut pairs = pattern.iter().zip(path);
-        pairs.all(|(expected, actual)| expected.starts_with('{') || expected == actual)
+        let known: Vec<&ApiParameter> = self
+            .all_parameters()
+            .filter(|parameter| parameter.location == ParameterIn::Query)
+            .collect();
+        for (name, value) in params.iter() {
+            let Some(parameter) = known.iter().find(|parameter| parameter.name == name) else {
+                let names: Vec<&str> = known.iter().map(|parameter| parameter.name).collect();
+                let names = names.join(", ");
+                return Err(HttpProblem::invalid(format!(
+                    "unknown parameter `{name}`; expected one of [{names}]"
+                )));
+            };
+            if !parameter.is_repeatable && params.raw(name) != Some(value) {
+                return Err(HttpProblem::invalid(format!(
+                    "`{name}` can be given only once"
+                )));
+            }
+            if parameter.value_type == Type::Boolean && !matches!(value, "true" | "false") {
+                return Err(HttpProblem::invalid(format!(
+                    "`{name}` must be true or false"
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn operation(&self, schemas: &mut SchemaGenerator) -> Operation {
         let (status, media_type) = match self.kind {
-            EndpointKind::Read | EndpointKind::Query | EndpointKind::Sql => {
-                ("200", "application/json")
-            }
+            EndpointKind::Read
+            | EndpointKind::LargeRead
+            | EndpointKind::Query
+            | EndpointKind::Sql => ("200", "application/json"),
             EndpointKind::Subscribe => ("200", "text/event-stream"),
             EndpointKind::Append | EndpointKind::AppendIf => ("201", "application/json"),
             EndpointKind::StartErasure | EndpointKind::RetryErasure => ("202", "application/json"),
@@ -459,7 +505,10 @@ impl Endpoint {
             operation = operation.response("200", response("A dry run.", media_type, &preview));
         }
         let body = match self.kind {
-            EndpointKind::Read | EndpointKind::Subscribe | EndpointKind::LiftHold => None,
+            EndpointKind::Read
+            | EndpointKind::LargeRead
+            | EndpointKind::Subscribe
+            | EndpointKind::LiftHold => None,
             EndpointKind::Append => Some(append_body(schemas)),
             EndpointKind::AppendIf => Some(json_body::<ApiConditionalAppend>(schemas)),
             EndpointKind::Query => Some(json_body::<ApiQueryRequest>(schemas)),
@@ -496,65 +545,11 @@ impl ApiParameter {
     }
 }
 
-fn endpoints() -> impl Iterator<Item = &'static Endpoint> {
+pub(crate) fn endpoints() -> impl Iterator<Item = &'static Endpoint> {
     ENDPOINTS
         .iter()
         .chain(conditions::ENDPOINTS)
         .chain(erasures::ENDPOINTS)
-}
-
-/// Returns the method and the path pattern of every endpoint.
-pub(crate) fn routes() -> impl Iterator<Item = (&'static str, String)> {
-    endpoints().map(|endpoint| (endpoint.method(), endpoint.full_path()))
-}
-
-/// Rejects endpoints and query parameters that are not in the table, so that a misspelled or
-/// repeated filter is not silently ignored.
-pub(super) fn validate(method: &Method, path: &[&str], params: &Parameters) -> Result<()> {
-    let at_path: Vec<&Endpoint> = endpoints()
-        .filter(|endpoint| endpoint.matches(path))
-        .collect();
-    if at_path.is_empty() {
-        return Err(HttpProblem::not_found(
-            "unknown endpoint; see /openapi.json",
-        ));
-    }
-    let Some(endpoint) = at_path
-        .iter()
-        .find(|endpoint| endpoint.method() == method.as_str())
-    else {
-        return Err(HttpProblem::wrong_method());
-    };
-
-    if params.iter().count() >= PARAMETERS_MAX {
-        return Err(HttpProblem::invalid(format!(
-            "a request must have fewer than {PARAMETERS_MAX} parameters"
-        )));
-    }
-    let known: Vec<&ApiParameter> = endpoint
-        .all_parameters()
-        .filter(|parameter| parameter.location == ParameterIn::Query)
-        .collect();
-    for (name, value) in params.iter() {
-        let Some(parameter) = known.iter().find(|parameter| parameter.name == name) else {
-            let names: Vec<&str> = known.iter().map(|parameter| parameter.name).collect();
-            let names = names.join(", ");
-            return Err(HttpProblem::invalid(format!(
-                "unknown parameter `{name}`; expected one of [{names}]"
-            )));
-        };
-        if !parameter.is_repeatable && params.raw(name) != Some(value) {
-            return Err(HttpProblem::invalid(format!(
-                "`{name}` can be given only once"
-            )));
-        }
-        if parameter.value_type == Type::Boolean && !matches!(value, "true" | "false") {
-            return Err(HttpProblem::invalid(format!(
-                "`{name}` must be true or false"
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Returns the OpenAPI 3.1 description of the HTTP API.
@@ -566,7 +561,9 @@ pub fn openapi() -> Value {
     let mut paths = Paths::new();
     for endpoint in endpoints() {
         let method = match endpoint.kind {
-            EndpointKind::Read | EndpointKind::Subscribe => HttpMethod::Get,
+            EndpointKind::Read | EndpointKind::LargeRead | EndpointKind::Subscribe => {
+                HttpMethod::Get
+            }
             EndpointKind::Append | EndpointKind::Sql => HttpMethod::Post,
             EndpointKind::AppendIf | EndpointKind::Query => HttpMethod::Post,
             EndpointKind::StartErasure | EndpointKind::RetryErasure => HttpMethod::Post,

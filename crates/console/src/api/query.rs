@@ -4,18 +4,14 @@
 //! The `asOf` of a page is never above a matching event that is left for another page. A client that
 //! uses it in a condition without having read all pages gets a conflict, not a wrong decision.
 
-use std::sync::Arc;
-
-use annals_client::{Client, EventQuery, Place, QueryItem};
+use annals_client::{EventQuery, Place, QueryItem};
 use axum::body::Body;
 use axum::response::Response;
-use http::HeaderMap;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::ApiCall;
 use super::bounded::at_most;
-use crate::context::Console;
-use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 use crate::selection::{EventPage, EventSelection};
 
@@ -87,13 +83,14 @@ impl From<ApiQuery> for EventQuery {
     }
 }
 
-pub(super) async fn read(
-    console: &Arc<Console>,
-    client: &Client,
-    params: &Parameters,
-    headers: &HeaderMap,
-    body: Body,
-) -> Result<Response> {
+pub(super) async fn read(call: &ApiCall, body: Body) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        params,
+        headers,
+        ..
+    } = call;
     super::append::require_json(headers)?;
 
     // Authenticate, wait for `minPosition` and receive the body before a response slot is held.

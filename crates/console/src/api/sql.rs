@@ -4,16 +4,14 @@ use annals_client::sql::STATEMENT_BYTES_MAX;
 use annals_client::{Client, Place};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
-use http::HeaderMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use super::ApiCall;
 use super::{BodyFormat, json};
 use crate::budget::render_blocking;
-use crate::context::Console;
 use crate::export;
-use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 use crate::sql::{self, ROWS_MAX, SqlAnswer, SqlLogin, SqlRequest};
 
@@ -47,13 +45,14 @@ struct ApiSqlColumn<'a> {
     r#type: &'static str,
 }
 
-pub(super) async fn run(
-    console: &Console,
-    client: &Client,
-    params: &Parameters,
-    headers: &HeaderMap,
-    body: Body,
-) -> Result<Response> {
+pub(super) async fn run(call: &ApiCall, body: Body) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        params,
+        headers,
+        ..
+    } = call;
     super::append::require_json(headers)?;
     let format = BodyFormat::parse(params)?;
     let as_of = params.point_in_time("at")?;

@@ -4,7 +4,6 @@
 //! CSV, the states are found by their columns instead.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use annals_client::Client;
 use annals_client::select::{Column, Row, StateHealth, StateQuery};
@@ -14,6 +13,7 @@ use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
+use super::ApiCall;
 use super::json::{ApiState, ApiStates};
 use super::{BodyFormat, limit, mark_states, respond};
 use crate::context::Console;
@@ -66,12 +66,14 @@ pub(super) struct ApiCount {
     as_of: u64,
 }
 
-pub(super) async fn read(
-    console: &Arc<Console>,
-    client: &Client,
-    name: &str,
-    params: &Parameters,
-) -> Result<Response> {
+pub(super) async fn read(call: &ApiCall) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        params,
+        ..
+    } = call;
+    let name = call.segment("name");
     if params.flag("count") {
         return count(console, client, name, params).await;
     }

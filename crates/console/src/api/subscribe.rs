@@ -10,20 +10,23 @@ use axum::response::Response;
 use axum::response::sse::Event;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use http::{HeaderMap, HeaderValue};
+use http::HeaderValue;
 
+use super::ApiCall;
 use crate::context::Console;
-use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 use crate::selection::EventSelection;
 use crate::sse;
 
-pub(super) async fn subscribe(
-    console: &Arc<Console>,
-    client: &Client,
-    params: &Parameters,
-    headers: &HeaderMap,
-) -> Result<Response> {
+pub(super) async fn subscribe(call: &ApiCall) -> Result<Response> {
+    let ApiCall {
+        console,
+        client,
+        params,
+        headers,
+        ..
+    } = call;
+    super::reject_system_for_stream(params.get("stream"), params)?;
     let mut selection = EventSelection::filters(params.get("stream"), params);
     selection.from = match (headers.get("last-event-id"), params.get("from")) {
         (Some(last_id), _) => Some(resume_from(last_id)?),

@@ -20,7 +20,7 @@ use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::parts::{paged, param_field, table};
 
-pub(super) async fn users(context: &RequestContext) -> Result<WebPage> {
+pub(crate) async fn users(context: &RequestContext) -> Result<WebPage> {
     let users = context.client.users().list(None).await?;
     let settings = selection::last_event(&context.client, names::SETTINGS).await?;
     let settings = settings.map(|event| event.data).unwrap_or_default();
@@ -90,7 +90,8 @@ fn describe_policies(document: &[u8]) -> Markup {
     }
 }
 
-pub(super) async fn keys(context: &RequestContext, login: &str) -> Result<WebPage> {
+pub(crate) async fn keys(context: &RequestContext) -> Result<WebPage> {
+    let login = context.segment("login");
     let account = context.client.keys().list(login).await?;
     let rows = html! { @for key in &account.keys { (key_row(context, login, key)) } };
     let columns = ["Id", "Description", "Created", "Expires", "Actions"];
@@ -153,7 +154,7 @@ fn user_row(context: &RequestContext, user: &User) -> Markup {
     }
 }
 
-pub(super) async fn audit(context: &RequestContext) -> Result<WebPage> {
+pub(crate) async fn audit(context: &RequestContext) -> Result<WebPage> {
     let selection =
         EventSelection::parse(Some(names::AUDIT), &context.params, Direction::Backwards)?;
     let page = stream::read_page(context, &selection).await?;

@@ -14,7 +14,7 @@ use crate::view::parts::{empty, fact, table};
 
 const STATISTICS: [&str; 4] = ["#Position", "#Lag (events)", "#Lag (time)", "#Parked"];
 
-pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
+pub(crate) async fn list(context: &RequestContext) -> Result<WebPage> {
     let connectors = context.client.connectors().list().await?;
     let rows = html! {
         @for info in &connectors {
@@ -43,7 +43,8 @@ pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
     Ok(WebPage::new("Connectors", html! {}, body))
 }
 
-pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
+    let name = context.segment("name");
     let info = context.client.connectors().info(name).await?;
     let state = info.report.state;
 

@@ -67,7 +67,8 @@ struct Flow {
     next: Option<u64>,
 }
 
-pub(super) async fn page(context: &RequestContext, id: &str) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
+    let id = context.segment("id");
     let flow = Flow::read(context, id).await?;
     let index = format!("{}{id}", names::CORRELATION);
     let tail = Place::Position(context.status.tail);
@@ -101,7 +102,8 @@ pub(super) async fn page(context: &RequestContext, id: &str) -> Result<WebPage> 
     Ok(WebPage::new(&format!("Flow {id}"), actions, body))
 }
 
-pub(super) async fn export(context: &RequestContext, id: &str) -> Result<Response> {
+pub(crate) async fn export(context: &RequestContext) -> Result<Response> {
+    let id = context.segment("id");
     let diagram = Flow::read(context, id).await?.diagram();
     let body = context.console.budget.hold(&context.client, diagram.0)?;
     let headers = [

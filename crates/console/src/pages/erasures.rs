@@ -34,7 +34,7 @@ const HINT_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) const FILTERED: &str =
     "This names and counts only what your account may read. An administrator sees everything.";
 
-pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
+pub(crate) async fn list(context: &RequestContext) -> Result<WebPage> {
     let before = context.params.number("before")?;
     let erasures = context.client.erasures();
     let page = erasures.list(ERASURES_PER_PAGE, before).await?;
@@ -67,7 +67,8 @@ pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
     Ok(WebPage::new("Erasures", actions, body))
 }
 
-pub(super) async fn page(context: &RequestContext, id: &str) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
+    let id = context.segment("id");
     let report = context.client.erasures().status(parse_id(id)?).await?;
     let state = report.state();
     let body = html! {
@@ -176,7 +177,7 @@ fn subject(report: &Report) -> Markup {
     html! { (clip(&report.subject(), 120)) }
 }
 
-pub(super) async fn holds(context: &RequestContext) -> Result<WebPage> {
+pub(crate) async fn holds(context: &RequestContext) -> Result<WebPage> {
     let holds = context.client.holds().list().await?;
     let (shown, pager) = paged(context, &holds);
     let rows = html! {

@@ -33,7 +33,8 @@ const COPY_BYTES_MAX: usize = 8 * 1024;
 /// The value of the parameter `as`, and the label, for each view of the content.
 const VIEWS: [(&str, &str); 3] = [("", "Tree"), ("text", "Text"), ("hex", "Hex")];
 
-pub(super) async fn page(context: &RequestContext, id_or_position: &str) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
+    let id_or_position = context.segment("id");
     let from = context.params.number("from")?;
     match selection::find(&context.client, id_or_position, from).await? {
         EventSearch::Found(event) => show(context, &event).await,
@@ -51,11 +52,10 @@ pub(super) async fn page(context: &RequestContext, id_or_position: &str) -> Resu
     }
 }
 
-pub(super) async fn at_revision(
-    context: &RequestContext,
-    stream: &str,
-    revision: u64,
-) -> Result<WebPage> {
+pub(crate) async fn at_revision(context: &RequestContext) -> Result<WebPage> {
+    let stream = context.segment("name");
+    let revision = context.segment("revision").parse();
+    let revision = revision.map_err(|_| super::not_found())?;
     match selection::at_revision(&context.client, stream, revision).await? {
         Some(event) if !event.is_erased() => show(context, &event).await,
         Some(_) | None => Err(HttpProblem::not_found(
@@ -64,11 +64,9 @@ pub(super) async fn at_revision(
     }
 }
 
-pub(super) async fn download(
-    context: &RequestContext,
-    id_or_position: &str,
-    part: &str,
-) -> Result<Response> {
+pub(crate) async fn download(context: &RequestContext) -> Result<Response> {
+    let id_or_position = context.segment("id");
+    let part = context.segment("part");
     let from = context.params.number("from")?;
     let event = match selection::find(&context.client, id_or_position, from).await? {
         EventSearch::Found(event) => event,

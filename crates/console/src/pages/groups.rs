@@ -25,7 +25,7 @@ const STATISTICS: [&str; 6] = [
     "#Oldest parked",
 ];
 
-pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
+pub(crate) async fn list(context: &RequestContext) -> Result<WebPage> {
     let mut groups = context.client.groups().list(None).await?;
     // Groups run on the leader, so only its metrics have their lag.
     let metrics = context.named_metrics_of(context.status.leader).await;
@@ -61,7 +61,9 @@ pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
     Ok(WebPage::new("Consumer groups", html! {}, body))
 }
 
-pub(super) async fn page(context: &RequestContext, source: &str, name: &str) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
+    let source = context.segment("source");
+    let name = context.segment("name");
     let group = Group {
         source: source.to_owned(),
         name: name.to_owned(),

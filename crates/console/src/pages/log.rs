@@ -27,7 +27,7 @@ use crate::view::parts::{self, ROWS, checkbox, copyable, param_field};
 /// How long the tail collects events for one message.
 const BATCH_TIME: Duration = Duration::from_millis(250);
 
-pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     let selection = EventSelection::parse(None, &context.params, Direction::Backwards)?;
     let page = selection.page(&context.client, ROWS).await?;
     let range = EventRange::of(&selection);
@@ -68,7 +68,7 @@ pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
 }
 
 /// `/all.csv`: all matching events.
-pub(super) async fn csv(context: &RequestContext) -> Result<Response> {
+pub(crate) async fn csv(context: &RequestContext) -> Result<Response> {
     let selection = EventSelection::parse(None, &context.params, Direction::Backwards)?;
     let response = export::events(&context.console, &context.client, selection).await?;
     Ok(super::as_download(response, "log"))

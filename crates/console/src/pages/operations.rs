@@ -38,7 +38,7 @@ const EXPIRY_WARNING_SECONDS: f64 = 14.0 * 86_400.0;
 /// Roughly the year 10000. Later timestamps are treated as invalid.
 const TIMESTAMP_SECONDS_MAX: f64 = 2.6e11;
 
-pub(super) async fn page(context: &RequestContext, tab: &str) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext, tab: &str) -> Result<WebPage> {
     // Only operators may make this request. It also authorizes the tabs that need no request of their own.
     let level = context.client.logs().level().await?;
     let content = match tab {

@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use crate::context::RequestContext;
 use crate::metrics::{CHARTS, SAMPLE_INTERVAL, SAMPLES_MAX, Scraped};
 use crate::node::HealthIssue;
+use crate::problem::Result;
 use crate::view::format::{NO_VALUE, clip, counted, duration, measured, size};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
@@ -17,7 +18,7 @@ use crate::view::throttling::{background_limit, overload_badge};
 /// The height of a chart in SVG units. Its width is [`SAMPLES_MAX`].
 const CHART_HEIGHT: f64 = 40.0;
 
-pub(super) async fn page(context: &RequestContext) -> WebPage {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     let status = &context.status;
     let console = &context.console;
     let metrics = join_all(status.nodes.iter().map(|node| context.metrics_of(node.id)));
@@ -51,7 +52,7 @@ pub(super) async fn page(context: &RequestContext) -> WebPage {
     let actions = html! {
         @if context.is_operator() { (action_button(context, "Add a member", "add-member", &[])) }
     };
-    WebPage::new("Overview", actions, body)
+    Ok(WebPage::new("Overview", actions, body))
 }
 
 fn issue_notice(issue: &HealthIssue) -> Markup {

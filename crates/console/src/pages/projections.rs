@@ -13,7 +13,7 @@ use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::parts::{ROWS, empty, fact, paged, table};
 
-pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
+pub(crate) async fn list(context: &RequestContext) -> Result<WebPage> {
     let mut projections = context.client.projections().list(Lifetimes::All).await?;
     // The standard projections of KurrentDB, such as `$by_category`, are indexes in Annals.
     projections.retain(|info| !info.name.starts_with('$'));
@@ -50,7 +50,8 @@ pub(super) async fn list(context: &RequestContext) -> Result<WebPage> {
     Ok(WebPage::new("Projections", actions, body))
 }
 
-pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
+    let name = context.segment("name");
     let projections = context.client.projections();
     let info = projections.info(name).await?;
     let details = projections.describe(name).await?;

@@ -9,7 +9,7 @@ use crate::view::format::clip;
 use crate::view::layout::WebPage;
 use crate::view::parts::{empty, table};
 
-pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     let providers = context.client.identities().providers().await?;
     let rows = html! { @for provider in &providers { (row(provider)) } };
     let columns = ["Name", "Protocol", "Address", "State on this node"];

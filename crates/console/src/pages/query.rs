@@ -33,7 +33,7 @@ const EXAMPLE: &str =
 const CSV_DESPITE_WARNINGS: &str = "csv-despite-warnings";
 
 /// Shows the editor, without running its statement.
-pub(super) async fn page(context: &RequestContext) -> WebPage {
+pub(crate) async fn page(context: &RequestContext) -> Response {
     let result = html! {
         @if context.params.get("q").is_some() {
             p.empty { "This statement comes from a link. Read it, then run it with your own permissions." }
@@ -45,7 +45,7 @@ pub(super) async fn page(context: &RequestContext) -> WebPage {
             }
         }
     };
-    editor(context, result).await
+    editor(context, result).await.respond(context)
 }
 
 /// Runs the statement of a posted form. Responds with the page and the result, or with a CSV file.

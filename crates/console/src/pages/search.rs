@@ -18,7 +18,7 @@ use crate::view::format::{clip, counted};
 use crate::view::layout::WebPage;
 use crate::view::parts::{self, ROWS, checkbox, param_field};
 
-pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     // Keep the form if a filter is rejected, so that the reader can correct it.
     let (results, status) = match results(context).await {
         Ok(results) => (results, StatusCode::OK),
@@ -54,7 +54,7 @@ pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
 }
 
 /// `/events.csv`: all matching events.
-pub(super) async fn csv(context: &RequestContext) -> Result<Response> {
+pub(crate) async fn csv(context: &RequestContext) -> Result<Response> {
     let source = EventSource::Scan(selection(context)?);
     let response = export::events(&context.console, &context.client, source).await?;
     Ok(super::as_download(response, "events"))

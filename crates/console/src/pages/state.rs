@@ -42,7 +42,8 @@ struct StateReading {
 }
 
 /// `/projections/<name>/state`.
-pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
+    let name = context.segment("name");
     let partition = context.params.text("partition");
     let at = context.params.point_in_time("at")?;
     let reading = read(context, name, partition, at).await?;

@@ -15,7 +15,6 @@ use chrono::DateTime;
 use http::StatusCode;
 use maud::{Markup, html};
 
-pub(super) use self::filters::with_added_filter;
 use super::projections::partition_name;
 use crate::context::RequestContext;
 use crate::parameters::{Parameters, url};
@@ -46,7 +45,12 @@ struct StatesPage {
     notes: Markup,
 }
 
-pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
+    let name = context.segment("name");
+    if context.params.get("column").is_some() {
+        let url = filters::with_added_filter(name, &context.params);
+        return Ok(WebPage::redirect_to(url));
+    }
     let projections = context.client.projections();
     let info = projections.info(name).await?;
     let details = projections.describe(name).await?;
@@ -159,7 +163,8 @@ pub(super) async fn preview(
 }
 
 /// `/projections/<name>/states.csv`: all matching states, with their columns and their JSON.
-pub(super) async fn csv(context: &RequestContext, name: &str) -> Result<Response> {
+pub(crate) async fn csv(context: &RequestContext) -> Result<Response> {
+    let name = context.segment("name");
     let query = states::query(&context.params)?;
     let response = export::states(&context.console, &context.client, name, query).await?;
     Ok(super::as_download(response, name))

@@ -40,7 +40,11 @@ const ACTIONS: [(&str, &str); 5] = [
     ("Tombstone", "tombstone"),
 ];
 
-pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
+    let name = context.segment("name");
+    if name == names::ALL {
+        return Ok(WebPage::redirect_to("/all".to_owned()));
+    }
     let selection = selection(context, name)?;
     let page = read_page(context, &selection).await?;
     let is_index = system_streams::kind_of(name) == Some(StreamKind::Index);
@@ -131,7 +135,8 @@ pub(super) async fn page(context: &RequestContext, name: &str) -> Result<WebPage
 }
 
 /// `/streams/<name>/events.csv`: all matching events.
-pub(super) async fn csv(context: &RequestContext, name: &str) -> Result<Response> {
+pub(crate) async fn csv(context: &RequestContext) -> Result<Response> {
+    let name = context.segment("name");
     let selection = selection(context, name)?;
     let response = export::events(&context.console, &context.client, selection).await?;
     Ok(super::as_download(response, name))

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use annals_client::Place;
 use annals_client::system_streams::names;
 use annals_proto::annals::v1::SearchRequest;
+use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 
 use crate::context::RequestContext;
@@ -20,7 +21,7 @@ use crate::view::parts::{ROWS, empty, pager, param_field, table};
 const CATEGORY_ROWS: u32 = 20;
 const RECENT_ROWS: usize = 10;
 
-pub(super) async fn page(context: &RequestContext) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     let params = &context.params;
     let search = SearchRequest {
         prefix: params.text("prefix").to_owned(),
@@ -155,8 +156,13 @@ async fn recently_changed(context: &RequestContext) -> Markup {
     )
 }
 
+/// `/search`: leads from the search box to a page.
+pub(crate) async fn search(context: &RequestContext) -> Result<Response> {
+    Ok(Redirect::to(&search_target(context).await).into_response())
+}
+
 /// Returns the URL of the page that best matches the input of the search box.
-pub(super) async fn search_target(context: &RequestContext) -> String {
+async fn search_target(context: &RequestContext) -> String {
     let text = context.params.text("q").trim();
 
     // An exact name of a stream, a correlation, an event type or a tag.

@@ -1,6 +1,6 @@
 //! The layout that surrounds every page: header, navigation and footer.
 
-use axum::response::{Html, IntoResponse as _, Response};
+use axum::response::{Html, IntoResponse as _, Redirect, Response};
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 
@@ -17,6 +17,8 @@ pub(crate) struct WebPage {
     pub(crate) body: Markup,
     /// 200, unless the page shows an error beside the form that has caused it.
     pub(crate) status: StatusCode,
+    /// The URL to which the browser is sent instead of showing this page.
+    redirect: Option<String>,
 }
 
 impl WebPage {
@@ -26,6 +28,14 @@ impl WebPage {
             actions,
             body,
             status: StatusCode::OK,
+            redirect: None,
+        }
+    }
+
+    pub(crate) fn redirect_to(url: String) -> Self {
+        WebPage {
+            redirect: Some(url),
+            ..WebPage::new("", html! {}, html! {})
         }
     }
 
@@ -35,6 +45,9 @@ impl WebPage {
 
     /// Returns the complete document, or 429 if it does not fit into the budget.
     pub(crate) fn respond(&self, context: &RequestContext) -> Response {
+        if let Some(url) = &self.redirect {
+            return Redirect::to(url).into_response();
+        }
         let html = escape_bidi_controls(self.document(context).0);
         match context.console.budget.hold(&context.client, html) {
             Ok(body) => (self.status, Html(body)).into_response(),

@@ -1,9 +1,11 @@
 //! The endpoints for erasures and legal holds. Erasures need `$erase`, and holds an administrator.
 
+use futures::FutureExt as _;
 use schemars::SchemaGenerator;
 use utoipa::openapi::schema::Type;
 
 use super::{ApiParameter, Endpoint, EndpointKind, path, query};
+use crate::api;
 use crate::api::erasures::{ApiErasure, ApiErasures, ApiHold, ApiHoldChanged, ApiHolds};
 
 const ERASURE: &[ApiParameter] = &[path("id", "The id of an erasure.")];
@@ -25,6 +27,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         summary: "Permanently erases events and streams, and starts the job that removes their copies. With dryRun, returns a preview instead.",
         parameters: &[],
         response: SchemaGenerator::subschema_for::<ApiErasure>,
+        handler: |call, body| api::erasures::start(call, body).boxed(),
     },
     Endpoint {
         id: "listErasures",
@@ -33,6 +36,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         summary: "Lists erasures, the latest first.",
         parameters: &[PAGING],
         response: SchemaGenerator::subschema_for::<ApiErasures>,
+        handler: |call, _| api::erasures::list(call).boxed(),
     },
     Endpoint {
         id: "readErasure",
@@ -41,6 +45,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         summary: "Reports each copy of the erased events as done, pending or manual.",
         parameters: &[ERASURE],
         response: SchemaGenerator::subschema_for::<ApiErasure>,
+        handler: |call, _| api::erasures::read(call).boxed(),
     },
     Endpoint {
         id: "retryErasure",
@@ -49,6 +54,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         summary: "Runs the job of an erasure again, for example after a legal hold was lifted.",
         parameters: &[ERASURE],
         response: SchemaGenerator::subschema_for::<ApiErasure>,
+        handler: |call, body| api::erasures::retry(call, body).boxed(),
     },
     Endpoint {
         id: "confirmErasure",
@@ -57,6 +63,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         summary: "Closes manual rows of a report, and records who did so, when and why. Repeating it has no further effect.",
         parameters: &[ERASURE],
         response: SchemaGenerator::subschema_for::<ApiErasure>,
+        handler: |call, body| api::erasures::confirm(call, body).boxed(),
     },
     Endpoint {
         id: "listHolds",
@@ -65,6 +72,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         summary: "Lists the legal holds that are in force.",
         parameters: &[],
         response: SchemaGenerator::subschema_for::<ApiHolds>,
+        handler: |call, _| api::erasures::list_holds(call).boxed(),
     },
     Endpoint {
         id: "readHold",
@@ -73,6 +81,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         summary: "Reads one legal hold.",
         parameters: &[HOLD],
         response: SchemaGenerator::subschema_for::<ApiHold>,
+        handler: |call, _| api::erasures::read_hold(call).boxed(),
     },
     Endpoint {
         id: "placeHold",
@@ -81,6 +90,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         summary: "Places a legal hold. Placing an equal one again has no further effect; a different hold with this name is not replaced.",
         parameters: &[HOLD],
         response: SchemaGenerator::subschema_for::<ApiHoldChanged>,
+        handler: |call, body| api::erasures::place_hold(call, body).boxed(),
     },
     Endpoint {
         id: "liftHold",
@@ -89,5 +99,6 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         summary: "Lifts a legal hold. The next scavenge removes the hidden events that it has preserved.",
         parameters: &[HOLD],
         response: SchemaGenerator::subschema_for::<ApiHoldChanged>,
+        handler: |call, _| api::erasures::lift_hold(call).boxed(),
     },
 ];

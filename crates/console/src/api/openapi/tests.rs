@@ -3,39 +3,37 @@
 use super::*;
 use crate::testing::params;
 
-fn status(method: Method, path: &[&str], query: &str) -> u16 {
-    match validate(&method, path, &params(query)) {
-        Ok(()) => 200,
-        Err(problem) => problem.status,
-    }
+fn is_valid(id: &str, query: &str) -> bool {
+    let endpoint = endpoints().find(|endpoint| endpoint.id == id);
+    endpoint
+        .expect("a known id")
+        .validate(&params(query))
+        .is_ok()
 }
 
 #[test]
 fn requests_are_validated_against_the_table() {
-    assert_eq!(
-        status(Method::GET, &["streams", "a"], "limit=1&type=T"),
-        200
-    );
-    assert_eq!(status(Method::GET, &["streams", "a"], "limt=1"), 400);
-    assert_eq!(status(Method::GET, &["streams", "a"], "name=b"), 400);
-    assert_eq!(status(Method::POST, &["streams", "a"], "limit=1"), 400);
-    assert_eq!(status(Method::POST, &["all"], ""), 405);
-    assert_eq!(status(Method::GET, &["streams", "a", "0"], ""), 404);
+    assert!(is_valid("readStream", "limit=1&type=T"));
+    assert!(!is_valid("readStream", "limt=1"));
+    assert!(!is_valid("readStream", "name=b"));
+    assert!(!is_valid("append", "limit=1"));
 }
 
 #[test]
 fn no_filter_is_silently_dropped() {
-    assert_eq!(status(Method::GET, &["events"], "type=A&type=B"), 200);
-    assert_eq!(status(Method::GET, &["all"], "type=A&type=B"), 400);
-    assert_eq!(status(Method::GET, &["events"], "system=yes"), 400);
+    assert!(is_valid("findEvents", "type=A&type=B"));
+    assert!(!is_valid("readAll", "type=A&type=B"));
+    assert!(!is_valid("findEvents", "system=yes"));
     let many = "type=A&".repeat(PARAMETERS_MAX) + "stream=a";
-    assert_eq!(status(Method::GET, &["events"], &many), 400);
+    assert!(!is_valid("findEvents", &many));
 }
 
 #[test]
 fn the_document_describes_every_route() {
     let document = openapi();
-    for (method, path) in routes() {
+    for endpoint in endpoints() {
+        let method = endpoint.method();
+        let path = endpoint.full_path();
         let operation = &document["paths"][&path][method.to_lowercase()];
         assert!(operation["operationId"].is_string(), "{method} {path}");
     }

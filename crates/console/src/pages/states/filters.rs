@@ -56,7 +56,7 @@ pub(super) fn form(name: &str, params: &Parameters, columns: &[Column]) -> Marku
 }
 
 /// Returns the URL of the states, with the filter that the form has sent added to the active ones.
-pub(in crate::pages) fn with_added_filter(name: &str, params: &Parameters) -> String {
+pub(super) fn with_added_filter(name: &str, params: &Parameters) -> String {
     let condition = condition(
         params.text("column"),
         params.text("operator"),
