@@ -112,10 +112,12 @@ module.exports = (visitor) => {
     assert.equal((await page.goto("/events?since=yesterday")).status(), 400);
 
     const admin = await visitor("admin", "changeit");
-    await admin.goto(`/all?${range}&prefix=flight&type=CrewAssigned`);
+    await admin.goto(`/events?log=true&${range}&prefix=flight&type=CrewAssigned`);
     assert.deepEqual([(await cells(admin, "#log")).length, await admin.locator("[data-tail]").count()], [1, 0]);
     assert.equal((await exportCsv(admin)).lines.length, 1 + 1);
-    await admin.goto("/events?type=CrewAssigned");
+    assert.equal((await admin.goto("/events?log=true&tag=a")).status(), 400);
+    await admin.goto("/events?log=true&type=CrewAssigned");
+    await admin.getByRole("link", { name: "Indexed search" }).click();
     assert.match(await admin.locator("#plan").innerText(), /1 event from \$et-CrewAssigned/);
     await admin.close();
   });

@@ -19,7 +19,7 @@ const PAGES = [
   ["stream", "/streams/flightleg-123?at=2025-12-15T10:15:00Z", "StandAllocated", 200],
   ["event", "/streams/order-1042/1", "typewriter", 200],
   ["flow", "/correlations/checkout-1042", "Slowest step", 200],
-  ["log", "/all", "OrderShipped", 403],
+  ["log", "/events?log=true", "OrderShipped", 403],
   ["search", "/events?category=order&since=2025-12&until=2025-12&text=ada", "OrderShipped", 200],
   ["groups", "/groups", "billing", 200],
   ["group", "/groups/order-1042/billing", "0@order-1042", 200],
@@ -226,7 +226,7 @@ test("a connector is paused, resumed and replayed", async () => {
 });
 
 test("the live tail follows 1,000 events a second, and counts while it is paused", async () => {
-  await page.goto("/all?prefix=load-");
+  await page.goto("/events?log=true&prefix=load-");
   const load = async (seconds) => {
     for (let n = 0; n < 10 * seconds; n++)
       await Promise.all([
@@ -426,7 +426,7 @@ test("markup and script in names, types and data are text on every page", async 
     await until(path, async () => (await page.locator("main").textContent()).includes("<img src=x"));
     assert.equal(await page.locator("main img, main script, #injected, a[href^=javascript]").count(), 0, path);
   }
-  await page.goto("/all?prefix=live");
+  await page.goto("/events?log=true&prefix=live");
   await append("live-1", { type: HOSTILE, data: HOSTILE });
   await sees("<img src=x");
   assert.equal(await page.locator("main img").count(), 0);
@@ -436,7 +436,7 @@ test("open pages go on when the leader is killed, also one that the leader serve
   const [leads, tail] = [await leader(), await page.context().newPage()];
   const other = NODES.find((node) => node !== leads);
   tail.setDefaultTimeout(PATIENCE);
-  await Promise.all([page.goto(other), tail.goto(`${leads}/all?prefix=failover`)]);
+  await Promise.all([page.goto(other), tail.goto(`${leads}/events?log=true&prefix=failover`)]);
   await shell(process.env.ANNALS_KILL_LEADER_CMD);
   try {
     await Promise.all([sees(/^unreachable$/), sees("not up to date", tail)]);

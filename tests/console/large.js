@@ -28,7 +28,7 @@ async function main() {
       "/streams/huge-1",
       `/events/${position}`,
       "/events/500000",
-      "/all",
+      "/events?log=true",
     ],
   ]) {
     let [times, bytes] = [[], 0];

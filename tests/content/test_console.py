@@ -8,7 +8,7 @@ def test_lists_of_events(page, written):
     for stream in {event.stream for event in written.events} | {corpus.LINKS, corpus.ENTITY}:
         page(f"/streams/{stream}")
     # Other tests append after the corpus.
-    end_of_corpus = page("/all", **{"from": written.sentinel.position})
+    end_of_corpus = page("/events", log="true", **{"from": written.sentinel.position})
     assert b"healthy-sentinel" in end_of_corpus, "the log lacks the sentinel"
     assert b"healthy-sentinel" in page("/events", tag=corpus.TAG), "the search lacks the sentinel"
     page("/streams")

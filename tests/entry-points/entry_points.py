@@ -276,7 +276,7 @@ ENTRY_POINTS = {
     "GET /api/subscribe, stream": partial(http_subscription, stream=STREAM),
     "GET /api/subscribe, log": partial(http_subscription, prefix=STREAM),
     "console, stream": partial(console, f"/streams/{STREAM}"),
-    "console, log": partial(console, "/all", prefix=STREAM),
+    "console, log": partial(console, "/events", log="true", prefix=STREAM),
     "console, search": partial(console, "/events", stream=STREAM),
     "annals stream": partial(command_line, "stream", [STREAM]),
     "annals all": partial(command_line, "all", ["--filter-stream", STREAM]),

@@ -10,7 +10,7 @@ pub(crate) mod erasures;
 pub(crate) mod event;
 mod event_list;
 pub(crate) mod groups;
-pub(crate) mod log;
+mod log;
 pub(crate) mod operations;
 pub(crate) mod overview;
 pub(crate) mod projections;
@@ -68,7 +68,7 @@ pub(crate) async fn follow(context: RequestContext, render: RenderPage) -> Resul
     let console = context.console.clone();
     let client = context.client.clone();
     let slot = console.budget.subscription_slot(&client).await?;
-    let events = if context.path == "/all" {
+    let events = if context.path == "/events" && log::is_requested(&context) {
         log::tail(context).await?
     } else {
         page_updates(context, render)

@@ -12,7 +12,7 @@ use self::Handler::{Action, Asset, Expensive, Moved, Page, SessionForm, SingleSi
 use crate::api::openapi;
 use crate::context::RequestContext;
 use crate::pages::{
-    self, RenderPage, accounts, connectors, correlation, erasures, event, groups, log, operations,
+    self, RenderPage, accounts, connectors, correlation, erasures, event, groups, operations,
     overview, projections, providers, query, search, state, states, stream, streams,
 };
 use crate::problem::Result;
@@ -99,7 +99,6 @@ pub(crate) fn table() -> Vec<Route> {
             "/correlations/{id}",
             Page(|context| correlation::page(context).boxed()),
         ),
-        get("/all", Page(|context| log::page(context).boxed())),
         get("/groups", Page(|context| groups::list(context).boxed())),
         get(
             "/groups/{source}/{name}",
@@ -186,7 +185,6 @@ pub(crate) fn table() -> Vec<Route> {
             "/correlations/{id}/flow.svg",
             Expensive(|context| correlation::export(context).boxed()),
         ),
-        get("/all.csv", Waiting(|context| log::csv(context).boxed())),
         get(
             "/events.csv",
             Waiting(|context| search::csv(context).boxed()),

@@ -617,7 +617,7 @@ def http_api_probes(scene: Scene) -> dict:
 def console_probes(scene: Scene) -> dict:
     paths = [
         "/",
-        "/all",
+        "/events?log=true",
         "/groups",
         "/projections",
         "/connectors",

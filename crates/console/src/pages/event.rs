@@ -160,7 +160,7 @@ fn facts(
 ) -> Markup {
     let position = event.position.to_string();
     let stream_url = url(&links::path("streams", &event.stream), &[("at", &position)]);
-    let log_url = format!("/all?system=true&from={position}");
+    let log_url = format!("/events?log=true&system=true&from={position}");
     let bytes = event.data.len() + event.metadata.len();
     // The event and its cause are at or before this position, so the search for an id can start here.
     let id_link = |id: &str| {

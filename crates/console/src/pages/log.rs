@@ -1,4 +1,4 @@
-//! `/all`: the log, and its live tail.
+//! `/events?log=true`: the log, and its live tail.
 //!
 //! The tail is meant for people, so it does not send every event. A few times per second, it sends the
 //! latest rows and the number of events that have arrived.
@@ -7,28 +7,50 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use annals_client::{Direction, Item, Subscription};
-use axum::response::Response;
 use axum::response::sse::Event;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use maud::html;
+use maud::{Markup, html};
 use tokio::time::Instant;
 
 use super::event_list::{self, EventRange};
 use crate::context::RequestContext;
-use crate::export;
 use crate::parameters::url;
-use crate::problem::Result;
+use crate::problem::{HttpProblem, Result};
 use crate::selection::{EventSelection, SelectedEvent};
 use crate::view::format::{escape_bidi_controls, shell_quote};
-use crate::view::layout::{WebPage, as_of};
-use crate::view::parts::{self, ROWS, checkbox, copyable, param_field};
+use crate::view::layout::as_of;
+use crate::view::parts::{self, ROWS, copyable};
+
+/// The label and the parameter of each filter that needs the indexes.
+pub(super) const INDEX_FILTERS: [(&str, &str); 4] = [
+    ("Tag", "tag"),
+    ("Stream", "stream"),
+    ("Correlation id", "correlation"),
+    ("Created by", "createdBy"),
+];
 
 /// How long the tail collects events for one message.
 const BATCH_TIME: Duration = Duration::from_millis(250);
 
-pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
-    let selection = EventSelection::parse(None, &context.params, Direction::Backwards)?;
+/// Returns true if a request for `/events` reads the log instead of the indexes.
+pub(super) fn is_requested(context: &RequestContext) -> bool {
+    context.params.flag("log")
+}
+
+pub(super) fn selection(context: &RequestContext) -> Result<EventSelection> {
+    for (_, name) in INDEX_FILTERS {
+        if context.params.get(name).is_some() {
+            return Err(HttpProblem::invalid(format!(
+                "the log cannot be filtered by `{name}`"
+            )));
+        }
+    }
+    EventSelection::parse(None, &context.params, Direction::Backwards)
+}
+
+pub(super) async fn results(context: &RequestContext) -> Result<Markup> {
+    let selection = selection(context)?;
     let page = selection.page(&context.client, ROWS).await?;
     let range = EventRange::of(&selection);
     let table = parts::events(None, &page.events);
@@ -39,39 +61,22 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     let has_bounds =
         selection.since.is_some() || selection.until.is_some() || selection.at.is_some();
     let is_live = selection.backwards && selection.from.is_none() && !has_bounds;
-    let body = html! {
-        form.filters {
-            (param_field(context, "Type", "type"))
-            (param_field(context, "Stream prefix", "prefix"))
-            (param_field(context, "Data or metadata contains", "text"))
-            (event_list::range_fields(context))
-            (checkbox(context, "System streams", "system"))
-            button { "Filter" }
+    Ok(html! {
+        (range.describe())
+        @if is_live {
+            .buttons.scripted.tail {
+                button #pause { "Pause" }
+                span #passed.quiet { "Live" }
+            }
         }
+        #log data-tail=[is_live.then_some(page.as_of)] { (listing.render(context)) }
         @if !has_bounds {
             details {
                 summary { "Subscribe with this filter" }
                 (copyable(&subscribe_command(context)))
             }
         }
-        (range.describe())
-        #log data-tail=[is_live.then_some(page.as_of)] { (listing.render(context)) }
-    };
-    let actions = html! {
-        @if is_live {
-            span #passed.scripted.quiet { "Live" }
-            button #pause.scripted { "Pause" }
-        }
-        (event_list::export_button(context, "/all.csv"))
-    };
-    Ok(WebPage::new("Log", actions, body))
-}
-
-/// `/all.csv`: all matching events.
-pub(crate) async fn csv(context: &RequestContext) -> Result<Response> {
-    let selection = EventSelection::parse(None, &context.params, Direction::Backwards)?;
-    let response = export::events(&context.console, &context.client, selection).await?;
-    Ok(super::as_download(response, "log"))
+    })
 }
 
 /// Returns the `curl` command that subscribes with the filters of this page.
@@ -79,8 +84,8 @@ fn subscribe_command(context: &RequestContext) -> String {
     let options = &context.console.options;
     let scheme = if options.has_tls { "https" } else { "http" };
     let endpoint = format!("{scheme}://{}/api/subscribe", options.address);
-    let filters =
-        ["type", "prefix", "text", "system"].map(|name| (name, context.params.text(name)));
+    let filters = ["type", "category", "prefix", "text", "system"]
+        .map(|name| (name, context.params.text(name)));
     let address = shell_quote(&url(&endpoint, &filters));
     match &context.login {
         // The name of an external identity is not a login name.

@@ -1,6 +1,6 @@
-//! `/events`: finds events across streams, with the node's indexes.
+//! `/events`: the events of all streams, from the node's indexes or from the log.
 //!
-//! Unlike the log, it needs no permission on `$all`, and shows an event only if its stream does.
+//! Unlike the log, a search needs no permission on `$all`, and shows an event only if its stream does.
 
 use annals_client::Direction;
 use annals_client::scan::{Plan, ScanQuery};
@@ -10,6 +10,7 @@ use http::StatusCode;
 use maud::{Markup, html};
 
 use super::event_list::{self, EventRange};
+use super::log;
 use crate::context::RequestContext;
 use crate::export::{self, EventSource};
 use crate::problem::Result;
@@ -19,43 +20,81 @@ use crate::view::layout::WebPage;
 use crate::view::parts::{self, ROWS, checkbox, param_field};
 
 pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
-    // Keep the form if a filter is rejected, so that the reader can correct it.
-    let (results, status) = match results(context).await {
+    let is_log = log::is_requested(context);
+    let results = if is_log {
+        log::results(context).await
+    } else {
+        results(context).await
+    };
+
+    // Keep the form if a filter or the log is rejected, so that the reader can correct the request.
+    let (results, status) = match results {
         Ok(results) => (results, StatusCode::OK),
-        Err(problem) if problem.status() == StatusCode::BAD_REQUEST => {
+        Err(problem)
+            if matches!(
+                problem.status(),
+                StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN
+            ) =>
+        {
             (parts::problem(&problem), problem.status())
         }
         Err(problem) => return Err(problem),
     };
-    let body = html! {
-        form {
+    let body = html! { (form(context, is_log)) (results) };
+
+    // The filters that both have stay in force when the reader switches.
+    let mut to_log = vec![("log", "true"), ("from", "")];
+    to_log.extend(log::INDEX_FILTERS.map(|(_, name)| (name, "")));
+    let to_search = [("log", ""), ("from", "")];
+    let actions = html! {
+        a.button href=(context.url_with(&to_search)) aria-current=[(!is_log).then_some("page")] { "Indexed search" }
+        a.button href=(context.url_with(&to_log)) aria-current=[is_log.then_some("page")] { "Live log" }
+        (event_list::export_button(context, "/events.csv"))
+    };
+    Ok(WebPage::new("Events", actions, body).with_status(status))
+}
+
+fn form(context: &RequestContext, is_log: bool) -> Markup {
+    let mut rare_filters = vec![("Stream prefix", "prefix")];
+    let mut system_label = "Include system streams";
+    if !is_log {
+        rare_filters.extend(log::INDEX_FILTERS);
+        system_label = "Only system streams";
+    }
+    let mut rare_names = rare_filters
+        .iter()
+        .map(|(_, name)| *name)
+        .chain(["direction", "system"]);
+    let has_rare_filter = rare_names.any(|name| context.params.get(name).is_some());
+    html! {
+        form.search {
             .filters {
                 (param_field(context, "Data or metadata contains", "text"))
                 (param_field(context, "Type", "type"))
-                (param_field(context, "Tag", "tag"))
                 (param_field(context, "Category", "category"))
-                (param_field(context, "Stream", "stream"))
-                (param_field(context, "Stream prefix", "prefix"))
-                (param_field(context, "Correlation id", "correlation"))
-                (param_field(context, "Created by", "createdBy"))
-            }
-            .filters {
                 (event_list::range_fields(context))
-                (event_list::order_field(context))
-                (checkbox(context, "Only system streams", "system"))
-                (parts::hidden_fields(context, &["at"]))
+                (parts::hidden_fields(context, &["at", "log"]))
                 button.primary { "Search" }
             }
+            details open[has_rare_filter] {
+                summary { "More filters" }
+                .filters {
+                    @for (label, name) in rare_filters { (param_field(context, label, name)) }
+                    (event_list::order_field(context))
+                    (checkbox(context, system_label, "system"))
+                }
+            }
         }
-        (results)
-    };
-    let actions = event_list::export_button(context, "/events.csv");
-    Ok(WebPage::new("Search events", actions, body).with_status(status))
+    }
 }
 
 /// `/events.csv`: all matching events.
 pub(crate) async fn csv(context: &RequestContext) -> Result<Response> {
-    let source = EventSource::Scan(selection(context)?);
+    let source = if log::is_requested(context) {
+        log::selection(context)?.into()
+    } else {
+        EventSource::Scan(selection(context)?)
+    };
     let response = export::events(&context.console, &context.client, source).await?;
     Ok(super::as_download(response, "events"))
 }

@@ -43,7 +43,7 @@ const ACTIONS: [(&str, &str); 5] = [
 pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     let name = context.segment("name");
     if name == names::ALL {
-        return Ok(WebPage::redirect_to("/all".to_owned()));
+        return Ok(WebPage::redirect_to("/events?log=true".to_owned()));
     }
     let selection = selection(context, name)?;
     let page = read_page(context, &selection).await?;

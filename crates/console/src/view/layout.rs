@@ -149,8 +149,7 @@ fn navigation(context: &RequestContext) -> Markup {
     let sections = [
         ("", "Overview", true),
         ("streams", "Streams", true),
-        ("all", "Log", true),
-        ("events", "Search", true),
+        ("events", "Events", true),
         ("groups", "Groups", true),
         ("projections", "Projections", true),
         ("sql", "SQL", true),
@@ -160,10 +159,7 @@ fn navigation(context: &RequestContext) -> Markup {
         ("users", "Users", context.is_admin()),
         ("audit", "Audit", context.is_admin()),
     ];
-    // The page of a single event is not a part of the search.
-    let current = if context.path.starts_with("/events/") {
-        None
-    } else if context.path == "/holds" {
+    let current = if context.path == "/holds" {
         Some("erasures")
     } else if context.path == "/providers" {
         Some("users")
