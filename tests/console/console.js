@@ -378,6 +378,8 @@ test("a hold rejects a redaction, and after it is lifted an event and its stream
   await button("Erase").then(() => sees("changed since the preview"));
   await act({ confirm: { typed: "person-1" } });
   assert.equal((await call("/api/streams/person-1")).status, 404);
+  await page.goto("/streams/person-1").then(() => sees("deleted or erased"));
+  assert.doesNotMatch(await page.locator("main").innerText(), /Append/);
   await link("Erasures").then(() => sees("ticket 2"));
   await look("erased");
 });

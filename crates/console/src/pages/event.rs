@@ -146,7 +146,7 @@ async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
             (action_button(context, "Append a similar event", "append", &[("stream", &event.stream), ("like", &position)]))
         }
         @if may_erase {
-            (action_button(context, "Redact", "redact", &[("event", &position)]))
+            span.destructive { (action_button(context, "Redact", "redact", &[("event", &position)])) }
         }
     };
     Ok(WebPage::new(&event.event_type, actions, body))

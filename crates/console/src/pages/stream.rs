@@ -31,13 +31,34 @@ const DAY_MS: u64 = 86_400_000;
 /// The value of `$tb` that marks a soft-deleted stream.
 const SOFT_DELETED: u64 = i64::MAX.unsigned_abs();
 
-/// The label and the name of each action on a stream.
-const ACTIONS: [(&str, &str); 5] = [
-    ("Append", "append"),
-    ("Metadata", "metadata"),
-    ("Truncate", "truncate"),
-    ("Delete", "delete"),
-    ("Tombstone", "tombstone"),
+/// The label, the name and the effect of each action that hides events.
+const REMOVALS: [(&str, &str, &str); 3] = [
+    (
+        "Truncate",
+        "truncate",
+        "Hides the events before a revision.",
+    ),
+    (
+        "Delete",
+        "delete",
+        "Hides all events. The name can be used again.",
+    ),
+    (
+        "Tombstone",
+        "tombstone",
+        "Hides all events. The name can never be used again.",
+    ),
+];
+
+/// The parameters of the form that filters the events.
+const FILTERS: [&str; 7] = [
+    "type",
+    "text",
+    "since",
+    "until",
+    "direction",
+    "state",
+    "partition",
 ];
 
 pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
@@ -55,19 +76,28 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
         Ok(None) => Some(Default::default()),
         Err(_) => None,
     };
-    let time_span = time_span(context, name).await?;
-    let may_have_events = time_span.is_some() || is_index || selection.at.is_some();
-    let append_command = format!(
-        "annals stream append {} --type Noted --data '{{}}'",
-        shell_quote(name)
-    );
+    let is_deleted = metadata.as_deref().is_some_and(is_soft_deleted);
+    let tail = Place::Position(context.status.tail);
+    let latest = context.client.events().locate(tail, Some(name)).await?;
+
+    // A stream with one event has no history to browse. Do not read that event again: it may be large.
+    let time_span = match latest.revision {
+        Some(0) => None,
+        Some(_) | None => time_span(context, name).await?,
+    };
 
     let range = EventRange::of(&selection);
     let table = html! { @if !page.events.is_empty() { (parts::events(Some(name), &page.events)) } };
-    let nothing = if may_have_events {
-        html! { p.empty { "No matching events." } }
+    let nothing = if is_deleted {
+        html! { p.empty { "This stream was deleted or erased." } }
+    } else if latest.revision.is_some() || is_index || selection.at.is_some() {
+        html! { p.empty { "No matching events. Deleted, truncated and expired events are not shown." } }
     } else {
-        empty("This stream has no events. Append one:", &append_command)
+        let command = format!(
+            "annals stream append {} --type Noted --data '{{}}'",
+            shell_quote(name)
+        );
+        empty("This stream has no events. Append one:", &command)
     };
     let listing = event_list::listing(context, &range, &page, table, nothing).await?;
 
@@ -75,29 +105,21 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     let mut state_field = html! {};
     let mut state = None;
     let mut holds = html! {};
-    let mut may_erase = false;
+    let mut removals = html! {};
     if !context.params.flag("partial") {
         let panel = StatePanel::choose(context, name).await?;
         state_field = panel.field();
         state = panel.render(context, selection.at).await;
         holds = super::erasures::hold_notices(context, name).await;
-        may_erase = !name.starts_with('$') && super::erasures::may_erase(context, name).await;
+        if !is_index && !context.console.options.read_only {
+            removals = removal_actions(context, name).await;
+        }
     }
 
+    let target = [("stream", name)];
     let body = html! {
         (holds)
-        @if let Some((first, last)) = time_span { (time_slider(context, first, last, selection.at)) }
-        form #filters.filters {
-            (param_field(context, "Type", "type"))
-            (param_field(context, "Data or metadata contains", "text"))
-            (event_list::range_fields(context))
-            (param_field(context, "From revision", "from"))
-            (event_list::order_field(context))
-            (state_field)
-            span #moment { (hidden_fields(context, &["at", "ms", "utc"])) }
-            button { "Show" }
-        }
-        div.columns[state.is_some()] {
+        .columns {
             #events {
                 @if let Some(at) = selection.at { (point_in_time_notice(context, at)) }
                 @if let Some(first_missing) = page.first_missing { (parts::incomplete(first_missing)) }
@@ -107,31 +129,82 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
                 (range.describe())
                 (listing.render(context))
             }
-            @if let Some(state) = state { (state) }
+            .side {
+                (filter_form(context, &state_field))
+                @if let Some((first, last)) = time_span { (time_slider(context, first, last, selection.at)) }
+                @if let Some(state) = state { (state) }
+            }
         }
         @if !is_index {
-            @if let Some(metadata) = &metadata {
+            .heading {
                 h2 { "Retention and permissions" }
-                .card {
+                (action_button(context, "Metadata", "metadata", &target))
+            }
+            .card {
+                @if let Some(metadata) = &metadata {
                     (describe_metadata(metadata))
                     @if !metadata.is_empty() { (content::show(metadata, ContentView::Auto)) }
+                } @else {
+                    p.quiet { "The metadata of this stream cannot be read with your account." }
                 }
             }
         }
+        (removals)
     };
     let actions = html! {
-        (event_list::export_button(context, &(links::path("streams", name) + "/events.csv")))
         @if let Some(id) = name.strip_prefix(names::CORRELATION) {
             a.button href=(links::path("correlations", id)) { "Show the flow" }
         }
-        @if !is_index {
-            @for (label, action) in ACTIONS { (action_button(context, label, action, &[("stream", name)])) }
-        }
-        @if may_erase {
-            (action_button(context, "Erase", "erase", &[("stream", name)]))
-        }
+        (event_list::export_button(context, &(links::path("streams", name) + "/events.csv")))
+        @if !is_index && !is_deleted { (action_button(context, "Append", "append", &target)) }
     };
     Ok(WebPage::new(name, actions, body))
+}
+
+fn is_soft_deleted(metadata: &[u8]) -> bool {
+    raw_json_field(metadata, "$tb").is_some_and(|value| value.get().parse() == Ok(SOFT_DELETED))
+}
+
+/// Returns the filters, which are folded unless one of them is in use.
+fn filter_form(context: &RequestContext, state_field: &Markup) -> Markup {
+    let is_in_use = FILTERS
+        .iter()
+        .any(|name| context.params.get(name).is_some());
+    html! {
+        details.card open[is_in_use] {
+            summary { "Filter, or show a state" }
+            form #filters.filters {
+                (param_field(context, "Type", "type"))
+                (param_field(context, "Data or metadata contains", "text"))
+                (event_list::range_fields(context))
+                (param_field(context, "From revision", "from"))
+                (event_list::order_field(context))
+                (state_field)
+                span #moment { (hidden_fields(context, &["at", "ms", "utc"])) }
+                button { "Show" }
+            }
+        }
+    }
+}
+
+async fn removal_actions(context: &RequestContext, name: &str) -> Markup {
+    let mut actions = REMOVALS.to_vec();
+    if !name.starts_with('$') && super::erasures::may_erase(context, name).await {
+        actions.push((
+            "Erase",
+            "erase",
+            "Permanently removes the content of all events, and its copies.",
+        ));
+    }
+    html! {
+        h2 { "Remove events" }
+        .card.destructive.removals {
+            @for (label, action, effect) in actions {
+                (action_button(context, label, action, &[("stream", name)]))
+                span { (effect) }
+            }
+        }
+    }
 }
 
 /// `/streams/<name>/events.csv`: all matching events.
@@ -163,17 +236,11 @@ pub(super) async fn read_page(
     }
 }
 
-/// Returns the times of the first and the last visible event, if the stream needs a time slider.
+/// Returns the times of the first and the last visible event, if there are any.
 async fn time_span(
     context: &RequestContext,
     name: &str,
 ) -> Result<Option<(SystemTime, SystemTime)>> {
-    // A stream with one event has no history to browse. Do not read that event again: it may be large.
-    let tail = Place::Position(context.status.tail);
-    let latest = context.client.events().locate(tail, Some(name)).await?;
-    if latest.revision == Some(0) {
-        return Ok(None);
-    }
     let first = selection::first_event(&context.client, name)
         .await?
         .map(|event| event.created);
@@ -236,20 +303,9 @@ fn time_slider(
     };
     let slider_value = selected.map_or(max, unix_millis);
     let field_value = selected.map(|time| utc(time).replace('Z', ""));
-    let filters = hidden_fields(
-        context,
-        &[
-            "type",
-            "text",
-            "since",
-            "until",
-            "direction",
-            "state",
-            "partition",
-        ],
-    );
+    let filters = hidden_fields(context, &FILTERS);
     html! {
-        .card.travel {
+        .card {
             form.slider {
                 label {
                     "Time travel"

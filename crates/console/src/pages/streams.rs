@@ -58,6 +58,8 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
                 }
             }
         }
+    } else if !context.is_admin() {
+        html! { p.empty { "There are no streams that your account may read. If you expect some, ask an administrator for the permission." } }
     } else {
         empty(
             "There are no streams yet. The first append creates a stream:",
