@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use annals_client::conventions::Conventions;
 use annals_client::{Expected, NewEvent};
 use maud::html;
 use serde_json::value::{RawValue, to_raw_value};
@@ -44,7 +45,8 @@ pub(super) async fn append<'a>(context: &'a RequestContext, form: &mut ActionFor
         && let EventSearch::Found(template) = selection::find(&context.client, like, None).await?
     {
         initial_data = editable(&template.data)?;
-        initial_metadata = editable(&template.metadata)?;
+        let conventions = context.client.conventions().await?.conventions;
+        initial_metadata = reusable_metadata(&template.metadata, &conventions)?;
         initial_type = template.event_type;
     }
     let data = params.raw("data").unwrap_or(&initial_data);
@@ -92,6 +94,23 @@ pub(super) async fn append<'a>(context: &'a RequestContext, form: &mut ActionFor
     Ok(Some(
         ActionPlan::new("Append", stream, effect, work).based_on(preview_id),
     ))
+}
+
+/// Returns an event's metadata without the keys that say where that very event came from: the ids of
+/// its command and its flow, and what Annals has added.
+fn reusable_metadata(metadata: &[u8], conventions: &Conventions) -> Result<String> {
+    let text = editable(metadata)?;
+    let Ok(mut fields) = parse_metadata(&text) else {
+        return Ok(text);
+    };
+    fields.retain(|key, _| key == "$tags" || !key.starts_with('$'));
+    for key in conventions
+        .causation_keys()
+        .chain(conventions.correlation_keys())
+    {
+        fields.remove(key);
+    }
+    Ok(json::text(&fields))
 }
 
 /// Returns the id of the preview that a form confirms, or a new id for a new preview.
@@ -284,6 +303,13 @@ mod tests {
             Some(false)
         );
         assert_eq!(can_hide_events("[]").ok(), None);
+    }
+
+    #[test]
+    fn a_similar_event_does_not_inherit_the_ids_of_a_command_or_a_flow() {
+        let metadata = br#"{"$causationId":"c","$correlationId":"f","$tags":["a"],"user":1}"#;
+        let reused = reusable_metadata(metadata, &Conventions::default());
+        assert_eq!(reused.expect("text"), r#"{"$tags":["a"],"user":1}"#);
     }
 
     #[test]
