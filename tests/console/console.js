@@ -183,6 +183,7 @@ test("a projection is written, tried, saved, and repaired", async () => {
 
 test("a parked message is replayed, and the others are dropped", async () => {
   await page.goto("/groups/order-1042/billing");
+  await sees("OrderPlaced").then(() => sees("cents"));
   await link("Replay up to here");
   await act({ preview: "1 parked message" });
   assert.match(await annals(["psub", "consume", "order-1042", "billing", "--limit", 1]), /OrderPlaced/);

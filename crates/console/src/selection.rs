@@ -521,6 +521,12 @@ impl<'a> PageBuilder<'a> {
 
 /// Reads events up to the size limit of a page. A stream that does not exist has no events.
 pub(crate) async fn read(client: &Client, query: &Query) -> Result<Vec<Recorded>> {
+    let events = read_resolved(client, query).await?.into_iter();
+    Ok(events.filter_map(|resolved| resolved.event).collect())
+}
+
+/// Like [`read`], but with the links that the query resolves.
+pub(crate) async fn read_resolved(client: &Client, query: &Query) -> Result<Vec<Resolved>> {
     let events = async {
         let mut reading = client.events().read(query).await?;
         let mut events = Vec::new();
@@ -528,16 +534,22 @@ pub(crate) async fn read(client: &Client, query: &Query) -> Result<Vec<Recorded>
         while bytes <= PAGE_BYTES
             && let Some(item) = reading.next().await?
         {
-            if let Item::Event(resolved) = item
-                && let Some(event) = resolved.event
-            {
-                bytes += event.data.len() + event.metadata.len();
-                events.push(event);
+            if let Item::Event(resolved) = item {
+                bytes += content_bytes(&resolved);
+                events.push(*resolved);
             }
         }
         Ok(events)
     };
     default_if_stream_missing(events.await)
+}
+
+/// Returns the size of the data and the metadata of an event and of its link.
+pub(crate) fn content_bytes(resolved: &Resolved) -> usize {
+    let records = resolved.event.iter().chain(&resolved.link);
+    records
+        .map(|record| record.data.len() + record.metadata.len())
+        .sum()
 }
 
 fn default_if_stream_missing<T: Default>(result: std::result::Result<T, Error>) -> Result<T> {

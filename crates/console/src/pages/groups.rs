@@ -11,7 +11,7 @@ use crate::metrics::Scraped;
 use crate::problem::Result;
 use crate::selection;
 use crate::view::content::json_field;
-use crate::view::format::{NO_VALUE, clip, count, duration, shell_quote, time};
+use crate::view::format::{NO_VALUE, clip, count, duration, excerpt, shell_quote, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::parts::{self, ROWS, empty, fact, paged, pager, table};
@@ -175,31 +175,85 @@ pub(super) async fn parked_table(
             .ok()
             .map(Place::Revision),
         limit: Some(ROWS as u64),
+        resolve_links: true,
         ..Query::default()
     };
-    let parked = match selection::read(&context.client, &query).await {
-        Ok(parked) => parked,
+    match parked_page(context, &query, removed, buttons).await {
+        Ok(page) => page,
         Err(problem) if problem.status() == http::StatusCode::FORBIDDEN => {
-            return parts::problem(context.parked_denied.get_or_init(|| problem));
+            parts::problem(context.parked_denied.get_or_init(|| problem))
         }
-        Err(problem) => return parts::problem(&problem),
-    };
+        Err(problem) => parts::problem(&problem),
+    }
+}
 
-    let rows = html! {
-        @for entry in parked.iter().filter(|entry| !removed.contains(&entry.revision)) {
-            tr {
-                td.name { (parked_link(entry)) }
-                td { (time(entry.created)) }
-                td.prose { (json_field(&entry.metadata, "reason").unwrap_or_default()) }
-                td { .buttons { (buttons(entry.revision)) } }
-            }
+async fn parked_page(
+    context: &RequestContext,
+    query: &Query,
+    removed: &BTreeSet<u64>,
+    buttons: &(dyn Fn(u64) -> Markup + Sync),
+) -> Result<Markup> {
+    let mut rows = Vec::new();
+    let mut next = None;
+    let mut bytes = 0;
+    let entries = selection::read_resolved(&context.client, query).await?;
+    for (count, resolved) in (1..).zip(entries) {
+        let Some(entry) = resolved.original().cloned() else {
+            continue;
+        };
+        bytes += selection::content_bytes(&resolved);
+        if !removed.contains(&entry.revision) {
+            let event = if entry.event_type == connectors::PARKED_EVENT {
+                let event = link_target(context, &entry.data).await;
+                bytes += event
+                    .as_ref()
+                    .map_or(0, |event| event.data.len() + event.metadata.len());
+                event
+            } else if entry.event_type == "$>" && resolved.link.is_none() {
+                None
+            } else {
+                resolved.event
+            };
+            rows.push(parked_row(&entry, event.as_ref(), &buttons(entry.revision)));
         }
-    };
-    // Only a full page can have a next one.
-    let next = parked.get(ROWS - 1).map(|last| last.revision);
-    html! {
-        (table("Parked", &["Event", "Parked", "Reason", "Actions"], &rows))
+        // Only a full page can have a next one.
+        if count == ROWS || bytes > selection::PAGE_BYTES {
+            next = Some(entry.revision);
+            break;
+        }
+    }
+    let rows = html! { @for row in rows { (row) } };
+    let columns = ["Event", "Type", "Data", "Parked", "Reason", "Actions"];
+    Ok(html! {
+        (table("Parked", &columns, &rows))
         (pager(context, "after", next))
+    })
+}
+
+/// Reads the event `revision@stream`. The node does not resolve the entries of a connector.
+async fn link_target(context: &RequestContext, link: &[u8]) -> Option<Recorded> {
+    let (revision, stream) = std::str::from_utf8(link).ok()?.split_once('@')?;
+    let revision = revision.parse().ok()?;
+    selection::at_revision(&context.client, stream, revision)
+        .await
+        .ok()?
+}
+
+/// `event` is `None` if the parked event was removed, or if the caller cannot read it.
+fn parked_row(entry: &Recorded, event: Option<&Recorded>, buttons: &Markup) -> Markup {
+    html! {
+        tr {
+            td.name { (parked_link(entry)) }
+            @if let Some(event) = event {
+                td.name { b { (clip(&event.event_type, 80)) } }
+                td.excerpt { (excerpt(&event.data, 160)) }
+            } @else {
+                td.quiet colspan="2" { "Removed, or not readable" }
+            }
+            td { (time(entry.created)) }
+            td.prose { (json_field(&entry.metadata, "reason").unwrap_or_default()) }
+            td { .buttons { (buttons) } }
+        }
     }
 }
 
