@@ -5,7 +5,7 @@ const assert = require("node:assert/strict");
 const { randomUUID } = require("node:crypto");
 const { after, before, test } = require("node:test");
 const { startNodes } = require("../support/launcher");
-const { closeBrowser, inspect, openPage, surprises } = require("./browser");
+const { cells, closeBrowser, inspect, openPage, surprises } = require("./browser");
 const { HOSTILE, fill, fillHostile } = require("./shop");
 const { NODES, PATIENCE, annals, append, call, session, shell, sleep, until } = require("./support");
 
@@ -383,6 +383,18 @@ test("a hold rejects a redaction, and after it is lifted an event and its stream
   assert.doesNotMatch(await page.locator("main").innerText(), /Append/);
   await link("Erasures").then(() => sees("ticket 2"));
   await look("erased");
+});
+
+test("policies are shown as rules", async () => {
+  const archive = { $r: ["auditors"], $w: [], $d: [], $mr: [], $mw: [] };
+  const policies = { streamPolicies: { archive }, streamRules: [{ startsWith: "archived-", policy: "archive" }] };
+  const { position } = (await append("$policies", { type: "$policy-updated", data: policies }, { node: follower })).json;
+  for (const path of [`/events/${position}`, "/users"]) {
+    await page.goto(path);
+    const [rule] = await cells(page, "[aria-label=Rules]");
+    assert.deepEqual(rule.slice(0, 4), ["archived-…", "archive", "auditors", "nobody"]);
+  }
+  await look("policies");
 });
 
 test("forged forms are rejected, and a sign-in leads to no other site", async () => {

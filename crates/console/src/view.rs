@@ -8,4 +8,5 @@ pub(crate) mod links;
 pub(crate) mod listing;
 pub(crate) mod markdown;
 pub(crate) mod parts;
+pub(crate) mod policies;
 pub(crate) mod throttling;

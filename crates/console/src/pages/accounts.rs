@@ -6,8 +6,6 @@ use annals_client::system_streams::names;
 use annals_client::{ApiKey, Direction, Recorded, User};
 use chrono::DateTime;
 use maud::{Markup, html};
-use serde::Deserialize;
-use serde::de::IgnoredAny;
 
 use super::event_list::{self, EventRange};
 use super::stream;
@@ -19,6 +17,7 @@ use crate::view::format::{clip, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::parts::{paged, param_field, table};
+use crate::view::policies;
 
 pub(crate) async fn users(context: &RequestContext) -> Result<WebPage> {
     let users = context.client.users().list(None).await?;
@@ -35,7 +34,7 @@ pub(crate) async fn users(context: &RequestContext) -> Result<WebPage> {
         (no_authentication_warning(context))
         (table("Accounts", &["Login", "Name", "Groups", "Status", "Actions"], &rows))
         (pager)
-        @if let Some(event) = &policies { (describe_policies(&event.data)) }
+        @if let Some(event) = &policies { (policies::rules(context, &event.data)) }
         h2 { "Default permissions" }
         .card {
             p {
@@ -63,31 +62,6 @@ pub(crate) async fn users(context: &RequestContext) -> Result<WebPage> {
         (action_button(context, "New service account", "create-service-account", &[]))
     };
     Ok(WebPage::new("Users", actions, body))
-}
-
-/// Summarizes the permissions by prefix, which take precedence over what the page shows after them.
-fn describe_policies(document: &[u8]) -> Markup {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "camelCase")]
-    struct Outline {
-        stream_rules: Vec<IgnoredAny>,
-        default_stream_rules: Option<IgnoredAny>,
-    }
-    let Ok(outline) = annals_json::from_slice::<Outline>(document) else {
-        return html! {};
-    };
-    html! {
-        h2 { "Permissions by prefix" }
-        .card {
-            p {
-                "Rules in " (links::stream(names::POLICIES)) ": " (outline.stream_rules.len())
-                ". They take precedence over the ACLs of streams and over the default permissions."
-            }
-            @if outline.default_stream_rules.is_some() {
-                p { b { "Its defaultStreamRules replace the defaults for streams and system streams below." } }
-            }
-        }
-    }
 }
 
 pub(crate) async fn keys(context: &RequestContext) -> Result<WebPage> {

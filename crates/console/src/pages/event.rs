@@ -19,6 +19,7 @@ use crate::view::format::{NO_VALUE, count, shell_quote, size, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::parts::{copyable, fact, table};
+use crate::view::policies;
 
 /// The type of link events.
 const LINK: &str = "$>";
@@ -113,6 +114,7 @@ async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
 
     let body = html! {
         (facts(event, &conventions, correlation.as_deref(), &tags))
+        @if event.stream == names::POLICIES { (policies::rules(context, &event.data)) }
         .heading {
             h2 { "Data" small { (event.content_type) } }
             .buttons {

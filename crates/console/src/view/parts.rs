@@ -115,13 +115,22 @@ pub(crate) fn pager(context: &RequestContext, param: &str, next: Option<impl ToS
 
 /// Returns the items of a list that are on the requested page, and the pager.
 pub(crate) fn paged<'a, T>(context: &RequestContext, items: &'a [T]) -> (&'a [T], Markup) {
-    let range = page_range(context.params.text("skip"), items.len());
+    paged_by(context, "skip", items)
+}
+
+/// Like [`paged`], for a further list on the same page. `param` is the parameter for its start.
+pub(crate) fn paged_by<'a, T>(
+    context: &RequestContext,
+    param: &str,
+    items: &'a [T],
+) -> (&'a [T], Markup) {
+    let range = page_range(context.params.text(param), items.len());
     let next = if range.end < items.len() {
         Some(range.end)
     } else {
         None
     };
-    (&items[range], pager(context, "skip", next))
+    (&items[range], pager(context, param, next))
 }
 
 fn page_range(skip: &str, length: usize) -> Range<usize> {
