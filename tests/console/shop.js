@@ -65,7 +65,16 @@ async function fillHostile() {
   await annals(["projection", "create", "hostile-columns", "--file", "-"], columns + source + handlers);
   await Promise.all([parkedGroup(stream, HOSTILE, 1), parkingConnector("hostile", stream)]);
   return [
-    ...["/", "/streams", "/events?log=true", "/groups", "/users", "/audit", "/projections/hostile", "/connectors/hostile"],
+    ...[
+      "/",
+      "/streams",
+      "/events?log=true",
+      "/groups",
+      "/users",
+      "/audit",
+      "/projections/hostile",
+      "/connectors/hostile",
+    ],
     ...[`/streams/${name}-1?type=${name}`, `/correlations/${name}`, `/groups/${name}-1/${name}`],
     ...["/projections/hostile-fields", "/projections/hostile-columns", `/events?text=onerror&type=${name}`],
     ...[`/projections/hostile-columns/states?where=type=${name}`, `/streams/${name}-1?state=hostile-fields`],

@@ -140,7 +140,8 @@ def test_after_a_sign_out_a_copy_of_the_cookie_is_dead_on_all_nodes(visitor, oid
 def test_pages_and_actions_have_the_permissions_of_the_mapped_groups(cluster, oidc):
     administrator = Visitor(cluster)
     administrator.sign_in(oidc, "dora")
-    for path in ["/", "/events?log=true", "/groups", "/projections", "/connectors", "/operations", "/erasures", "/users", "/audit"]:
+    sections = ["/groups", "/projections", "/connectors", "/operations", "/erasures", "/users", "/audit"]
+    for path in ["/", "/events?log=true", *sections]:
         assert administrator.request(path)[0] == 200, path
     assert oidc.issuer in administrator.request("/providers")[2]
 

@@ -56,7 +56,7 @@ pub(crate) fn rules(context: &RequestContext, json: &[u8]) -> Markup {
             tr {
                 td.name {
                     code { (clip(&rule.starts_with, 200)) "…" }
-                    @if rule.allow_stream_acl { div.quiet { "unless the stream has an ACL" } }
+                    @if rule.allow_stream_acl { div.quiet { "ACLs of streams take precedence" } }
                 }
                 (document.cells(&rule.policy))
             }
@@ -76,7 +76,7 @@ pub(crate) fn rules(context: &RequestContext, json: &[u8]) -> Markup {
             "The longest matching prefix applies, before the ACL of a stream and the default permissions. "
             "Administrators have all permissions."
             @if document.default_stream_rules.is_some() {
-                " The last two rows replace the default permissions, and apply to streams without an ACL."
+                " The last two rows replace the default permissions."
             }
         }
     }
