@@ -411,8 +411,8 @@ PUBLIC_RPCS = """
 """.split()
 
 PUBLIC_PATHS = """
-    / /console.css /console.js /gossip /health/live /icon.svg /info /livez /metrics /openapi.json /ping /readyz
-    /readyz/{check=leader} /stats/replication /stats/tcp /web /web/{*rest=index.html}
+    / /console.css /console.js /editor.js /gossip /health/live /icon.svg /info /livez /metrics /openapi.json /ping
+    /readyz /readyz/{check=leader} /stats/replication /stats/tcp /web /web/{*rest=index.html}
 """.split()
 
 

@@ -181,6 +181,24 @@ test("a projection is written, tried, saved, and repaired", async () => {
   await sees(/^36500$/);
 });
 
+test("the editor highlights and indents, and does not trap the keyboard", async () => {
+  const violations = [];
+  const record = (message) => message.text().includes("Content Security Policy") && violations.push(message.text());
+  page.on("console", record);
+  await page.goto("/actions/create-projection");
+  await page.locator(".prism-code-editor").waitFor();
+  const script = page.getByLabel("Script");
+  await script.fill("");
+  await script.pressSequentially("if (a) {\nreturn");
+  assert.equal(await script.inputValue(), "if (a) {\n  return\n}");
+  assert.deepEqual(await page.locator(".token.keyword").allInnerTexts(), ["if", "return"]);
+  await script.fill(HOSTILE);
+  await script.press("Tab");
+  assert.equal(await page.locator("textarea:focus, main img, #injected").count(), 0);
+  page.off("console", record);
+  assert.deepEqual(violations, []);
+});
+
 test("a parked message is replayed, and the others are dropped", async () => {
   await page.goto("/groups/order-1042/billing");
   await sees("OrderPlaced").then(() => sees("cents"));
@@ -388,7 +406,8 @@ test("a hold rejects a redaction, and after it is lifted an event and its stream
 test("policies are shown as rules", async () => {
   const archive = { $r: ["auditors"], $w: [], $d: [], $mr: [], $mw: [] };
   const policies = { streamPolicies: { archive }, streamRules: [{ startsWith: "archived-", policy: "archive" }] };
-  const { position } = (await append("$policies", { type: "$policy-updated", data: policies }, { node: follower })).json;
+  const { position } = (await append("$policies", { type: "$policy-updated", data: policies }, { node: follower }))
+    .json;
   for (const path of [`/events/${position}`, "/users"]) {
     await page.goto(path);
     const [rule] = await cells(page, "[aria-label=Rules]");
@@ -456,7 +475,7 @@ test("open pages go on when the leader is killed, also one that the leader serve
   try {
     await Promise.all([sees(/^unreachable$/), sees("not up to date", tail)]);
     await sees(/^leader$/);
-    assert.match(await tail.locator("#offline a").first().getAttribute("href"), /\?prefix=failover$/);
+    assert.match(await tail.locator("#offline a").first().getAttribute("href"), /\?log=true&prefix=failover$/);
     if (PICTURES) await look("failover");
     const event = { id: randomUUID(), type: "Meanwhile", data: {} };
     await until("an append", async () => (await append("failover-1", event, { node: other })).status === 201);

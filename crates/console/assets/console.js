@@ -1,6 +1,6 @@
 // The interactive parts of the console. Pages can be read without this script.
 //
-// It inserts only markup that the node has rendered.
+// It inserts only markup that the node has rendered, apart from the editors.
 
 const $ = (selector, within = document) => within.querySelector(selector);
 const $$ = (selector, within = document) => [...within.querySelectorAll(selector)];
@@ -303,9 +303,40 @@ function startTimeTravel() {
   };
 }
 
-// --- the SQL editor -------------------------------------------------------------------------
+// --- editors --------------------------------------------------------------------------------
 
-function startEditor() {
+/** Replaces the text areas by editors. Each is a text area too, so forms and labels work as before. */
+async function startEditors() {
+  const library = await import("./editor.js");
+  // Tab moves the focus as it does everywhere else, and Ctrl+Enter runs a statement.
+  const keymap = { ...library.defaultKeymap };
+  for (const key of ["Tab", "8+Tab", "Mod+Enter"]) delete keymap[key];
+
+  for (const plain of $$("textarea[data-language]")) {
+    const editor = library.createEditor(
+      null,
+      { language: plain.dataset.language, value: plain.value, wordWrap: true },
+      library.editorCommands(keymap),
+      library.editHistory(),
+      library.matchBrackets(),
+      library.highlightBracketPairs(),
+    );
+    const { container, textarea } = editor;
+    textarea.name = plain.name;
+    textarea.ariaLabel = plain.labels[0].firstChild.textContent;
+    container.style.setProperty("--rows", plain.rows);
+
+    // The reader may have started to type while the library was loading.
+    const hasFocus = document.activeElement === plain;
+    textarea.setSelectionRange(plain.selectionStart, plain.selectionEnd);
+    plain.replaceWith(container);
+    if (hasFocus) textarea.focus();
+  }
+}
+
+// --- the SQL form ---------------------------------------------------------------------------
+
+function startQueryForm() {
   const form = $("#query");
   const result = $("#result");
   let running;
@@ -422,7 +453,8 @@ if ($("[data-live]")) {
 }
 const pauseTail = $("[data-tail]") ? startTail() : null;
 if ($("#slider")) startTimeTravel();
-if ($("#query")) startEditor();
+if ($("#query")) startQueryForm();
+if ($("textarea")) startEditors();
 continueSearch();
 
 // Scroll to the preview of an action, unless there is an error above it.

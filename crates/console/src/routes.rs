@@ -18,7 +18,11 @@ use crate::pages::{
 use crate::problem::Result;
 use crate::{actions, session, single_sign_on};
 
-const STYLE_SHEET: &str = include_str!("../assets/console.css");
+const STYLE_SHEET: &str = concat!(
+    include_str!("../assets/editor/bundle.css"),
+    include_str!("../assets/console.css")
+);
+const EDITOR: &str = include_str!("../assets/editor/bundle.js");
 const SCRIPT: &str = include_str!("../assets/console.js");
 const ICON: &str = include_str!("../assets/icon.svg");
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
@@ -61,6 +65,7 @@ pub(crate) fn table() -> Vec<Route> {
             Asset("text/css; charset=utf-8", STYLE_SHEET),
         ),
         get("/console.js", Asset(JAVASCRIPT, SCRIPT)),
+        get("/editor.js", Asset(JAVASCRIPT, EDITOR)),
         get("/icon.svg", Asset("image/svg+xml", ICON)),
         // KurrentDB serves its console here.
         get("/web", Moved("/")),

@@ -282,7 +282,7 @@ fn editor(context: &RequestContext, script: &str) -> Markup {
     let rows = script.lines().count().clamp(8, 30) + 1;
     let last = context.params.raw("last").unwrap_or("1000");
     html! {
-        (text_area("Script", "script", script, rows))
+        (text_area("Script", "script", "js", script, rows))
         (field("Number of recent events for the dry run (0 for all)", "last", last))
     }
 }

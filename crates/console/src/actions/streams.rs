@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use annals_client::conventions::Conventions;
+use annals_client::system_streams::metadata_keys;
 use annals_client::{Expected, NewEvent};
 use maud::html;
 use serde_json::value::{RawValue, to_raw_value};
@@ -54,8 +55,8 @@ pub(super) async fn append<'a>(context: &'a RequestContext, form: &mut ActionFor
     form.fields = html! {
         (param_field(context, "Stream", "stream"))
         (field("Type", "type", params.raw("type").unwrap_or(&initial_type)))
-        (text_area("Data (JSON)", "data", data, 8))
-        (text_area("Metadata (JSON, optional)", "metadata", metadata, 3))
+        (text_area("Data (JSON)", "data", "json", data, 8))
+        (text_area("Metadata (JSON, optional)", "metadata", "json", metadata, 3))
     };
     if !form.is_submitted {
         return Ok(None);
@@ -103,7 +104,7 @@ fn reusable_metadata(metadata: &[u8], conventions: &Conventions) -> Result<Strin
     let Ok(mut fields) = parse_metadata(&text) else {
         return Ok(text);
     };
-    fields.retain(|key, _| key == "$tags" || !key.starts_with('$'));
+    fields.retain(|key, _| key == metadata_keys::TAGS || !key.starts_with('$'));
     for key in conventions
         .causation_keys()
         .chain(conventions.correlation_keys())
@@ -131,7 +132,7 @@ pub(super) async fn set_metadata<'a>(
     let (expected, old) = current_metadata(context, stream).await?;
     let new = context.params.raw("metadata").unwrap_or(&old);
     form.fields = html! {
-        (text_area("Metadata (JSON)", "metadata", new, 8))
+        (text_area("Metadata (JSON)", "metadata", "json", new, 8))
         p.quiet {
             "For example "
             code { r#"{"$maxAge": 86400, "$maxCount": 1000, "$acl": {"$r": ["sales"]}}"# }

@@ -125,7 +125,7 @@ async fn editor(context: &RequestContext, result: Markup) -> WebPage {
         .columns {
             form #query method="post" action="/sql" {
                 input type="hidden" name="token" value=(context.csrf_token);
-                (text_area("Statement", "q", statement, 7))
+                (text_area("Statement", "q", "sql", statement, 7))
                 .filters {
                     (time_field(context, "As of", "at"))
                     button.primary { "Run" }

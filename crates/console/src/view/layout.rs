@@ -200,6 +200,7 @@ fn keyboard_shortcuts() -> Markup {
             p { kbd { "/" } " focuses the search box" }
             p { kbd { "j" } " and " kbd { "k" } " move between rows, " kbd { "Enter" } " opens one" }
             p { kbd { "Ctrl" } " " kbd { "Enter" } " runs the statement in the SQL editor" }
+            p { kbd { "Ctrl" } " " kbd { "]" } " and " kbd { "[" } " indent in an editor, " kbd { "Ctrl" } " " kbd { "/" } " comments" }
             p { kbd { "?" } " shows this help, " kbd { "Esc" } " closes it" }
         }
     }

@@ -171,12 +171,19 @@ pub(crate) fn hidden_fields(context: &RequestContext, names: &[&str]) -> Markup 
     }
 }
 
-pub(crate) fn text_area(label: &str, name: &str, value: &str, rows: usize) -> Markup {
+/// Returns a text area, which the script replaces by an editor for `language`: `js`, `json` or `sql`.
+pub(crate) fn text_area(
+    label: &str,
+    name: &str,
+    language: &str,
+    value: &str,
+    rows: usize,
+) -> Markup {
     html! {
         label {
             (label)
             // Browsers drop the first line break, which must not be one of the value.
-            textarea name=(name) rows=(rows) spellcheck="false" { "\n" (value) }
+            textarea name=(name) data-language=(language) rows=(rows) spellcheck="false" { "\n" (value) }
         }
     }
 }
