@@ -91,7 +91,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     let nothing = if is_deleted {
         html! { p.empty { "This stream was deleted or erased." } }
     } else if latest.revision.is_some() || is_index || selection.at.is_some() {
-        html! { p.empty { "No matching events. Deleted, truncated and expired events are not shown." } }
+        html! { p.empty { "No matching events. Deleted, erased, truncated and expired events are not shown." } }
     } else {
         let command = format!(
             "annals stream append {} --type Noted --data '{{}}'",
