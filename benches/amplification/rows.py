@@ -411,8 +411,8 @@ PUBLIC_RPCS = """
 """.split()
 
 PUBLIC_PATHS = """
-    / /console.css /console.js /gossip /health/live /icon.svg /info /livez /metrics /openapi.json /ping /readyz
-    /readyz/{check=leader} /stats/replication /stats/tcp /web /web/{*rest=index.html}
+    / /console.css /console.js /editor.js /gossip /health/live /icon.svg /info /livez /metrics /openapi.json /ping
+    /readyz /readyz/{check=leader} /stats/replication /stats/tcp /web /web/{*rest=index.html}
 """.split()
 
 
@@ -624,8 +624,8 @@ LARGE_EVENTS = Scene(
         heavy(Page(f"GET /events/{{id={NEWEST_ID}}}/{{part=event.json}}"), "16 MB", 8, shows="newest-1"),
         heavy(Page("GET /correlations/{id=flow}"), "16 MB events", 4, shows="team-1"),
         heavy(Page("GET /correlations/{id=flow}/flow.svg"), "16 MB events", 4, shows="team-1"),
-        heavy(Page("GET /all?text=absent"), "a search in 16 MB events", 4),
-        heavy(Page("GET /all.csv?prefix=binary-"), "16 MB events", 4, shows="binary-1"),
+        heavy(Page("GET /events?log=true&text=absent"), "a search in 16 MB events", 4),
+        heavy(Page("GET /events.csv?log=true&prefix=binary-"), "a log with 16 MB events", 4, shows="binary-1"),
         heavy(Page(f"GET /search?q={ABSENT_ID}"), "among 16 MB events", 4),
         heavy(Page("GET /streams"), "last events of 16 MB", 4, shows="team"),
         heavy(form("metadata", 'stream=team-1&metadata={"a":1}'), "of 16 MB events", 4, at_once=1),

@@ -5,7 +5,7 @@ const assert = require("node:assert/strict");
 const { randomUUID } = require("node:crypto");
 const { after, before, test } = require("node:test");
 const { startNodes } = require("../support/launcher");
-const { closeBrowser, inspect, openPage, surprises } = require("./browser");
+const { cells, closeBrowser, inspect, openPage, surprises } = require("./browser");
 const { HOSTILE, fill, fillHostile } = require("./shop");
 const { NODES, PATIENCE, annals, append, call, session, shell, sleep, until } = require("./support");
 
@@ -19,7 +19,7 @@ const PAGES = [
   ["stream", "/streams/flightleg-123?at=2025-12-15T10:15:00Z", "StandAllocated", 200],
   ["event", "/streams/order-1042/1", "typewriter", 200],
   ["flow", "/correlations/checkout-1042", "Slowest step", 200],
-  ["log", "/all", "OrderShipped", 403],
+  ["log", "/events?log=true", "OrderShipped", 403],
   ["search", "/events?category=order&since=2025-12&until=2025-12&text=ada", "OrderShipped", 200],
   ["groups", "/groups", "billing", 200],
   ["group", "/groups/order-1042/billing", "0@order-1042", 200],
@@ -181,8 +181,27 @@ test("a projection is written, tried, saved, and repaired", async () => {
   await sees(/^36500$/);
 });
 
+test("the editor highlights and indents, and does not trap the keyboard", async () => {
+  const violations = [];
+  const record = (message) => message.text().includes("Content Security Policy") && violations.push(message.text());
+  page.on("console", record);
+  await page.goto("/actions/create-projection");
+  await page.locator(".prism-code-editor").waitFor();
+  const script = page.getByLabel("Script");
+  await script.fill("");
+  await script.pressSequentially("if (a) {\nreturn");
+  assert.equal(await script.inputValue(), "if (a) {\n  return\n}");
+  assert.deepEqual(await page.locator(".token.keyword").allInnerTexts(), ["if", "return"]);
+  await script.fill(HOSTILE);
+  await script.press("Tab");
+  assert.equal(await page.locator("textarea:focus, main img, #injected").count(), 0);
+  page.off("console", record);
+  assert.deepEqual(violations, []);
+});
+
 test("a parked message is replayed, and the others are dropped", async () => {
   await page.goto("/groups/order-1042/billing");
+  await sees("OrderPlaced").then(() => sees("cents"));
   await link("Replay up to here");
   await act({ preview: "1 parked message" });
   assert.match(await annals(["group", "consume", "order-1042", "billing", "--limit", 1]), /OrderPlaced/);
@@ -226,7 +245,7 @@ test("a connector is paused, resumed and replayed", async () => {
 });
 
 test("the live tail follows 1,000 events a second, and counts while it is paused", async () => {
-  await page.goto("/all?prefix=load-");
+  await page.goto("/events?log=true&prefix=load-");
   const load = async (seconds) => {
     for (let n = 0; n < 10 * seconds; n++)
       await Promise.all([
@@ -378,8 +397,23 @@ test("a hold rejects a redaction, and after it is lifted an event and its stream
   await button("Erase").then(() => sees("changed since the preview"));
   await act({ confirm: { typed: "person-1" } });
   assert.equal((await call("/api/streams/person-1")).status, 404);
+  await page.goto("/streams/person-1").then(() => sees("deleted or erased"));
+  assert.doesNotMatch(await page.locator("main").innerText(), /Append/);
   await link("Erasures").then(() => sees("ticket 2"));
   await look("erased");
+});
+
+test("policies are shown as rules", async () => {
+  const archive = { $r: ["auditors"], $w: [], $d: [], $mr: [], $mw: [] };
+  const policies = { streamPolicies: { archive }, streamRules: [{ startsWith: "archived-", policy: "archive" }] };
+  const { position } = (await append("$policies", { type: "$policy-updated", data: policies }, { node: follower }))
+    .json;
+  for (const path of [`/events/${position}`, "/users"]) {
+    await page.goto(path);
+    const [rule] = await cells(page, "[aria-label=Rules]");
+    assert.deepEqual(rule.slice(0, 4), ["archived-…", "archive", "auditors", "nobody"]);
+  }
+  await look("policies");
 });
 
 test("forged forms are rejected, and a sign-in leads to no other site", async () => {
@@ -426,7 +460,7 @@ test("markup and script in names, types and data are text on every page", async 
     await until(path, async () => (await page.locator("main").textContent()).includes("<img src=x"));
     assert.equal(await page.locator("main img, main script, #injected, a[href^=javascript]").count(), 0, path);
   }
-  await page.goto("/all?prefix=live");
+  await page.goto("/events?log=true&prefix=live");
   await append("live-1", { type: HOSTILE, data: HOSTILE });
   await sees("<img src=x");
   assert.equal(await page.locator("main img").count(), 0);
@@ -436,12 +470,12 @@ test("open pages go on when the leader is killed, also one that the leader serve
   const [leads, tail] = [await leader(), await page.context().newPage()];
   const other = NODES.find((node) => node !== leads);
   tail.setDefaultTimeout(PATIENCE);
-  await Promise.all([page.goto(other), tail.goto(`${leads}/all?prefix=failover`)]);
+  await Promise.all([page.goto(other), tail.goto(`${leads}/events?log=true&prefix=failover`)]);
   await shell(process.env.ANNALS_KILL_LEADER_CMD);
   try {
     await Promise.all([sees(/^unreachable$/), sees("not up to date", tail)]);
     await sees(/^leader$/);
-    assert.match(await tail.locator("#offline a").first().getAttribute("href"), /\?prefix=failover$/);
+    assert.match(await tail.locator("#offline a").first().getAttribute("href"), /\?log=true&prefix=failover$/);
     if (PICTURES) await look("failover");
     const event = { id: randomUUID(), type: "Meanwhile", data: {} };
     await until("an append", async () => (await append("failover-1", event, { node: other })).status === 201);

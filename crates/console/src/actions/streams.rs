@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use annals_client::conventions::Conventions;
+use annals_client::system_streams::metadata_keys;
 use annals_client::{Expected, NewEvent};
 use maud::html;
 use serde_json::value::{RawValue, to_raw_value};
@@ -44,7 +46,8 @@ pub(super) async fn append<'a>(context: &'a RequestContext, form: &mut ActionFor
         && let EventSearch::Found(template) = selection::find(&context.client, like, None).await?
     {
         initial_data = editable(&template.data)?;
-        initial_metadata = editable(&template.metadata)?;
+        let conventions = context.client.conventions().await?.conventions;
+        initial_metadata = reusable_metadata(&template.metadata, &conventions)?;
         initial_type = template.event_type;
     }
     let data = params.raw("data").unwrap_or(&initial_data);
@@ -52,8 +55,8 @@ pub(super) async fn append<'a>(context: &'a RequestContext, form: &mut ActionFor
     form.fields = html! {
         (param_field(context, "Stream", "stream"))
         (field("Type", "type", params.raw("type").unwrap_or(&initial_type)))
-        (text_area("Data (JSON)", "data", data, 8))
-        (text_area("Metadata (JSON, optional)", "metadata", metadata, 3))
+        (text_area("Data (JSON)", "data", "json", data, 8))
+        (text_area("Metadata (JSON, optional)", "metadata", "json", metadata, 3))
     };
     if !form.is_submitted {
         return Ok(None);
@@ -94,6 +97,23 @@ pub(super) async fn append<'a>(context: &'a RequestContext, form: &mut ActionFor
     ))
 }
 
+/// Returns an event's metadata without the keys that say where that very event came from: the ids of
+/// its command and its flow, and what Annals has added.
+fn reusable_metadata(metadata: &[u8], conventions: &Conventions) -> Result<String> {
+    let text = editable(metadata)?;
+    let Ok(mut fields) = parse_metadata(&text) else {
+        return Ok(text);
+    };
+    fields.retain(|key, _| key == metadata_keys::TAGS || !key.starts_with('$'));
+    for key in conventions
+        .causation_keys()
+        .chain(conventions.correlation_keys())
+    {
+        fields.remove(key);
+    }
+    Ok(json::text(&fields))
+}
+
 /// Returns the id of the preview that a form confirms, or a new id for a new preview.
 fn preview_id(params: &Parameters) -> Uuid {
     if params.flag("confirm")
@@ -112,7 +132,7 @@ pub(super) async fn set_metadata<'a>(
     let (expected, old) = current_metadata(context, stream).await?;
     let new = context.params.raw("metadata").unwrap_or(&old);
     form.fields = html! {
-        (text_area("Metadata (JSON)", "metadata", new, 8))
+        (text_area("Metadata (JSON)", "metadata", "json", new, 8))
         p.quiet {
             "For example "
             code { r#"{"$maxAge": 86400, "$maxCount": 1000, "$acl": {"$r": ["sales"]}}"# }
@@ -284,6 +304,13 @@ mod tests {
             Some(false)
         );
         assert_eq!(can_hide_events("[]").ok(), None);
+    }
+
+    #[test]
+    fn a_similar_event_does_not_inherit_the_ids_of_a_command_or_a_flow() {
+        let metadata = br#"{"$causationId":"c","$correlationId":"f","$tags":["a"],"user":1}"#;
+        let reused = reusable_metadata(metadata, &Conventions::default());
+        assert_eq!(reused.expect("text"), r#"{"$tags":["a"],"user":1}"#);
     }
 
     #[test]

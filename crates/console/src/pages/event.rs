@@ -19,6 +19,7 @@ use crate::view::format::{NO_VALUE, count, shell_quote, size, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::parts::{copyable, fact, table};
+use crate::view::policies;
 
 /// The type of link events.
 const LINK: &str = "$>";
@@ -33,7 +34,8 @@ const COPY_BYTES_MAX: usize = 8 * 1024;
 /// The value of the parameter `as`, and the label, for each view of the content.
 const VIEWS: [(&str, &str); 3] = [("", "Tree"), ("text", "Text"), ("hex", "Hex")];
 
-pub(super) async fn page(context: &RequestContext, id_or_position: &str) -> Result<WebPage> {
+pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
+    let id_or_position = context.segment("id");
     let from = context.params.number("from")?;
     match selection::find(&context.client, id_or_position, from).await? {
         EventSearch::Found(event) => show(context, &event).await,
@@ -51,11 +53,10 @@ pub(super) async fn page(context: &RequestContext, id_or_position: &str) -> Resu
     }
 }
 
-pub(super) async fn at_revision(
-    context: &RequestContext,
-    stream: &str,
-    revision: u64,
-) -> Result<WebPage> {
+pub(crate) async fn at_revision(context: &RequestContext) -> Result<WebPage> {
+    let stream = context.segment("name");
+    let revision = context.segment("revision").parse();
+    let revision = revision.map_err(|_| super::not_found())?;
     match selection::at_revision(&context.client, stream, revision).await? {
         Some(event) if !event.is_erased() => show(context, &event).await,
         Some(_) | None => Err(HttpProblem::not_found(
@@ -64,11 +65,9 @@ pub(super) async fn at_revision(
     }
 }
 
-pub(super) async fn download(
-    context: &RequestContext,
-    id_or_position: &str,
-    part: &str,
-) -> Result<Response> {
+pub(crate) async fn download(context: &RequestContext) -> Result<Response> {
+    let id_or_position = context.segment("id");
+    let part = context.segment("part");
     let from = context.params.number("from")?;
     let event = match selection::find(&context.client, id_or_position, from).await? {
         EventSearch::Found(event) => event,
@@ -115,6 +114,7 @@ async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
 
     let body = html! {
         (facts(event, &conventions, correlation.as_deref(), &tags))
+        @if event.stream == names::POLICIES { (policies::rules(context, &event.data)) }
         .heading {
             h2 { "Data" small { (event.content_type) } }
             .buttons {
@@ -148,7 +148,7 @@ async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
             (action_button(context, "Append a similar event", "append", &[("stream", &event.stream), ("like", &position)]))
         }
         @if may_erase {
-            (action_button(context, "Redact", "redact", &[("event", &position)]))
+            span.destructive { (action_button(context, "Redact", "redact", &[("event", &position)])) }
         }
     };
     Ok(WebPage::new(&event.event_type, actions, body))
@@ -162,7 +162,7 @@ fn facts(
 ) -> Markup {
     let position = event.position.to_string();
     let stream_url = url(&links::path("streams", &event.stream), &[("at", &position)]);
-    let log_url = format!("/all?system=true&from={position}");
+    let log_url = format!("/events?log=true&system=true&from={position}");
     let bytes = event.data.len() + event.metadata.len();
     // The event and its cause are at or before this position, so the search for an id can start here.
     let id_link = |id: &str| {

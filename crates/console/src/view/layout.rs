@@ -1,6 +1,6 @@
 //! The layout that surrounds every page: header, navigation and footer.
 
-use axum::response::{Html, IntoResponse as _, Response};
+use axum::response::{Html, IntoResponse as _, Redirect, Response};
 use http::StatusCode;
 use maud::{DOCTYPE, Markup, html};
 
@@ -17,6 +17,8 @@ pub(crate) struct WebPage {
     pub(crate) body: Markup,
     /// 200, unless the page shows an error beside the form that has caused it.
     pub(crate) status: StatusCode,
+    /// The URL to which the browser is sent instead of showing this page.
+    redirect: Option<String>,
 }
 
 impl WebPage {
@@ -26,6 +28,14 @@ impl WebPage {
             actions,
             body,
             status: StatusCode::OK,
+            redirect: None,
+        }
+    }
+
+    pub(crate) fn redirect_to(url: String) -> Self {
+        WebPage {
+            redirect: Some(url),
+            ..WebPage::new("", html! {}, html! {})
         }
     }
 
@@ -35,6 +45,9 @@ impl WebPage {
 
     /// Returns the complete document, or 429 if it does not fit into the budget.
     pub(crate) fn respond(&self, context: &RequestContext) -> Response {
+        if let Some(url) = &self.redirect {
+            return Redirect::to(url).into_response();
+        }
         let html = escape_bidi_controls(self.document(context).0);
         match context.console.budget.hold(&context.client, html) {
             Ok(body) => (self.status, Html(body)).into_response(),
@@ -136,8 +149,7 @@ fn navigation(context: &RequestContext) -> Markup {
     let sections = [
         ("", "Overview", true),
         ("streams", "Streams", true),
-        ("all", "Log", true),
-        ("events", "Search", true),
+        ("events", "Events", true),
         ("groups", "Groups", true),
         ("projections", "Projections", true),
         ("sql", "SQL", true),
@@ -147,10 +159,7 @@ fn navigation(context: &RequestContext) -> Markup {
         ("users", "Users", context.is_admin()),
         ("audit", "Audit", context.is_admin()),
     ];
-    // The page of a single event is not a part of the search.
-    let current = if context.path.starts_with("/events/") {
-        None
-    } else if context.path == "/holds" {
+    let current = if context.path == "/holds" {
         Some("erasures")
     } else if context.path == "/providers" {
         Some("users")
@@ -191,6 +200,7 @@ fn keyboard_shortcuts() -> Markup {
             p { kbd { "/" } " focuses the search box" }
             p { kbd { "j" } " and " kbd { "k" } " move between rows, " kbd { "Enter" } " opens one" }
             p { kbd { "Ctrl" } " " kbd { "Enter" } " runs the statement in the SQL editor" }
+            p { kbd { "Ctrl" } " " kbd { "]" } " and " kbd { "[" } " indent in an editor, " kbd { "Ctrl" } " " kbd { "/" } " comments" }
             p { kbd { "?" } " shows this help, " kbd { "Esc" } " closes it" }
         }
     }
