@@ -46,7 +46,6 @@ const PHRASES: &[(&str, &str)] = &[
     ("status", "cluster show"),
     ("version", "--version"),
     ("metrics", "reference metrics"),
-    ("config limits", "reference limits"),
     ("event redact", "erasure create --event EVENT"),
     ("stream erase", "erasure create STREAM"),
     ("stream create", "stream append"),

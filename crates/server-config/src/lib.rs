@@ -41,7 +41,7 @@ pub struct OptionDoc {
 }
 
 impl OptionDoc {
-    /// Returns true if the reference, completion and `annals config explain` do not offer this option.
+    /// Returns true if the reference, completion and `annals node config` do not offer this option.
     pub fn is_hidden(&self) -> bool {
         HIDDEN.contains(&self.name)
     }

@@ -35,8 +35,6 @@ enum ReferencePage {
     Cli,
     /// Every option of a node.
     Config,
-    /// The rate limits, quotas and size limits of a node.
-    Limits,
     /// Every metric of a node.
     Metrics,
     /// The output of each command with `-o json`.
@@ -54,7 +52,6 @@ pub(crate) fn run(arguments: &Arguments, cli: Clap) -> Result<(), Failure> {
     let page = match arguments.page {
         ReferencePage::Cli => commands(cli),
         ReferencePage::Config => options(),
-        ReferencePage::Limits => annals_server::limits::table::markdown(),
         ReferencePage::Metrics => Metrics::new().markdown(),
         ReferencePage::Json => json(),
         ReferencePage::Openapi => format!("{:#}", annals_console::openapi()),

@@ -32,9 +32,9 @@ use futures::{Stream, stream};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use annals_server_common::authentication::Authorized;
 use crate::context::Context;
 use crate::scavenge;
+use annals_server_common::authentication::Authorized;
 
 /// The longest time that a change of the membership may take: adding a learner, replicating a
 /// configuration, electing a leader.

@@ -18,8 +18,8 @@ use futures::stream::{self, BoxStream};
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use annals_server_common::authentication::Authorized;
 use crate::context::Context;
+use annals_server_common::authentication::Authorized;
 
 /// The number of lines that are read from memory at once.
 const PAGE: usize = 200;

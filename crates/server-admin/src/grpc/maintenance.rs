@@ -23,10 +23,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use annals_server_common::authentication::Authorized;
 use crate::context::Context;
 use crate::maintenance::{self, NotDrained, ProgressReporter, WaitLimits, stopping};
 use crate::work;
+use annals_server_common::authentication::Authorized;
 
 /// The number of steps that may wait for the client. Later ones are dropped.
 const STEPS: usize = 32;

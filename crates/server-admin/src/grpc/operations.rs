@@ -20,10 +20,10 @@ use annals_server_common::grpc::{MESSAGE_BYTES_MAX, RestartGroups};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use annals_server_common::authentication::Authorized;
 use super::cluster;
 use crate::context::Context;
 use crate::scavenge;
+use annals_server_common::authentication::Authorized;
 
 /// The longest time that another voter may take to take over.
 const HAND_OVER: Duration = Duration::from_secs(10);

@@ -23,8 +23,8 @@ use annals_server_common::consistency::reject_v1;
 use annals_store::Store;
 use tonic::{Request, Response, Status};
 
-use annals_server_common::authentication::Authorized;
 use crate::context::Context;
+use annals_server_common::authentication::Authorized;
 
 /// The maximum size of a request, in bytes. Only the groups of an external identity can be long.
 const REQUEST_BYTES_MAX: usize = 64 * 1024;

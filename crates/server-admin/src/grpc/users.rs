@@ -24,8 +24,8 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
-use annals_server_common::authentication::Authorized;
 use crate::context::Context;
+use annals_server_common::authentication::Authorized;
 
 /// The service.
 pub(crate) fn service(context: Arc<Context>) -> UsersServer<Service> {

@@ -21,8 +21,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::import::ImportAnswers;
 use self::records::Records;
-use annals_server_common::authentication::Authorized;
 use crate::context::Context;
+use annals_server_common::authentication::Authorized;
 
 /// The maximum size of an import message, in bytes. It is the largest event plus framing.
 /// Limit (backups): OUT_OF_RANGE.
