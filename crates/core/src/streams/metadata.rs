@@ -11,7 +11,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 
 use crate::access::{ADMINS, Acl, Permission};
-use crate::system_streams::{Readers, Retention, SystemStream, Writers, names};
+use crate::system_streams::{Readers, Retention, SystemStream, Writers, check_source};
 use crate::{Revision, StreamName};
 
 /// The key for the HTTP caching of KurrentDB's Atom feeds. It is accepted, because the official clients have a
