@@ -251,7 +251,10 @@ async fn dispatch(
     // Only signing in and out needs no session.
     let is_posted = request.method == Method::POST;
     match handler {
-        Handler::SingleSignOn(respond) => return Ok(respond(context, request).await),
+        // The router also passes `HEAD`, which must not start or use up an attempt.
+        Handler::SingleSignOn(respond) if request.method == Method::GET => {
+            return Ok(respond(context, request).await);
+        }
         Handler::SessionForm(respond) if is_posted => {
             receive_form(context, request, body, SIGN_IN_BYTES_MAX).await?;
             return respond(context, request).await;
