@@ -1,7 +1,7 @@
 //! `annals projection apply`: deploys a script repeatably.
 //!
-//! After a success, the projection serves the states of the given script, and no rebuild is about to
-//! replace it with another one. An interrupted command continues when it is repeated.
+//! After a success, the projection is continuous and has the given script and settings, and no rebuild
+//! is about to replace the script. An interrupted command continues when it is repeated.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use annals_proto::annals::v1::versions_reply::Version;
 
 use super::{create, print_started, problem, read, rebuild, settle};
 use crate::commands::event_at;
-use crate::failure::Failure;
+use crate::failure::{Code, Failure};
 use crate::output::Format;
 
 #[derive(clap::Args)]
@@ -45,7 +45,7 @@ pub(super) async fn run(client: &Client, flags: Flags, format: Format) -> Result
     };
 
     // Create it if it does not exist.
-    let versions = match projections.versions(name).await {
+    let mut running = match projections.describe(name).await {
         Err(error) if error.kind() == Kind::NotFound => {
             let lifetime = Lifetime::Continuous {
                 name: name.clone(),
@@ -56,25 +56,33 @@ pub(super) async fn run(client: &Client, flags: Flags, format: Format) -> Result
             created.map_err(rejected)?;
             return report("was created").await;
         }
-        versions => versions?,
+        described => described?.rebuild,
     };
-    let current = versions.iter().find(|version| version.current);
-    let current = current.ok_or(Error::Protocol("a projection has no current version"))?;
+    if projections.info(name).await?.mode != "Continuous" {
+        let error = anyhow::anyhow!(
+            "the projection {name} exists and is not continuous: delete it, or use another name"
+        );
+        return Err(Failure::new(Code::Conflict, error));
+    }
 
     // A running rebuild has the latest version. Keep it only if it leads to this script.
-    let mut running = projections.describe(name).await?.rebuild;
+    // The versions are read after the rebuild, so they show one that has switched in between.
+    let versions = projections.versions(name).await?;
+    let mut current = current_of(&versions)?;
     let is_latest = versions
         .first()
         .is_some_and(|latest| latest.script == script);
-    let has_new_settings = differs_in_settings(&client, &flags, current).await?;
+    let has_new_settings = differs_in_settings(&client, &flags, &current).await?;
     let must_cancel = running.is_some() && (!is_latest || has_new_settings);
     if must_cancel {
         projections.cancel_rebuild(name).await?;
         eprintln!("note: the running rebuild of {name} was cancelled");
         running = None;
+        // It may have switched before it could be cancelled.
+        current = current_of(&projections.versions(name).await?)?;
     }
     if has_new_settings {
-        update_settings(&projections, &flags, current).await?;
+        update_settings(&projections, &flags, &current).await?;
     }
     if current.script == script {
         let is_changed = has_new_settings || must_cancel;
@@ -106,6 +114,11 @@ pub(super) async fn run(client: &Client, flags: Flags, format: Format) -> Result
         format,
     )
     .await
+}
+
+fn current_of(versions: &[Version]) -> Result<Version, Error> {
+    let current = versions.iter().find(|version| version.current).cloned();
+    current.ok_or(Error::Protocol("a projection has no current version"))
 }
 
 /// Returns true if `--run-as` or `--emit` asks for something that is not yet so.
