@@ -64,6 +64,9 @@ pub(super) async fn run(
     }
     if let Some(seconds) = changes.timeout {
         settings.message_timeout_milliseconds = seconds * 1_000;
+    } else if settings.message_timeout_milliseconds == i32::MAX {
+        // The server reports every longer timeout as this value.
+        eprintln!("warning: a timeout of more than 24.8 days is reduced to that");
     }
     if let Some(consumers) = changes.max_consumers {
         settings.max_subscriber_count = consumers;
