@@ -163,6 +163,19 @@ pub enum OtlpError {
          without credentials"
     )]
     Endpoint(String),
+    /// The headers are not `key=value`.
+    #[error(
+        "`{0}` contains an invalid header: use key=value,key=value with percent-encoded values"
+    )]
+    Headers(String),
+    /// A variable is not a number in its range.
+    #[error("`{variable}` must be a whole number between 1 and {max}")]
+    Number {
+        /// The variable.
+        variable: &'static str,
+        /// Its largest value.
+        max: u64,
+    },
     /// The certificate cannot be read, or is not PEM.
     #[error("`{variable}` does not name a readable PEM certificate file: {why}")]
     Certificate {
