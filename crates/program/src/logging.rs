@@ -58,6 +58,12 @@ const OWN_CRATES: &[&str] = &[
     "projections",
     "raft",
     "server",
+    "server_admin",
+    "server_common",
+    "server_config",
+    "server_monitoring",
+    "server_streams",
+    "server_transport",
     "sql",
     "store",
 ];
