@@ -155,6 +155,17 @@ async fn every_way_to_lose_events_is_reported_by_every_way_to_fold_them() {
         }
         assert_warns(query("fromStream('links')"), link);
 
+        // An export has hidden events until they are scavenged. Then a test run finds the gaps.
+        let export = node.path("events.ndjson");
+        fs::write(&export, node.run(&["log", "export"]).exits(0).out).expect("written");
+        for category in ["kept", "truncated", "counted"] {
+            let file = script(&node, &format!("fromCategory('{category}')"));
+            let test = ["projection", "test", &file, "--events", &export];
+            let tested = node.run(&test).exits(0);
+            let has_gap = is_scavenged && category != "kept";
+            assert_eq!(tested.err.contains("incomplete"), has_gap, "{tested:#?}");
+        }
+
         // The log has hidden events until they are scavenged.
         if is_scavenged {
             assert_warns(query("fromAll()"), firsts[0].1);
