@@ -69,13 +69,13 @@ def test_the_command_line_prints_stream_metadata(nodes, written):
     def with_owner(*documents):
         return written.named(*(f"{name} under owner of stream metadata" for name in documents))
 
-    failed = [event.name for event in written.named("as stream metadata") if run(["info"], event).returncode != 0]
+    failed = [event.name for event in written.named("as stream metadata") if run(["show"], event).returncode != 0]
     assert_none(failed, "streams cannot be described")
 
     # The commands may report that they cannot decode these, but they must not crash.
     for event in with_owner("deep-arrays", "deep-objects", "surrogate", "huge-exponent", "overflow"):
         run(["meta", "show"], event)
-        run(["info"], event)
+        run(["show"], event)
 
     events = with_owner("raw-value", "raw-value-invalid", "raw-value-lines")
     changed = [event.name for event in events if corpus.RAW_VALUE not in run(["meta", "show"], event).stdout]
