@@ -15,7 +15,7 @@ use crate::{Access, Account, StoredAccount, register};
 
 /// The maximum lifetime of an API key that expires, in days.
 /// Limit (credentials): INVALID_ARGUMENT.
-pub(crate) const KEY_LIFETIME_DAYS_MAX: u64 = 3_650;
+const KEY_LIFETIME_DAYS_MAX: u64 = 3_650;
 
 const DAY_SECONDS: u64 = 24 * 60 * 60;
 

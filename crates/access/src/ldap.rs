@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 pub use self::attempts::CACHE_TTL;
 use self::attempts::{Attempt, Attempts};
 use self::recheck::LiveIdentities;
-pub use self::recheck::{OUTAGE_MAX, RECHECK_INTERVAL, keep};
+pub use self::recheck::keep;
 use crate::authentication::known;
 use crate::credentials::{self, Credentials};
 use crate::external::Rejection;

@@ -30,7 +30,6 @@ use parking_lot::Mutex;
 pub(crate) use self::header::TokenHeader;
 pub use self::issuers::TokenStatistics;
 use self::issuers::{Issuers, KnownIssuer};
-pub use self::throttle::FAILED_CPU_PERCENT_MAX;
 use self::throttle::Throttle;
 use crate::Access;
 use crate::proofs::{LruCache, Secret};

@@ -34,7 +34,7 @@ use annals_raft::{LeaderTask, Leadership};
 use tokio::sync::watch;
 
 use self::parse::Declared;
-pub use self::parse::{DECLARED_USERS_MAX, USERS_FILE_BYTES_MAX, UsersFileError};
+pub use self::parse::{DECLARED_USERS_MAX, UsersFileError};
 use crate::Access;
 
 /// The interval at which the files are read, and at which the leader checks the accounts.

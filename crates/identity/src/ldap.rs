@@ -26,8 +26,7 @@ use zeroize::Zeroizing;
 
 pub use self::ber::Malformed;
 pub(crate) use self::connection::Endpoint;
-use self::connection::{Connection, Scope, Search};
-pub use self::connection::{SEARCH_BYTES_MAX, SEARCH_ENTRIES_MAX};
+use self::connection::{Connection, SEARCH_ENTRIES_MAX, Scope, Search};
 pub use self::dn::Dn;
 use self::filter::Substitution;
 use self::reply::{Entry, ResultCode};

@@ -18,12 +18,12 @@ use crate::source::SourceFilter;
 
 /// The maximum size of a script, in bytes.
 /// Limit (projections): INVALID_ARGUMENT.
-pub const SCRIPT_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const SCRIPT_BYTES_MAX: usize = 1024 * 1024;
 
 /// The maximum total size of the streams, categories, event types and options that a script names, in
 /// bytes. Unlike the script, it is kept for ever.
 /// Limit (projections): INVALID_ARGUMENT.
-pub const SOURCE_BYTES_MAX: usize = 64 * 1024;
+const SOURCE_BYTES_MAX: usize = 64 * 1024;
 
 /// The definition of a projection. `query`, `mode`, `emit_enabled` and `track_emitted_streams` are stored as in
 /// KurrentDB, whose deployment tool reads them. [`Definition::encode`] adds the other keys that it reads.

@@ -53,6 +53,7 @@ mod used_names;
 pub mod waiting;
 
 pub use definition::Definition;
+pub use engines::PROCESSES_MAX;
 pub use failures::last_rejection;
 pub use handle::Projections;
 pub use handle::work_of;
@@ -61,11 +62,3 @@ pub use settings::{Placement, ProjectionsOnError, SandboxPolicy, Settings};
 pub use stats::{Stats, Tally};
 pub use step::check_emitted;
 pub use supervisor::EngineUsage;
-
-/// The limits of scripts, of engine processes, and of the events that one event may cause.
-pub mod limits {
-    pub use crate::definition::{SCRIPT_BYTES_MAX, SOURCE_BYTES_MAX};
-    pub use crate::engines::PROCESSES_MAX;
-    pub use crate::lineage::{CHAIN_MAX, INDIRECT_MAX, LOOP_MAX, Volume, WIDE_LOOPS_MAX};
-    pub use crate::supervisor::PROCESS_BYTES_MAX;
-}

@@ -30,13 +30,13 @@ use serde::de::{Error as _, IgnoredAny, MapAccess, Visitor};
 
 /// The maximum length of a chain in which projections write each event in reaction to the previous one.
 /// Limit (projections): the event fails.
-pub const CHAIN_MAX: usize = 100;
+const CHAIN_MAX: usize = 100;
 
 /// The events that a projection may emit for one appended event, in reaction to events of projections.
 /// Large enough for a later stage of a pipeline to emit several events for each of the 10,000 that one
 /// handler may.
 /// Limit (projections): the event fails.
-pub const INDIRECT_MAX: Volume = Volume {
+const INDIRECT_MAX: Volume = Volume {
     events: 50_000,
     bytes: 64 << 20,
 };
@@ -44,7 +44,7 @@ pub const INDIRECT_MAX: Volume = Volume {
 /// The events of any kind that a projection may write for one appended event, in a loop. Large enough for a
 /// chain of [`CHAIN_MAX`] with some side effects in each round.
 /// Limit (projections): the event fails.
-pub const LOOP_MAX: Volume = Volume {
+const LOOP_MAX: Volume = Volume {
     events: 1_000,
     bytes: 16 << 20,
 };
@@ -52,7 +52,7 @@ pub const LOOP_MAX: Volume = Volume {
 /// The events that a projection may write in loops that fan out, for all origins together, without catching
 /// up.
 /// Limit (projections): the event fails.
-pub const WIDE_LOOPS_MAX: Volume = Volume {
+const WIDE_LOOPS_MAX: Volume = Volume {
     events: 20_000,
     bytes: 256 << 20,
 };
@@ -69,11 +69,11 @@ const ORIGINS_MAX: usize = 50_000;
 
 /// An amount of written events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Volume {
+struct Volume {
     /// The number of events.
-    pub events: u64,
+    events: u64,
     /// The total size of their types, data and metadata.
-    pub bytes: u64,
+    bytes: u64,
 }
 
 impl Volume {

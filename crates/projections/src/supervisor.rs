@@ -26,7 +26,7 @@ const PROGRAM: &str = "/proc/self/exe";
 /// The maximum resident memory of one engine process, in bytes. It is well below its address space, so that
 /// the memory of one script does not make an allocation of another script fail.
 /// Limit (projections): the process is replaced; the event fails on the third attempt.
-pub const PROCESS_BYTES_MAX: u64 = sandbox::ADDRESS_SPACE_BYTES / 2;
+const PROCESS_BYTES_MAX: u64 = sandbox::ADDRESS_SPACE_BYTES / 2;
 
 /// The interval at which the memory of the processes is measured.
 const MEASURE_EVERY: Duration = Duration::from_millis(100);

@@ -47,7 +47,7 @@ use crate::types::{TypeConfig, index_of};
 
 /// The most forwarded commands of one peer that are in progress at a time.
 /// Limit (internal): the node stops reading from the peer.
-pub const FORWARDED: usize = 8_192;
+const FORWARDED: usize = 8_192;
 
 /// The longest wait for the leader on behalf of a node that wants to join.
 const JOIN_MAX: Duration = Duration::from_secs(30);

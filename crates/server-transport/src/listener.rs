@@ -62,7 +62,7 @@ impl Rejection {
 /// `net.core.somaxconn` is lower. The kernel drops additional ones, and their clients retry only
 /// after a second. A small backlog would cause that when thousands of clients fail over at once.
 /// Limit (connections): the client retries after a second.
-pub(crate) const BACKLOG_MAX: u32 = 4_096;
+const BACKLOG_MAX: u32 = 4_096;
 
 /// Listens at an address.
 pub fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
@@ -104,7 +104,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Other mechanisms protect against a flood of resets: turns are short, reset calls count towards
 /// the rate limit, and clients that exceed it are read more slowly ([`Paced`]).
 /// Limit (http/2): GOAWAY `ENHANCE_YOUR_CALM`; simultaneous timeouts cannot reach this limit.
-pub(crate) const PENDING_RESETS_MAX: usize = 4_096;
+const PENDING_RESETS_MAX: usize = 4_096;
 
 const _: () = {
     /// HEADERS with the three fields that every request has, of one byte each, and RST_STREAM.

@@ -54,7 +54,7 @@ use crate::{seeds, waiting};
 
 /// The time that clients have to receive the end of their calls during shutdown.
 /// Limit (reads): the call is reset.
-pub(crate) const FINAL_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+const FINAL_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// An error that prevents a node from running.
 #[derive(Debug, thiserror::Error)]

@@ -22,11 +22,11 @@ use crate::Access;
 use crate::providers::StoredProvider;
 
 /// The time between two rechecks of all identities that are in use.
-pub const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The time for which the calls of an LDAP user outlast an outage of the directory.
 /// Limit (credentials): UNAUTHENTICATED.
-pub const OUTAGE_MAX: Duration = Duration::from_secs(15 * 60);
+const OUTAGE_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// The identities that a call, a session or the cache still refers to.
 #[derive(Default)]

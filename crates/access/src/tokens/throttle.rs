@@ -20,7 +20,7 @@ use crate::throttle::address_key;
 
 /// The share of one processor that invalid tokens can take, in percent.
 /// Limit (identity): tokens that are not cached wait.
-pub const FAILED_CPU_PERCENT_MAX: u32 = 10;
+const FAILED_CPU_PERCENT_MAX: u32 = 10;
 
 /// The charges that may be outstanding before checks wait.
 const BURST: Duration = Duration::from_millis(100);

@@ -16,7 +16,7 @@ use crate::{password_file, register};
 
 /// The maximum size of the users file, in bytes.
 /// Limit (credentials): the node does not start, or changes no account until the file is valid.
-pub const USERS_FILE_BYTES_MAX: usize = 256 * 1024;
+const USERS_FILE_BYTES_MAX: usize = 256 * 1024;
 
 /// The maximum number of accounts in the users file. A new leader verifies the password of each.
 /// Limit (credentials): the node does not start, or changes no account until the file is valid.

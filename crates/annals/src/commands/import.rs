@@ -97,9 +97,6 @@ Examples:
   annals log import --from 'kurrentdb://admin:changeit@old:2113?tls=false' --state import.json
   annals log import --file events.ndjson --rename old-name=new-name --skip-rejected rejected.ndjson")]
 pub(crate) struct Arguments {
-    #[command(flatten)]
-    connection: Connection,
-
     /// File with one event per line, as written by `annals log export`; - for standard input.
     #[arg(
         long,
@@ -231,17 +228,18 @@ pub(crate) struct Imported {
     equal: Option<bool>,
 }
 
-pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
+pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result<(), Failure> {
     if arguments.system && arguments.append {
         return Err(Failure::usage(
             "--system with --append would replace the passwords of existing accounts, such as admin. Import the \
              accounts into a new cluster before you turn its authentication on, or omit --system",
         ));
     }
-    let target = arguments.connection.client()?;
+    let target = connection.client()?;
+    let format = connection.format();
     let source = Source::of(&arguments)?;
     let findings = if arguments.dry_run {
-        Some(dry_run::check(&arguments, &target).await?)
+        Some(dry_run::check(&arguments, &target, format).await?)
     } else {
         None
     };
@@ -250,7 +248,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     // Nothing has been written so far.
     match &findings {
         Some(findings) => dry_run::conclude(findings),
-        None => execute(&arguments, source, &target, prepared).await,
+        None => execute(&arguments, source, &target, prepared, format).await,
     }
 }
 
@@ -325,6 +323,7 @@ async fn execute(
     source: Source<'_>,
     target: &Client,
     prepared: Prepared<'_>,
+    format: Format,
 ) -> Result<(), Failure> {
     let Prepared {
         mut import,
@@ -385,7 +384,7 @@ async fn execute(
     }
 
     let report = result?;
-    print_report(&report, resumed, skipped, arguments.connection.format())?;
+    print_report(&report, resumed, skipped, format)?;
     later_erasures?;
     check_complete(arguments, &report, skipped)
 }

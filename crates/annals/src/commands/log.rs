@@ -75,7 +75,7 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
             .await
         }
         Command::Export(arguments) => export::run(arguments, connection).await,
-        Command::Import(arguments) => import::run(arguments).await,
+        Command::Import(arguments) => import::run(arguments, connection).await,
         Command::Conventions(command) => conventions::run(command, connection).await,
         Command::Scavenge(command) => scavenge::run(command, connection).await,
     }

@@ -18,11 +18,11 @@ use super::{Error, require_success};
 
 /// The maximum total size of the replies to one LDAP request, in bytes.
 /// Limit (credentials): UNAVAILABLE.
-pub const SEARCH_BYTES_MAX: usize = 1024 * 1024;
+const SEARCH_BYTES_MAX: usize = 1024 * 1024;
 
 /// The maximum number of entries that an LDAP search returns, and so of the groups that it finds.
 /// Limit (credentials): UNAVAILABLE.
-pub const SEARCH_ENTRIES_MAX: u32 = 5_000;
+pub(super) const SEARCH_ENTRIES_MAX: u32 = 5_000;
 
 const BIND_REQUEST: u8 = 0x60;
 const UNBIND_REQUEST: u8 = 0x42;

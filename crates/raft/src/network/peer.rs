@@ -52,7 +52,7 @@ pub(crate) use channels::{Channels, Purpose};
 /// The largest message between nodes, in bytes. It is the largest append as one entry, plus some headroom.
 /// Only peers can send this much, because clients never reach these services.
 /// Limit (internal): the call is dropped.
-pub const MESSAGE_BYTES_MAX: usize = 320 * 1024 * 1024;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 320 * 1024 * 1024;
 
 /// How long a follower that catches up may report no progress. It flushes a database at the start
 /// and at the end.

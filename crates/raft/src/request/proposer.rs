@@ -65,7 +65,7 @@ const QUEUE: usize = 65_536;
 /// The maximum number of appends that wait to enter the queue of proposals. Further ones are rejected
 /// immediately, because they would wait longer than any caller's timeout.
 /// Limit (appends): UNAVAILABLE `Server Is Too Busy` immediately, guaranteed not applied.
-pub const WAITING_MAX: usize = 4_096;
+const WAITING_MAX: usize = 4_096;
 /// The memory charged for a command in addition to its bytes.
 const OVERHEAD: usize = 256;
 

@@ -48,7 +48,7 @@ use crate::context::Context;
 
 /// The maximum number of appends of one batch call in flight.
 /// Limit (appends): the server stops reading from the call.
-pub(crate) const IN_FLIGHT_MAX: usize = 4_096;
+const IN_FLIGHT_MAX: usize = 4_096;
 
 /// The number of appends that a call may have in flight even on an overloaded node, so that the
 /// other calls of its account cannot starve it.
@@ -56,7 +56,7 @@ const IN_FLIGHT_MIN: usize = 16;
 
 /// The maximum number of incomplete appends of one batch call.
 /// Limit (appends): a `Server Is Too Busy` entry.
-pub(crate) const GATHERING_MAX: usize = 1_024;
+const GATHERING_MAX: usize = 1_024;
 
 pub(super) async fn open(
     context: &Arc<Context>,

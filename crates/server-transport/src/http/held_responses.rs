@@ -43,7 +43,7 @@ const UNCHARGED_BYTES: usize = 16 * 1024;
 
 /// The time in which a client must read one large frame of a response, in multiples of `stall_timeout_ms`.
 /// Limit (large events): ABORTED, or the HTTP response is truncated.
-pub(crate) const STALLS_PER_FRAME: u32 = 10;
+const STALLS_PER_FRAME: u32 = 10;
 
 /// The kind of a response, which determines its limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

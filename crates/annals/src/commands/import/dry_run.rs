@@ -38,7 +38,11 @@ struct SourceFinding {
 }
 
 /// Checks the server that `--from` names, and prints the findings.
-pub(super) async fn check(arguments: &Arguments, target: &Client) -> Result<Findings, Failure> {
+pub(super) async fn check(
+    arguments: &Arguments,
+    target: &Client,
+    format: Format,
+) -> Result<Findings, Failure> {
     let Some(url) = &arguments.from else {
         return Err(Failure::usage("--dry-run requires --from"));
     };
@@ -56,7 +60,7 @@ pub(super) async fn check(arguments: &Arguments, target: &Client) -> Result<Find
     let findings = compatibility::check(&source, target, &selection, &renames, on_progress).await?;
     drop(progress);
 
-    print(&findings, arguments.connection.format())?;
+    print(&findings, format)?;
     Ok(findings)
 }
 
