@@ -158,7 +158,7 @@ async fn every_way_to_lose_events_is_reported_by_every_way_to_fold_them() {
         // An export has hidden events until they are scavenged. Then a test run finds the gaps.
         let export = node.path("events.ndjson");
         fs::write(&export, node.run(&["log", "export"]).exits(0).out).expect("written");
-        for category in ["kept", "truncated", "counted"] {
+        for category in ["kept", "truncated", "counted", "expired", "deleted"] {
             let file = script(&node, &format!("fromCategory('{category}')"));
             let test = ["projection", "test", &file, "--events", &export];
             let tested = node.run(&test).exits(0);
