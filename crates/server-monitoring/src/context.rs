@@ -9,7 +9,6 @@ use annals_log::Log;
 use annals_projections::Projections;
 use annals_raft::Node;
 use annals_server_config::Config;
-use tokio_util::sync::CancellationToken;
 
 use crate::health::Health;
 use crate::logs::Logs;

@@ -34,7 +34,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use annals_background::Budget;
-use annals_server_config::Signal;
 use annals_server_config::version;
 use prometheus::core::Collector as _;
 use prometheus::proto::MetricFamily;
