@@ -3,7 +3,7 @@
 //! A message is decoded when all of it has arrived. Until then, the framework holds the bytes. The
 //! size limit of messages bounds one call. But a client could begin a large message in each of
 //! thousands of calls and finish none. That would fill the memory long before the budget for
-//! appends (`grpc/streams/budget.rs`) counts anything. So the bytes of unfinished large messages
+//! appends (`limits/budget.rs`) counts anything. So the bytes of unfinished large messages
 //! are counted here as they arrive, over all calls. Announced lengths do not count: four bytes that
 //! promise 16 MiB cost nobody anything.
 //!

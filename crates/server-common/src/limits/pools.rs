@@ -108,7 +108,7 @@ fn configured_sizes(config: &Config) -> Vec<(&'static Row, Size)> {
     let at_most_half = |node: usize, share: usize| size(node, share.min(node / 2));
 
     // An account's overdraft must find enough memory besides all its other appends, which may be waiting
-    // for it. Small ones count twice: see `grpc/streams/budget`.
+    // for it. Small ones count twice: see `limits/budget`.
     let one_append = append_charge_max(config);
     let small = (account / 16).min(one_append / 5 * 2);
     let large = (account / 32).min(one_append / 5);
