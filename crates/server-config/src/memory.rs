@@ -82,20 +82,20 @@ fn least(mounted: &Path, path: &str, file: &str) -> Option<u64> {
 
 /// The sizes, in bytes, of the caches and buffers that share `memory_bytes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Budgets {
+pub struct Budgets {
     /// Applied events that RocksDB has not flushed. Up to three more memtables wait for their flush
     /// while the disk is slow. They fit into the rest of a container's limit.
-    pub(crate) memtable: u64,
+    pub memtable: u64,
     /// RocksDB's cache of its files.
-    pub(crate) block_cache: u64,
+    pub block_cache: u64,
     /// The latest events, for live subscriptions and reads of recently written streams.
-    pub(crate) ring: u64,
+    pub ring: u64,
     /// Events that are buffered for readers and subscribers, in addition to 64 KiB for each.
-    pub(crate) pages: u64,
+    pub pages: u64,
     /// Partially received messages of all requests.
-    pub(crate) receive: u64,
+    pub receive: u64,
     /// Appends that wait to be proposed.
-    pub(crate) append_queue: u64,
+    pub append_queue: u64,
 }
 
 /// The bytes of an append with one event of the largest size, in whole MiB.
@@ -201,7 +201,7 @@ impl Config {
     }
 
     /// Returns the parts of `memory_bytes`. The queue of appends is enlarged to hold the largest one.
-    pub(crate) fn budgets(&self) -> Budgets {
+    pub fn budgets(&self) -> Budgets {
         let mut budgets = Budgets::within(self.memory_bytes);
         budgets.append_queue = budgets.append_queue.max(self.append_bytes_max);
         budgets
