@@ -9,9 +9,6 @@ use annals_server_common::records::span::moment;
 use annals_server_common::records::span::{RequestedPlace, RequestedSpan};
 use annals_store::Direction;
 
-use crate::grpc::events::moment;
-use crate::grpc::streams::span::{RequestedPlace, RequestedSpan};
-
 /// The maximum number of names in all lists of a scan.
 /// Limit (reads): INVALID_ARGUMENT.
 pub(crate) const NAMES_MAX: usize = 1_000;
