@@ -46,6 +46,7 @@ use annals_core::erasure::Answer;
 use annals_core::query::Unsatisfied;
 use annals_core::{Command, Outcome, Principal, Proposal};
 use annals_raft::{Route, Ticket, WaitLimits};
+use futures::future::BoxFuture;
 
 pub use self::author::{Author, Component};
 pub use self::erasers::{Eraser, actor_of};
@@ -119,7 +120,18 @@ impl Log {
         self.admit_and_commit(author, command, route, wait).await
     }
 
-    async fn admit_and_commit(
+    /// Boxes the future, which every crate that polls it would otherwise compile again.
+    fn admit_and_commit<'a>(
+        &'a self,
+        author: Author<'a>,
+        command: Command,
+        route: Route,
+        wait: Wait<'a>,
+    ) -> BoxFuture<'a, Result<Outcome, Failure>> {
+        Box::pin(self.try_until_decided(author, command, route, wait))
+    }
+
+    async fn try_until_decided(
         &self,
         author: Author<'_>,
         mut command: Command,

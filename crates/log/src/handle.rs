@@ -7,6 +7,7 @@ use annals_background::Budget;
 use annals_core::{Lease, Position};
 use annals_raft::{BarrierError, Contact, Node, Route, Status, WaitLimits};
 use annals_store::Store;
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -87,11 +88,9 @@ impl Log {
     /// # Errors
     /// No leader was confirmed before the deadline, or the node is shutting down.
     #[inline]
-    pub fn read_barrier(
-        &self,
-        deadline: Instant,
-    ) -> impl Future<Output = Result<(), BarrierError>> {
-        self.node.read_barrier(deadline)
+    pub fn read_barrier(&self, deadline: Instant) -> BoxFuture<'_, Result<(), BarrierError>> {
+        // Without the box, every crate that polls the future would compile it again.
+        Box::pin(self.node.read_barrier(deadline))
     }
 
     /// Waits until [`Log::store`] shows the event at a position.

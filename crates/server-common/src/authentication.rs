@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use annals_access::operations::Operation;
 use annals_access::session_token;
 use annals_log::{Caller, Failure};
+use futures::future::BoxFuture;
 use http::{Extensions, HeaderMap};
 use tokio_util::sync::CancellationToken;
 use tonic::Request;
@@ -162,8 +163,16 @@ impl Context {
         self.log.permit_known(&caller, operation).map(|()| caller)
     }
 
-    /// Authenticates a request and returns its caller.
-    async fn authenticate(
+    /// Authenticates a request and returns its caller. Without the box, each API would compile this again.
+    fn authenticate<'a>(
+        &'a self,
+        headers: &'a MetadataMap,
+        extensions: &'a Extensions,
+    ) -> BoxFuture<'a, Result<Caller, Failure>> {
+        Box::pin(self.prove_identity(headers, extensions))
+    }
+
+    async fn prove_identity(
         &self,
         headers: &MetadataMap,
         extensions: &Extensions,
