@@ -242,8 +242,8 @@ fn a_truncation_hides_the_same_events_wherever_the_gap_is() {
 fn appended_events_do_not_push_unrelated_ones_out_of_a_max_count() {
     let node = Node::start();
     let limit = metadata("a", 0, json!({ "$maxCount": 2 }));
-    let latest = event("a", 1);
-    import(&node, &[limit, event("a", 0), latest.clone()], &[]).exits(0);
+    let history = [0, 1, 2].map(|revision| event("a", revision));
+    import(&node, &[limit, history[0].clone(), history[1].clone()], &[]).exits(0);
 
     // An event is not related because it has the next revision.
     for revision in [0, 2] {
@@ -255,8 +255,20 @@ fn appended_events_do_not_push_unrelated_ones_out_of_a_max_count() {
     }
 
     // The same history has hidden the same events in the source.
-    import(&node, &[latest, event("a", 2)], &["--append"]).exits(0);
+    import(&node, &history, &["--append"]).exits(0);
     assert_eq!(visible(&node, "a"), [1, 2]);
+
+    // An event that a rejected attempt has written does not make its source related.
+    let limit = metadata("c", 0, json!({ "$maxCount": 3 }));
+    import(&node, &[limit, event("c", 0), event("c", 1)], &[]).exits(0);
+    let unrelated = [2, 3, 4].map(|revision| event("c", revision));
+    let state = node.path("state");
+    import(&node, &unrelated[..1], &["--append", "--state", &state]).exits(0);
+    for flags in [&["--append"][..], &["--state", &state, "--resume"]] {
+        import(&node, &unrelated, flags).exits(2);
+        import_piped(&node, &unrelated, &["--append"]).exits(2);
+        assert_eq!(visible(&node, "c"), [0, 1, 2]);
+    }
 
     // Stubs count too.
     let limit = metadata("b", 0, json!({ "$maxCount": 3 }));

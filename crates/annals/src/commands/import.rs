@@ -292,6 +292,7 @@ async fn prepare<'a>(
         placing,
         appends: state.appends,
         foreign_through: if state.has_repeated { 0 } else { target_start },
+        target_start,
         moved: state.moved.clone(),
     };
     let gaps = if source.can_be_read_twice() {
@@ -416,7 +417,7 @@ fn warn_about_written(import: &Import<'_>) {
     let continued = import.assumed_continuations();
     if let Some(example) = continued.first() {
         eprintln!(
-            "warning: the source continues {} of the streams here, such as {example:?}, at their next revision. Its \
+            "warning: the source continues {} of the streams here, such as {example:?}, without their first events. Its \
              metadata and deletions for them therefore apply to their earlier events too",
             continued.len()
         );

@@ -75,7 +75,7 @@ struct SourceStream {
     /// Ids that it has in the target, by revision, which were read ahead of the source.
     ids_ahead: HashMap<u64, Uuid>,
     /// The number of events and stubs that can still be appended before the `$maxCount` of the target hides an
-    /// unrelated event. `None` while the source has the same history as the target.
+    /// unrelated event. `None` while the target shows no such event.
     appendable: Option<u64>,
 }
 
@@ -150,7 +150,7 @@ impl<'a> GapFinder<'a> {
                 continue;
             };
             let is_governed = stream.has_metadata || stream.has_tombstone;
-            let is_continued = stream.events_in_target == Some(*first_revision);
+            let is_continued = stream.events_in_target >= Some(*first_revision);
             if self.expects_other_events && is_governed && is_continued && is_of_application(name) {
                 names.insert(name.as_str());
             }
@@ -314,20 +314,37 @@ impl<'a> GapFinder<'a> {
             self.stream(name).ids_ahead = HashMap::new();
         }
 
-        // A source that repeats events of the stream is the same history, and has hidden the same events. A revision
-        // that fits does not show that, unless an earlier run of this import wrote the stream.
-        let mut is_unrelated = self.renumbered.contains(name);
-        if is_first && !may_repeat {
-            is_unrelated = !self.overlap.has_written_latest(name).await?;
+        // The source may hide the events that it repeats or that an earlier run wrote, because it has hidden them
+        // itself. A revision that fits does not show that earlier events are its own.
+        let is_renumbered = self.renumbered.contains(name);
+        let mut unrelated = if is_renumbered { in_target } else { 0 };
+        if is_first && !is_renumbered {
+            unrelated = if may_repeat {
+                event.revision.unwrap_or(0)
+            } else {
+                in_target
+            };
+            if unrelated > 0
+                && let Some(first) = self.overlap.first_written(name).await?
+            {
+                unrelated = unrelated.min(first);
+            }
         }
-        if is_unrelated && self.stream(name).appendable.is_none() {
-            let max_count = self.metadata_in_target(name).await?.max_count;
-            let appendable = max_count.unwrap_or(u64::MAX).saturating_sub(in_target);
-            self.stream(name).appendable = Some(appendable);
+        if unrelated > 0 && self.stream(name).appendable.is_none() {
+            let max_count = self
+                .metadata_in_target(name)
+                .await?
+                .max_count
+                .unwrap_or(u64::MAX);
+            let first_visible = in_target.saturating_sub(max_count);
+            if first_visible < unrelated {
+                self.stream(name).appendable = Some(max_count.saturating_sub(in_target));
+            }
         }
 
+        let is_repeat = may_repeat && !is_renumbered;
         let stream = self.stream(name);
-        let Some(appendable) = stream.appendable else {
+        let (Some(appendable), false) = (stream.appendable, is_repeat) else {
             return Ok(());
         };
         let appended = missing.end - missing.start + u64::from(!event.is_stub());
@@ -335,8 +352,8 @@ impl<'a> GapFinder<'a> {
             return Err(Error::Invalid(format!(
                 "stream {name:?} has a $maxCount in this cluster, so the imported events and stubs would hide the \
                  events that it had before; import it under another name with --rename, or raise the limit with \
-                 `annals stream meta set`. If both are the same stream, start the source with an event that this \
-                 cluster has"
+                 `annals stream meta set`. If both are the same stream, start the source with the first event that \
+                 this cluster shows"
             )));
         }
         stream.appendable = Some(appendable - appended);

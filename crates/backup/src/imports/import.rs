@@ -671,6 +671,7 @@ mod tests {
             placing: Placing::Next,
             appends: true,
             foreign_through: 0,
+            target_start: 0,
             moved: Moved::new(),
         };
         let gaps = GapFinder::new(&client, overlap);

@@ -34,6 +34,8 @@ pub struct Overlap {
     pub appends: bool,
     /// The events of the target up to this position are not from an earlier run of this import.
     pub foreign_through: u64,
+    /// The last position of the target when the first run of this import started.
+    pub target_start: u64,
     /// The streams to whose events earlier runs have given other revisions.
     pub moved: Moved,
 }
@@ -129,12 +131,20 @@ impl OverlapCheck {
         Err(Error::Overlap(subject.to_owned()))
     }
 
-    /// Returns true if an earlier run of this import wrote the latest event of a stream in the target.
-    pub(crate) async fn has_written_latest(&self, stream: &str) -> Result<bool, Error> {
+    /// Returns the first revision that earlier runs of this import gave a stream, if they wrote its latest event.
+    pub(crate) async fn first_written(&self, stream: &str) -> Result<Option<u64>, Error> {
         let Some(latest) = self.latest(stream).await? else {
-            return Ok(false);
+            return Ok(None);
         };
-        Ok(latest.position > self.overlap.foreign_through && self.is_imported(&latest).await?)
+        let start = self.overlap.target_start;
+        if latest.position <= start || !self.is_imported(&latest).await? {
+            return Ok(None);
+        }
+        let events = self.target.events();
+        let before = events.locate(Place::Position(start), Some(stream)).await?;
+        Ok(Some(
+            before.revision.map_or(0, |last| last.saturating_add(1)),
+        ))
     }
 
     fn must_continue(&self, event: &PortableEvent) -> bool {
