@@ -99,6 +99,44 @@ fn a_group_is_defined_listed_shown_and_deleted() {
 }
 
 #[test]
+fn parked_events_are_not_dropped_during_a_replay() {
+    let node = Running::dev(1, &[]);
+    let admin = |command: &str| node.run_as_admin(&command.split(' ').collect::<Vec<_>>());
+    let listed = || {
+        let ran = admin("group parked ls orders-1 mailer -o json");
+        ran.exits(0).lines().len()
+    };
+
+    // Park two events, with the links that a server would write.
+    for _ in 0..2 {
+        admin("stream append orders-1 --type T --data {}").exits(0);
+    }
+    admin("group create orders-1 mailer --from end").exits(0);
+    let append = "stream append $persistentsubscription-orders-1::mailer-parked --type $> --binary";
+    for revision in 0..2 {
+        admin(&format!("{append} --data {revision}@orders-1")).exits(0);
+    }
+
+    // Without a consumer, the replay does not end.
+    admin("group parked retry orders-1 mailer --count 1").exits(0);
+    for flags in ["--count 1 --yes", "--yes"] {
+        let ran = admin(&format!("group parked drop orders-1 mailer {flags}")).exits(1);
+        assert!(ran.err.contains("nothing was dropped"), "{ran:#?}");
+    }
+    assert_eq!(listed(), 2);
+
+    // Once the retried event is processed, the drop applies to the other one.
+    admin("group consume orders-1 mailer --limit 1").exits(0);
+    eventually("the replay has ended", || {
+        let shown = admin("group show orders-1 mailer").exits(0);
+        (!shown.out.contains("ReplayingParkedMessages")).then_some(())
+    });
+    assert_eq!(listed(), 1);
+    admin("group parked drop orders-1 mailer --count 1 --yes").exits(0);
+    assert_eq!(listed(), 0);
+}
+
+#[test]
 fn what_no_group_can_be_is_told() {
     let node = Running::dev(1, &[]);
     let rejected = node.run(&["group", "create", "s", "g", "--strategy", "Best"]);

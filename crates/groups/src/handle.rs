@@ -224,7 +224,7 @@ impl Handle {
             .await?
     }
 
-    /// Drops parked messages. With `before`, only those before this revision.
+    /// Drops parked messages. With `before`, only those before this revision. Fails during a replay.
     pub async fn truncate(&self, before: Option<u64>) -> Result<(), Failure> {
         self.request(|reply| Request::Truncate { before, reply })
             .await?

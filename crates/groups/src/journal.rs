@@ -364,8 +364,7 @@ pub(crate) fn parked(store: &Store, definition: &Definition) -> Result<(u64, u64
     visible_range(store, &streams_of(definition)?.parked)
 }
 
-/// Drops the parked messages before this revision. Never restores dropped messages, even if a
-/// replay and a truncation call it concurrently.
+/// Drops the parked messages before this revision. Never restores dropped messages.
 pub(crate) async fn drop_parked(
     log: &Log,
     definition: &Definition,

@@ -6,8 +6,7 @@
 //! leader does not resume the replay. A message that fails again is parked again, at the end.
 //!
 //! Requests never wait for a replay, which may take forever without a consumer. Another replay
-//! request extends it by the messages parked since, and a truncation removes those of its messages
-//! that have not been read yet.
+//! request extends it by the messages parked since, and a truncation is rejected.
 
 use std::ops::Range;
 
@@ -68,15 +67,11 @@ impl Replay {
         self.end = self.end.max(end);
     }
 
-    /// Records that the messages before this revision were removed from the parked stream. Those
-    /// that have not been read yet are not delivered.
+    /// Records that the messages of a round, which ends at this revision, were removed from the
+    /// parked stream. The next round has all the others.
     pub(crate) fn removed_before(&mut self, revision: u64) {
-        self.first = self.first.max(revision);
-        self.next = self.next.max(revision);
-        self.end = self.end.max(revision);
-        if self.round_end <= self.first {
-            self.round_end = self.end;
-        }
+        self.first = revision;
+        self.round_end = self.end;
     }
 
     /// Returns true if no message is left and no step is in progress.
@@ -118,7 +113,7 @@ impl Replay {
 
     /// Records that all messages before this revision were read, which ends the step.
     pub(crate) fn read_to(&mut self, next: u64) {
-        self.next = self.next.max(next);
+        self.next = next;
         self.busy = false;
     }
 
@@ -221,26 +216,6 @@ mod tests {
         );
         replay.removed_before(5);
         replay.end_step();
-        assert!(replay.is_finished());
-    }
-
-    #[test]
-    fn messages_that_were_truncated_are_not_read() {
-        let mut replay = Replay::begin(0, 9).expect("nine messages");
-        assert_eq!(
-            replay.step(2, 20, |_| false),
-            Some(ReplayStep::Read { from: 0, end: 2 })
-        );
-        replay.removed_before(6);
-        replay.read_to(2);
-        assert_eq!(replay.revisions(), 6..9);
-        assert_eq!(
-            replay.step(9, 20, |_| false),
-            Some(ReplayStep::Read { from: 6, end: 9 })
-        );
-        replay.removed_before(12);
-        assert!(!replay.is_finished(), "the read is under way");
-        replay.read_to(9);
         assert!(replay.is_finished());
     }
 }

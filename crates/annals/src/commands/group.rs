@@ -145,6 +145,8 @@ Examples:
 pub(crate) enum ParkedCommand {
     /// Print a group's parked (dead-lettered) events and why they were parked.
     #[command(after_help = "\
+Retried events are listed until consumers have processed all of them.
+
 Examples:
   annals group parked ls orders-1 mailer
   annals group parked ls orders-1 mailer --limit 1 -o json")]
@@ -169,6 +171,8 @@ Examples:
     },
     /// Drop parked events, oldest first. The events remain in their streams.
     #[command(after_help = "\
+Fails while parked events are being retried.
+
 Examples:
   annals group parked drop orders-1 mailer --count 1
   annals group parked drop orders-1 mailer --yes")]

@@ -157,19 +157,28 @@ impl Runner {
         Ok(())
     }
 
-    /// Drops the parked messages before a revision, or all. Those that a replay has already handed
-    /// to the group are still delivered.
+    /// Drops the parked messages before a revision, or all.
+    ///
+    /// Fails during a replay. Only the oldest messages can be dropped, and those belong to the
+    /// replay: they would still be delivered, but no longer be stored if the leader failed.
     pub(super) async fn truncate(&mut self, before: Option<u64>) -> Result<(), Failure> {
         let (first, end) = self.parked().await?;
         let end = before.map_or(end, |before| before.min(end));
         if first >= end {
             return Ok(());
         }
-        journal::drop_parked(&self.log, &self.definition, end).await?;
-        if let Some(replay) = &mut self.replay {
-            replay.removed_before(end);
+        if let Some(replay) = &self.replay
+            && !replay.is_finished()
+        {
+            let why = "nothing was dropped, because parked events are being retried; wait until a \
+                consumer has processed them, or end the retry with `annals work cancel` and then \
+                `annals work retry`, which leaves them parked";
+            return Err(Failure::GroupFailed {
+                name: self.definition.name.clone(),
+                why: why.to_owned(),
+            });
         }
-        Ok(())
+        journal::drop_parked(&self.log, &self.definition, end).await
     }
 
     async fn parked(&mut self) -> Result<(u64, u64), Failure> {
