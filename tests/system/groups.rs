@@ -147,6 +147,12 @@ fn what_no_group_can_be_is_told() {
     );
     node.run(&["group", "create", "s", "g", "--filter-stream", "x"])
         .exits(2);
+    for verb in ["retry", "drop"] {
+        let ran = node
+            .run(&["group", "parked", verb, "s", "g", "--count", "0"])
+            .exits(2);
+        assert!(ran.err.contains("invalid value '0'"), "{ran:#?}");
+    }
     let long = "x".repeat(500);
     let rejected = node.run(&["group", "create", "s", &long]);
     assert!(

@@ -166,7 +166,7 @@ Examples:
         #[command(flatten)]
         group_name: GroupName,
         /// Retry only this many of the oldest events. Default: all.
-        #[arg(long, value_name = "N")]
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
         count: Option<u64>,
     },
     /// Drop parked events, oldest first. The events remain in their streams.
@@ -180,7 +180,7 @@ Examples:
         #[command(flatten)]
         group_name: GroupName,
         /// Drop only this many of the oldest events. Default: all.
-        #[arg(long, value_name = "N")]
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
         count: Option<u64>,
         #[command(flatten)]
         consent: Consent,
@@ -381,9 +381,11 @@ async fn run_parked(
                 "this drops {scope} of the parked events of {} on {}",
                 group_name.group, group_name.source
             );
+
+            // Select the events first: others may be the oldest by the time the user confirms.
+            let before = revision_after_oldest(client, &group_name.group(), count).await?;
             consent.ask(&what, &group_name.group)?;
             let was_empty = has_no_parked(client, &group_name.group()).await;
-            let before = revision_after_oldest(client, &group_name.group(), count).await?;
             groups.drop_parked(&group_name.group(), before).await?;
             if was_empty {
                 no_match::report("parked events");
@@ -439,21 +441,22 @@ async fn check_exists(client: &Client, group: &Group) -> Result<(), Failure> {
 }
 
 /// Reads a group's parked messages, oldest first, with links resolved.
-async fn parked(client: &Client, group: &Group, limit: u64) -> Result<Vec<Resolved>, Failure> {
+async fn parked(
+    client: &Client,
+    group: &Group,
+    limit: u64,
+) -> Result<Vec<Resolved>, annals_client::Error> {
     let source = Source::Stream {
         name: group.parked(),
         from: Cursor::Start,
         resolve_links: true,
     };
-    Ok(read(
-        client,
-        ReadOptions {
-            source,
-            direction: Direction::Forwards,
-            count: limit,
-        },
-    )
-    .await?)
+    let options = ReadOptions {
+        source,
+        direction: Direction::Forwards,
+        count: limit,
+    };
+    read(client, options).await
 }
 
 /// Reads all events. A stream that does not exist has none.
@@ -492,7 +495,19 @@ async fn revision_after_oldest(
     let Some(count) = count else {
         return Ok(None);
     };
-    let messages = parked(client, group, count).await?;
+
+    // The protocol takes a revision and not a count, so the messages have to be read.
+    let messages = match parked(client, group, count).await {
+        Ok(messages) => messages,
+        Err(error @ annals_client::Error::AccessDenied(_)) => {
+            let need = format!(
+                "--count needs permission to read ($r) the stream {}",
+                group.parked()
+            );
+            return Err(anyhow::Error::new(error).context(need).into());
+        }
+        Err(error) => return Err(error.into()),
+    };
     match messages.last().and_then(Resolved::original) {
         Some(last) => Ok(Some(last.revision + 1)),
         None => {
