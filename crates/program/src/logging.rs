@@ -68,7 +68,7 @@ const OWN_CRATES: &[&str] = &[
     "store",
 ];
 
-/// The start of the name of each library that logs, besides the [`TRANSPORT_CRATES`].
+/// The libraries that log, besides the [`TRANSPORT_CRATES`]. Each also stands for its crates `NAME_*`.
 const LIBRARIES: &[&str] = &[
     "amq_protocol",
     "async_nats",
@@ -233,7 +233,9 @@ fn check_targets(directives: &str) -> Result<(), String> {
         let name = target.split([':', '[']).next().unwrap_or_default();
         let short_name = name.strip_prefix("annals_").unwrap_or(name);
         let is_own = matches!(name, "" | "annals") || OWN_CRATES.contains(&short_name);
-        let is_library = LIBRARIES.iter().any(|library| name.starts_with(library));
+        let is_library = LIBRARIES
+            .iter()
+            .any(|&library| name == library || name.starts_with(&format!("{library}_")));
         if !is_own && !is_library && !TRANSPORT_CRATES.contains(&name) {
             return Err(format!(
                 "\"{name}\" is not a log target: use one of {}, or the name of a library such as openraft",
@@ -424,12 +426,19 @@ mod tests {
     }
 
     #[test]
+    fn a_library_and_its_crates_are_targets() {
+        let directives = "openraft=debug,openraft::core=info,hickory_net=debug";
+        assert_eq!(check_targets(directives), Ok(()));
+    }
+
+    #[test]
     fn a_mistyped_level_or_target_is_rejected() {
         for (wrong, named) in [
             ("debgu", "debgu"),
             ("info,raft", "raft"),
             ("raft=loud", "raft=loud"),
             ("rfat=debug", "rfat"),
+            ("openraftt=debug", "openraftt"),
             ("info,annals_rfat::node=debug", "annals_rfat"),
         ] {
             let Err(why) = filters::<tracing_subscriber::Registry>("info", Some(wrong)) else {
