@@ -223,6 +223,7 @@ fn an_append_is_a_child_of_its_traceparent() {
     let mut environment = vec![
         ("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str()),
         ("OTEL_EXPORTER_OTLP_HEADERS", "x-key=a%20key"),
+        ("OTEL_EXPORTER_OTLP_TRACES_HEADERS", ""), // counts as not set
         ("OTEL_SERVICE_NAME", "orders"),
         ("OTEL_RESOURCE_ATTRIBUTES", "zone=a"),
         ("OTEL_TRACES_SAMPLER", "parentbased_always_off"),
@@ -431,6 +432,24 @@ fn a_collector_that_could_never_be_called_is_rejected_at_the_start() {
         said.contains("otlp_endpoint") && !said.contains("hush"),
         "{said}"
     );
+}
+
+#[test]
+fn a_dry_run_reports_what_the_start_would() {
+    for (variable, value, code) in [
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", "collector:4317", 2),
+        ("OTEL_BSP_MAX_QUEUE_SIZE", "x", 2),
+        ("OTEL_EXPORTER_OTLP_CLIENT_KEY", "key.pem", 0),
+    ] {
+        let node = annals()
+            .args(["serve", "--dry-run", "--insecure", "--set", "otlp=true"])
+            .env(variable, value)
+            .output()
+            .expect("runs");
+        let said = String::from_utf8_lossy(&node.stderr);
+        assert_eq!(node.status.code(), Some(code), "{said}");
+        assert!(said.contains(variable), "{said}");
+    }
 }
 
 #[test]

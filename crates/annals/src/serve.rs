@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use annals_program::Stop;
 use annals_server::config::LogFormat;
+use annals_server::telemetry::Telemetry;
 use annals_server::{Config, Context, RunError, Server, version};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -166,6 +167,10 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let config = layers::config(&figment)?;
     annals_backup::place::check_local(&config.data)?;
     if arguments.dry_run {
+        // Without spans, the exporter does not connect.
+        let telemetry =
+            Telemetry::start(&config).map_err(|invalid| Failure::new(Code::Usage, invalid))?;
+        telemetry.stop().await;
         crate::commands::config::warn_of_ignored_options(&config);
         return crate::commands::config::explain(&figment, None);
     }

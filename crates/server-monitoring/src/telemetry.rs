@@ -15,12 +15,13 @@ pub mod spans;
 use std::time::Duration;
 
 use annals_server_config::{Config, OtlpError, version};
-use http::{HeaderName, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use opentelemetry::KeyValue;
 use opentelemetry_otlp::{SpanExporter, WithExportConfig as _, WithTonicConfig as _};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use percent_encoding::percent_decode_str;
+use tonic::metadata::MetadataMap;
 use tonic::transport::{Certificate, ClientTlsConfig};
 
 use self::spans::Tracing;
@@ -38,15 +39,6 @@ const NUMBERS: [(&str, u64); 5] = [
     ("OTEL_BSP_SCHEDULE_DELAY", DAY_MS),
     ("OTEL_EXPORTER_OTLP_TIMEOUT", DAY_MS),
     ("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", DAY_MS),
-];
-
-/// The variables that choose among alternatives, with the only one that is implemented.
-const FIXED: [(&str, &str); 5] = [
-    ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc"),
-    ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "grpc"),
-    ("OTEL_TRACES_EXPORTER", "otlp"),
-    ("OTEL_METRICS_EXPORTER", "none"),
-    ("OTEL_LOGS_EXPORTER", "none"),
 ];
 
 /// Returns the trace id of this task's call, if it is recorded: 32 hexadecimal digits.
@@ -79,8 +71,6 @@ impl Telemetry {
             }
         }
         check_numbers()?;
-        check_headers()?;
-        warn_of_ignored_variables();
 
         let provider = SdkTracerProvider::builder()
             .with_resource(resource(config))
@@ -117,23 +107,26 @@ fn check_numbers() -> Result<(), OtlpError> {
     Ok(())
 }
 
-fn check_headers() -> Result<(), OtlpError> {
+/// Returns the headers for the collector. The library also reads them, but there an empty variable
+/// for traces hides the one for all signals.
+fn headers() -> Result<HeaderMap, OtlpError> {
     match exporter_variable("HEADERS") {
-        Some((variable, list)) if !are_headers(&list) => Err(OtlpError::Headers(variable)),
-        Some(_) | None => Ok(()),
+        Some((variable, list)) => parse_headers(&list).ok_or(OtlpError::Headers(variable)),
+        None => Ok(HeaderMap::new()),
     }
 }
 
-/// Returns true if the exporter would send every header of the list. It omits empty values.
-fn are_headers(list: &str) -> bool {
-    let Some(headers) = pairs(list) else {
-        return false;
-    };
-    headers.iter().all(|(name, value)| {
-        HeaderName::from_bytes(name.as_bytes()).is_ok()
-            && HeaderValue::from_str(value).is_ok()
-            && !value.is_empty()
-    })
+/// Returns None if the library would omit a header of the list, as it does for an empty value.
+fn parse_headers(list: &str) -> Option<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    for (name, value) in pairs(list)? {
+        if value.is_empty() {
+            return None;
+        }
+        let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
+        headers.append(name, HeaderValue::from_str(&value).ok()?);
+    }
+    Some(headers)
 }
 
 /// Parses `key=value,key=value` with percent-encoded values. None if the text has another form.
@@ -154,24 +147,61 @@ fn pairs(list: &str) -> Option<Vec<(String, String)>> {
     Some(pairs)
 }
 
-fn warn_of_ignored_variables() {
-    for (name, used) in FIXED {
-        if variable(name).is_some_and(|value| !value.eq_ignore_ascii_case(used)) {
-            tracing::warn!(
-                variable = name,
-                used,
-                "ignoring an unsupported OTLP setting"
-            );
-        }
+/// Returns a warning for each `OTEL_*` variable that does not have the effect that it asks for.
+pub fn warnings(config: &Config) -> Vec<String> {
+    if !config.otlp {
+        return Vec::new();
     }
+    let has_tls = endpoint(config).is_ok_and(|endpoint| endpoint.starts_with("https:"));
+    let sampler = variable("OTEL_TRACES_SAMPLER").unwrap_or_default();
+
+    let mut warnings = Vec::new();
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy();
-        if name.starts_with("OTEL_METRIC_") || name.starts_with("OTEL_EXPORTER_OTLP_METRICS_") {
-            tracing::warn!(
-                variable = %name,
-                "metrics are not exported with OTLP; let the collector scrape /metrics"
-            );
+        // Kubernetes sets these for a service with a name such as otel-collector.
+        let is_service = name.contains("_PORT") || name.ends_with("_SERVICE_HOST");
+        if name.starts_with("OTEL_")
+            && !is_service
+            && let Some(value) = variable(&name)
+            && let Some(problem) = problem(&name, &value, has_tls, &sampler)
+        {
+            warnings.push(format!("the variable `{name}` {problem}"));
         }
+    }
+    warnings
+}
+
+/// Lists all variables that have an effect. For any other, or an unsupported value, it returns words
+/// that complete "the variable …".
+fn problem(name: &str, value: &str, has_tls: bool, sampler: &str) -> Option<&'static str> {
+    let unless = |is_supported: bool, problem: &'static str| (!is_supported).then_some(problem);
+    let one_of = |supported: &[&str]| {
+        let is_supported = supported.iter().any(|one| value.eq_ignore_ascii_case(one));
+        unless(is_supported, "has an unsupported value, and is ignored")
+    };
+    match name.replace("_OTLP_TRACES_", "_OTLP_").as_str() {
+        "OTEL_BSP_MAX_EXPORT_BATCH_SIZE"
+        | "OTEL_BSP_MAX_QUEUE_SIZE"
+        | "OTEL_BSP_SCHEDULE_DELAY"
+        | "OTEL_EXPORTER_OTLP_ENDPOINT"
+        | "OTEL_EXPORTER_OTLP_HEADERS"
+        | "OTEL_EXPORTER_OTLP_TIMEOUT"
+        | "OTEL_SERVICE_NAME"
+        | "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT"
+        | "OTEL_TRACES_SAMPLER" => None,
+        "OTEL_EXPORTER_OTLP_CERTIFICATE" => unless(has_tls, "has no effect without https://"),
+        "OTEL_EXPORTER_OTLP_COMPRESSION" => one_of(&["gzip", "none"]),
+        "OTEL_EXPORTER_OTLP_PROTOCOL" => one_of(&["grpc"]),
+        "OTEL_LOGS_EXPORTER" | "OTEL_METRICS_EXPORTER" => one_of(&["none"]),
+        "OTEL_RESOURCE_ATTRIBUTES" => unless(pairs(value).is_some(), "must be key=value,key=value"),
+        "OTEL_SDK_DISABLED" => one_of(&["true", "false"]),
+        "OTEL_TRACES_EXPORTER" => one_of(&["otlp", "none"]),
+        "OTEL_TRACES_SAMPLER_ARG" if sampler.ends_with("traceidratio") => {
+            let ratio: Option<f64> = value.parse().ok();
+            let is_valid = ratio.is_some_and(|ratio| (0.0..=1.0).contains(&ratio));
+            unless(is_valid, "must be a ratio between 0 and 1")
+        }
+        _ => Some("has no effect; see docs/guides/monitoring.md"),
     }
 }
 
@@ -179,7 +209,8 @@ fn exporter(config: &Config) -> Result<SpanExporter, OtlpError> {
     let endpoint = endpoint(config)?;
     let mut builder = SpanExporter::builder()
         .with_tonic()
-        .with_endpoint(&endpoint);
+        .with_endpoint(&endpoint)
+        .with_metadata(MetadataMap::from_headers(headers()?));
     if endpoint.starts_with("https:") {
         builder = builder.with_tls_config(tls()?);
     }
@@ -224,12 +255,8 @@ fn resource(config: &Config) -> Resource {
 
     // The SDK's detector does not decode the values.
     let configured = variable("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default();
-    if let Some(attributes) = pairs(&configured) {
-        for (name, value) in attributes {
-            resource = resource.with_attribute(KeyValue::new(name, value));
-        }
-    } else {
-        tracing::warn!("ignoring OTEL_RESOURCE_ATTRIBUTES: expected key=value,key=value");
+    for (name, value) in pairs(&configured).unwrap_or_default() {
+        resource = resource.with_attribute(KeyValue::new(name, value));
     }
     if let Some(name) = variable("OTEL_SERVICE_NAME") {
         resource = resource.with_service_name(name);
@@ -266,9 +293,30 @@ mod tests {
 
     #[test]
     fn a_header_that_would_be_omitted_or_garbled_is_invalid() {
-        assert!(are_headers("Authorization=Bearer%20a, x-key=b"));
+        let headers = parse_headers("Authorization=Bearer%20a, x-key=b").expect("valid");
+        assert_eq!(headers["authorization"], "Bearer a");
         for list in ["a", "=b", "a=", "a b=c", "a=%0A", "a=%2", "a=%ff", "a=b,c"] {
-            assert!(!are_headers(list), "{list}");
+            assert!(parse_headers(list).is_none(), "{list}");
         }
+    }
+
+    #[test]
+    fn a_variable_without_an_effect_is_reported() {
+        for (name, value, is_reported) in [
+            ("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", "a.pem", true),
+            ("OTEL_EXPORTER_OTLP_TRACES_CLIENT_KEY", "a.pem", true),
+            ("OTEL_EXPORTER_OTLP_CERTIFICATE", "a.pem", true),
+            ("OTEL_EXPORTER_OTLP_METRICS_ENDPOINT", "http://a", true),
+            ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://a", false),
+            ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json", true),
+            ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc", false),
+            ("OTEL_TRACES_SAMPLER_ARG", "50", true),
+            ("OTEL_TRACES_SAMPLER_ARG", "0.5", false),
+        ] {
+            let found = problem(name, value, false, "traceidratio");
+            assert_eq!(found.is_some(), is_reported, "{name}={value}");
+        }
+        assert!(problem("OTEL_EXPORTER_OTLP_CERTIFICATE", "a.pem", true, "").is_none());
+        assert!(problem("OTEL_TRACES_SAMPLER_ARG", "0.5", true, "always_on").is_some());
     }
 }

@@ -3,7 +3,7 @@
 //! They cause warnings, not errors, so that an operator can disable a feature with one option, and
 //! nodes with different roles can share a file.
 
-use annals_server::{Config, memory};
+use annals_server::{Config, memory, telemetry};
 
 /// Options that depend on the same condition.
 struct Dependency {
@@ -81,6 +81,7 @@ pub(crate) fn check(config: &Config) -> Vec<String> {
     warnings.extend(check_kurrentdb_variables(
         &annals_program::variables::names(),
     ));
+    warnings.extend(telemetry::warnings(config));
     warnings
 }
 
