@@ -80,6 +80,17 @@ fn least(mounted: &Path, path: &str, file: &str) -> Option<u64> {
         .min()
 }
 
+/// Returns the bytes from a line such as `VmRSS:  1234 kB` of a kernel file.
+pub fn proc_bytes(path: &str, key: &str) -> Option<u64> {
+    let text = fs::read_to_string(path).ok()?;
+    let line = text.lines().find_map(|line| line.strip_prefix(key))?;
+    line.split_whitespace()
+        .next()?
+        .parse::<u64>()
+        .ok()
+        .map(|kib| kib * 1024)
+}
+
 /// The sizes, in bytes, of the caches and buffers that share `memory_bytes`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budgets {

@@ -1,6 +1,7 @@
 //! Statistics of the running node for `/stats` and the Monitoring service, under the protocol's
 //! flat names, whose parts are joined by `-`.
 
+use annals_server_config::memory::proc_bytes;
 use annals_server_config::version;
 use serde_json::{Map, Value, json};
 
@@ -44,15 +45,4 @@ pub fn statistics(context: &Context) -> Map<String, Value> {
         put("es-scavenge-bytes", json!(last.bytes));
     }
     flat
-}
-
-/// Returns the bytes from a line such as `VmRSS:  1234 kB` of a kernel file.
-fn proc_bytes(path: &str, key: &str) -> Option<u64> {
-    let text = std::fs::read_to_string(path).ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix(key))?;
-    line.split_whitespace()
-        .next()?
-        .parse::<u64>()
-        .ok()
-        .map(|kib| kib * 1024)
 }
