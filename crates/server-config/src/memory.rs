@@ -27,7 +27,7 @@ pub(crate) const ENGINES_BYTES_MIN: u64 = 64 * MIB;
 
 /// From this value on, a limit counts as none: cgroups v1 write such a number for "none", and no
 /// machine has so much memory.
-const UNLIMITED: u64 = 1 << 60;
+pub(crate) const UNLIMITED: u64 = 1 << 60;
 
 /// Returns the memory limit of this process in bytes: the smallest one that applies. None if there
 /// is no limit.
@@ -225,7 +225,7 @@ impl Config {
     }
 }
 
-/// Logs the planned memory, and warns if it exceeds the limit.
+/// Logs the planned memory.
 pub fn log_budgets(config: &Config) {
     let limit = limit();
     let planned = config.planned_bytes();
@@ -243,14 +243,22 @@ pub fn log_budgets(config: &Config) {
         append_max_mib = mib(config.append_bytes_max),
         "memory budgets"
     );
-    if let Some(limit) = limit.filter(|limit| planned > *limit) {
-        tracing::warn!(
-            limit_mib = mib(limit),
-            planned_mib = mib(planned),
-            "the memory budgets exceed the container's limit, so the node may be killed under \
-             load; raise the limit, or lower `memory_bytes` and `append_bytes_max`"
-        );
+}
+
+/// Returns a warning if the planned memory exceeds that of the container or the machine.
+pub fn warning(config: &Config) -> Option<String> {
+    let machine = proc_bytes("/proc/meminfo", "MemTotal:");
+    let available = [limit(), machine].into_iter().flatten().min()?;
+    let planned = config.planned_bytes();
+    if planned <= available {
+        return None;
     }
+    Some(format!(
+        "the memory budgets ({} MiB) exceed the {} MiB of this container or machine, so the node \
+         may be killed under load; add memory, or lower `memory_bytes` and `append_bytes_max`",
+        planned / MIB,
+        available / MIB
+    ))
 }
 
 #[cfg(test)]
@@ -357,6 +365,20 @@ mod tests {
             ..Config::default()
         };
         assert_eq!(config.budgets().append_queue, 256 * MIB);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn more_memory_than_the_machine_has_is_reported() {
+        let mut config = Config::defaults_within(Some(1));
+        assert_eq!(warning(&config), None);
+
+        config.memory_bytes = UNLIMITED - 1;
+        config.validate().expect("valid");
+        assert!(warning(&config).is_some());
+
+        config.memory_bytes = u64::MAX;
+        assert!(config.validate().is_err());
     }
 
     #[test]

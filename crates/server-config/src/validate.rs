@@ -168,6 +168,12 @@ impl Config {
             "but must be at least 36700160 (35 MiB): the largest event would never fit",
         )?;
         check(
+            "memory_bytes",
+            self.memory_bytes,
+            self.memory_bytes < crate::memory::UNLIMITED,
+            "but no machine has so much memory",
+        )?;
+        check(
             "projections_memory_bytes",
             self.projections_memory_bytes,
             self.projections_memory_bytes >= crate::memory::ENGINES_BYTES_MIN,

@@ -68,7 +68,8 @@ const ADMIN_PASSWORD_VARIABLE: &str = "ANNALS_ADMIN_PASSWORD";
 /// The prefixes of the variables that configure a KurrentDB server.
 const KURRENTDB_PREFIXES: [&str; 2] = ["KURRENTDB_", "EVENTSTORE_"];
 
-/// Returns warnings for the options that differ from their defaults, and for variables, that have no effect.
+/// Returns warnings for the options that differ from their defaults, and for variables, that have no effect,
+/// and for memory that does not exist.
 pub(crate) fn check(config: &Config) -> Vec<String> {
     let mut warnings = check_dependencies(config);
     let generates_password =
@@ -82,6 +83,7 @@ pub(crate) fn check(config: &Config) -> Vec<String> {
         &annals_program::variables::names(),
     ));
     warnings.extend(telemetry::warnings(config));
+    warnings.extend(memory::warning(config));
     warnings
 }
 
