@@ -535,6 +535,16 @@ fn applying_a_script_rebuilds_only_if_it_has_changed() {
     assert!(apply(&COUNT.replace("e.data.by", "100")).contains("was rebuilt"));
     counting.counts(200);
 
+    // An update keeps the states of the other script.
+    let file = counting.script(COUNT);
+    counting
+        .node
+        .run(&["projection", "update", "count", "--file", &file])
+        .exits(0);
+    assert!(apply(COUNT).contains("was rebuilt"));
+    counting.counts(2);
+    assert!(apply(COUNT).contains("is unchanged"));
+
     let misspelt = counting
         .node
         .run(&["projection", "show", "counts"])

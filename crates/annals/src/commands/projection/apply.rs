@@ -1,7 +1,7 @@
 //! `annals projection apply`: deploys a script repeatably.
 //!
-//! After a success, the projection is continuous and has the given script and settings, and no rebuild
-//! is about to replace the script. An interrupted command continues when it is repeated.
+//! After a success, the projection is continuous and has the given script and settings, its states
+//! are those of that script, and no rebuild is about to replace it. An interrupted command continues when it is repeated.
 
 use std::path::PathBuf;
 
@@ -9,7 +9,7 @@ use annals_client::system_streams::names;
 use annals_client::{Client, Cursor, Error, Kind, Lifetime, Projections};
 use annals_proto::annals::v1::versions_reply::Version;
 
-use super::{create, print_started, problem, read, rebuild, settle};
+use super::{create, origin, print_started, problem, read, rebuild, settle};
 use crate::commands::event_at;
 use crate::failure::{Code, Failure};
 use crate::output::Format;
@@ -84,7 +84,7 @@ pub(super) async fn run(client: &Client, flags: Flags, format: Format) -> Result
     if has_new_settings {
         update_settings(&projections, &flags, &current).await?;
     }
-    if current.script == script {
+    if current.script == script && has_own_states(&client, name, &current).await? {
         let is_changed = has_new_settings || must_cancel;
         return report(if is_changed {
             "was updated"
@@ -114,6 +114,28 @@ pub(super) async fn run(client: &Client, flags: Flags, format: Format) -> Result
         format,
     )
     .await
+}
+
+/// Returns false if the states need a rebuild although the script is the current one.
+async fn has_own_states(client: &Client, name: &str, current: &Version) -> Result<bool, Error> {
+    match origin::is_only_script(client, name, current).await {
+        Ok(true) => Ok(true),
+        Ok(false) => {
+            eprintln!(
+                "note: {name} already has this script, but an earlier one may have computed its states"
+            );
+            Ok(false)
+        }
+        // A rebuild would not change this, so every repetition would rebuild.
+        Err(Error::AccessDenied(_)) => {
+            eprintln!(
+                "warning: you may not read the history of {name}, so it is unknown whether this script \
+                 computed its states; after an update, run: annals projection rebuild {name}"
+            );
+            Ok(true)
+        }
+        Err(error) => Err(error),
+    }
 }
 
 fn current_of(versions: &[Version]) -> Result<Version, Error> {

@@ -23,8 +23,9 @@ Examples:
     /// Deploy a script: create the projection, or rebuild it if the script has changed.
     #[command(after_help = "\
 Repeating the command has no further effect. A changed script takes over as with `rebuild`, and
-the command waits for that. A rebuild with any other script is cancelled. Exits with code 1 if the
-script has an error or the projection has failed, even if nothing was changed.
+the command waits for that. So does a script that `update` has installed over the states of another.
+A rebuild with any other script is cancelled. Exits with code 1 if the script has an error or the
+projection has failed, even if nothing was changed.
 
 Examples:
   annals projection apply totals --file totals.js
