@@ -557,6 +557,28 @@ fn applying_a_script_rebuilds_only_if_it_has_changed() {
 }
 
 #[test]
+fn the_parked_commands_report_whatever_is_blocked() {
+    let counting = Counting::begin();
+    let node = &counting.node;
+    let parked = |words: &[&str]| node.run(&[&["projection", "parked"], words].concat());
+    let blocked = |name: &str| parked(&["ls", name, "-o", "json"]).exits(0).json();
+    let file = counting.script("fromStream('s').when({ A: () => { throw new Error('no') } })");
+
+    node.run(&["projection", "apply", "count", "--file", &file]).exits(1);
+    assert_eq!(blocked("count")["blocked"], "rebuild");
+    parked(&["retry", "count"]).exits(1);
+    parked(&["drop", "count", "--yes"]).exits(1);
+
+    node.run(&["projection", "create", "whole", "--file", &file]).exits(1);
+    assert_eq!(blocked("whole")["blocked"], "projection");
+
+    let file = counting.script("fromAll().foreachStream().when({ A: () => { throw new Error('no') } })");
+    node.run(&["projection", "create", "parts", "--file", &file]).exits(0);
+    assert_eq!(blocked("parts")["partition"], "s");
+    parked(&["drop", "parts", "--partition", "other", "--yes"]).exits(1);
+}
+
+#[test]
 fn a_state_is_printed_although_it_is_too_deep_for_protobuf() {
     let counting = Counting::begin();
     let node = &counting.node;

@@ -1,6 +1,7 @@
-//! `annals projection parked`: the failed events that block a projection or its partitions.
+//! `annals projection parked`: the failed events that block a projection, its partitions or its rebuild.
 
 use annals_client::Projections;
+use annals_client::printable::shell_name;
 use clap_complete::engine::ArgValueCandidates;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -23,13 +24,17 @@ pub(crate) struct FailedPart {
     partition: Option<String>,
 }
 
-/// A partition that is blocked at a failed event.
+/// A partition, a projection or a rebuild that is blocked by a failure.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct ListedFailure {
-    /// Name of the partition.
-    partition: String,
-    /// Position of the failed event; during a retry, the position that the retry has reached.
-    position: u64,
+    /// What is blocked.
+    #[schemars(extend("enum" = ["partition", "projection", "rebuild"]))]
+    blocked: &'static str,
+    /// Name of the partition; null for a projection or a rebuild.
+    partition: Option<String>,
+    /// Position of the failed event; during a retry, the position that the retry has reached. Null
+    /// for a projection or a rebuild, whose reason names the event if there is one.
+    position: Option<u64>,
     /// Error of the script.
     reason: String,
     /// True while its events are being retried.
@@ -43,27 +48,63 @@ pub(crate) struct RetriedEvents {
     positions: Vec<u64>,
 }
 
+/// Returns everything that is blocked: the projection, its partitions, and its rebuild.
+async fn failures(projections: &Projections, name: &str) -> Result<Vec<ListedFailure>, Failure> {
+    let whole = |blocked: &'static str, reason: String| ListedFailure {
+        blocked,
+        partition: None,
+        position: None,
+        reason,
+        retried: false,
+    };
+    let partitions = projections.failed(name).await?;
+    let info = projections.info(name).await?;
+    let mut found = Vec::new();
+    if info.is_faulted() {
+        found.push(whole("projection", info.reason));
+    }
+    for failure in partitions {
+        found.push(ListedFailure {
+            blocked: "partition",
+            partition: Some(failure.partition),
+            position: Some(failure.position),
+            reason: failure.reason,
+            retried: failure.retried,
+        });
+    }
+    if let Some(fault) = rebuild_fault(projections, name).await? {
+        found.push(whole("rebuild", fault));
+    }
+    Ok(found)
+}
+
+/// Returns the reason why the rebuild of a projection is blocked, if it is.
+async fn rebuild_fault(projections: &Projections, name: &str) -> Result<Option<String>, Failure> {
+    let rebuild = projections.describe(name).await?.rebuild;
+    let fault = rebuild.map(|rebuild| rebuild.fault);
+    Ok(fault.filter(|fault| !fault.is_empty()))
+}
+
 pub(super) async fn list(
     projections: &Projections,
     name: &str,
     format: Format,
 ) -> Result<(), Failure> {
-    let failed = projections.failed(name).await?;
-    let info = projections.info(name).await?;
-    if info.is_faulted() {
-        eprintln!("warning: the whole projection is blocked: {}", info.reason);
+    let failed = failures(projections, name).await?;
+    if let Some(failure) = failed
+        .iter()
+        .find(|failure| is_about_emitting(&failure.reason))
+    {
+        advise(&failure.reason);
     }
-    advise(&info.reason);
-    let mut failed = failed.into_iter().map(|failure| ListedFailure {
-        partition: failure.partition,
-        position: failure.position,
-        reason: failure.reason,
-        retried: failure.retried,
-    });
     let row = |failure: ListedFailure| {
         vec![
-            failure.partition,
-            failure.position.to_string(),
+            failure
+                .partition
+                .unwrap_or_else(|| format!("(whole {})", failure.blocked)),
+            failure
+                .position
+                .map_or_else(|| "-".to_owned(), |position| position.to_string()),
             if failure.retried {
                 "(retrying)".to_owned()
             } else {
@@ -72,12 +113,11 @@ pub(super) async fn list(
         ]
     };
     match format {
-        Format::Json => failed.try_for_each(|failure| output::json(&failure))?,
-        Format::Table if failed.len() == 0 && info.is_faulted() => {}
-        Format::Table if failed.len() == 0 => output::line("no partition has failed")?,
+        Format::Json => failed.iter().try_for_each(output::json)?,
+        Format::Table if failed.is_empty() => output::line("there are no failed events")?,
         Format::Table => output::table(
             &["PARTITION", "POSITION", "REASON"],
-            failed.map(row).collect(),
+            failed.into_iter().map(row).collect(),
         )?,
     }
     Ok(())
@@ -102,7 +142,7 @@ pub(super) async fn warn(projections: &Projections, name: &str, partition: &str)
         projections.failed(name).await.unwrap_or_default()
     };
     if info.is_faulted() || failed.iter().any(|failure| failure.partition == partition) {
-        let name = annals_client::printable::shell_name(name);
+        let name = shell_name(name);
         eprintln!(
             "warning: this state is stale because an event has failed; see: annals projection parked ls {name}"
         );
@@ -152,7 +192,36 @@ pub(super) async fn skip(
     report(projections, part, "skipped", positions, format).await
 }
 
-/// Prints the result, and fails if the same projection or partition is blocked again.
+/// Returns why a blocked rebuild is not resumed, and what to do instead.
+fn rebuild_advice(name: &str) -> String {
+    let name = shell_name(name);
+    format!(
+        "the rebuild of {name} is blocked, and its events cannot be retried or skipped; apply a \
+         corrected script, or run: annals projection rebuild {name} --cancel"
+    )
+}
+
+/// Fails if a command that has changed nothing leaves something else blocked.
+fn require_nothing_missed(part: &FailedPart, failed: &[ListedFailure]) -> Result<(), Failure> {
+    let is_other = |failure: &ListedFailure| {
+        failure.blocked != "rebuild" && !failure.retried && failure.partition != part.partition
+    };
+    let error = match &part.partition {
+        Some(partition) if failed.iter().any(is_other) => anyhow::anyhow!(
+            "nothing was changed, because the failure is not in partition {partition}; see: \
+             annals projection parked ls {}",
+            shell_name(&part.name)
+        ),
+        _ if failed.iter().any(|failure| failure.blocked == "rebuild") => {
+            anyhow::anyhow!("nothing was changed: {}", rebuild_advice(&part.name))
+        }
+        _ => return Ok(()),
+    };
+    Err(Failure::new(Code::Failed, error))
+}
+
+/// Prints the result. Fails if the command has missed the failure, or if the same projection or
+/// partition is blocked again.
 async fn report(
     projections: &Projections,
     part: FailedPart,
@@ -160,9 +229,19 @@ async fn report(
     positions: Vec<u64>,
     format: Format,
 ) -> Result<(), Failure> {
+    let mut nothing = "there are no failed events";
+    if positions.is_empty() {
+        let failed = failures(projections, &part.name).await?;
+        require_nothing_missed(&part, &failed)?;
+        if !failed.is_empty() {
+            nothing = "nothing was changed; failed events are already being retried";
+        }
+    } else if let Ok(Some(_)) = rebuild_fault(projections, &part.name).await {
+        eprintln!("warning: {}", rebuild_advice(&part.name));
+    }
     match (format, &positions[..]) {
         (Format::Json, _) => output::json(&RetriedEvents { positions })?,
-        (Format::Table, []) => output::line("there are no failed events")?,
+        (Format::Table, []) => output::line(nothing)?,
         (Format::Table, [position]) => {
             output::line(&format!("the event at position {position} was {what}"))?
         }

@@ -241,7 +241,7 @@ Examples:
 
 #[derive(clap::Subcommand)]
 pub(crate) enum ParkedCommand {
-    /// List the partitions that are blocked at an event that the script failed on.
+    /// List what is blocked by a failed event: partitions, the projection, or its rebuild.
     #[command(after_help = "\
 Examples:
   annals projection parked ls customers
@@ -253,7 +253,8 @@ Examples:
     },
     /// Retry the failed events that block a projection or its partitions.
     #[command(after_help = "\
-Changing the script (`update`) retries them automatically. Exits with code 1 if an event fails again.
+Changing the script (`update`) retries them automatically. Exits with code 1 if an event fails again,
+or if only a rebuild or another partition is blocked.
 
 Examples:
   annals projection parked retry customers
@@ -262,7 +263,7 @@ Examples:
     /// Skip the failed events that block a projection or its partitions, and continue.
     #[command(after_help = "\
 The events stay in the log, so a rebuild or reset processes them again. Exits with code 1 if they
-were skipped but a later event fails.
+were skipped but a later event fails, or if only a rebuild or another partition is blocked.
 
 Examples:
   annals projection parked drop customers --partition ada
