@@ -579,6 +579,19 @@ fn the_parked_commands_report_whatever_is_blocked() {
 }
 
 #[test]
+fn a_list_of_states_that_is_cut_off_has_a_note() {
+    let counting = Counting::begin();
+    let node = &counting.node;
+    counting.append(2);
+    let file = counting.script("fromStream('s').partitionBy(e => 'p' + e.data.by).when({ A: () => ({ n: 1 }) })");
+    node.run(&["projection", "create", "parts", "--file", &file]).exits(0);
+    let list = |limit: &str| node.run(&["projection", "state", "parts", "--all", "--limit", limit]).exits(0);
+    eventually("both states exist", || list("3").out.contains("p2").then_some(()));
+    assert!(list("1").err.contains("more states"));
+    assert!(!list("3").err.contains("more states"));
+}
+
+#[test]
 fn a_state_is_printed_although_it_is_too_deep_for_protobuf() {
     let counting = Counting::begin();
     let node = &counting.node;

@@ -158,6 +158,9 @@ async fn list(
         }
     }
     finish(rows, is_empty, output)?;
+    if after.is_some() {
+        eprintln!("note: there are more states; raise --limit to list them");
+    }
     if let Some(health) = health {
         warn_if_out_of_date(&target.name, health);
     }
