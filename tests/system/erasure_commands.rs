@@ -72,6 +72,8 @@ fn a_dry_run_shows_what_remains_and_changes_nothing() {
 #[test]
 fn a_command_that_is_repeated_with_its_id_starts_one_erasure() {
     let node = node_with_events();
+    let dry_run = format!("erasure create customer-7 --reason r --id {ID} --dry-run");
+    run(&node, &dry_run).exits(0);
     let erase = format!("erasure create customer-7 --reason r --id {ID} --yes --wait -o json");
     assert_eq!(run(&node, &erase).exits(0).json()["state"], "done");
 
@@ -80,6 +82,8 @@ fn a_command_that_is_repeated_with_its_id_starts_one_erasure() {
     assert_eq!(run(&node, &erase).exits(0).json()["id"], ID);
     assert_eq!(visible_revisions(&node), [3]);
     assert_eq!(erasures(&node).len(), 1);
+
+    run(&node, &dry_run).exits(4);
 
     // The id cannot be used for another request.
     run(

@@ -564,16 +564,20 @@ fn the_parked_commands_report_whatever_is_blocked() {
     let blocked = |name: &str| parked(&["ls", name, "-o", "json"]).exits(0).json();
     let file = counting.script("fromStream('s').when({ A: () => { throw new Error('no') } })");
 
-    node.run(&["projection", "apply", "count", "--file", &file]).exits(1);
+    node.run(&["projection", "apply", "count", "--file", &file])
+        .exits(1);
     assert_eq!(blocked("count")["blocked"], "rebuild");
     parked(&["retry", "count"]).exits(1);
     parked(&["drop", "count", "--yes"]).exits(1);
 
-    node.run(&["projection", "create", "whole", "--file", &file]).exits(1);
+    node.run(&["projection", "create", "whole", "--file", &file])
+        .exits(1);
     assert_eq!(blocked("whole")["blocked"], "projection");
 
-    let file = counting.script("fromAll().foreachStream().when({ A: () => { throw new Error('no') } })");
-    node.run(&["projection", "create", "parts", "--file", &file]).exits(0);
+    let file =
+        counting.script("fromAll().foreachStream().when({ A: () => { throw new Error('no') } })");
+    node.run(&["projection", "create", "parts", "--file", &file])
+        .exits(0);
     assert_eq!(blocked("parts")["partition"], "s");
     parked(&["drop", "parts", "--partition", "other", "--yes"]).exits(1);
 }
@@ -583,10 +587,17 @@ fn a_list_of_states_that_is_cut_off_has_a_note() {
     let counting = Counting::begin();
     let node = &counting.node;
     counting.append(2);
-    let file = counting.script("fromStream('s').partitionBy(e => 'p' + e.data.by).when({ A: () => ({ n: 1 }) })");
-    node.run(&["projection", "create", "parts", "--file", &file]).exits(0);
-    let list = |limit: &str| node.run(&["projection", "state", "parts", "--all", "--limit", limit]).exits(0);
-    eventually("both states exist", || list("3").out.contains("p2").then_some(()));
+    let file = counting
+        .script("fromStream('s').partitionBy(e => 'p' + e.data.by).when({ A: () => ({ n: 1 }) })");
+    node.run(&["projection", "create", "parts", "--file", &file])
+        .exits(0);
+    let list = |limit: &str| {
+        node.run(&["projection", "state", "parts", "--all", "--limit", limit])
+            .exits(0)
+    };
+    eventually("both states exist", || {
+        list("3").out.contains("p2").then_some(())
+    });
     assert!(list("1").err.contains("more states"));
     assert!(!list("3").err.contains("more states"));
 }

@@ -1,7 +1,7 @@
 //! `annals erasure create`.
 
-use annals_client::Error;
 use annals_client::erasures::{Erasures, EventReference, Preview, Request, Subject};
+use annals_client::{Error, Kind};
 use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -56,7 +56,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "ID")]
     id: Option<String>,
     /// Show what would be erased and what would be kept, and change nothing.
-    #[arg(long, conflicts_with = "wait")]
+    #[arg(long, conflicts_with_all = ["wait", "timeout"])]
     dry_run: bool,
     #[command(flatten)]
     waiting: Waiting,
@@ -92,6 +92,9 @@ pub(super) async fn run(
     }
 
     if arguments.dry_run {
+        if arguments.id.is_some() {
+            require_unused(erasures, request.id).await?;
+        }
         let preview = erasures.preview(&request).await?;
         if format == Format::Json {
             let preview = ErasurePreview::of(&preview);
@@ -115,6 +118,21 @@ pub(super) async fn run(
         Err(error) => return Err(start_failure(error, request.id)),
     };
     finish(erasures, report, &arguments.waiting, format).await
+}
+
+/// Fails if an erasure has this id. A preview ignores the id, and would list events that are not erased.
+async fn require_unused(erasures: &Erasures, id: Uuid) -> Result<(), Failure> {
+    match erasures.status(id).await {
+        Err(error) if error.kind() == Kind::NotFound => Ok(()),
+        Err(error) => Err(error.into()),
+        Ok(_) => {
+            let error = anyhow::anyhow!(
+                "erasure {id} already exists, so nothing would be erased: the same request has no \
+                 further effect, and any other is rejected"
+            );
+            Err(Failure::new(Code::Conflict, error))
+        }
+    }
 }
 
 /// Shows the preview on standard error, and asks for confirmation.
@@ -148,6 +166,14 @@ fn start_failure(error: Error, id: Uuid) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_dry_run_rejects_a_timeout() {
+        let parse = |line: &str| crate::help::cli().try_get_matches_from(line.split(' '));
+        let line = "annals erasure create s --reason r --dry-run";
+        assert!(parse(line).is_ok());
+        assert!(parse(&format!("{line} --timeout 1s")).is_err());
+    }
 
     #[test]
     fn only_an_unknown_outcome_asks_for_a_retry_with_the_same_id() {
