@@ -41,6 +41,7 @@ mod serve;
 mod when;
 mod worker;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
 use annals_program::{colour, exit};
@@ -224,14 +225,21 @@ fn main() -> ExitCode {
 
 /// Parses the command line. Exits after printing help or an error.
 fn parse() -> ArgMatches {
-    help::cli().try_get_matches().unwrap_or_else(|error| {
+    let line: Vec<OsString> = std::env::args_os().collect();
+    let mut cli = help::cli();
+    let matches = cli.try_get_matches_from_mut(&line).unwrap_or_else(|error| {
+        let arguments = line.iter().skip(1).cloned();
         if error.kind() == ErrorKind::InvalidSubcommand
-            && let Some(guessed) = guess::error(&help::cli(), std::env::args_os().skip(1))
+            && let Some(guessed) = guess::error(&help::cli(), arguments)
         {
             guessed.exit();
         }
         error.exit()
-    })
+    });
+    if let Some(error) = ignored::arguments::conflict(&mut cli, &line, &matches) {
+        error.exit();
+    }
+    matches
 }
 
 /// Runs the projection engine, which communicates with its server over standard input and output.

@@ -2,16 +2,19 @@
 //!
 //! Prefer `conflicts_with` and `requires` at the argument. The table here is for what they cannot
 //! express: a global flag, one that a group of commands shares, that has a variable, or that depends on a
-//! value. The parser also misses a conflict between flags before and after a subcommand.
+//! value.
 
-use clap::ArgMatches;
+use std::ffi::OsString;
+
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
+use clap::{ArgMatches, Command};
 
 use crate::failure::Failure;
 
 /// Flags that have no effect under a condition.
 struct Rule {
-    /// The commands to which it applies. If there are none, it applies to all.
+    /// The commands to which it applies.
     commands: &'static [&'static str],
     /// The ids of the flags.
     flags: &'static [&'static str],
@@ -82,12 +85,6 @@ pub(crate) const WITHOUT_FORMATS: &[&str] = &[
 ];
 
 const RULES: &[Rule] = &[
-    Rule {
-        commands: &[],
-        flags: &["context"],
-        condition: Condition::With("server"),
-        reaction: Reaction::Reject,
-    },
     Rule {
         commands: OF_ONE_NODE,
         flags: SERVER,
@@ -205,6 +202,31 @@ pub(crate) fn command_of(mut matches: &ArgMatches) -> (String, &ArgMatches) {
     (words.join(" "), matches)
 }
 
+/// Returns the error for a global option that is repeated or contradicted across the words of a command.
+///
+/// The parser compares only options that no such word separates, and otherwise takes the last. So
+/// this parses the line again, with the words moved to the front.
+pub(crate) fn conflict(
+    cli: &mut Command,
+    line: &[OsString],
+    matches: &ArgMatches,
+) -> Option<clap::Error> {
+    let mut moved = line.to_vec();
+    let (command, _) = command_of(matches);
+    for (index, word) in command.split(' ').enumerate() {
+        let rest = moved.get_mut(index + 1..)?;
+        let found = rest
+            .iter()
+            .position(|argument| argument.to_str() == Some(word))?;
+        rest[..=found].rotate_right(1);
+    }
+    if moved == line {
+        return None;
+    }
+    let error = cli.try_get_matches_from_mut(moved).err();
+    error.filter(|error| error.kind() == ErrorKind::ArgumentConflict)
+}
+
 /// Returns a warning for each argument that has no effect.
 ///
 /// # Errors
@@ -217,8 +239,7 @@ pub(crate) fn check(matches: &ArgMatches) -> Result<Vec<String>, Failure> {
 
     let mut warnings = Vec::new();
     for rule in RULES {
-        let applies = rule.commands.is_empty() || rule.commands.contains(&command.as_str());
-        if !applies || !rule.condition.holds(matches) {
+        if !rule.commands.contains(&command.as_str()) || !rule.condition.holds(matches) {
             continue;
         }
         for id in rule.flags.iter().filter(|id| is_given(matches, id)) {
@@ -348,12 +369,26 @@ mod tests {
                 "annals node drain --config a.toml",
                 "--config has no effect without --local",
             ),
-            (
-                "annals --server a stream ls --context b",
-                "--context has no effect with --server",
-            ),
         ] {
             assert_eq!(checked(line), Err(error.to_owned()));
+        }
+    }
+
+    #[test]
+    fn global_options_conflict_in_any_position() {
+        for (line, is_rejected) in [
+            ("annals --server a auth whoami --server b", true),
+            ("annals --server=a auth --server=b whoami", true),
+            ("annals -o json stream ls --output table", true),
+            ("annals --server a stream ls --context b", true),
+            ("annals --server a stream -o json read read", false),
+            ("annals -o json stream append s --type A --data -o", false),
+        ] {
+            let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+            let mut cli = Cli::command();
+            let matches = cli.try_get_matches_from_mut(&words).expect(line);
+            let error = conflict(&mut cli, &words, &matches);
+            assert_eq!(error.is_some(), is_rejected, "{line}");
         }
     }
 
