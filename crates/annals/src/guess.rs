@@ -6,7 +6,7 @@
 use std::ffi::OsString;
 
 use clap::Command;
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use crate::layers::distance;
 
@@ -101,6 +101,39 @@ pub(crate) fn error(
     Some(clap::Error::raw(ErrorKind::InvalidSubcommand, text).with_cmd(cli))
 }
 
+/// Adds a tip to the error for an argument that people expect, but that the command does not have.
+pub(crate) fn with_tip(
+    mut error: clap::Error,
+    arguments: impl Iterator<Item = OsString>,
+) -> clap::Error {
+    if error.kind() != ErrorKind::UnknownArgument {
+        return error;
+    }
+    let unknown = error
+        .get(ContextKind::InvalidArg)
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let words = command_words(arguments);
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let tip = match (words.as_slice(), unknown.as_str()) {
+        (["stream" | "log", "tail", ..], "-f" | "--follow") => {
+            "`tail` always follows new events; omit this flag"
+        }
+        (["stream" | "log", "read", ..], "-f" | "--follow") => {
+            "to follow new events, use `tail` instead of `read`"
+        }
+        (["stream", "append", ..], value) if !value.starts_with('-') => {
+            "the type and the data are flags: annals stream append STREAM --type TYPE --data JSON"
+        }
+        _ => return error,
+    };
+    error.insert(
+        ContextKind::Suggested,
+        ContextValue::StyledStrs(vec![tip.into()]),
+    );
+    error
+}
+
 /// Returns the words of a command line without flags, the values of global options, and `help`.
 fn command_words(arguments: impl Iterator<Item = OsString>) -> Vec<String> {
     let mut arguments = arguments.map(|word| word.to_string_lossy().into_owned());
@@ -176,6 +209,25 @@ fn visible(parent: &Command) -> impl Iterator<Item = &Command> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_guessed_argument_has_a_tip() {
+        for (guess, tip) in [
+            (
+                "annals stream append s Placed {}",
+                "--type TYPE --data JSON",
+            ),
+            ("annals log tail -f", "always follows"),
+            ("annals stream tail s --follow", "always follows"),
+            ("annals stream read s -f", "use `tail`"),
+        ] {
+            let error = crate::help::cli()
+                .try_get_matches_from(guess.split(' '))
+                .expect_err(guess);
+            let text = with_tip(error, guess.split(' ').skip(1).map(OsString::from)).to_string();
+            assert!(text.contains(tip), "{guess}: {text}");
+        }
+    }
 
     #[test]
     fn an_old_or_guessed_name_leads_to_the_command() {

@@ -230,11 +230,11 @@ fn parse() -> ArgMatches {
     let matches = cli.try_get_matches_from_mut(&line).unwrap_or_else(|error| {
         let arguments = line.iter().skip(1).cloned();
         if error.kind() == ErrorKind::InvalidSubcommand
-            && let Some(guessed) = guess::error(&help::cli(), arguments)
+            && let Some(guessed) = guess::error(&help::cli(), arguments.clone())
         {
             guessed.exit();
         }
-        error.exit()
+        guess::with_tip(error, arguments).exit()
     });
     if let Some(error) = ignored::arguments::conflict(&mut cli, &line, &matches) {
         error.exit();
