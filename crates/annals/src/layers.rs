@@ -101,11 +101,20 @@ impl Flags {
 impl Provider for Flags {
     fn metadata(&self) -> Metadata {
         Metadata::named("flag")
-            .interpolater(|_, keys| format!("--{}", keys.join(".").replace('_', "-")))
+            .interpolater(|_, keys| flag(keys.first().copied().unwrap_or_default()))
     }
 
     fn data(&self) -> Result<Map<Profile, Dict>, figment::Error> {
         Ok(Profile::Default.collect(self.0.clone()))
+    }
+}
+
+/// Returns the flag that sets an option.
+fn flag(option: &str) -> String {
+    if FLAGS.contains(&option) {
+        format!("--{}", option.replace('_', "-"))
+    } else {
+        format!("--set {option}")
     }
 }
 
@@ -194,8 +203,7 @@ pub(crate) fn origin(figment: &Figment, option: &str) -> String {
     };
     match (&metadata.source, metadata.name.as_ref()) {
         (Some(figment::Source::File(path)), _) => format!("file {}", path.display()),
-        (_, "flag") if FLAGS.contains(&option) => format!("flag --{}", option.replace('_', "-")),
-        (_, "flag") => format!("flag --set {option}"),
+        (_, "flag") => format!("flag {}", flag(option)),
         (_, name) if name.contains("environment") => {
             format!("environment ANNALS_{}", option.to_ascii_uppercase())
         }
@@ -289,6 +297,17 @@ mod tests {
             format!("{failure:?}").contains("use `memory_bytes`"),
             "{failure:?}"
         );
+    }
+
+    #[test]
+    fn an_invalid_value_is_reported_with_the_flag_that_set_it() {
+        let mut flags = Flags::default();
+        flags.set_pair("memory_bytes=1GiB").expect("a pair");
+        let figment = layers(&[], flags).expect("a known option");
+        let Err(failure) = read(&figment) else {
+            panic!("the value is not a number");
+        };
+        assert!(failure.text().contains("--set memory_bytes"), "{failure:?}");
     }
 
     #[test]
