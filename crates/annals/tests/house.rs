@@ -804,6 +804,7 @@ fn lines_outside_the_tables_with(literals: &[String]) -> Vec<String> {
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 files += 1;
                 let source = std::fs::read_to_string(&path).expect("source code");
+                let source = source.replace("pub(crate) mod tests {", "mod tests {");
                 let without_tests = source
                     .split("#[cfg(test)]\nmod tests {")
                     .next()
