@@ -2,14 +2,11 @@
 
 use std::collections::HashMap;
 
-use annals_client::system_streams::SCAVENGED_EVENT_TYPE;
-
-/// Warns if the revisions in a file skip events of a stream that the script reads, or a stub stands for them.
+/// Warns if the revisions in a file skip events of a stream that the script reads.
 pub(super) fn warn_for_file(text: &str, is_read: impl Fn(&str) -> bool) {
     #[derive(serde::Deserialize)]
     struct Line {
         stream: String,
-        r#type: Option<String>,
         revision: Option<u64>,
         position: Option<u64>,
         link: Option<Link>,
@@ -21,7 +18,6 @@ pub(super) fn warn_for_file(text: &str, is_read: impl Fn(&str) -> bool) {
     let mut lengths: HashMap<String, u64> = HashMap::new();
     for Line {
         stream,
-        r#type,
         revision,
         position,
         link,
@@ -36,8 +32,7 @@ pub(super) fn warn_for_file(text: &str, is_read: impl Fn(&str) -> bool) {
         let next = lengths.get(&stream).copied().unwrap_or(0);
         let revision = revision.unwrap_or(next);
         let is_gap = revision > next && revision != annals_backup::history::TOMBSTONE;
-        let is_stub = r#type.as_deref() == Some(SCAVENGED_EVENT_TYPE);
-        if (is_gap || is_stub) && !stream.starts_with('$') && is_read(&stream) {
+        if is_gap && !stream.starts_with('$') && is_read(&stream) {
             eprintln!(
                 "warning: the history is incomplete: the file is missing revision {next} of the stream {stream}"
             );

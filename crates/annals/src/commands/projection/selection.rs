@@ -87,6 +87,7 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
     let mut events = Vec::new();
     let mut has_unnamed_link = false;
     let mut first_skipped_link = None;
+    let mut first_stub = None;
     for (number, line) in (1..).zip(text.lines()) {
         if line.trim().is_empty() {
             continue;
@@ -113,6 +114,9 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
         earlier.insert(address(&event), event.clone());
         let rule = conventions.category();
         if is_link_in_read_index || is_read(source, rule, &event) {
+            if event.r#type == SCAVENGED_EVENT_TYPE {
+                first_stub = first_stub.or(Some(number));
+            }
             let Some(resolved) = resolve(source, rule, event, &earlier) else {
                 first_skipped_link = first_skipped_link.or(Some(number));
                 continue;
@@ -130,6 +134,11 @@ pub(super) fn from_lines(text: &str, source: &Source, limit: usize) -> Result<Ve
         }
     }
 
+    if let Some(number) = first_stub {
+        eprintln!(
+            "warning: the history is incomplete: line {number} stands for events that were scavenged"
+        );
+    }
     if let Some(number) = first_skipped_link {
         eprintln!(
             "warning: the history is incomplete: links are skipped unless the file has their target before them, \
