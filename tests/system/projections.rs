@@ -279,7 +279,8 @@ fn events_are_read_from_an_export_as_the_script_selects_them() {
     assert_eq!(
         all,
         (
-            ["0@order-1", "0@other-1", "1@order-1"]
+            // A test run also lists the events that have no handler.
+            ["0@order-1", "0@other-1", "0@order-2", "1@order-1"]
                 .map(str::to_owned)
                 .to_vec(),
             json!({ "n": 3 })
@@ -574,8 +575,9 @@ fn the_parked_commands_report_whatever_is_blocked() {
         .exits(1);
     assert_eq!(blocked("whole")["blocked"], "projection");
 
-    let file =
-        counting.script("fromAll().foreachStream().when({ A: () => { throw new Error('no') } })");
+    let file = counting.script(
+        "fromStream('s').partitionBy(e => e.streamId).when({ A: () => { throw new Error('no') } })",
+    );
     node.run(&["projection", "create", "parts", "--file", &file])
         .exits(0);
     assert_eq!(blocked("parts")["partition"], "s");
