@@ -270,6 +270,26 @@ fn appended_events_do_not_push_unrelated_ones_out_of_a_max_count() {
         assert_eq!(visible(&node, "c"), [0, 1, 2]);
     }
 
+    // Neither does a first event that both have.
+    let first = event("d", 0);
+    let limit = metadata("d", 0, json!({ "$maxCount": 3 }));
+    import(
+        &node,
+        &[limit, first.clone(), event("d", 1), event("d", 2)],
+        &[],
+    )
+    .exits(0);
+    let diverged = [first, event("d", 3), event("d", 4)];
+    import(&node, &diverged, &["--append", "--no-verify"]).exits(2);
+    assert_eq!(visible(&node, "d"), [0, 1, 2]);
+
+    // The stubs of the same history are not events that it could hide.
+    let mut growing = vec![metadata("e", 0, json!({ "$maxCount": 5 })), event("e", 5)];
+    import(&node, &growing, &[]).exits(0);
+    growing.extend((6..12).map(|revision| event("e", revision)));
+    import(&node, &growing[1..], &["--append"]).exits(0);
+    assert_eq!(visible(&node, "e"), [7, 8, 9, 10, 11]);
+
     // Stubs count too.
     let limit = metadata("b", 0, json!({ "$maxCount": 3 }));
     import(&node, &[limit, event("b", 0)], &[]).exits(0);

@@ -153,9 +153,15 @@ impl Model {
 
     /// True if that many unrelated events would push one of the stream's own out of its `$maxCount`.
     pub(crate) fn would_exceed_max_count(&self, stream: &str, added: u64) -> bool {
-        let existing = self.next_revision(stream);
-        let max_count = self.metadata(stream)["$maxCount"].as_u64();
-        existing > 0 && max_count.is_some_and(|count| existing + added > count)
+        let Some(max_count) = self.metadata(stream)["$maxCount"].as_u64() else {
+            return false;
+        };
+        let first_visible = self.events(stream).find(|event| {
+            let has_placeholder = event.is_redacted && !self.is_hidden(event);
+            self.is_visible(event) || has_placeholder
+        });
+        let length = self.next_revision(stream) + added;
+        first_visible.is_some_and(|first| length > first.revision + max_count)
     }
 
     /// The first revision that `$tb` and `$maxCount` leave.

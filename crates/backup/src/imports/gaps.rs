@@ -52,6 +52,13 @@ pub struct GapFinder<'a> {
     unknown_ends: BTreeSet<String>,
 }
 
+/// The events that a read of the target returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shown {
+    Visible,
+    AlsoHidden,
+}
+
 #[derive(Debug, Default)]
 struct SourceStream {
     /// The revision that its next event has if none is missing.
@@ -72,6 +79,8 @@ struct SourceStream {
     stubs_end: u64,
     /// The number of events that it had in the target, once [`GapFinder::check_append`] has seen it.
     appended_to: Option<u64>,
+    /// The revision in the target up to which the source has repeated or passed over its events.
+    compared_end: u64,
     /// Ids that it has in the target, by revision, which were read ahead of the source.
     ids_ahead: HashMap<u64, Uuid>,
     /// The number of events and stubs that can still be appended before the `$maxCount` of the target hides an
@@ -294,55 +303,34 @@ impl<'a> GapFinder<'a> {
         if !self.expects_other_events || self.was_previewed || !is_of_application(name) {
             return Ok(());
         }
-        let appended_to = self.stream(name).appended_to;
-        let is_first = appended_to.is_none();
-        let in_target = match appended_to {
+        let in_target = match self.stream(name).appended_to {
             Some(events) => events,
             None => self.events_before(name).await?,
         };
         self.stream(name).appended_to = Some(in_target);
-        if in_target == 0 {
-            return Ok(());
-        }
 
         // An event whose revision is taken must repeat the event there.
-        let may_repeat = event
-            .revision
-            .map_or(is_first, |revision| revision < in_target);
-        if may_repeat && !self.renumbered.contains(name) && !self.is_in_target(event).await? {
-            self.renumbered.insert(name.clone());
-            self.stream(name).ids_ahead = HashMap::new();
-        }
-
-        // The source may hide the events that it repeats or that an earlier run wrote, because it has hidden them
-        // itself. A revision that fits does not show that earlier events are its own.
-        let is_renumbered = self.renumbered.contains(name);
-        let mut unrelated = if is_renumbered { in_target } else { 0 };
-        if is_first && !is_renumbered {
-            unrelated = if may_repeat {
-                event.revision.unwrap_or(0)
-            } else {
-                in_target
-            };
-            if unrelated > 0
-                && let Some(first) = self.overlap.first_written(name).await?
-            {
-                unrelated = unrelated.min(first);
-            }
-        }
-        if unrelated > 0 && self.stream(name).appendable.is_none() {
-            let max_count = self
-                .metadata_in_target(name)
-                .await?
-                .max_count
-                .unwrap_or(u64::MAX);
-            let first_visible = in_target.saturating_sub(max_count);
-            if first_visible < unrelated {
-                self.stream(name).appendable = Some(max_count.saturating_sub(in_target));
+        let compared_end = self.stream(name).compared_end;
+        let revision = event.revision.unwrap_or(compared_end);
+        let mut is_repeat = false;
+        if revision < in_target && !self.renumbered.contains(name) {
+            is_repeat = self.is_in_target(event, revision).await?;
+            if !is_repeat {
+                self.renumbered.insert(name.clone());
+                self.stream(name).ids_ahead = HashMap::new();
             }
         }
 
-        let is_repeat = may_repeat && !is_renumbered;
+        // The source may hide the events that it repeats, because it has hidden them itself. Nothing shows that
+        // the events which it passes over are its own.
+        let passed_over = compared_end..if is_repeat { revision } else { in_target };
+        let compared = if is_repeat { revision + 1 } else { in_target };
+        self.stream(name).compared_end = compared_end.max(compared);
+        if !passed_over.is_empty() && self.stream(name).appendable.is_none() {
+            let limit = self.length_that_shows(name, passed_over).await?;
+            self.stream(name).appendable = limit.map(|length| length.saturating_sub(in_target));
+        }
+
         let stream = self.stream(name);
         let (Some(appendable), false) = (stream.appendable, is_repeat) else {
             return Ok(());
@@ -360,24 +348,43 @@ impl<'a> GapFinder<'a> {
         Ok(())
     }
 
-    /// Returns true if the target has an event at its revision. An event without one is compared with revision 0.
+    /// Returns the greatest length at which the `$maxCount` of a stream in the target hides none of the events with
+    /// these revisions that are visible now. Those from earlier runs of this import do not count. `None` is no limit.
+    async fn length_that_shows(
+        &self,
+        name: &str,
+        revisions: Range<u64>,
+    ) -> Result<Option<u64>, Error> {
+        let Some(max_count) = self.metadata_in_target(name).await?.max_count else {
+            return Ok(None);
+        };
+        let first_written = self.overlap.first_written(name).await?;
+        let end = revisions.end.min(first_written.unwrap_or(u64::MAX));
+
+        let visible = self
+            .ids_in_target(name, revisions.start, 1, Shown::Visible)
+            .await?;
+        let first = visible.into_keys().find(|revision| *revision < end);
+        Ok(first.map(|revision| revision.saturating_add(max_count)))
+    }
+
+    /// Returns true if the target has an event at this revision.
     ///
     /// # Errors
     /// [`Error::Invalid`] if an import has left a stub there, so that the event would follow later ones.
-    async fn is_in_target(&mut self, event: &PortableEvent) -> Result<bool, Error> {
+    async fn is_in_target(&mut self, event: &PortableEvent, revision: u64) -> Result<bool, Error> {
         let name = &event.stream;
-        let Some(revision) = event.revision else {
-            return Ok(self.id_in_target(name, 0).await? == Some(event.id));
-        };
         if !self.stream(name).ids_ahead.contains_key(&revision) {
-            let ids = self.ids_in_target(name, revision, IDS_PER_READ).await?;
+            let ids = self
+                .ids_in_target(name, revision, IDS_PER_READ, Shown::AlsoHidden)
+                .await?;
             self.stream(name).ids_ahead = ids;
         }
         if let Some(id) = self.stream(name).ids_ahead.remove(&revision) {
             return Ok(id == event.id);
         }
 
-        if self.was_imported(name, revision).await? {
+        if event.revision.is_some() && self.was_imported(name, revision).await? {
             return Err(Error::Invalid(format!(
                 "stream {name:?} has a stub at revision {revision} in this cluster, which cannot be replaced with its \
                  event; import all parts of the stream in their order, under another name with --rename"
@@ -503,22 +510,25 @@ impl<'a> GapFinder<'a> {
 
     /// Returns the id of an event of the target, even a hidden one. `None` if it was reclaimed.
     async fn id_in_target(&self, stream: &str, revision: u64) -> Result<Option<Uuid>, Error> {
-        let ids = self.ids_in_target(stream, revision, 1).await?;
+        let ids = self
+            .ids_in_target(stream, revision, 1, Shown::AlsoHidden)
+            .await?;
         Ok(ids.get(&revision).copied())
     }
 
-    /// Returns the ids of up to `limit` events of the target from a revision on, even hidden ones, by revision.
+    /// Returns the ids of up to `limit` events of the target from a revision on, by revision.
     async fn ids_in_target(
         &self,
         stream: &str,
         first: u64,
         limit: u64,
+        shown: Shown,
     ) -> Result<HashMap<u64, Uuid>, Error> {
         let query = Query {
             stream: Some(stream.to_owned()),
             after: first.checked_sub(1).map(Place::Revision),
             limit: Some(limit),
-            hidden: true,
+            hidden: shown == Shown::AlsoHidden,
             ..Query::default()
         };
         let target = self.target.linearizable();
