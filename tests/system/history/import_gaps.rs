@@ -270,7 +270,26 @@ fn appended_events_do_not_push_unrelated_ones_out_of_a_max_count() {
         assert_eq!(visible(&node, "c"), [0, 1, 2]);
     }
 
-    // Neither does a first event that both have.
+    // A resumed import may hide its own events, but not those that an application wrote between its runs.
+    let state = node.path("second state");
+    let source = [0, 2, 3].map(|revision| event("f", revision));
+    import(&node, &source[..1], &["--append", "--state", &state]).exits(0);
+    node.run(&["stream", "append", "f", "--type", "T", "--data", "1"])
+        .exits(0);
+    node.run(&["stream", "meta", "set", "f", r#"{"$maxCount": 2}"#, "--yes"])
+        .exits(0);
+    let resume = [
+        "--state",
+        &state,
+        "--resume",
+        "--allow-new-times",
+        "--no-verify",
+    ];
+    import(&node, &source[..2], &resume).exits(0);
+    import(&node, &source, &resume).exits(2);
+    assert_eq!(visible(&node, "f"), [1, 2]);
+
+    // One event in common does not make the others related.
     let first = event("d", 0);
     let limit = metadata("d", 0, json!({ "$maxCount": 3 }));
     import(

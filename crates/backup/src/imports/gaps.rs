@@ -52,13 +52,6 @@ pub struct GapFinder<'a> {
     unknown_ends: BTreeSet<String>,
 }
 
-/// The events that a read of the target returns.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Shown {
-    Visible,
-    AlsoHidden,
-}
-
 #[derive(Debug, Default)]
 struct SourceStream {
     /// The revision that its next event has if none is missing.
@@ -358,13 +351,7 @@ impl<'a> GapFinder<'a> {
         let Some(max_count) = self.metadata_in_target(name).await?.max_count else {
             return Ok(None);
         };
-        let first_written = self.overlap.first_written(name).await?;
-        let end = revisions.end.min(first_written.unwrap_or(u64::MAX));
-
-        let visible = self
-            .ids_in_target(name, revisions.start, 1, Shown::Visible)
-            .await?;
-        let first = visible.into_keys().find(|revision| *revision < end);
+        let first = self.overlap.first_foreign(name, revisions).await?;
         Ok(first.map(|revision| revision.saturating_add(max_count)))
     }
 
@@ -375,9 +362,7 @@ impl<'a> GapFinder<'a> {
     async fn is_in_target(&mut self, event: &PortableEvent, revision: u64) -> Result<bool, Error> {
         let name = &event.stream;
         if !self.stream(name).ids_ahead.contains_key(&revision) {
-            let ids = self
-                .ids_in_target(name, revision, IDS_PER_READ, Shown::AlsoHidden)
-                .await?;
+            let ids = self.ids_in_target(name, revision, IDS_PER_READ).await?;
             self.stream(name).ids_ahead = ids;
         }
         if let Some(id) = self.stream(name).ids_ahead.remove(&revision) {
@@ -510,25 +495,22 @@ impl<'a> GapFinder<'a> {
 
     /// Returns the id of an event of the target, even a hidden one. `None` if it was reclaimed.
     async fn id_in_target(&self, stream: &str, revision: u64) -> Result<Option<Uuid>, Error> {
-        let ids = self
-            .ids_in_target(stream, revision, 1, Shown::AlsoHidden)
-            .await?;
+        let ids = self.ids_in_target(stream, revision, 1).await?;
         Ok(ids.get(&revision).copied())
     }
 
-    /// Returns the ids of up to `limit` events of the target from a revision on, by revision.
+    /// Returns the ids of up to `limit` events of the target from a revision on, even hidden ones, by revision.
     async fn ids_in_target(
         &self,
         stream: &str,
         first: u64,
         limit: u64,
-        shown: Shown,
     ) -> Result<HashMap<u64, Uuid>, Error> {
         let query = Query {
             stream: Some(stream.to_owned()),
             after: first.checked_sub(1).map(Place::Revision),
             limit: Some(limit),
-            hidden: shown == Shown::AlsoHidden,
+            hidden: true,
             ..Query::default()
         };
         let target = self.target.linearizable();

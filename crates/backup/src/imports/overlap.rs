@@ -14,7 +14,7 @@
 //! revisions count.
 
 use std::collections::{HashMap, HashSet};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use annals_client::{Client, Direction, Item, Place, Query, Recorded};
 use annals_core::Metadata;
@@ -131,20 +131,40 @@ impl OverlapCheck {
         Err(Error::Overlap(subject.to_owned()))
     }
 
-    /// Returns the first revision that earlier runs of this import gave a stream, if they wrote its latest event.
-    pub(crate) async fn first_written(&self, stream: &str) -> Result<Option<u64>, Error> {
-        let Some(latest) = self.latest(stream).await? else {
-            return Ok(None);
-        };
-        let start = self.overlap.target_start;
-        if latest.position <= start || !self.is_imported(&latest).await? {
-            return Ok(None);
+    /// Returns the first of these revisions whose event the target shows, and no earlier run of this import wrote.
+    pub(crate) async fn first_foreign(
+        &self,
+        stream: &str,
+        revisions: Range<u64>,
+    ) -> Result<Option<u64>, Error> {
+        let mut next = revisions.start;
+        while let Some(event) = self.first_visible(stream, next).await? {
+            if event.revision >= revisions.end {
+                break;
+            }
+            // Applications can write between the runs.
+            if event.position <= self.overlap.target_start || !self.is_imported(&event).await? {
+                return Ok(Some(event.revision));
+            }
+            next = event.revision + 1;
         }
-        let events = self.target.events();
-        let before = events.locate(Place::Position(start), Some(stream)).await?;
-        Ok(Some(
-            before.revision.map_or(0, |last| last.saturating_add(1)),
-        ))
+        Ok(None)
+    }
+
+    /// Returns the first event that a stream shows in the target from a revision on.
+    async fn first_visible(&self, stream: &str, from: u64) -> Result<Option<Recorded>, Error> {
+        let query = Query {
+            stream: Some(stream.to_owned()),
+            after: from.checked_sub(1).map(Place::Revision),
+            limit: Some(1),
+            ..Query::default()
+        };
+        let read = async { self.target.events().read(&query).await?.collect().await };
+        match read.await {
+            Ok(events) => Ok(events.into_iter().next()),
+            Err(annals_client::Error::StreamNotFound(_)) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
     }
 
     fn must_continue(&self, event: &PortableEvent) -> bool {
