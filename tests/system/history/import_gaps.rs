@@ -285,7 +285,8 @@ fn appended_events_do_not_push_unrelated_ones_out_of_a_max_count() {
         "--allow-new-times",
         "--no-verify",
     ];
-    import(&node, &source[..2], &resume).exits(0);
+    let resumed = import(&node, &source[..2], &resume).exits(0);
+    assert!(resumed.err.contains("earlier events too"), "{resumed:#?}");
     import(&node, &source, &resume).exits(2);
     assert_eq!(visible(&node, "f"), [1, 2]);
 

@@ -418,7 +418,7 @@ fn warn_about_written(import: &Import<'_>) {
     if let Some(example) = continued.first() {
         eprintln!(
             "warning: the source continues {} of the streams here, such as {example:?}, without their first events. Its \
-             metadata and deletions for them therefore apply to their earlier events too",
+             metadata and deletions for them, and their $maxCount, apply to their earlier events too",
             continued.len()
         );
     }

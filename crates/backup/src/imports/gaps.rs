@@ -46,6 +46,8 @@ pub struct GapFinder<'a> {
     late_starts: HashMap<String, u64>,
     /// The streams whose events cannot keep their revisions, because the target has others there. They get no stubs.
     renumbered: HashSet<String>,
+    /// The streams whose `$maxCount` may hide imported events that the source has not repeated in this run.
+    assumed_own: BTreeSet<String>,
     stubs: Stubs,
     /// The disk space that the stubs may take, once that was looked up.
     stub_bytes_max: Option<u64>,
@@ -95,6 +97,7 @@ impl<'a> GapFinder<'a> {
             is_preview: false,
             was_previewed: false,
             late_starts: HashMap::new(),
+            assumed_own: BTreeSet::new(),
             stubs: Stubs::default(),
             stub_bytes_max: None,
             unknown_ends: BTreeSet::new(),
@@ -119,6 +122,7 @@ impl<'a> GapFinder<'a> {
             was_previewed: true,
             late_starts: self.late_starts,
             renumbered: self.renumbered,
+            assumed_own: self.assumed_own,
             // The import itself reduces the free space.
             stub_bytes_max: self.stub_bytes_max,
             ..fresh
@@ -143,10 +147,10 @@ impl<'a> GapFinder<'a> {
         &self.unknown_ends
     }
 
-    /// Returns the application streams whose earlier events the metadata or the tombstone of the source governs,
-    /// although only a revision says that the source continues them. In alphabetical order.
+    /// Returns the application streams whose earlier events this import can hide or expose, although only a
+    /// revision says that the source continues them. In alphabetical order.
     pub fn assumed_continuations(&self) -> BTreeSet<&str> {
-        let mut names = BTreeSet::new();
+        let mut names: BTreeSet<&str> = self.assumed_own.iter().map(String::as_str).collect();
         for (name, first_revision) in &self.late_starts {
             let Some(stream) = self.streams.get(name) else {
                 continue;
@@ -344,14 +348,27 @@ impl<'a> GapFinder<'a> {
     /// Returns the greatest length at which the `$maxCount` of a stream in the target hides none of the events with
     /// these revisions that are visible now. Those from earlier runs of this import do not count. `None` is no limit.
     async fn length_that_shows(
-        &self,
+        &mut self,
         name: &str,
         revisions: Range<u64>,
     ) -> Result<Option<u64>, Error> {
         let Some(max_count) = self.metadata_in_target(name).await?.max_count else {
             return Ok(None);
         };
-        let first = self.overlap.first_foreign(name, revisions).await?;
+        let mut first = None;
+        let mut next = revisions.start;
+        while let Some(event) = self.overlap.first_visible(name, next).await? {
+            if event.revision >= revisions.end {
+                break;
+            }
+            if !self.overlap.may_have_written(&event).await? {
+                first = Some(event.revision);
+                break;
+            }
+            // Another import could have written it.
+            self.assumed_own.insert(name.to_owned());
+            next = event.revision + 1;
+        }
         Ok(first.map(|revision| revision.saturating_add(max_count)))
     }
 

@@ -14,7 +14,7 @@
 //! revisions count.
 
 use std::collections::{HashMap, HashSet};
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 
 use annals_client::{Client, Direction, Item, Place, Query, Recorded};
 use annals_core::Metadata;
@@ -131,28 +131,17 @@ impl OverlapCheck {
         Err(Error::Overlap(subject.to_owned()))
     }
 
-    /// Returns the first of these revisions whose event the target shows, and no earlier run of this import wrote.
-    pub(crate) async fn first_foreign(
-        &self,
-        stream: &str,
-        revisions: Range<u64>,
-    ) -> Result<Option<u64>, Error> {
-        let mut next = revisions.start;
-        while let Some(event) = self.first_visible(stream, next).await? {
-            if event.revision >= revisions.end {
-                break;
-            }
-            // Applications can write between the runs.
-            if event.position <= self.overlap.target_start || !self.is_imported(&event).await? {
-                return Ok(Some(event.revision));
-            }
-            next = event.revision + 1;
-        }
-        Ok(None)
+    /// Returns true if an earlier run of this import can have written an event. Applications write between runs too.
+    pub(crate) async fn may_have_written(&self, stored: &Recorded) -> Result<bool, Error> {
+        Ok(stored.position > self.overlap.target_start && self.is_imported(stored).await?)
     }
 
     /// Returns the first event that a stream shows in the target from a revision on.
-    async fn first_visible(&self, stream: &str, from: u64) -> Result<Option<Recorded>, Error> {
+    pub(crate) async fn first_visible(
+        &self,
+        stream: &str,
+        from: u64,
+    ) -> Result<Option<Recorded>, Error> {
         let query = Query {
             stream: Some(stream.to_owned()),
             after: from.checked_sub(1).map(Place::Revision),
