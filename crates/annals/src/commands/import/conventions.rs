@@ -12,7 +12,7 @@ use annals_client::conventions::{Conventions, InForce};
 use annals_client::system_streams::names;
 use annals_client::{Client, ErrorCode};
 
-use super::lock;
+use super::lock::lock;
 use crate::failure::Failure;
 
 /// Decides which events of `$conventions` are imported. Clones share what they have seen.

@@ -8,7 +8,7 @@ use annals_client::Client;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::Arguments;
+use super::arguments::{Arguments, selection};
 use crate::commands::last_position;
 use crate::failure::{Code, Failure};
 use crate::output::{self, Format};
@@ -48,7 +48,7 @@ pub(super) async fn check(
     };
     let source = Client::from_connection_string(url).map_err(Failure::usage)?;
     let renames = Renames::parse(&arguments.rename)?;
-    let selection = super::selection(arguments);
+    let selection = selection(arguments);
 
     let end = last_position(&source).await;
     let mut progress = Progress::new();

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use super::lock;
+use super::lock::lock;
 
 /// The values that have not matched so far.
 pub(super) struct Unmatched(Mutex<Values>);

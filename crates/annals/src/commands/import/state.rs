@@ -1,0 +1,114 @@
+//! The `--state` file, from which an import resumes. It lists only what the target has acknowledged.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use annals_backup::Error;
+use annals_backup::import::{Import, Moved};
+use serde::{Deserialize, Serialize};
+
+use super::arguments::Arguments;
+use crate::failure::Failure;
+
+/// Interval between writes of the state file.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Progress of an import, as stored in the `--state` file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SavedState {
+    /// Source of the events.
+    pub(super) source: String,
+    /// Position or line of the source up to which all events are imported.
+    pub(super) after: u64,
+    /// Number of events imported so far.
+    pub(super) events: u64,
+    /// The value of [`Import::moved`].
+    pub(super) moved: Moved,
+    /// True if a part of the import ran with `--append`.
+    #[serde(default)]
+    pub(super) appends: bool,
+    /// The end of the target's log when the import first started.
+    #[serde(default)]
+    pub(super) target_start: Option<u64>,
+    /// True if the import has found some of its events in the target, so that they may precede `target_start`.
+    #[serde(default)]
+    pub(super) has_repeated: bool,
+}
+
+pub(super) fn load_state(arguments: &Arguments, source: &str) -> Result<SavedState, Failure> {
+    let Some(path) = &arguments.state else {
+        return Ok(SavedState::default());
+    };
+    let text = match fs::read_to_string(path) {
+        Ok(text) if arguments.resume => text,
+        Ok(_) => {
+            return Err(Failure::usage(format!(
+                "{} contains the state of an earlier import: continue with --resume, or remove it",
+                path.display()
+            )));
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound && arguments.resume => {
+            return Err(Failure::usage(format!(
+                "{} does not exist, so there is no import to resume: correct the path, or omit --resume to start \
+                 from the beginning",
+                path.display()
+            )));
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(SavedState::default()),
+        Err(error) => return Err(error.into()),
+    };
+    let state: SavedState = annals_json::from_str(&text).map_err(|error| {
+        Failure::usage(format!(
+            "{} does not contain the state of an import: {error}",
+            path.display()
+        ))
+    })?;
+    if state.source != source {
+        return Err(Failure::usage(format!(
+            "{} is the state of an import from {}, not from {source}",
+            path.display(),
+            state.source
+        )));
+    }
+    Ok(state)
+}
+
+/// Saves the progress of an import.
+pub(super) struct StateWriter {
+    pub(super) path: Option<PathBuf>,
+    pub(super) state: SavedState,
+    pub(super) written: Instant,
+}
+
+impl StateWriter {
+    pub(super) fn record(
+        &mut self,
+        import: &Import<'_>,
+        events: u64,
+        place: u64,
+    ) -> Result<(), Error> {
+        self.state.events = events;
+        self.state.after = place;
+        self.state.has_repeated |= import.repeats_earlier_import();
+        if self.path.is_some() && self.written.elapsed() >= SAVE_INTERVAL {
+            self.state.moved.clone_from(import.moved());
+            self.write()
+                .map_err(|error| Error::Invalid(format!("cannot write the state file: {error}")))?;
+            self.written = Instant::now();
+        }
+        Ok(())
+    }
+
+    pub(super) fn write(&self) -> io::Result<()> {
+        let Some(path) = &self.path else {
+            return Ok(());
+        };
+        let temporary = path.with_extension("tmp");
+        let mut file = File::create(&temporary)?;
+        file.write_all(&serde_json::to_vec(&self.state)?)?;
+        file.sync_all()?;
+        fs::rename(&temporary, path)
+    }
+}
