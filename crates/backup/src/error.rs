@@ -41,14 +41,16 @@ pub enum Error {
     Deleted(String),
     /// The source of an import has metadata or a tombstone for this stream, which has other events in the target.
     #[error(
-        "stream {0:?}: its metadata or deletion would also apply to the events that the stream had before this import; \
-         import it under another name with --rename, or omit the metadata and set it with `annals stream meta set`"
+        "stream {0:?}: its metadata or deletion would also apply to the events in the stream that are not from this import; \
+         import it under another name with --rename, or omit the metadata and set it with `annals stream meta set`. \
+         If the source continues the same stream at its next revision, pass --append --same-history"
     )]
     Truncation(String),
     /// This stream has events in the target that the source of an import neither repeats nor continues.
     #[error(
         "stream {0:?} has events in this cluster that the source neither repeats nor continues, and the import would \
-         replace them, hide them or mix with them; import it under another name with --rename, or remove it from the source"
+         replace them, hide them or mix with them; import it under another name with --rename, or remove it from the source. \
+         If the source continues the same stream at its next revision, pass --append --same-history"
     )]
     Overlap(String),
     /// A restore cannot apply the erasures of a backup. The string has the reason and the remedy.

@@ -7,4 +7,5 @@ pub mod history;
 pub mod import;
 pub mod line;
 pub mod overlap;
+pub mod owned;
 pub mod stubs;

@@ -26,7 +26,7 @@ mod imports;
 // The folders are private: other crates import these modules from the root.
 pub use backups::{access, create, erasures, restore, search, verify};
 pub use format::{manifest, place, segment};
-pub use imports::{admission, compatibility, gaps, history, import, line, overlap, stubs};
+pub use imports::{admission, compatibility, gaps, history, import, line, overlap, owned, stubs};
 
 pub use annals_core::{Cut, Position, Timestamp, rfc3339};
 pub use error::Error;

@@ -10,6 +10,9 @@ use super::node::Node;
 use crate::support::CommandOutput;
 use crate::support::signed_in::run_with_input;
 
+/// The flags for a source that continues the streams of the target.
+const CONTINUE: &[&str] = &["--append", "--same-history"];
+
 /// An event whose data is its revision in the source.
 fn event(stream: &str, revision: u64) -> Value {
     json!({ "stream": stream, "revision": revision, "id": uuid::Uuid::new_v4(), "type": "T", "data": revision })
@@ -186,10 +189,12 @@ fn stubs_that_would_fill_the_disk_are_not_written() {
 fn a_stream_keeps_its_revisions_when_it_is_continued() {
     let node = Node::start();
     import(&node, &[event("a", 0), event("a", 1)], &[]).exits(0);
-    let governed = import(&node, &[truncation("a", 1), event("a", 2)], &["--append"]).exits(0);
-    assert!(governed.err.contains("earlier events too"), "{governed:#?}");
-    let plain = import(&node, &[event("a", 4)], &["--append"]).exits(0);
-    assert!(!plain.err.contains("earlier events too"), "{plain:#?}");
+    // The next revision does not prove that the stream is the same.
+    let source = [truncation("a", 1), event("a", 2)];
+    let rejected = import(&node, &source, &["--append"]).exits(2);
+    assert!(rejected.err.contains("--same-history"), "{rejected:#?}");
+    import(&node, &source, CONTINUE).exits(0);
+    import(&node, &[event("a", 4)], &["--append"]).exits(0);
     // This gap is longer than a batch.
     import_piped(&node, &[event("a", 5), event("a", 1_200)], &["--append"]).exits(0);
     assert_eq!(visible(&node, "a"), [1, 2, 4, 5, 1_200]);
@@ -285,8 +290,7 @@ fn appended_events_do_not_push_unrelated_ones_out_of_a_max_count() {
         "--allow-new-times",
         "--no-verify",
     ];
-    let resumed = import(&node, &source[..2], &resume).exits(0);
-    assert!(resumed.err.contains("earlier events too"), "{resumed:#?}");
+    import(&node, &source[..2], &resume).exits(0);
     import(&node, &source, &resume).exits(2);
     assert_eq!(visible(&node, "f"), [1, 2]);
 
@@ -388,7 +392,7 @@ fn an_import_with_a_truncation_can_be_repeated() {
         truncation("continued", 2),
     ];
     for _ in 0..2 {
-        import(&node, &source, &["--append"]).exits(0);
+        import(&node, &source, CONTINUE).exits(0);
         assert_eq!(visible(&node, "new"), [1]);
         assert_eq!(visible(&node, "continued"), [2]);
     }
@@ -504,6 +508,51 @@ fn a_resumed_import_repeats_or_continues_each_stream() {
 }
 
 #[test]
+fn a_resumed_import_does_not_take_the_events_of_another_for_its_own() {
+    let node = Node::start();
+    let modes: [(&[&str], _); 3] = [(&[], 4), (&["--append"], 2), (CONTINUE, 2)];
+    for (mode, (flags, exit_code)) in modes.into_iter().enumerate() {
+        let name = format!("s-{mode}");
+        let state = node.path(&name);
+        let first = [flags, &["--state", &state]].concat();
+        let resume = [&first[..], &["--resume"]].concat();
+        let own = event(&name, 0);
+        import(&node, std::slice::from_ref(&own), &first).exits(0);
+        import(&node, &[event(&name, 1)], &["--append"]).exits(0);
+
+        for rest in [
+            vec![truncation(&name, 2)],
+            vec![tombstone(&name)],
+            vec![event(&name, 2), truncation(&name, 2)],
+        ] {
+            let source = [vec![own.clone()], rest].concat();
+            import(&node, &source, &resume).exits(exit_code);
+        }
+
+        let limit = metadata(&name, 0, json!({ "$maxCount": 2 }));
+        import(&node, &[limit, event(&name, 2)], CONTINUE).exits(0);
+        import(&node, &[own, event(&name, 3)], &resume).exits(exit_code);
+        assert_eq!(visible(&node, &name), [1, 2]);
+    }
+}
+
+#[test]
+fn a_resumed_import_that_appends_governs_its_own_events_after_a_crash() {
+    let node = Node::start();
+    let state = node.path("state");
+    let resume = ["--state", &state, "--resume"];
+    let source = [event("a", 1), event("a", 3), truncation("a", 3)];
+    import(&node, &source[..1], &["--append", "--state", &state]).exits(0);
+
+    // The state lacks the second event and the stub before it.
+    let outdated = fs::read(&state).expect("saved");
+    import(&node, &source[..2], &resume).exits(0);
+    fs::write(&state, outdated).expect("written");
+    import(&node, &source, &resume).exits(0);
+    assert_eq!(visible(&node, "a"), [3]);
+}
+
+#[test]
 fn an_import_is_resumed_after_an_erasure_in_source_and_target() {
     let node = Node::start();
     let state = node.path("state");
@@ -539,7 +588,7 @@ fn events_are_not_appended_to_a_stream_that_stays_deleted() {
         ([event("a", 0), truncation("a", 0)], 4),
         ([event("a", 1), json!("not an event")], 2),
     ] {
-        import(&node, &source, &["--append"]).exits(exit_code);
+        import(&node, &source, CONTINUE).exits(exit_code);
         assert_eq!(node.run(&["log", "export"]).exits(0).out, log);
     }
 
@@ -551,7 +600,7 @@ fn events_are_not_appended_to_a_stream_that_stays_deleted() {
     // A history recreates the stream with its own `$tb`.
     let after_deletion = metadata("continued", 1, json!({ "$tb": 1 }));
     let recreation = [event("continued", 1), after_deletion];
-    import(&node, &recreation, &["--append"]).exits(0);
+    import(&node, &recreation, CONTINUE).exits(0);
     assert_eq!(visible(&node, "continued"), [1]);
 }
 

@@ -32,7 +32,7 @@ use self::erased::ErasedFilter;
 use self::preview::preview;
 use self::report::{Imported, check_complete, print_report, warn_about_read, warn_about_written};
 use self::source::{Source, SourceEvents};
-use self::state::{SavedState, StateWriter, load_state};
+use self::state::{SAVE_INTERVAL, SavedState, StateWriter, load_state};
 use self::validator::{EventValidator, Skipped};
 use crate::Connection;
 use crate::commands::last_position;
@@ -112,8 +112,8 @@ async fn prepare<'a>(
     let overlap = Overlap {
         placing,
         appends: state.appends,
-        foreign_through: if state.has_repeated { 0 } else { target_start },
-        target_start,
+        is_same_history: arguments.same_history,
+        owned: state.owned.clone(),
         moved: state.moved.clone(),
     };
     let gaps = if source.can_be_read_twice() {
@@ -169,7 +169,7 @@ async fn execute(
     let mut state_writer = StateWriter {
         path: arguments.state.clone(),
         state,
-        written: Instant::now(),
+        due: Instant::now() + SAVE_INTERVAL,
     };
     let before = state_writer.state.events;
     let mut progress = Progress::new();
@@ -187,8 +187,7 @@ async fn execute(
     drop(progress);
 
     // Save the state and print the warnings even if the import failed.
-    state_writer.state.moved.clone_from(import.moved());
-    state_writer.write()?;
+    state_writer.write(&import)?;
     let skipped = validator.report_skipped();
     warn_about_written(&import);
     let has_written = state_writer.state.events > before;

@@ -20,7 +20,8 @@ use uuid::Uuid;
 
 use crate::error::{Error, Stubs};
 use crate::line::{PortableEvent, TOMBSTONE, snapshot_parts};
-use crate::overlap::{Overlap, OverlapCheck, Placing};
+use crate::overlap::{Overlap, OverlapCheck, Placing, Shown};
+use crate::owned::Owned;
 use crate::stubs;
 
 /// The number of ids that one read fetches to compare a stream of the target with the source.
@@ -32,6 +33,8 @@ pub struct GapFinder<'a> {
     placing: Placing,
     /// True if the streams of the target can have events from elsewhere than this source.
     expects_other_events: bool,
+    /// See [`Overlap::is_same_history`].
+    is_same_history: bool,
     overlap: OverlapCheck,
     /// The last position of the target before the first lookup. No stream is looked up after events
     /// of it were sent.
@@ -41,13 +44,10 @@ pub struct GapFinder<'a> {
     is_preview: bool,
     /// True if an earlier pass over the source has checked it against the target.
     was_previewed: bool,
-    /// With [`Placing::Next`], the first revision in the source of each stream that starts after
-    /// revision 0, unless stubs separate it from earlier events of the target.
-    late_starts: HashMap<String, u64>,
+    /// For a stream of an import that appends, a revision below which the target has no unrelated event.
+    related_ends: HashMap<String, u64>,
     /// The streams whose events cannot keep their revisions, because the target has others there. They get no stubs.
     renumbered: HashSet<String>,
-    /// The streams whose `$maxCount` may hide imported events that the source has not repeated in this run.
-    assumed_own: BTreeSet<String>,
     stubs: Stubs,
     /// The disk space that the stubs may take, once that was looked up.
     stub_bytes_max: Option<u64>,
@@ -58,8 +58,8 @@ pub struct GapFinder<'a> {
 struct SourceStream {
     /// The revision that its next event has if none is missing.
     next: u64,
-    /// The id of its first event, once that has come.
-    first_id: Option<Uuid>,
+    /// True once its first event has come.
+    has_events: bool,
     /// The number of events that it had in the target, if that was looked up.
     events_in_target: Option<u64>,
     /// True if it had metadata that can have hidden events.
@@ -70,6 +70,8 @@ struct SourceStream {
     has_truncation: bool,
     /// True if the source has its tombstone.
     has_tombstone: bool,
+    /// True if the source has new metadata or a tombstone that must not act on unrelated events of it.
+    is_governed: bool,
     /// The revision after its latest stub.
     stubs_end: u64,
     /// The number of events that it had in the target, once [`GapFinder::check_append`] has seen it.
@@ -90,14 +92,14 @@ impl<'a> GapFinder<'a> {
             target,
             placing: overlap.placing,
             expects_other_events: overlap.appends,
+            is_same_history: overlap.is_same_history,
             renumbered: overlap.moved.keys().cloned().collect(),
             overlap: OverlapCheck::new(target, overlap),
             target_tail: None,
             streams: HashMap::new(),
             is_preview: false,
             was_previewed: false,
-            late_starts: HashMap::new(),
-            assumed_own: BTreeSet::new(),
+            related_ends: HashMap::new(),
             stubs: Stubs::default(),
             stub_bytes_max: None,
             unknown_ends: BTreeSet::new(),
@@ -120,20 +122,24 @@ impl<'a> GapFinder<'a> {
         let fresh = GapFinder::new(self.target, self.overlap.into_overlap());
         GapFinder {
             was_previewed: true,
-            late_starts: self.late_starts,
+            related_ends: self.related_ends,
             renumbered: self.renumbered,
-            assumed_own: self.assumed_own,
             // The import itself reduces the free space.
             stub_bytes_max: self.stub_bytes_max,
             ..fresh
         }
     }
 
-    /// Returns true if an event can act on unrelated events of the target, which
-    /// [`GapFinder::follows_unrelated_events`] must then rule out.
+    /// Returns true if an event can act on unrelated events of the target, which must then be ruled out.
     pub(crate) fn may_act_on_other_events(&self, event: &PortableEvent) -> bool {
-        let acts_on_stream = subject_of(event).is_some_and(is_of_application);
+        let acts_on_stream = subject_of(event).is_some_and(is_of_application)
+            || truncation_or_deletion(event).is_some();
         self.expects_other_events && acts_on_stream && !self.overlap.is_repeat(event)
+    }
+
+    /// Returns the events of the target that are known to belong to the import.
+    pub(crate) fn owned(&self) -> &Owned {
+        &self.overlap.owned
     }
 
     /// Returns the stubs that the events so far need.
@@ -145,23 +151,6 @@ impl<'a> GapFinder<'a> {
     /// event nor the last revision, in alphabetical order. [`GapFinder::finish`] finds them.
     pub fn unknown_ends(&self) -> &BTreeSet<String> {
         &self.unknown_ends
-    }
-
-    /// Returns the application streams whose earlier events this import can hide or expose, although only a
-    /// revision says that the source continues them. In alphabetical order.
-    pub fn assumed_continuations(&self) -> BTreeSet<&str> {
-        let mut names: BTreeSet<&str> = self.assumed_own.iter().map(String::as_str).collect();
-        for (name, first_revision) in &self.late_starts {
-            let Some(stream) = self.streams.get(name) else {
-                continue;
-            };
-            let is_governed = stream.has_metadata || stream.has_tombstone;
-            let is_continued = stream.events_in_target >= Some(*first_revision);
-            if self.expects_other_events && is_governed && is_continued && is_of_application(name) {
-                names.insert(name.as_str());
-            }
-        }
-        names
     }
 
     /// Returns true if an application stream needs stubs, or was truncated or deleted and has no event left.
@@ -186,13 +175,18 @@ impl<'a> GapFinder<'a> {
         self.overlap.check_continuation(event).await?;
         if let Some(subject) = subject_of(event) {
             if !self.was_previewed {
-                let is_in_source = self.stream(subject).first_id.is_some();
-                self.overlap
-                    .check_subject(subject, is_in_source, event)
-                    .await?;
+                let next = self.stream(subject).next;
+                self.overlap.check_subject(subject, next, event).await?;
             }
-            if truncation_or_deletion(event).is_some() || self.may_act_on_other_events(event) {
+            let is_governed = self.may_act_on_other_events(event);
+            if is_governed || truncation_or_deletion(event).is_some() {
                 self.look_up(subject).await?;
+            }
+            self.stream(subject).is_governed |= is_governed;
+
+            // A preview waits for the end of the source, which may still repeat or continue the stream.
+            if is_governed && !self.is_preview && !self.was_previewed {
+                self.reject_unrelated(subject).await?;
             }
         }
 
@@ -206,6 +200,10 @@ impl<'a> GapFinder<'a> {
         }
         if let Some((_, covered)) = snapshot_parts(&event.stream) {
             self.look_up(covered).await?;
+            if self.expects_other_events {
+                let next = self.stream(covered).next;
+                self.is_related(covered, next).await?;
+            }
         }
         if event.revision > Some(0) {
             self.look_up(&event.stream).await?;
@@ -229,11 +227,16 @@ impl<'a> GapFinder<'a> {
         // Advance the stream.
         let stream = self.stream(&event.stream);
         stream.next = revision.saturating_add(1);
-        let is_first = stream.first_id.is_none();
-        stream.first_id.get_or_insert(event.id);
-        let is_adjacent = missing.is_empty() || stream.events_in_target == Some(0);
-        if is_first && is_adjacent && self.placing == Placing::Next && event.revision > Some(0) {
-            self.late_starts.insert(event.stream.clone(), revision);
+        let is_first = !stream.has_events;
+        stream.has_events = true;
+
+        // The user vouches for the events before the import's first one, but not for those between its runs.
+        let is_adjacent = stream.events_in_target >= Some(revision);
+        if self.is_same_history && is_first && is_adjacent && event.revision.is_some() {
+            let own = self.owned().span(&event.stream);
+            let start = own.map_or(revision, |own| own.start.min(revision));
+            let related_end = self.related_ends.entry(event.stream.clone()).or_default();
+            *related_end = start.max(*related_end);
         }
         Ok(missing)
     }
@@ -297,7 +300,8 @@ impl<'a> GapFinder<'a> {
         missing: &Range<u64>,
     ) -> Result<(), Error> {
         let name = &event.stream;
-        if !self.expects_other_events || self.was_previewed || !is_of_application(name) {
+        let is_compared = is_of_application(name) || snapshot_parts(name).is_some();
+        if !self.expects_other_events || self.was_previewed || !is_compared {
             return Ok(());
         }
         let in_target = match self.stream(name).appended_to {
@@ -308,22 +312,26 @@ impl<'a> GapFinder<'a> {
 
         // An event whose revision is taken must repeat the event there.
         let compared_end = self.stream(name).compared_end;
-        let revision = event.revision.unwrap_or(compared_end);
+        let own_end = self.owned().span(name).map_or(0, |own| own.end);
+        let revision = event.revision.unwrap_or(compared_end.max(own_end));
         let mut is_repeat = false;
         if revision < in_target && !self.renumbered.contains(name) {
             is_repeat = self.is_in_target(event, revision).await?;
-            if !is_repeat {
+            if is_repeat {
+                self.overlap.owned.add(name, revision);
+            } else {
                 self.renumbered.insert(name.clone());
                 self.stream(name).ids_ahead = HashMap::new();
             }
         }
 
-        // The source may hide the events that it repeats, because it has hidden them itself. Nothing shows that
-        // the events which it passes over are its own.
+        // The source may hide the events that it repeats, because it has hidden them itself. Of those that
+        // it passes over, only the events of its earlier runs are its own.
         let passed_over = compared_end..if is_repeat { revision } else { in_target };
         let compared = if is_repeat { revision + 1 } else { in_target };
         self.stream(name).compared_end = compared_end.max(compared);
-        if !passed_over.is_empty() && self.stream(name).appendable.is_none() {
+        let may_hide = is_of_application(name) && !passed_over.is_empty();
+        if may_hide && self.stream(name).appendable.is_none() {
             let limit = self.length_that_shows(name, passed_over).await?;
             self.stream(name).appendable = limit.map(|length| length.saturating_sub(in_target));
         }
@@ -348,27 +356,17 @@ impl<'a> GapFinder<'a> {
     /// Returns the greatest length at which the `$maxCount` of a stream in the target hides none of the events with
     /// these revisions that are visible now. Those from earlier runs of this import do not count. `None` is no limit.
     async fn length_that_shows(
-        &mut self,
+        &self,
         name: &str,
         revisions: Range<u64>,
     ) -> Result<Option<u64>, Error> {
         let Some(max_count) = self.metadata_in_target(name).await?.max_count else {
             return Ok(None);
         };
-        let mut first = None;
-        let mut next = revisions.start;
-        while let Some(event) = self.overlap.first_visible(name, next).await? {
-            if event.revision >= revisions.end {
-                break;
-            }
-            if !self.overlap.may_have_written(&event).await? {
-                first = Some(event.revision);
-                break;
-            }
-            // Another import could have written it.
-            self.assumed_own.insert(name.to_owned());
-            next = event.revision + 1;
-        }
+        let first = self
+            .overlap
+            .first_unrelated(name, revisions, Shown::Visible)
+            .await?;
         Ok(first.map(|revision| revision.saturating_add(max_count)))
     }
 
@@ -386,7 +384,8 @@ impl<'a> GapFinder<'a> {
             return Ok(id == event.id);
         }
 
-        if event.revision.is_some() && self.was_imported(name, revision).await? {
+        let keeps_revision = event.revision.is_some() && is_of_application(name);
+        if keeps_revision && self.was_imported(name, revision).await? {
             return Err(Error::Invalid(format!(
                 "stream {name:?} has a stub at revision {revision} in this cluster, which cannot be replaced with its \
                  event; import all parts of the stream in their order, under another name with --rename"
@@ -419,7 +418,7 @@ impl<'a> GapFinder<'a> {
     /// As in the server, every event of a metadata stream counts, whatever its type.
     fn observe_metadata(&mut self, described: &str, event: &PortableEvent) {
         // Earlier metadata that are not in the source may have had any retention.
-        let is_first = self.stream(&event.stream).first_id.is_none();
+        let is_first = !self.stream(&event.stream).has_events;
         let lacks_earlier_metadata = is_first && event.revision > Some(0);
 
         let metadata = Metadata::parse(&event.data);
@@ -471,49 +470,39 @@ impl<'a> GapFinder<'a> {
         if self.placing == Placing::Next && !self.was_previewed {
             self.reject_deleted_streams().await?;
         }
-        // The import itself checks each `$tb` before it sends it.
-        if self.is_preview && self.expects_other_events {
-            self.reject_truncations().await?;
-        }
-        Ok(())
-    }
-
-    /// Fails if the source has metadata or a tombstone for a stream in which its events would follow unrelated ones.
-    async fn reject_truncations(&mut self) -> Result<(), Error> {
-        let mut truncated = Vec::new();
-        for (name, stream) in &self.streams {
-            let is_governed = stream.has_metadata || stream.has_tombstone;
-            if stream.has_truncation || (is_governed && is_of_application(name)) {
-                truncated.push((name.clone(), stream.first_id));
-            }
-        }
-        truncated.sort_unstable();
-
-        for (name, first_id) in truncated {
-            let next = self.events_before(&name).await?;
-            if !self.follows_unrelated_events(&name, next) {
-                continue;
-            }
-
-            // An earlier run may have written the first event, which then keeps its revision.
-            let late_start = self.late_starts.get(&name).copied();
-            let mut is_repeated = false;
-            for revision in [Some(0), late_start].into_iter().flatten() {
-                if first_id.is_some() && revision < next {
-                    is_repeated |= self.id_in_target(&name, revision).await? == first_id;
-                }
-            }
-            if !is_repeated {
-                return Err(Error::Truncation(name));
+        if self.is_preview {
+            let governed = self.streams.iter().filter(|(_, stream)| stream.is_governed);
+            let names: BTreeSet<String> = governed.map(|(name, _)| name.clone()).collect();
+            for name in names {
+                self.reject_unrelated(&name).await?;
             }
         }
         Ok(())
     }
 
-    /// Returns the id of an event of the target, even a hidden one. `None` if it was reclaimed.
-    async fn id_in_target(&self, stream: &str, revision: u64) -> Result<Option<Uuid>, Error> {
-        let ids = self.ids_in_target(stream, revision, 1).await?;
-        Ok(ids.get(&revision).copied())
+    /// Fails if a stream had unrelated events in the target before this run.
+    async fn reject_unrelated(&mut self, name: &str) -> Result<(), Error> {
+        if self.is_related(name, u64::MAX).await? {
+            return Ok(());
+        }
+        Err(Error::Truncation(name.to_owned()))
+    }
+
+    /// Returns true, and remembers, if a stream had no unrelated event below the revision `end` before this run.
+    async fn is_related(&mut self, name: &str, end: u64) -> Result<bool, Error> {
+        if self.renumbered.contains(name) {
+            return Ok(false);
+        }
+        let start = self.related_ends.get(name).copied().unwrap_or(0);
+        let end = end.min(self.events_before(name).await?);
+        let unrelated = self
+            .overlap
+            .first_unrelated(name, start..end, Shown::AlsoHidden)
+            .await?;
+        if unrelated.is_none() {
+            self.related_ends.insert(name.to_owned(), start.max(end));
+        }
+        Ok(unrelated.is_none())
     }
 
     /// Returns the ids of up to `limit` events of the target from a revision on, even hidden ones, by revision.
@@ -546,7 +535,7 @@ impl<'a> GapFinder<'a> {
     /// Its events would be hidden, and its metadata would reveal the deleted events.
     async fn reject_deleted_streams(&self) -> Result<(), Error> {
         for (name, stream) in &self.streams {
-            let is_written = stream.first_id.is_some() || stream.has_metadata;
+            let is_written = stream.has_events || stream.has_metadata;
             if !is_written || stream.has_truncation || !is_of_application(name) {
                 continue;
             }
@@ -563,11 +552,17 @@ impl<'a> GapFinder<'a> {
         self.streams.get(stream)?.events_in_target
     }
 
-    /// Returns true if the imported events of a stream, of which the first has the revision
-    /// `first_here` in the target, come after events that the source does not continue.
-    pub(crate) fn follows_unrelated_events(&self, stream: &str, first_here: u64) -> bool {
-        let is_continued = self.late_starts.get(stream) == Some(&first_here);
-        self.expects_other_events && first_here > 0 && !is_continued
+    /// Returns true if an import that appends cannot prove that a stream has only its events below the revision `end`.
+    /// `acknowledged` has what it has written so far, so this also finds events that others wrote during the run.
+    pub(crate) fn has_unrelated_events(
+        &self,
+        stream: &str,
+        end: u64,
+        acknowledged: &Owned,
+    ) -> bool {
+        let related_end = self.related_ends.get(stream).copied().unwrap_or(0);
+        let appends = self.expects_other_events && self.placing == Placing::Next;
+        appends && acknowledged.first_other(stream, related_end) < end
     }
 
     fn stream(&mut self, name: &str) -> &mut SourceStream {

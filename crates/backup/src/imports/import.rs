@@ -30,6 +30,7 @@ use crate::history::{EventSelection, Reader};
 pub use crate::line::Incoming;
 use crate::line::{PortableEvent, Rolling, TOMBSTONE, snapshot_parts};
 pub use crate::overlap::{Moved, Placing};
+use crate::owned::Owned;
 use crate::stubs::Upcoming;
 
 /// The maximum size of a batch, in events and in bytes.
@@ -131,6 +132,7 @@ pub struct Import<'a> {
     gaps: GapFinder<'a>,
     streams: HashMap<String, StreamProgress>,
     moved: Moved,
+    owned: Owned,
     /// The number of links to each stream, if the cluster assigns the revisions.
     links: HashMap<String, u64>,
     /// The latest event of the source and the stubs before it, as far as they are not in a batch yet.
@@ -162,6 +164,7 @@ impl<'a> Import<'a> {
             client,
             placing,
             allows_new_times: false,
+            owned: gaps.owned().clone(),
             gaps,
             streams: HashMap::new(),
             moved,
@@ -188,9 +191,9 @@ impl<'a> Import<'a> {
         self.allows_new_times = true;
     }
 
-    /// Returns true if this import started from the beginning, and has found events of an earlier one.
-    pub fn repeats_earlier_import(&self) -> bool {
-        self.placing == Placing::FromTheBeginning && self.repeated_some
+    /// Returns the revisions that the cluster has acknowledged to this and earlier runs. A resumed run needs them.
+    pub fn owned(&self) -> &Owned {
+        &self.owned
     }
 
     /// Returns the streams whose revisions have changed. Pass them to [`Import::new`] to resume.
@@ -214,11 +217,6 @@ impl<'a> Import<'a> {
     /// See [`GapFinder::unknown_ends`].
     pub fn unknown_ends(&self) -> &BTreeSet<String> {
         self.gaps.unknown_ends()
-    }
-
-    /// See [`GapFinder::assumed_continuations`].
-    pub fn assumed_continuations(&self) -> BTreeSet<&str> {
-        self.gaps.assumed_continuations()
     }
 
     /// Returns true if the source lacks events of the application streams that were imported.
@@ -417,18 +415,18 @@ impl<'a> Import<'a> {
         let described = subject_of(event)?;
         let names_other_event =
             truncation_or_deletion(event).is_some() && self.moved.contains_key(described);
-        let first_here = match self
-            .streams
-            .get(described)
-            .and_then(|progress| progress.bounds)
-        {
-            Some((first, _)) => first,
-            None => self.next_here(described),
-        };
-        if names_other_event || self.gaps.follows_unrelated_events(described, first_here) {
+        let acts_on_others =
+            self.gaps.may_act_on_other_events(event) && self.has_unrelated_events(described);
+        if names_other_event || acts_on_others {
             return Some(Error::Truncation(described.to_owned()));
         }
         None
+    }
+
+    /// See [`GapFinder::has_unrelated_events`]. All earlier events must have been acknowledged.
+    fn has_unrelated_events(&self, stream: &str) -> bool {
+        self.gaps
+            .has_unrelated_events(stream, self.next_here(stream), &self.owned)
     }
 
     /// Makes a batch of events, in their order.
@@ -508,12 +506,9 @@ impl<'a> Import<'a> {
         };
 
         // If the stream had other events before, the snapshot lacks them.
-        let progress = self.streams.get(covered);
-        let bounds = progress.and_then(|progress| progress.bounds);
-        let first_here = bounds.map_or(0, |(first, _)| first);
-        let fits = progress.is_some()
+        let fits = self.streams.contains_key(covered)
             && !self.moved.contains_key(covered)
-            && !self.gaps.follows_unrelated_events(covered, first_here)
+            && !self.has_unrelated_events(covered)
             && through.get() < self.next_here(covered);
         if fits {
             return;
@@ -573,6 +568,9 @@ impl<'a> Import<'a> {
         let mut place = 0;
         for (Incoming { event, place: at }, revision) in front.events.iter().zip(&answer.revisions)
         {
+            if !event.is_tombstone() {
+                self.owned.add(&event.stream, *revision);
+            }
             if event.is_stub() {
                 self.stubs += 1;
                 continue;
@@ -670,8 +668,8 @@ mod tests {
         let overlap = crate::overlap::Overlap {
             placing: Placing::Next,
             appends: true,
-            foreign_through: 0,
-            target_start: 0,
+            is_same_history: false,
+            owned: Owned::default(),
             moved: Moved::new(),
         };
         let gaps = GapFinder::new(&client, overlap);

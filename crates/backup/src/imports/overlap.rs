@@ -9,12 +9,11 @@
 //! - Metadata and a tombstone act on a whole stream, whose events must therefore be from this import. For an
 //!   import that appends, [`crate::gaps`] has that rule.
 //!
-//! The target records which events an import wrote, but not which import. Revisions and positions tell those
-//! apart. An import that appends may continue what applications wrote, as after a restore, so there only
-//! revisions count.
+//! An event of the target is from this import only if [`Owned`] has its revision. Any other is *unrelated*, whoever
+//! wrote it and whenever.
 
-use std::collections::{HashMap, HashSet};
-use std::ops::ControlFlow;
+use std::collections::HashMap;
+use std::ops::{ControlFlow, Range};
 
 use annals_client::{Client, Direction, Item, Place, Query, Recorded};
 use annals_core::Metadata;
@@ -24,6 +23,7 @@ use uuid::Uuid;
 use crate::error::Error;
 use crate::history::{EventSelection, Reader};
 use crate::line::{PortableEvent, TOMBSTONE, snapshot_parts};
+use crate::owned::Owned;
 
 /// How a run of an import relates to the events that its target already has.
 #[derive(Clone, Debug)]
@@ -32,10 +32,10 @@ pub struct Overlap {
     pub placing: Placing,
     /// True if it may add to application streams that have unrelated events.
     pub appends: bool,
-    /// The events of the target up to this position are not from an earlier run of this import.
-    pub foreign_through: u64,
-    /// The last position of the target when the first run of this import started.
-    pub target_start: u64,
+    /// True if the user has declared that the source continues the streams that it joins at their next revision.
+    pub is_same_history: bool,
+    /// The events that earlier runs of this import have written or repeated.
+    pub owned: Owned,
     /// The streams to whose events earlier runs have given other revisions.
     pub moved: Moved,
 }
@@ -44,6 +44,8 @@ pub struct Overlap {
 pub(crate) struct OverlapCheck {
     target: Client,
     overlap: Overlap,
+    /// The events of earlier runs, and those that the source has repeated in this pass.
+    pub(crate) owned: Owned,
     /// True if the target has application events, once that is known.
     has_events: Option<bool>,
     /// For each stream that was looked up, what the source must repeat before it continues the stream.
@@ -53,8 +55,10 @@ pub(crate) struct OverlapCheck {
 /// The end of a stream in the target.
 #[derive(Default)]
 struct Repeats {
-    /// The ids of its events, from the first that the source repeats. Empty if it repeats none.
-    ids: HashSet<Uuid>,
+    /// The revision after its latest event.
+    end: u64,
+    /// The revisions of its events by id, from the first that the source repeats. Empty if it repeats none.
+    ids: HashMap<Uuid, u64>,
     /// The id of the latest event. `None` once the source has repeated it, and may continue the stream.
     latest: Option<Uuid>,
 }
@@ -63,6 +67,7 @@ impl OverlapCheck {
     pub(crate) fn new(target: &Client, overlap: Overlap) -> Self {
         OverlapCheck {
             target: target.linearizable(),
+            owned: overlap.owned.clone(),
             overlap,
             has_events: None,
             repeats: HashMap::new(),
@@ -90,7 +95,9 @@ impl OverlapCheck {
         if repeats.latest == Some(event.id) {
             repeats.latest = None;
         }
-        if repeats.latest.is_some() && !repeats.ids.contains(&event.id) {
+        if let Some(revision) = repeats.ids.get(&event.id) {
+            self.owned.add(&event.stream, *revision);
+        } else if repeats.latest.is_some() {
             return Err(Error::Overlap(event.stream.clone()));
         }
         Ok(())
@@ -99,18 +106,18 @@ impl OverlapCheck {
     /// Returns true if [`OverlapCheck::check_continuation`] has found an event in the target, so that it changes nothing.
     pub(crate) fn is_repeat(&self, event: &PortableEvent) -> bool {
         let repeats = self.repeats.get(&event.stream);
-        repeats.is_some_and(|repeats| repeats.ids.contains(&event.id))
+        repeats.is_some_and(|repeats| repeats.ids.contains_key(&event.id))
     }
 
-    /// Checks metadata or a tombstone for the stream `subject`. `is_in_source` is true if an event of that stream
-    /// has preceded it in this pass.
+    /// Checks metadata or a tombstone for the stream `subject`. `next_in_source` is the revision after the events
+    /// of that stream that have preceded it in this pass.
     ///
     /// # Errors
     /// [`Error::Overlap`], or the target fails.
     pub(crate) async fn check_subject(
         &mut self,
         subject: &str,
-        is_in_source: bool,
+        next_in_source: u64,
         event: &PortableEvent,
     ) -> Result<(), Error> {
         if self.overlap.appends || subject.starts_with('$') || !self.has_events().await? {
@@ -119,8 +126,15 @@ impl OverlapCheck {
         let Some(latest) = self.latest(subject).await? else {
             return Ok(());
         };
-        let may_be_own = is_in_source || latest.position > self.overlap.foreign_through;
-        if may_be_own && self.is_imported(&latest).await? {
+
+        // In a first import, the cluster compares the events so far. Otherwise, ignore what this run has added.
+        let end = latest.revision + 1;
+        let unproven = match self.overlap.placing {
+            Placing::FromTheBeginning => next_in_source..end,
+            Placing::Next => 0..self.repeats.get(subject).map_or(end, |repeats| repeats.end),
+        };
+        let unrelated = self.first_unrelated(subject, unproven, Shown::AlsoHidden);
+        if unrelated.await?.is_none() {
             return Ok(());
         }
 
@@ -131,29 +145,35 @@ impl OverlapCheck {
         Err(Error::Overlap(subject.to_owned()))
     }
 
-    /// Returns true if an earlier run of this import can have written an event. Applications write between runs too.
-    pub(crate) async fn may_have_written(&self, stored: &Recorded) -> Result<bool, Error> {
-        Ok(stored.position > self.overlap.target_start && self.is_imported(stored).await?)
-    }
-
-    /// Returns the first event that a stream shows in the target from a revision on.
-    pub(crate) async fn first_visible(
+    /// Returns the first of these revisions at which the target has an unrelated event.
+    pub(crate) async fn first_unrelated(
         &self,
         stream: &str,
-        from: u64,
-    ) -> Result<Option<Recorded>, Error> {
-        let query = Query {
-            stream: Some(stream.to_owned()),
-            after: from.checked_sub(1).map(Place::Revision),
-            limit: Some(1),
-            ..Query::default()
-        };
-        let read = async { self.target.events().read(&query).await?.collect().await };
-        match read.await {
-            Ok(events) => Ok(events.into_iter().next()),
-            Err(annals_client::Error::StreamNotFound(_)) => Ok(None),
-            Err(error) => Err(error.into()),
+        revisions: Range<u64>,
+        shown: Shown,
+    ) -> Result<Option<u64>, Error> {
+        let mut next = self.owned.first_other(stream, revisions.start);
+        while next < revisions.end {
+            let query = Query {
+                stream: Some(stream.to_owned()),
+                after: next.checked_sub(1).map(Place::Revision),
+                limit: Some(1),
+                hidden: shown == Shown::AlsoHidden,
+                ..Query::default()
+            };
+            let stored = self.read(&query, ControlFlow::Break).await?;
+            let Some(stored) = stored.filter(|stored| stored.revision < revisions.end) else {
+                break;
+            };
+
+            // Nothing can expose an erased event, and the source may lack it.
+            let is_ignored = shown == Shown::AlsoHidden && stored.is_erased();
+            if !is_ignored && !self.owned.contains(stream, stored.revision) {
+                return Ok(Some(stored.revision));
+            }
+            next = self.owned.first_other(stream, stored.revision + 1);
         }
+        Ok(None)
     }
 
     fn must_continue(&self, event: &PortableEvent) -> bool {
@@ -172,8 +192,12 @@ impl OverlapCheck {
         let Some(latest) = self.latest(&first.stream).await? else {
             return Ok(Repeats::default());
         };
-        if self.follows(first, &latest).await? || self.is_deletion_of_nothing(&latest).await? {
-            return Ok(Repeats::default());
+        let continued = Repeats {
+            end: latest.revision + 1,
+            ..Repeats::default()
+        };
+        if self.follows(first, &latest) || self.is_deletion_of_nothing(&latest).await? {
+            return Ok(continued);
         }
 
         // The source may also continue after placeholders at the end of the stream.
@@ -181,32 +205,31 @@ impl OverlapCheck {
             .read_backwards(&first.stream, Some(1), ControlFlow::Break)
             .await?;
         if let Some(placeholder) = last.filter(Recorded::is_erased)
-            && self.follows(first, &placeholder).await?
+            && self.overlap.is_same_history
+            && self.follows(first, &placeholder)
         {
-            return Ok(Repeats::default());
+            return Ok(continued);
         }
         Ok(Repeats {
             ids: self.ids_from(first).await?.unwrap_or_default(),
             latest: Some(latest.id),
+            ..continued
         })
     }
 
-    /// Returns true if an event of the source comes after the latest event of its stream in the target.
-    async fn follows(&self, event: &PortableEvent, latest: &Recorded) -> Result<bool, Error> {
-        let is_older = latest.position <= self.overlap.foreign_through;
+    /// Returns true if an event of the source continues the latest event of its stream in the target.
+    fn follows(&self, event: &PortableEvent, latest: &Recorded) -> bool {
+        let is_own = self.owned.contains(&event.stream, latest.revision);
         let Some(in_source) = event.revision else {
-            return Ok(!is_older && self.is_imported(latest).await?);
+            return is_own;
         };
         let offset = self.overlap.moved.get(&event.stream).copied().unwrap_or(0);
         let in_target = in_source.saturating_add_signed(offset);
-        let is_next = in_target == latest.revision + 1;
-        if self.overlap.appends {
-            return Ok(is_next);
+        if is_own {
+            // The source may have been scavenged since an earlier run.
+            return in_target > latest.revision;
         }
-
-        // The source may have been scavenged since an earlier run.
-        let is_later = !is_older && in_target > latest.revision;
-        Ok((is_next || is_later) && self.is_imported(latest).await?)
+        self.overlap.is_same_history && in_target == latest.revision + 1
     }
 
     /// Returns true if an event is the soft deletion of a stream of which no event is left, so that other
@@ -232,11 +255,6 @@ impl OverlapCheck {
         Ok(found)
     }
 
-    async fn is_imported(&self, stored: &Recorded) -> Result<bool, Error> {
-        let place = Place::Position(stored.position);
-        Ok(self.target.events().locate(place, None).await?.is_imported)
-    }
-
     /// Returns the latest event of a stream in the target. `None` also after a tombstone, because the cluster
     /// rejects whatever follows it. Erased events do not count, because the source may lack them.
     async fn latest(&self, stream: &str) -> Result<Option<Recorded>, Error> {
@@ -255,11 +273,11 @@ impl OverlapCheck {
         Ok(latest.filter(|latest| latest.revision != TOMBSTONE))
     }
 
-    /// Returns the ids of an event and of all later ones in its stream. `None` if the target lacks the event.
-    async fn ids_from(&self, event: &PortableEvent) -> Result<Option<HashSet<Uuid>>, Error> {
-        let mut ids = HashSet::new();
+    /// Returns the revisions by id of an event and of all later ones in its stream. `None` if the target lacks the event.
+    async fn ids_from(&self, event: &PortableEvent) -> Result<Option<HashMap<Uuid, u64>>, Error> {
+        let mut ids = HashMap::new();
         let collect = |stored: Recorded| {
-            ids.insert(stored.id);
+            ids.insert(stored.id, stored.revision);
             if stored.id == event.id {
                 return ControlFlow::Break(());
             }
@@ -274,7 +292,7 @@ impl OverlapCheck {
         &self,
         stream: &str,
         limit: Option<u64>,
-        mut visit: impl FnMut(Recorded) -> ControlFlow<T>,
+        visit: impl FnMut(Recorded) -> ControlFlow<T>,
     ) -> Result<Option<T>, Error> {
         let query = Query {
             stream: Some(stream.to_owned()),
@@ -283,8 +301,17 @@ impl OverlapCheck {
             hidden: true,
             ..Query::default()
         };
+        self.read(&query, visit).await
+    }
+
+    /// Visits the events of a read until `visit` breaks. A missing or deleted stream has none.
+    async fn read<T>(
+        &self,
+        query: &Query,
+        mut visit: impl FnMut(Recorded) -> ControlFlow<T>,
+    ) -> Result<Option<T>, Error> {
         let read = async {
-            let mut reading = self.target.events().read(&query).await?;
+            let mut reading = self.target.events().read(query).await?;
             while let Some(item) = reading.next().await? {
                 if let Item::Event(resolved) = item
                     && let Some(event) = resolved.event
@@ -302,6 +329,13 @@ impl OverlapCheck {
             read => Ok(read?),
         }
     }
+}
+
+/// The events of the target that a search considers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Shown {
+    Visible,
+    AlsoHidden,
 }
 
 /// The revisions that events get.

@@ -68,6 +68,12 @@ pub(crate) struct Arguments {
     #[arg(long)]
     pub(super) append: bool,
 
+    /// With --append, declare that the source continues the history of this cluster, as after a
+    /// restore. If its first event of a stream has the next revision, its metadata and deletions
+    /// apply to the earlier events too.
+    #[arg(long, requires = "append")]
+    pub(super) same_history: bool,
+
     /// Also import events whose timestamps cannot be preserved. They get the timestamp of the
     /// previous event, or the current time if theirs is in the future.
     #[arg(long)]

@@ -78,14 +78,6 @@ pub(super) fn warn_about_written(import: &Import<'_>) {
             import.unknown_ends().len()
         );
     }
-    let continued = import.assumed_continuations();
-    if let Some(example) = continued.first() {
-        eprintln!(
-            "warning: the source continues {} of the streams here, such as {example:?}, without their first events. Its \
-             metadata and deletions for them, and their $maxCount, apply to their earlier events too",
-            continued.len()
-        );
-    }
     if import.lacks_events() {
         warn_about_lost_tags();
     }

@@ -7,13 +7,17 @@ use std::time::{Duration, Instant};
 
 use annals_backup::Error;
 use annals_backup::import::{Import, Moved};
+use annals_backup::owned::Owned;
 use serde::{Deserialize, Serialize};
 
 use super::arguments::Arguments;
 use crate::failure::Failure;
 
-/// Interval between writes of the state file.
-const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+/// The minimum interval between writes of the state file.
+pub(super) const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The file grows with the number of streams, so the next write also waits this many times as long as the last took.
+const PAUSE_FACTOR: u32 = 20;
 
 /// Progress of an import, as stored in the `--state` file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,9 +36,8 @@ pub(super) struct SavedState {
     /// The end of the target's log when the import first started.
     #[serde(default)]
     pub(super) target_start: Option<u64>,
-    /// True if the import has found some of its events in the target, so that they may precede `target_start`.
-    #[serde(default)]
-    pub(super) has_repeated: bool,
+    /// The value of [`Import::owned`].
+    pub(super) owned: Owned,
 }
 
 pub(super) fn load_state(arguments: &Arguments, source: &str) -> Result<SavedState, Failure> {
@@ -79,7 +82,8 @@ pub(super) fn load_state(arguments: &Arguments, source: &str) -> Result<SavedSta
 pub(super) struct StateWriter {
     pub(super) path: Option<PathBuf>,
     pub(super) state: SavedState,
-    pub(super) written: Instant,
+    /// The time of the next write.
+    pub(super) due: Instant,
 }
 
 impl StateWriter {
@@ -91,20 +95,21 @@ impl StateWriter {
     ) -> Result<(), Error> {
         self.state.events = events;
         self.state.after = place;
-        self.state.has_repeated |= import.repeats_earlier_import();
-        if self.path.is_some() && self.written.elapsed() >= SAVE_INTERVAL {
-            self.state.moved.clone_from(import.moved());
-            self.write()
+        let begun = Instant::now();
+        if begun >= self.due {
+            self.write(import)
                 .map_err(|error| Error::Invalid(format!("cannot write the state file: {error}")))?;
-            self.written = Instant::now();
+            self.due = Instant::now() + SAVE_INTERVAL.max(begun.elapsed() * PAUSE_FACTOR);
         }
         Ok(())
     }
 
-    pub(super) fn write(&self) -> io::Result<()> {
+    pub(super) fn write(&mut self, import: &Import<'_>) -> io::Result<()> {
         let Some(path) = &self.path else {
             return Ok(());
         };
+        self.state.moved.clone_from(import.moved());
+        self.state.owned.clone_from(import.owned());
         let temporary = path.with_extension("tmp");
         let mut file = File::create(&temporary)?;
         file.write_all(&serde_json::to_vec(&self.state)?)?;

@@ -1,0 +1,71 @@
+//! Records which events of the target belong to an import.
+//!
+//! A revision is added only with proof: the cluster has acknowledged it for an event or a stub of this import, or
+//! the event there has the id of an event of the source. A record that is outdated after a crash therefore lacks
+//! revisions, which the resumed run adds as it repeats their events, but it never has a wrong one.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+/// The revisions of an import in each stream of the target, as ascending ranges that do not touch. A stream has
+/// several only if it has other events or stubs between them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Owned(HashMap<String, Vec<Range<u64>>>);
+
+impl Owned {
+    /// Adds a revision, which must not be that of a tombstone.
+    pub(crate) fn add(&mut self, stream: &str, revision: u64) {
+        // Most streams never need a second range.
+        let entry = self.0.entry(stream.to_owned());
+        let ranges = entry.or_insert_with(|| Vec::with_capacity(1));
+
+        // Replace the ranges that contain or touch the revision with their union.
+        let first = ranges.partition_point(|range| range.end < revision);
+        let end = ranges.partition_point(|range| range.start <= revision + 1);
+        let mut union = revision..revision + 1;
+        for range in ranges.drain(first..end) {
+            union = union.start.min(range.start)..union.end.max(range.end);
+        }
+        ranges.insert(first, union);
+    }
+
+    /// Returns the first revision, from `from` on, that is not the import's.
+    pub(crate) fn first_other(&self, stream: &str, from: u64) -> u64 {
+        let mut ranges = self.0.get(stream).into_iter().flatten();
+        let containing = ranges.find(|range| range.contains(&from));
+        containing.map_or(from, |range| range.end)
+    }
+
+    /// Returns true if a revision is the import's.
+    pub(crate) fn contains(&self, stream: &str, revision: u64) -> bool {
+        self.first_other(stream, revision) > revision
+    }
+
+    /// Returns the smallest range that has all revisions of the import in a stream.
+    pub(crate) fn span(&self, stream: &str) -> Option<Range<u64>> {
+        let ranges = self.0.get(stream)?;
+        Some(ranges.first()?.start..ranges.last()?.end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revision_between_those_of_an_import_is_not_its_own() {
+        let mut owned = Owned::default();
+        for revision in [4, 0, 1, 3, 1] {
+            owned.add("a", revision);
+        }
+        assert_eq!(owned.first_other("a", 0), 2);
+        assert!(!owned.contains("a", 2) && !owned.contains("b", 0));
+        assert_eq!(owned.first_other("a", 3), 5);
+        assert_eq!(owned.span("a"), Some(0..5));
+
+        owned.add("a", 2);
+        assert_eq!(owned.first_other("a", 0), 5);
+    }
+}
