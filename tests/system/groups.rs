@@ -132,7 +132,12 @@ fn parked_events_are_not_dropped_during_a_replay() {
         (!shown.out.contains("ReplayingParkedMessages")).then_some(())
     });
     assert_eq!(listed(), 1);
-    admin("group parked drop orders-1 mailer --count 1 --yes").exits(0);
+
+    // The command reports the number that the server has dropped, not the number that was requested.
+    let ran = admin("group parked drop orders-1 mailer --count 2 --yes").exits(0);
+    assert!(ran.out.contains("has dropped 1 parked event"), "{ran:#?}");
+    let ran = admin("group parked drop orders-1 mailer --yes").exits(0);
+    assert!(ran.out.contains("has dropped nothing"), "{ran:#?}");
     assert_eq!(listed(), 0);
 }
 

@@ -206,11 +206,16 @@ impl Groups {
             .map(|_| ())
     }
 
-    /// Drops parked messages. `before` has the same meaning as in [`Groups::replay`].
+    /// Drops parked messages, and returns their number if the server reports it, as Annals does.
+    /// `before` has the same meaning as in [`Groups::replay`].
     ///
     /// # Errors
     /// As [`Groups::replay`].
-    pub async fn drop_parked(&self, group: &Group, before: Option<u64>) -> Result<(), Error> {
+    pub async fn drop_parked(
+        &self,
+        group: &Group,
+        before: Option<u64>,
+    ) -> Result<Option<u64>, Error> {
         use truncate_parked_req::options::{StopAtOption, StreamOption};
         let options = truncate_parked_req::Options {
             group_name: group.name.clone(),
@@ -228,10 +233,10 @@ impl Groups {
         };
         self.client
             .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).truncate_parked(request).await
+                let response = service(channel).truncate_parked(request).await;
+                response.map(|response| tonic::Response::new(dropped(response.metadata())))
             })
             .await
-            .map(|_| ())
     }
 }
 
@@ -241,6 +246,11 @@ impl Group {
     pub fn parked(&self) -> String {
         group_streams::parked(&self.source, &self.name)
     }
+}
+
+fn dropped(headers: &tonic::metadata::MetadataMap) -> Option<u64> {
+    let header = headers.get(annals_proto::DROPPED)?;
+    header.to_str().ok()?.parse().ok()
 }
 
 fn definition(group: &Group, new: &NewGroup) -> create_req::Options {

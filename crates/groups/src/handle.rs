@@ -59,7 +59,7 @@ pub(crate) enum Request {
     },
     Truncate {
         before: Option<u64>,
-        reply: oneshot::Sender<Result<(), Failure>>,
+        reply: oneshot::Sender<Result<u64, Failure>>,
     },
     /// Writes the checkpoint, disconnects the consumers, and ends the task.
     Close {
@@ -224,8 +224,9 @@ impl Handle {
             .await?
     }
 
-    /// Drops parked messages. With `before`, only those before this revision. Fails during a replay.
-    pub async fn truncate(&self, before: Option<u64>) -> Result<(), Failure> {
+    /// Drops parked messages, and returns their number. With `before`, only those before this
+    /// revision. Fails during a replay.
+    pub async fn truncate(&self, before: Option<u64>) -> Result<u64, Failure> {
         self.request(|reply| Request::Truncate { before, reply })
             .await?
     }

@@ -71,6 +71,9 @@ pub const HISTORY_WARNING: &str = "history warning: ";
 /// A header of `State` and `Result`. The call waits and fails as usual, but returns an empty object.
 pub const OMIT_STATE: &str = "annals-omit-state";
 
+/// A header of the response to `TruncateParked`: the number of messages that the call has dropped.
+pub const DROPPED: &str = "annals-dropped";
+
 /// Completes "events …" with every reason why the states of a projection can lack an event.
 pub const OMISSION_CAUSES: &str = "were truncated, deleted, expired or scavenged, are links that cannot be followed, are marked as JSON but have invalid data, or were rejected";
 

@@ -332,20 +332,19 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
             event: None,
             consent,
         }) => {
+            // Select the events first, so that the drop spares those that are parked while the prompt is open.
+            let before = connectors.info(&name).await?.parked.revisions.end;
             consent.ask(
                 "this drops the parked events, which will never be sent",
                 &name,
             )?;
-            let info = connectors.info(&name).await?;
-            if info.parked.is_empty() {
+            if connectors.parked(&name).await?.count_before(before) == 0 {
                 no_match::report("parked events");
+                (Ok(()), name, "nothing was dropped")
+            } else {
+                let change = "its parked events are dropped";
+                (connectors.drop_parked(&name, before).await, name, change)
             }
-            let before = info.parked.revisions.end;
-            (
-                connectors.drop_parked(&name, before).await,
-                name,
-                "its parked events are dropped",
-            )
         }
         Command::Delete { name, consent } => {
             consent.ask(

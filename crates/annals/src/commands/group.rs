@@ -195,6 +195,9 @@ pub(crate) struct ChangedGroup {
     source: String,
     /// Name of the group.
     group: String,
+    /// Number of events that `group parked drop` has dropped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dropped: Option<u64>,
 }
 
 /// A parked (dead-lettered) event, which consumers failed to process.
@@ -374,24 +377,50 @@ async fn run_parked(
             group_name,
             count,
             consent,
-        } => {
-            let scope =
-                count.map_or_else(|| "all".to_owned(), |count| format!("the oldest {count}"));
-            let what = format!(
-                "this drops {scope} of the parked events of {} on {}",
-                group_name.group, group_name.source
-            );
+        } => drop_parked(client, &group_name, count, &consent, format).await?,
+    }
+    Ok(())
+}
 
-            // Select the events first: others may be the oldest by the time the user confirms.
-            let before = revision_after_oldest(client, &group_name.group(), count).await?;
-            consent.ask(&what, &group_name.group)?;
-            let was_empty = has_no_parked(client, &group_name.group()).await;
-            groups.drop_parked(&group_name.group(), before).await?;
-            if was_empty {
-                no_match::report("parked events");
-            }
-            print_change(&group_name, "has dropped the parked events", format)?;
+async fn drop_parked(
+    client: &Client,
+    group_name: &GroupName,
+    count: Option<u64>,
+    consent: &Consent,
+    format: Format,
+) -> Result<(), Failure> {
+    // Select the events first, so that the drop spares those that are parked while the prompt is open.
+    let group = group_name.group();
+    let mut before = revision_after_oldest(client, &group, count).await?;
+    if before.is_none() && !consent.is_given() {
+        before = revision_after_newest(client, &group).await?;
+    }
+    let scope = match (count, before) {
+        (Some(count), _) => format!("the oldest {count} of the parked events"),
+        (None, Some(_)) => "all of the parked events".to_owned(),
+        (None, None) => "all events that are parked when you confirm,".to_owned(),
+    };
+    let what = format!("this drops {scope} of {} on {}", group.name, group.source);
+    consent.ask(&what, &group.name)?;
+
+    // A replay or another drop may have removed some of them, so report the server's number.
+    let dropped = client.groups().drop_parked(&group, before).await?;
+    let change = match dropped {
+        Some(0) => {
+            no_match::report("parked events");
+            "has dropped nothing".to_owned()
         }
+        Some(1) => "has dropped 1 parked event".to_owned(),
+        Some(dropped) => format!("has dropped {dropped} parked events"),
+        None => "has dropped the parked events".to_owned(),
+    };
+    match format {
+        Format::Table => print_change(group_name, &change, format)?,
+        Format::Json => output::json(&ChangedGroup {
+            source: group.source,
+            group: group.name,
+            dropped,
+        })?,
     }
     Ok(())
 }
@@ -417,6 +446,7 @@ fn print_change(group_name: &GroupName, what: &str, format: Format) -> std::io::
         Format::Json => output::json(&ChangedGroup {
             source: group_name.source.clone(),
             group: group_name.group.clone(),
+            dropped: None,
         }),
     }
 }
@@ -484,6 +514,27 @@ async fn read(
 async fn has_no_parked(client: &Client, group: &Group) -> bool {
     let oldest = parked(client, group, 1).await;
     oldest.is_ok_and(|events| events.is_empty())
+}
+
+/// Returns the revision after the newest parked message. `None` if the caller may not read them.
+async fn revision_after_newest(client: &Client, group: &Group) -> Result<Option<u64>, Failure> {
+    let source = Source::Stream {
+        name: group.parked(),
+        from: Cursor::End,
+        resolve_links: false,
+    };
+    let options = ReadOptions {
+        source,
+        direction: Direction::Backwards,
+        count: 1,
+    };
+    let messages = match read(client, options).await {
+        Ok(messages) => messages,
+        Err(annals_client::Error::AccessDenied(_)) => return Ok(None),
+        Err(error) => return Err(error.into()),
+    };
+    let newest = messages.last().and_then(Resolved::original);
+    Ok(Some(newest.map_or(0, |newest| newest.revision + 1)))
 }
 
 /// Returns the revision after the oldest `count` parked messages.

@@ -49,7 +49,10 @@ pub(super) async fn respond(
             Some(Request::Join { reply, .. }) => {
                 let _ = reply.send(Err(rejection()));
             }
-            Some(Request::Replay { reply, .. } | Request::Truncate { reply, .. }) => {
+            Some(Request::Replay { reply, .. }) => {
+                let _ = reply.send(Err(rejection()));
+            }
+            Some(Request::Truncate { reply, .. }) => {
                 let _ = reply.send(Err(rejection()));
             }
             Some(Request::Info(reply)) => {

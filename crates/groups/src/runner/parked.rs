@@ -157,15 +157,15 @@ impl Runner {
         Ok(())
     }
 
-    /// Drops the parked messages before a revision, or all.
+    /// Drops the parked messages before a revision, or all, and returns their number.
     ///
     /// Fails during a replay. Only the oldest messages can be dropped, and those belong to the
     /// replay: they would still be delivered, but no longer be stored if the leader failed.
-    pub(super) async fn truncate(&mut self, before: Option<u64>) -> Result<(), Failure> {
+    pub(super) async fn truncate(&mut self, before: Option<u64>) -> Result<u64, Failure> {
         let (first, end) = self.parked().await?;
         let end = before.map_or(end, |before| before.min(end));
         if first >= end {
-            return Ok(());
+            return Ok(0);
         }
         if let Some(replay) = &self.replay
             && !replay.is_finished()
@@ -178,7 +178,9 @@ impl Runner {
                 why: why.to_owned(),
             });
         }
-        journal::drop_parked(&self.log, &self.definition, end).await
+        let backlog = self.read_backlog().await?;
+        journal::drop_parked(&self.log, &self.definition, end).await?;
+        Ok(backlog.gaps.messages_in(first..end))
     }
 
     async fn parked(&mut self) -> Result<(u64, u64), Failure> {

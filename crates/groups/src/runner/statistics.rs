@@ -94,7 +94,9 @@ impl Runner {
         }
     }
 
-    fn read_backlog(&self) -> impl Future<Output = Result<Backlog, Failure>> + Send + use<> {
+    pub(super) fn read_backlog(
+        &self,
+    ) -> impl Future<Output = Result<Backlog, Failure>> + Send + use<> {
         let store = self.log.store().clone();
         let definition = self.definition.clone();
         let gaps = self.backlog.gaps.clone();

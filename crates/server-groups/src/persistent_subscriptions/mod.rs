@@ -456,13 +456,22 @@ impl PersistentSubscriptions for Service {
         &self,
         request: Request<TruncateParkedReq>,
     ) -> Result<Response<TruncateParkedResp>, Status> {
-        on_leader!(self, request, truncate_parked, leading, caller => {
+        let mut dropped: Option<u64> = None;
+        let mut response = on_leader!(self, request, truncate_parked, leading, caller => {
             let (name, before) = parse::truncate(request.into_inner())?;
             self.permit_manager(&caller, "subscriptions:truncateParked", &name)?;
-            leading.group(&name)?.truncate(before).await?;
+            dropped = Some(leading.group(&name)?.truncate(before).await?);
             self.audit_operation(&caller, "subscriptions:truncateParked", &name).await;
             Ok(TruncateParkedResp {})
-        })
+        })?;
+
+        // A relayed response already has the header.
+        if let Some(dropped) = dropped {
+            response
+                .metadata_mut()
+                .insert(annals_proto::DROPPED, dropped.into());
+        }
+        Ok(response)
     }
 
     async fn list(&self, request: Request<ListReq>) -> Result<Response<ListResp>, Status> {

@@ -25,7 +25,7 @@ pub(crate) struct FailedPart {
 }
 
 /// A partition, a projection or a rebuild that is blocked by a failure.
-#[derive(Serialize, JsonSchema)]
+#[derive(PartialEq, Serialize, JsonSchema)]
 pub(crate) struct ListedFailure {
     /// What is blocked.
     #[schemars(extend("enum" = ["partition", "projection", "rebuild"]))]
@@ -179,17 +179,40 @@ pub(super) async fn skip(
     consent: Consent,
     format: Format,
 ) -> Result<(), Failure> {
-    consent.ask(
-        &format!(
+    if !consent.is_given() {
+        let what = format!(
             "this skips failed events, so the states of the projection {} will not reflect them",
             part.name
-        ),
-        &part.name,
-    )?;
+        );
+        let confirmed = failures(projections, &part.name).await?;
+        consent.ask(&what, &part.name)?;
+        let current = failures(projections, &part.name).await?;
+        require_confirmed(&part, &confirmed, &current)?;
+    }
     let positions = projections
         .skip(&part.name, part.partition.as_deref())
         .await?;
     report(projections, part, "skipped", positions, format).await
+}
+
+/// Fails if a skip would include an event that failed while the prompt was open.
+fn require_confirmed(
+    part: &FailedPart,
+    confirmed: &[ListedFailure],
+    current: &[ListedFailure],
+) -> Result<(), Failure> {
+    for failure in current {
+        let is_selected = part.partition.is_none() || failure.partition == part.partition;
+        if is_selected && !failure.retried && !confirmed.contains(failure) {
+            let error = anyhow::anyhow!(
+                "nothing was skipped, because another event has failed meanwhile; see: \
+                 annals projection parked ls {}",
+                shell_name(&part.name)
+            );
+            return Err(Failure::new(Code::Failed, error));
+        }
+    }
+    Ok(())
 }
 
 /// Returns why a blocked rebuild is not resumed, and what to do instead.
@@ -272,4 +295,29 @@ async fn report(
         again.reason
     );
     Err(Failure::new(Code::Failed, error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_that_fails_while_the_prompt_is_open_is_not_skipped() {
+        let failed = |partition: &str| ListedFailure {
+            blocked: "partition",
+            partition: Some(partition.to_owned()),
+            position: Some(1),
+            reason: String::new(),
+            retried: false,
+        };
+        let part = |partition: Option<&str>| FailedPart {
+            name: "totals".to_owned(),
+            partition: partition.map(str::to_owned),
+        };
+        let confirmed = [failed("ada")];
+        let current = [failed("ada"), failed("bob")];
+        assert!(require_confirmed(&part(None), &confirmed, &confirmed).is_ok());
+        assert!(require_confirmed(&part(Some("ada")), &confirmed, &current).is_ok());
+        assert!(require_confirmed(&part(None), &confirmed, &current).is_err());
+    }
 }
