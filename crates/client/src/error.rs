@@ -123,6 +123,14 @@ impl Error {
         }
     }
 
+    /// True if a request about a consumer group was rejected. The protocol uses INTERNAL for that.
+    pub fn is_group_rejection(&self) -> bool {
+        let Error::Status(status) = self else {
+            return false;
+        };
+        trailer(status, "exception").as_deref() == Some("persistent-subscription-failed")
+    }
+
     /// True if the credentials were rejected or could not be obtained. If
     /// [`crate::Client::can_renew_credentials`], a later request may succeed.
     pub fn is_about_credentials(&self) -> bool {

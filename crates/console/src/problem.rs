@@ -144,6 +144,7 @@ impl From<Error> for HttpProblem {
             (_, Kind::NotFound) => StatusCode::NOT_FOUND,
             (_, Kind::Conflict) => StatusCode::CONFLICT,
             (_, Kind::Unavailable) => StatusCode::SERVICE_UNAVAILABLE,
+            (_, Kind::Failed) if error.is_group_rejection() => StatusCode::CONFLICT,
             (_, Kind::Failed) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         let mut problem = HttpProblem {
@@ -242,5 +243,20 @@ impl IntoResponse for HttpProblem {
             _ => {}
         }
         response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rejection_by_a_group_is_not_a_server_error() {
+        let mut status = tonic::Status::internal("nothing was dropped");
+        assert_eq!(HttpProblem::from(Error::from(status.clone())).status, 500);
+
+        let exception = "persistent-subscription-failed".parse().expect("ASCII");
+        status.metadata_mut().insert("exception", exception);
+        assert_eq!(HttpProblem::from(Error::from(status)).status, 409);
     }
 }
