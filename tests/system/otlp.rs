@@ -439,6 +439,9 @@ fn a_dry_run_reports_what_the_start_would() {
     for (variable, value, code) in [
         ("OTEL_EXPORTER_OTLP_ENDPOINT", "collector:4317", 2),
         ("OTEL_BSP_MAX_QUEUE_SIZE", "x", 2),
+        ("OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", "x", 2),
+        ("OTEL_TRACES_SAMPLER", "sometimes", 0),
+        ("OTEL_TRACES_SAMPLER", "traceidratio", 0),
         ("OTEL_EXPORTER_OTLP_CLIENT_KEY", "key.pem", 0),
     ] {
         let node = annals()
@@ -450,6 +453,17 @@ fn a_dry_run_reports_what_the_start_would() {
         assert_eq!(node.status.code(), Some(code), "{said}");
         assert!(said.contains(variable), "{said}");
     }
+}
+
+#[test]
+fn a_variable_is_reported_if_the_export_is_off() {
+    let node = annals()
+        .args(["serve", "--dry-run", "--insecure"])
+        .env("OTEL_SERVICE_NAME", "orders")
+        .output()
+        .expect("runs");
+    let said = String::from_utf8_lossy(&node.stderr);
+    assert!(said.contains("`OTEL_SERVICE_NAME` has no effect"), "{said}");
 }
 
 #[test]

@@ -33,12 +33,13 @@ const FLUSH: Duration = Duration::from_secs(2);
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The numeric variables, with their largest values. The SDK allocates the whole queue at the start.
-const NUMBERS: [(&str, u64); 5] = [
+const NUMBERS: [(&str, u64); 6] = [
     ("OTEL_BSP_MAX_QUEUE_SIZE", 65_536),
     ("OTEL_BSP_MAX_EXPORT_BATCH_SIZE", 65_536),
     ("OTEL_BSP_SCHEDULE_DELAY", DAY_MS),
     ("OTEL_EXPORTER_OTLP_TIMEOUT", DAY_MS),
     ("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", DAY_MS),
+    ("OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", u32::MAX as u64),
 ];
 
 /// Returns the trace id of this task's call, if it is recorded: 32 hexadecimal digits.
@@ -149,23 +150,24 @@ fn pairs(list: &str) -> Option<Vec<(String, String)>> {
 
 /// Returns a warning for each `OTEL_*` variable that does not have the effect that it asks for.
 pub fn warnings(config: &Config) -> Vec<String> {
-    if !config.otlp {
-        return Vec::new();
-    }
     let has_tls = endpoint(config).is_ok_and(|endpoint| endpoint.starts_with("https:"));
     let sampler = variable("OTEL_TRACES_SAMPLER").unwrap_or_default();
 
     let mut warnings = Vec::new();
-    for (name, _) in std::env::vars_os() {
+    for (name, value) in std::env::vars_os() {
         let name = name.to_string_lossy();
         // Kubernetes sets these for a service with a name such as otel-collector.
         let is_service = name.contains("_PORT") || name.ends_with("_SERVICE_HOST");
-        if name.starts_with("OTEL_")
-            && !is_service
-            && let Some(value) = variable(&name)
-            && let Some(problem) = problem(&name, &value, has_tls, &sampler)
-        {
-            warnings.push(format!("the variable `{name}` {problem}"));
+        if !name.starts_with("OTEL_") || is_service || value.is_empty() {
+            continue;
+        }
+        let found = match value.to_str() {
+            _ if !config.otlp => Some("has no effect without the option `otlp`"),
+            Some(value) => problem(&name, value, has_tls, &sampler),
+            None => Some("is not UTF-8, and is ignored"),
+        };
+        if let Some(found) = found {
+            warnings.push(format!("the variable `{name}` {found}"));
         }
     }
     warnings
@@ -176,7 +178,9 @@ pub fn warnings(config: &Config) -> Vec<String> {
 fn problem(name: &str, value: &str, has_tls: bool, sampler: &str) -> Option<&'static str> {
     let unless = |is_supported: bool, problem: &'static str| (!is_supported).then_some(problem);
     let one_of = |supported: &[&str]| {
-        let is_supported = supported.iter().any(|one| value.eq_ignore_ascii_case(one));
+        let is_supported = supported
+            .iter()
+            .any(|one| value.trim().eq_ignore_ascii_case(one));
         unless(is_supported, "has an unsupported value, and is ignored")
     };
     match name.replace("_OTLP_TRACES_", "_OTLP_").as_str() {
@@ -187,8 +191,16 @@ fn problem(name: &str, value: &str, has_tls: bool, sampler: &str) -> Option<&'st
         | "OTEL_EXPORTER_OTLP_HEADERS"
         | "OTEL_EXPORTER_OTLP_TIMEOUT"
         | "OTEL_SERVICE_NAME"
-        | "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT"
-        | "OTEL_TRACES_SAMPLER" => None,
+        | "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT" => None,
+        // The SDK neither trims the name of a sampler nor ignores its case.
+        "OTEL_TRACES_SAMPLER" => match value.strip_prefix("parentbased_").unwrap_or(value) {
+            "always_on" | "always_off" => None,
+            "traceidratio" => unless(
+                variable("OTEL_TRACES_SAMPLER_ARG").is_some(),
+                "samples every request without `OTEL_TRACES_SAMPLER_ARG`",
+            ),
+            _ => Some("has an unsupported value, and is ignored"),
+        },
         "OTEL_EXPORTER_OTLP_CERTIFICATE" => unless(has_tls, "has no effect without https://"),
         "OTEL_EXPORTER_OTLP_COMPRESSION" => one_of(&["gzip", "none"]),
         "OTEL_EXPORTER_OTLP_PROTOCOL" => one_of(&["grpc"]),
@@ -310,6 +322,10 @@ mod tests {
             ("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "http://a", false),
             ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/json", true),
             ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc", false),
+            ("OTEL_TRACES_SAMPLER", "parentbased_always_off", false),
+            ("OTEL_TRACES_SAMPLER", "ALWAYS_OFF", true),
+            ("OTEL_TRACES_SAMPLER", "always_off ", true),
+            ("OTEL_TRACES_SAMPLER_ARG", " 0.5", true),
             ("OTEL_TRACES_SAMPLER_ARG", "50", true),
             ("OTEL_TRACES_SAMPLER_ARG", "0.5", false),
         ] {
