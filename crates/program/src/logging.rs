@@ -223,14 +223,20 @@ fn check_levels(directives: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Rejects a target in a crate that does not exist or does not log. Its directive would change nothing.
+/// Accepts only crates that log as targets. A misspelt name of a module or a span could not be
+/// detected, and its directive would change nothing.
 fn check_targets(directives: &str) -> Result<(), String> {
     for directive in directives.split(',') {
-        let Some((target, _)) = directive.trim().split_once('=') else {
-            continue;
+        let name = match directive.trim().split_once('=') {
+            Some((name, _)) => name,
+            None if directive.contains('[') => directive,
+            None => continue,
         };
-        // A directive for a span has no target.
-        let name = target.split([':', '[']).next().unwrap_or_default();
+        if name.contains([':', '[']) {
+            return Err(format!(
+                "\"{name}\" is not a log target: name only a crate, as in raft=debug"
+            ));
+        }
         let short_name = name.strip_prefix("annals_").unwrap_or(name);
         let is_own = matches!(name, "" | "annals") || OWN_CRATES.contains(&short_name);
         let is_library = LIBRARIES
@@ -250,7 +256,7 @@ fn check_targets(directives: &str) -> Result<(), String> {
 fn expand(directives: &str) -> String {
     let expand = |directive: &str| {
         let directive = directive.trim();
-        let part = directive.split(['=', ':', '[']).next().unwrap_or_default();
+        let part = directive.split('=').next().unwrap_or_default();
         let prefix = if OWN_CRATES.contains(&part) && part.len() < directive.len() {
             "annals_"
         } else {
@@ -427,7 +433,7 @@ mod tests {
 
     #[test]
     fn a_library_and_its_crates_are_targets() {
-        let directives = "openraft=debug,openraft::core=info,hickory_net=debug";
+        let directives = "openraft=debug,hickory_net=debug";
         assert_eq!(check_targets(directives), Ok(()));
     }
 
@@ -439,7 +445,9 @@ mod tests {
             ("raft=loud", "raft=loud"),
             ("rfat=debug", "rfat"),
             ("openraftt=debug", "openraftt"),
-            ("info,annals_rfat::node=debug", "annals_rfat"),
+            ("info,annals_rfat=debug", "annals_rfat"),
+            ("raft::ndoe=debug", "raft::ndoe"),
+            ("raft[span]=debug", "raft[span]"),
         ] {
             let Err(why) = filters::<tracing_subscriber::Registry>("info", Some(wrong)) else {
                 panic!("{wrong}")
