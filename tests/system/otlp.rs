@@ -456,6 +456,23 @@ fn a_dry_run_reports_what_the_start_would() {
 }
 
 #[test]
+fn a_dry_run_opens_the_files_that_the_start_would() {
+    for flags in [
+        "--tls-cert missing.pem --tls-key missing.pem --tls-ca missing.pem",
+        "--set admin_password_file=missing.pem",
+    ] {
+        let node = annals()
+            .args(["serve", "--dry-run"])
+            .args(flags.split(' '))
+            .output()
+            .expect("runs");
+        let said = String::from_utf8_lossy(&node.stderr);
+        assert_eq!(node.status.code(), Some(2), "{said}");
+        assert!(said.contains("missing.pem"), "{said}");
+    }
+}
+
+#[test]
 fn a_variable_is_reported_if_the_export_is_off() {
     let node = annals()
         .args(["serve", "--dry-run", "--insecure"])

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use annals_program::Stop;
 use annals_server::config::LogFormat;
-use annals_server::telemetry::Telemetry;
 use annals_server::{Config, Context, RunError, Server, version};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -94,7 +93,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     insecure: bool,
 
-    /// Validate and print the configuration, then exit.
+    /// Validate the configuration and the files that it names, print it, and exit.
     #[arg(long)]
     dry_run: bool,
 
@@ -167,10 +166,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<(), Failure> {
     let config = layers::config(&figment)?;
     annals_backup::place::check_local(&config.data)?;
     if arguments.dry_run {
-        // Without spans, the exporter does not connect.
-        let telemetry =
-            Telemetry::start(&config).map_err(|invalid| Failure::new(Code::Usage, invalid))?;
-        telemetry.stop().await;
+        annals_server::run::check(&config).await.map_err(rejected)?;
         crate::commands::config::warn_of_ignored_options(&config);
         return crate::commands::config::explain(&figment, None);
     }

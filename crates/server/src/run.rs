@@ -436,6 +436,21 @@ impl Server {
     }
 }
 
+/// Loads the files and the environment variables that a node reads before it opens its data directory.
+///
+/// # Errors
+/// The [`RunError`] with which the node would not start.
+pub async fn check(config: &Config) -> Result<(), RunError> {
+    first_admin(config)?;
+    users_file(config)?;
+    Tls::open(config, &Metrics::with_background(background_budget(config)))?;
+
+    // Without spans, the exporter does not connect.
+    let telemetry = Telemetry::start(config).map_err(ConfigError::from)?;
+    telemetry.stop().await;
+    Ok(())
+}
+
 fn first_admin(config: &Config) -> Result<FirstAdmin, RunError> {
     let file = config.admin_password_file.as_deref();
     FirstAdmin::read(file).map_err(|source| RunError::AdminPassword {
