@@ -175,6 +175,13 @@ fn main() -> ExitCode {
     complete::complete_if_requested(help::cli);
     let matches = parse();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    // This can start the program again, so it comes before any output.
+    if matches!(
+        cli.command,
+        Command::Projection(projection::Command::Test(_))
+    ) {
+        projection::ensure_utc();
+    }
     if let Err(failure) = csv::check_supported(&matches) {
         return failure.report();
     }

@@ -282,6 +282,18 @@ fn a_dry_run_rejects_the_columns_that_a_server_would_reject() {
     assert!(ran.err.contains("columns: "), "{ran:#?}");
 }
 
+#[test]
+fn a_dry_run_warns_about_an_argument_once() {
+    let ran = crate::support::annals()
+        .args(["projection", "test", "/dev/null", "--events", "/dev/null"])
+        .args(["--server", "kurrentdb://localhost:1"])
+        .env("TZ", "Asia/Tokyo")
+        .output()
+        .expect("runs");
+    let said = String::from_utf8_lossy(&ran.stderr);
+    assert_eq!(said.matches("warning:").count(), 1, "{said}");
+}
+
 #[tokio::test]
 async fn an_export_fails_if_a_truncation_overtakes_it() {
     // More than the buffers of the node and of the connection can hold.

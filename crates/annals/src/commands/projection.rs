@@ -31,7 +31,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tokio::io::AsyncReadExt as _;
 
-pub(crate) use self::dry_run::DryRunLine;
+pub(crate) use self::dry_run::{DryRunLine, ensure_utc};
 pub(crate) use self::failed::{ListedFailure, RetriedEvents};
 pub(crate) use self::find::FoundLine;
 pub(crate) use self::flags::Command;

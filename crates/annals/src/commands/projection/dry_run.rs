@@ -90,7 +90,6 @@ pub(crate) struct EmittedEvent {
 }
 
 pub(super) async fn run(command: DryRun, format: Format) -> Result<(), Failure> {
-    ensure_utc();
     let DryRun {
         file,
         events: path,
@@ -175,7 +174,7 @@ pub(super) async fn run(command: DryRun, format: Format) -> Result<(), Failure> 
 
 /// Re-executes this process with `TZ=UTC`, the time zone that scripts have on a server. The zone
 /// is fixed when a process starts. If this fails, only local times in the script differ.
-fn ensure_utc() {
+pub(crate) fn ensure_utc() {
     if std::env::var_os("TZ").is_some_and(|zone| zone == "UTC") {
         return;
     }
