@@ -142,6 +142,17 @@ fn parked_events_are_not_dropped_during_a_replay() {
 }
 
 #[test]
+fn a_group_that_is_pinned_by_correlation_can_be_updated() {
+    let node = Running::dev(1, &[]);
+    let admin = |command: &str| node.run_as_admin(&command.split(' ').collect::<Vec<_>>());
+    admin("group create orders-1 mailer").exits(0);
+    admin("group update orders-1 mailer --strategy PinnedByCorrelation").exits(0);
+    admin("group update orders-1 mailer --max-retries 3").exits(0);
+    let shown = admin("group show orders-1 mailer -o json").exits(0);
+    assert!(shown.out.contains("PinnedByCorrelation"), "{shown:#?}");
+}
+
+#[test]
 fn what_no_group_can_be_is_told() {
     let node = Running::dev(1, &[]);
     let rejected = node.run(&["group", "create", "s", "g", "--strategy", "Best"]);

@@ -74,6 +74,10 @@ pub const OMIT_STATE: &str = "annals-omit-state";
 /// A header of the response to `TruncateParked`: the number of messages that the call has dropped.
 pub const DROPPED: &str = "annals-dropped";
 
+/// The number of the strategy `PinnedByCorrelation`. The official protocol has none, and an update
+/// cannot specify a strategy by name.
+pub const PINNED_BY_CORRELATION: i32 = 3;
+
 /// Completes "events …" with every reason why the states of a projection can lack an event.
 pub const OMISSION_CAUSES: &str = "were truncated, deleted, expired or scavenged, are links that cannot be followed, are marked as JSON but have invalid data, or were rejected";
 

@@ -21,13 +21,18 @@ impl Groups {
     /// consumers are disconnected. In Annals, the group keeps its checkpoint and its filter.
     ///
     /// # Errors
-    /// The group does not exist, the settings are invalid, or the strategy is
-    /// `PinnedByCorrelation`, which the protocol's update request cannot express.
+    /// The group does not exist, or the settings are invalid. Only Annals accepts the strategy
+    /// `PinnedByCorrelation`.
     pub async fn update(&self, info: &SubscriptionInfo) -> Result<(), Error> {
         let name = &info.named_consumer_strategy;
-        let strategy = update_req::ConsumerStrategy::from_str_name(name).ok_or_else(|| {
-            Status::invalid_argument(format!("a group cannot be updated to the strategy {name}"))
-        })?;
+        let strategy = match update_req::ConsumerStrategy::from_str_name(name) {
+            Some(strategy) => i32::from(strategy),
+            None if name == "PinnedByCorrelation" => annals_proto::PINNED_BY_CORRELATION,
+            None => {
+                let why = format!("a group cannot be updated to the strategy {name}");
+                return Err(Status::invalid_argument(why).into());
+            }
+        };
         let settings = update_req::Settings {
             resolve_links: info.resolve_link_tos,
             extra_statistics: info.extra_statistics,
@@ -38,7 +43,7 @@ impl Groups {
             live_buffer_size: info.live_buffer_size,
             read_batch_size: info.read_batch_size,
             history_buffer_size: info.buffer_size,
-            named_consumer_strategy: strategy.into(),
+            named_consumer_strategy: strategy,
             message_timeout: Some(MessageTimeout::MessageTimeoutMs(
                 info.message_timeout_milliseconds,
             )),

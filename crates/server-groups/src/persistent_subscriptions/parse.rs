@@ -361,6 +361,7 @@ fn numbered(name: &GroupName, number: i32) -> Result<Strategy, Failure> {
         0 => Ok(Strategy::DispatchToSingle),
         1 => Ok(Strategy::RoundRobin),
         2 => Ok(Strategy::Pinned),
+        annals_proto::PINNED_BY_CORRELATION => Ok(Strategy::PinnedByCorrelation),
         _ => Err(failed(name, "unknown consumer strategy")),
     }
 }

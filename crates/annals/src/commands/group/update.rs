@@ -13,7 +13,7 @@ const TIMEOUT_SECONDS_MAX: i64 = i32::MAX as i64 / 1_000;
 #[derive(clap::Args)]
 #[command(after_help = "\
 The group keeps its checkpoint and its filter. Its consumers are disconnected, and receive the
-events after the checkpoint again. A group with the strategy PinnedByCorrelation cannot be updated.
+events after the checkpoint again.
 
 Examples:
   annals group update orders-1 mailer --max-retries 3 --timeout 60
@@ -28,7 +28,7 @@ pub(crate) struct Arguments {
 #[derive(clap::Args)]
 #[group(required = true, multiple = true)]
 struct Changes {
-    /// Consumer strategy: RoundRobin, DispatchToSingle or Pinned.
+    /// Consumer strategy: RoundRobin, DispatchToSingle, Pinned or PinnedByCorrelation.
     #[arg(long)]
     strategy: Option<String>,
     /// Resolve links to the events they point to.
