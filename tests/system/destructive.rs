@@ -378,6 +378,16 @@ fn a_stopped_node_keeps_its_cluster_where_nobody_can_be_asked() {
 
 /// Runs a command at a terminal and types a line. Returns the exit code and the output.
 fn typed(server: &str, arguments: &str, line: &str) -> (Option<i32>, String) {
+    typed_after(server, arguments, line, |_| ())
+}
+
+/// As [`typed`], but first calls `before_typing` with the output of the terminal.
+fn typed_after(
+    server: &str,
+    arguments: &str,
+    line: &str,
+    before_typing: impl FnOnce(&mut std::process::ChildStdout),
+) -> (Option<i32>, String) {
     let command = format!(
         "'{}' {arguments} --server '{server}'",
         annals_path().display()
@@ -389,6 +399,7 @@ fn typed(server: &str, arguments: &str, line: &str) -> (Option<i32>, String) {
         .stdout(Stdio::piped())
         .spawn()
         .expect("script is there: it gives a command a terminal");
+    before_typing(child.stdout.as_mut().expect("piped"));
     let mut stdin = child.stdin.take().expect("piped");
     stdin
         .write_all(format!("{line}\n").as_bytes())
@@ -398,6 +409,31 @@ fn typed(server: &str, arguments: &str, line: &str) -> (Option<i32>, String) {
     let mut said = String::new();
     let _ = std::io::Read::read_to_string(&mut child.stdout.take().expect("piped"), &mut said);
     (status.code(), said)
+}
+
+#[test]
+fn an_event_that_is_parked_while_the_prompt_is_open_is_not_dropped() {
+    let node = Running::dev(1, &[]);
+    let admin = |command: &str| {
+        node.run_as_admin(&command.split(' ').collect::<Vec<_>>())
+            .exits(0)
+    };
+    let park = "stream append $persistentsubscription-s::g-parked --type $> --binary --data 0@s";
+    admin("stream append s --type T --data {}");
+    admin("group create s g --from end");
+    admin(park);
+
+    let (code, said) = typed_after(&node.admin_url(), "group parked drop s g", "g", |output| {
+        let mut prompt = Vec::new();
+        while !prompt.ends_with(b"to confirm: ") {
+            let mut byte = [0];
+            std::io::Read::read_exact(output, &mut byte).expect("a prompt");
+            prompt.extend(byte);
+        }
+        admin(park);
+    });
+    assert_eq!(code, Some(0), "{said}");
+    assert_eq!(admin("group parked ls s g -o json").lines().len(), 1);
 }
 
 #[test]

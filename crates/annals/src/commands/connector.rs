@@ -333,11 +333,12 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
             consent,
         }) => {
             // Select the events first, so that the drop spares those that are parked while the prompt is open.
-            let before = connectors.info(&name).await?.parked.revisions.end;
+            let selected = connectors.parked(&name).await;
             consent.ask(
                 "this drops the parked events, which will never be sent",
                 &name,
             )?;
+            let before = selected?.revisions.end;
             if connectors.parked(&name).await?.count_before(before) == 0 {
                 no_match::report("parked events");
                 (Ok(()), name, "nothing was dropped")
