@@ -153,6 +153,24 @@ fn a_group_that_is_pinned_by_correlation_can_be_updated() {
 }
 
 #[test]
+fn a_definition_is_a_source_although_its_name_looks_like_the_states_of_a_projection() {
+    let node = Running::dev(1, &[]);
+    let admin = |command: &str| node.run_as_admin(&command.split(' ').collect::<Vec<_>>());
+    let create_group = "group create $projections-cart-state g";
+    admin(create_group).exits(1);
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let script = directory.path().join("cart.js");
+    std::fs::write(&script, "fromStream('cart').when({})").expect("written");
+    admin(&format!(
+        "projection create cart-state --file {}",
+        script.display()
+    ))
+    .exits(0);
+    admin(create_group).exits(0);
+}
+
+#[test]
 fn what_no_group_can_be_is_told() {
     let node = Running::dev(1, &[]);
     let rejected = node.run(&["group", "create", "s", "g", "--strategy", "Best"]);

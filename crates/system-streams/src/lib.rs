@@ -301,8 +301,8 @@ pub fn check_source(name: &str) -> Result<(), String> {
     } else if name.starts_with(names::INDEX_FILTER) {
         "Use $ce-<category>, $et-<type> or $tag-<tag>"
     } else if is_progress_of_projection(name) {
-        "Call outputState() and use $projections-<name>-result. If this is the definition of a projection, read it \
-         instead"
+        "Call outputState() and use $projections-<name>-result. If this is the definition of a projection, create \
+         the projection first. Scripts cannot read it"
     } else if name == "$scavengePoints" {
         "Use $scavenges"
     } else if name.starts_with("$stats-") || kind_of(name) == Some(StreamKind::Reserved) {

@@ -14,7 +14,7 @@
 use std::time::SystemTime;
 
 use annals_core::decide::own_id;
-use annals_core::{Cut, PointInTime, Position, Timestamp};
+use annals_core::{Cut, PointInTime, Position, StreamName, Timestamp, system_streams};
 use annals_log::{Failure, blocking};
 use annals_proto::ErrorCode;
 use annals_proto::annals::v1::Place;
@@ -109,6 +109,34 @@ impl RequestedSpan {
             .check_start(SystemTime::now().into())
             .map_err(|error| Failure::invalid("after", error.to_string()))
     }
+}
+
+/// Returns why a subscriber or a group would never receive an event from a stream, if that is so.
+///
+/// The definition of a projection can have a name that KurrentDB uses for the progress of another one.
+/// A stream of a projection is therefore accepted if it has events.
+///
+/// # Errors
+/// The store cannot be read.
+pub async fn source_problem(
+    context: &Context,
+    stream: &StreamName,
+) -> Result<Option<String>, Failure> {
+    let Err(problem) = system_streams::check_source(stream.as_str()) else {
+        return Ok(None);
+    };
+    if stream
+        .as_str()
+        .starts_with(system_streams::names::PROJECTION)
+    {
+        let store = context.log.store().clone();
+        let stream = stream.clone();
+        let head = blocking(move || store.head(&stream)).await?;
+        if head.last.is_some() {
+            return Ok(None);
+        }
+    }
+    Ok(Some(problem))
 }
 
 /// Rejects a subscriber, group or connector that would start after a position beyond the end of the log.

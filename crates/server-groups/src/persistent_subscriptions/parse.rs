@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use annals_server_common::records::convert::{self, Ids};
 use annals_server_common::records::span;
 use annals_core::group::{GroupName, Settings, Strategy};
-use annals_core::system_streams::{check_source, names};
+use annals_core::system_streams::names;
 use annals_core::tag::Tag;
 use annals_core::{EventId, PointInTime, Position, Revision, StreamName};
 use annals_groups::{Definition, Selection};
@@ -76,7 +76,10 @@ impl RequestedGroup {
             selection,
             settings,
         } = self;
-        check_source(&name.source).map_err(|reason| failed(&name, reason))?;
+        let source = StreamName::new(name.source.clone())?;
+        if let Some(problem) = span::source_problem(context, &source).await? {
+            return Err(failed(&name, problem));
+        }
         if let Some(checkpoint) = start.checkpoint(&name)? {
             let tail = span::tail_covering(context, checkpoint).await?;
             span::check_checkpoint(checkpoint, tail)
@@ -84,7 +87,7 @@ impl RequestedGroup {
         }
         if let Start::At(at) = &start
             && let Some(revision) = at.checked_sub(1)
-            && let Some(index) = IndexName::parse(&StreamName::new(name.source.clone())?)
+            && let Some(index) = IndexName::parse(&source)
         {
             // The statistics of the group reveal the length of its source anyway.
             span::check_index_checkpoint(context, index, revision, true).await?;

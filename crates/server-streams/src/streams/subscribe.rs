@@ -22,7 +22,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use annals_background::Kind;
 use annals_core::query::Query;
-use annals_core::system_streams::{check_source, names};
+use annals_core::system_streams::names;
 use annals_core::{Permission, Position, StreamName};
 use annals_log::{Caller, Failure, Log, PagePermit, ReadPacer, blocking};
 use annals_proto::event_store::client::streams::read_resp::{
@@ -35,6 +35,7 @@ use annals_server_common::records::answers::{Allowance, Answers, EVENTS_MAX, che
 use annals_server_common::records::convert::Ids;
 use annals_server_common::records::page_budget::PageBudget;
 use annals_server_common::records::read_memory::{LargeEventCharge, ReadMemory};
+use annals_server_common::records::span::source_problem;
 use annals_server_monitoring::metrics::Counted;
 use annals_store::{PageLimit, Store};
 use bytes::Bytes;
@@ -68,9 +69,10 @@ pub(super) async fn open(
     ids: Ids,
     seat: Seat,
 ) -> Result<Opened, Failure> {
-    if let Source::Stream { name, .. } = &source {
-        check_source(name.as_str())
-            .map_err(|reason| Failure::invalid("stream_identifier", reason))?;
+    if let Source::Stream { name, .. } = &source
+        && let Some(problem) = source_problem(context, name).await?
+    {
+        return Err(Failure::invalid("stream_identifier", problem));
     }
     let kind = api(&source);
     let store = context.log.store().clone();
