@@ -333,13 +333,13 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
             consent,
         }) => {
             // Select the events first, so that the drop spares those that are parked while the prompt is open.
-            let selected = connectors.parked(&name).await;
+            let selected = connectors.info(&name).await;
             consent.ask(
                 "this drops the parked events, which will never be sent",
                 &name,
             )?;
-            let before = selected?.revisions.end;
-            if connectors.parked(&name).await?.count_before(before) == 0 {
+            let before = selected?.parked.revisions.end;
+            if connectors.info(&name).await?.parked.count_before(before) == 0 {
                 no_match::report("parked events");
                 (Ok(()), name, "nothing was dropped")
             } else {
