@@ -106,6 +106,11 @@ impl Freshness {
         }
     }
 
+    /// Returns the position that must have been applied, if the client has named one.
+    pub fn min_position(&self) -> Option<Position> {
+        self.at_least
+    }
+
     /// Also requires everything that was acknowledged before the call.
     pub fn linearizable(self) -> Self {
         Freshness {

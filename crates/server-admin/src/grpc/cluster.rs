@@ -23,7 +23,7 @@ use annals_quota::{Key, Pool};
 use annals_raft::{AdminError, AdminRequest, Member, Role};
 use annals_reading::ReadScope;
 use annals_server_common::consistency;
-use annals_server_common::consistency::reject_v1;
+use annals_server_common::consistency::{Freshness, reject_v1};
 use annals_server_common::grpc::MESSAGE_BYTES_MAX;
 use annals_server_common::limits::pools::key_of;
 use annals_server_config::version;
@@ -248,11 +248,16 @@ impl Cluster for Service {
         request: Request<ListStreamsRequest>,
     ) -> Result<Response<Streams>, Status> {
         let caller = self.authorize(&request).await?.caller;
-        let scope = self
-            .context
-            .log
-            .read_scope(&caller)
-            .map_err(|failure| reject_v1(&self.context, &failure))?;
+
+        // A listing needs no leader, but it has the streams up to a position that the client names.
+        let reject = |failure: Failure| reject_v1(&self.context, &failure);
+        let wanted = Freshness::from_headers(request.metadata()).map_err(reject)?;
+        if let Some(position) = wanted.min_position() {
+            let covering = Freshness::default().covering(Some(position));
+            covering.reach(&self.context).await.map_err(reject)?;
+        }
+
+        let scope = self.context.log.read_scope(&caller).map_err(reject)?;
         let request = request.into_inner();
         let limit = match request.limit as usize {
             0 => LIST_DEFAULT,
