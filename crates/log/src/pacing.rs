@@ -6,7 +6,7 @@
 
 use annals_background::{Kind, Permit, Progress, StepSize, Task};
 use annals_reading::{Backlog, Cursor};
-use annals_store::PageLimit;
+use annals_store::{PageLimit, Store};
 
 use crate::Log;
 
@@ -28,6 +28,7 @@ const SHORT_PAGES_OF_GROUP: u16 = 500;
 #[derive(Clone)]
 pub struct ReadPacer {
     task: Task,
+    store: Store,
     kind: Kind,
     /// The pages that were admitted because the read was short.
     short_pages: u16,
@@ -42,6 +43,7 @@ impl Log {
     pub fn read_pacer(&self, kind: Kind, owner: &str) -> ReadPacer {
         ReadPacer {
             task: Task::new(self.background(), kind, owner),
+            store: self.store().clone(),
             kind,
             short_pages: 0,
         }
@@ -59,7 +61,15 @@ impl ReadPacer {
                 let progress = Progress { done: next, end };
                 self.task.admit_at(progress).await
             }
-            Backlog::Counted { .. } => self.task.admit().await,
+            Backlog::Counted { .. } => match cursor.positions_passed() {
+                // With only the minimum share, the load would extend the log far faster than an export
+                // or the verification of an import can read it. Like a backup, they earn credit.
+                Some(done) if self.kind == Kind::Read => {
+                    let end = self.store.tail().get();
+                    self.task.admit_at(Progress { done, end }).await
+                }
+                Some(_) | None => self.task.admit().await,
+            },
             // The first page shows how far behind the subscription is.
             Backlog::Unknown => Permit::foreground(),
         };

@@ -1557,3 +1557,22 @@ fn a_read_of_a_tag_can_fail_at_an_unreadable_event_until_it_is_deleted() {
         assert_eq!(result.expect("read"), [public]);
     }
 }
+
+#[test]
+fn a_counted_read_of_the_log_reports_the_positions_that_it_has_passed() {
+    let (store, _directory) = store(&["a-1"; 5]);
+    let passed = |start, direction| {
+        let source = Source::All {
+            start,
+            selection: None,
+        };
+        let cursor = Cursor::counted(&store, source, direction, u64::MAX).expect("a cursor");
+        cursor.positions_passed()
+    };
+    let third = Start::At(Position::new(3));
+    assert_eq!(passed(Start::Beginning, Direction::Forward), Some(0));
+    assert_eq!(passed(third, Direction::Forward), Some(2));
+    assert_eq!(passed(Start::End, Direction::Backward), Some(0));
+    // Backwards, the start is exclusive.
+    assert_eq!(passed(third, Direction::Backward), Some(3));
+}

@@ -70,6 +70,19 @@ impl Cursor {
         }
     }
 
+    /// Returns how many positions a counted read of the whole log has behind it, in its direction.
+    /// `None` for other cursors.
+    pub fn positions_passed(&self) -> Option<u64> {
+        let (List::All { tail, .. }, Some(_)) = (&self.list, self.as_of) else {
+            return None;
+        };
+        let next = self.reachable()?;
+        Some(match self.direction {
+            Direction::Forward => next - 1,
+            Direction::Backward => tail.get() - next,
+        })
+    }
+
     /// Returns the number after the last entry of the list. `None` for a stream without events,
     /// and for a union.
     pub(super) fn list_end(&self) -> Option<u64> {
