@@ -11,7 +11,7 @@ use std::process::Stdio;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::signed_in::{run, run_with_input};
+use crate::support::signed_in::{metrics_with_names, run, run_with_input};
 use crate::support::{CommandOutput, Running, Serve, address, annals, eventually, free_ports};
 
 /// The content to erase.
@@ -716,6 +716,53 @@ fn an_export_selects_by_streams_prefixes_and_correlation_ids_including_hidden_ev
     let warnings = site.node.run(&export).exits(0).err;
     assert!(warnings.contains("\"usr-10\" has no events"), "{warnings}");
     assert!(!warnings.contains("user-1"), "{warnings}");
+}
+
+#[test]
+fn an_export_of_named_streams_has_the_events_of_the_log_without_scanning_it() {
+    let site = Site::new();
+    let server = site.node.url();
+    let append = |stream: &str, line: &Value, count: usize| {
+        let lines = format!("{line}\n").repeat(count);
+        run_with_input(&["stream", "append", stream, "--server", &server], &lines).exits(0);
+    };
+
+    // One stream has several pages, and the others have everything that a plain read omits.
+    let event = json!({ "type": "T", "data": {} });
+    for stream in ["a-long", "a-deleted", "other", "a-ended", "a-long"] {
+        append(stream, &event, if stream == "a-long" { 600 } else { 2 });
+    }
+    let snapshot = json!({ "type": "S", "data": {}, "metadata": { "$through": 0 } });
+    for stream in ["x@a-long", "x@a-long", "x@other", "y@a-ended"] {
+        append(&format!("$snapshot-{stream}"), &snapshot, 1);
+    }
+    for change in [
+        &["meta", "set", "a-long", r#"{"$maxCount":9}"#][..],
+        &["meta", "set", "a-long", r#"{"$maxCount":5}"#],
+        &["delete", "a-deleted"],
+        &["tombstone", "a-ended"],
+    ] {
+        let command = [&["stream"][..], change, &["--yes"]].concat();
+        site.node.run(&command).exits(0);
+    }
+
+    let scan_seconds = || {
+        let metrics = metrics_with_names(site.node.port);
+        let name = r#"annals_background_work_seconds_total{kind="read"}"#;
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+        value.expect("the metric exists").to_owned()
+    };
+    for after in ["0", "700"] {
+        let export = |selection: &[&str]| {
+            let command = [&["log", "export", "--after-position", after][..], selection].concat();
+            site.node.run(&command).exits(0).out
+        };
+        let before = scan_seconds();
+        let named = export(&["--stream=a-long", "--stream=a-deleted", "--stream=a-ended"]);
+        assert_eq!(scan_seconds(), before, "the log is not scanned");
+        assert_eq!(named, export(&["--prefix=a-"]));
+        assert_ne!(scan_seconds(), before, "a prefix needs a scan");
+    }
 }
 
 #[test]

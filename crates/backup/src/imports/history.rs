@@ -1,6 +1,8 @@
 //! The events of a server, in the order of its log, read through the public protocol:
 //! from Annals as from any server that speaks it.
 
+mod named;
+
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -16,6 +18,7 @@ use annals_core::{EventId, Position, Timestamp, metadata, snapshot};
 use bytes::Bytes;
 use uuid::Uuid;
 
+use self::named::NamedStreams;
 use crate::error::Error;
 use crate::format::unrestored::Unrestored;
 pub use crate::line::{TOMBSTONE, TOMBSTONE_TYPE, snapshot_parts};
@@ -85,6 +88,15 @@ impl EventSelection {
         !is_of_cluster && (self.system || !described.starts_with('$'))
     }
 
+    /// True if it selects application streams by their names, and nothing else.
+    fn has_only_names(&self) -> bool {
+        let has_system_stream = self.streams.iter().any(|name| name.starts_with('$'));
+        !self.streams.is_empty()
+            && !has_system_stream
+            && self.prefixes.is_empty()
+            && self.correlations.is_empty()
+    }
+
     /// The filter for the server, so that it sends less; `None` if any stream can have selected events.
     fn filter(&self) -> Option<Filter> {
         let mut wanted: Vec<&str> = self
@@ -118,7 +130,10 @@ pub struct Reader {
     /// The conventions of the server. They are read only for a selection by correlation id.
     conventions: Conventions,
     after: Option<u64>,
+    /// True if the events are read from the log, and not from their streams.
+    scans_log: bool,
     reading: Option<Reading>,
+    named: Option<NamedStreams>,
     failures: u32,
     /// True once an event was received.
     has_begun: bool,
@@ -131,10 +146,12 @@ impl Reader {
     pub fn new(client: Client, selection: EventSelection, after: Option<u64>) -> Reader {
         Reader {
             client,
+            scans_log: !selection.has_only_names(),
             selection,
             conventions: Conventions::default(),
             after,
             reading: None,
+            named: None,
             failures: 0,
             has_begun: false,
             reads_only_metadata: false,
@@ -174,6 +191,7 @@ impl Reader {
                 Err(error) => error,
             };
             self.reading = None;
+            self.named = None;
             self.failures += 1;
             let is_exhausted = self.failures >= ATTEMPTS
                 || (!self.has_begun && self.client.has_waited_for_leader(started));
@@ -185,6 +203,38 @@ impl Reader {
     }
 
     async fn step(&mut self) -> Result<Option<Recorded>, annals_client::Error> {
+        if self.scans_log {
+            return self.next_of_log().await;
+        }
+        match self.next_of_streams().await {
+            // The log has the same events. It can be read on KurrentDB too, and without permissions on
+            // the streams. If it fails as well, its error is the one to report.
+            Err(error) if !self.client.can_resume_after(&error) => self.scan_log().await,
+            result => result,
+        }
+    }
+
+    async fn next_of_streams(&mut self) -> Result<Option<Recorded>, annals_client::Error> {
+        if self.named.is_none() {
+            let streams = &self.selection.streams;
+            let after = self.after.unwrap_or(0);
+            self.named =
+                NamedStreams::open(&self.client, streams, self.reads_only_metadata, after).await?;
+        }
+        match &mut self.named {
+            Some(named) => named.next().await,
+            None => self.scan_log().await,
+        }
+    }
+
+    /// Continues in the log from now on, and returns the next event.
+    async fn scan_log(&mut self) -> Result<Option<Recorded>, annals_client::Error> {
+        self.scans_log = true;
+        self.named = None;
+        self.next_of_log().await
+    }
+
+    async fn next_of_log(&mut self) -> Result<Option<Recorded>, annals_client::Error> {
         let reading = match &mut self.reading {
             Some(reading) => reading,
             none @ None => {
@@ -210,18 +260,23 @@ impl Reader {
                 none.insert(self.client.read(options).await?)
             }
         };
-        loop {
-            match reading.next().await? {
-                Some(Item::Event(resolved)) => {
-                    let resolved = *resolved;
-                    if let Some(event) = resolved.link.or(resolved.event) {
-                        return Ok(Some(event));
-                    }
-                }
-                Some(Item::Confirmed | Item::CaughtUp | Item::Checkpoint(_)) => {}
-                None => return Ok(None),
+        while let Some(item) = reading.next().await? {
+            if let Some(event) = original(item) {
+                return Ok(Some(event));
             }
         }
+        Ok(None)
+    }
+}
+
+/// Returns the record that a read has delivered, which may be a link.
+fn original(item: Item) -> Option<Recorded> {
+    match item {
+        Item::Event(resolved) => {
+            let resolved = *resolved;
+            resolved.link.or(resolved.event)
+        }
+        Item::Confirmed | Item::CaughtUp | Item::Checkpoint(_) => None,
     }
 }
 
