@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use crate::client::Deadline;
+use crate::client::{Deadline, rpc};
 use crate::{Client, Error};
 
 /// The maximum message size. A message holds a part of the log, and must fit the largest record.
@@ -47,12 +47,7 @@ impl Backups {
     /// # Errors
     /// The node cannot be reached, or its log is not the one that the request names.
     pub async fn records(&self, request: RecordsRequest) -> Result<Records, Error> {
-        let messages = self
-            .client
-            .send(&request, Deadline::None, |channel, request| async move {
-                service(channel).records(request).await
-            })
-            .await?;
+        let messages = rpc!(self.client, service.records(&request), Deadline::None).await?;
         Ok(Records { messages })
     }
 
@@ -61,12 +56,7 @@ impl Backups {
     /// # Errors
     /// There is no leader.
     pub async fn report(&self, report: ReportRequest) -> Result<u64, Error> {
-        let reply = self
-            .client
-            .send(&report, Deadline::Default, |channel, request| async move {
-                service(channel).report(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.report(&report)).await?;
         Ok(reply.position)
     }
 

@@ -8,7 +8,7 @@ use std::time::Instant;
 use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
 use annals_proto::event_store::client::streams::streams_client::StreamsClient;
 use annals_proto::event_store::client::streams::{
-    AppendReq, DeleteReq, TombstoneReq, append_req, append_resp, delete_req, delete_resp,
+    AppendReq, DeleteReq, ReadReq, TombstoneReq, append_req, append_resp, delete_req, delete_resp,
     tombstone_req, tombstone_resp,
 };
 use annals_proto::event_store::client::{
@@ -31,6 +31,24 @@ const REDIRECTS_MAX: usize = 3;
 
 /// The maximum message size, which matches that of the official clients.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 17 * 1024 * 1024;
+
+/// Calls a method of a gRPC service through [`Client::send`]. `$service` is a function that creates the
+/// service's client from a channel. Without a deadline, the call has [`Deadline::Default`].
+macro_rules! rpc {
+    ($client:expr, $service:ident.$method:ident($message:expr)) => {
+        $crate::client::rpc!(
+            $client,
+            $service.$method($message),
+            $crate::client::Deadline::Default
+        )
+    };
+    ($client:expr, $service:ident.$method:ident($message:expr), $deadline:expr) => {
+        $client.send($message, $deadline, |channel, request| async move {
+            $service(channel).$method(request).await
+        })
+    };
+}
+pub(crate) use rpc;
 
 /// A connection to a node or a cluster. Cloning shares it.
 #[derive(Clone)]
@@ -247,17 +265,10 @@ impl Client {
                 Expected::Exactly(revision) => Wire::Revision(revision),
             }),
         };
-        let response = self
-            .call(|channel| {
-                let request = self.request(
-                    DeleteReq {
-                        options: Some(options.clone()),
-                    },
-                    Deadline::Default,
-                );
-                async move { streams(channel).delete(request).await }
-            })
-            .await?;
+        let message = DeleteReq {
+            options: Some(options),
+        };
+        let response = rpc!(self, streams.delete(&message)).await?;
         let position = match response.position_option {
             Some(delete_resp::PositionOption::Position(position)) => Some(position.commit_position),
             Some(delete_resp::PositionOption::NoPosition(_)) | None => None,
@@ -280,17 +291,10 @@ impl Client {
                 Expected::Exactly(revision) => Wire::Revision(revision),
             }),
         };
-        let response = self
-            .call(|channel| {
-                let request = self.request(
-                    TombstoneReq {
-                        options: Some(options.clone()),
-                    },
-                    Deadline::Default,
-                );
-                async move { streams(channel).tombstone(request).await }
-            })
-            .await?;
+        let message = TombstoneReq {
+            options: Some(options),
+        };
+        let response = rpc!(self, streams.tombstone(&message)).await?;
         let position = match response.position_option {
             Some(tombstone_resp::PositionOption::Position(position)) => {
                 Some(position.commit_position)
@@ -352,15 +356,7 @@ impl Client {
     /// # Errors
     /// The node cannot be reached, or rejects the read.
     pub async fn read(&self, options: ReadOptions) -> Result<Reading, Error> {
-        let stream = options.source.stream().map(str::to_owned);
-        let request = options.request();
-        let messages = self
-            .call(|channel| {
-                let request = self.request(request.clone(), Deadline::None);
-                async move { streams(channel).read(request).await.map(Response::new) }
-            })
-            .await?;
-        Ok(Reading::new(messages, stream))
+        self.start_read(&options.source, options.request()).await
     }
 
     pub(crate) async fn subscribe_once(
@@ -368,7 +364,10 @@ impl Client {
         source: &Source,
         window: u32,
     ) -> Result<Reading, Error> {
-        let request = source.subscription(window);
+        self.start_read(source, source.subscription(window)).await
+    }
+
+    async fn start_read(&self, source: &Source, request: ReadReq) -> Result<Reading, Error> {
         let messages = self
             .call(|channel| {
                 let request = self.request(request.clone(), Deadline::None);

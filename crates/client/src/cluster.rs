@@ -14,7 +14,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tonic::transport::Channel;
 
 use crate::channel::{NEXT_HOST_DELAY, even_without_quorum};
-use crate::client::Deadline;
+use crate::client::{Deadline, rpc};
 use crate::{Client, Error, Settings};
 
 /// Operations on a cluster. Any node can serve them.
@@ -113,12 +113,7 @@ impl Cluster {
             address: address.to_owned(),
             replaces,
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Long, |channel, request| async move {
-                service(channel).add_node(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.add_node(&message), Deadline::Long).await?;
         Ok(reply.node)
     }
 
@@ -127,14 +122,12 @@ impl Cluster {
     /// # Errors
     /// No leader, no such learner, or it is too far behind.
     pub async fn promote(&self, node: u64) -> Result<u64, Error> {
-        let reply = self
-            .client
-            .send(
-                &NodeRequest { node, force: false },
-                Deadline::Long,
-                |channel, request| async move { service(channel).promote(request).await },
-            )
-            .await?;
+        let reply = rpc!(
+            self.client,
+            service.promote(&NodeRequest { node, force: false }),
+            Deadline::Long
+        )
+        .await?;
         Ok(reply.node)
     }
 
@@ -145,14 +138,12 @@ impl Cluster {
     /// There is no leader, the node does not exist, or the removal would lose the quorum and
     /// `force` is not set.
     pub async fn remove(&self, node: u64, force: bool) -> Result<u64, Error> {
-        let reply = self
-            .client
-            .send(
-                &NodeRequest { node, force },
-                Deadline::Long,
-                |channel, request| async move { service(channel).remove(request).await },
-            )
-            .await?;
+        let reply = rpc!(
+            self.client,
+            service.remove(&NodeRequest { node, force }),
+            Deadline::Long
+        )
+        .await?;
         Ok(reply.node)
     }
 
@@ -165,12 +156,12 @@ impl Cluster {
         let message = TransferLeaderRequest {
             node: to.unwrap_or(0),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Long, |channel, request| async move {
-                service(channel).transfer_leader(request).await
-            })
-            .await?;
+        let reply = rpc!(
+            self.client,
+            service.transfer_leader(&message),
+            Deadline::Long
+        )
+        .await?;
         Ok(reply.node)
     }
 
@@ -179,16 +170,12 @@ impl Cluster {
     /// # Errors
     /// There is no leader, or a member is unreachable or does not support the leader's version.
     pub async fn raise_cluster_version(&self) -> Result<u32, Error> {
-        let reply =
-            self.client
-                .send(
-                    &RaiseClusterVersionRequest {},
-                    Deadline::Long,
-                    |channel, request| async move {
-                        service(channel).raise_cluster_version(request).await
-                    },
-                )
-                .await?;
+        let reply = rpc!(
+            self.client,
+            service.raise_cluster_version(&RaiseClusterVersionRequest {}),
+            Deadline::Long
+        )
+        .await?;
         Ok(reply.version)
     }
 
@@ -228,11 +215,7 @@ impl Cluster {
         message: HashRequest,
         deadline: Deadline,
     ) -> Result<HashReply, Error> {
-        self.client
-            .send(&message, deadline, |channel, request| async move {
-                service(channel).hash(request).await
-            })
-            .await
+        rpc!(self.client, service.hash(&message), deadline).await
     }
 
     /// Starts a scavenge (compaction), which reclaims the space of deleted events, unless one is
@@ -241,13 +224,11 @@ impl Cluster {
     /// # Errors
     /// There is no leader.
     pub async fn start_scavenge(&self) -> Result<ScavengeReply, Error> {
-        self.client
-            .send(
-                &StartScavengeRequest {},
-                Deadline::Default,
-                |channel, request| async move { service(channel).start_scavenge(request).await },
-            )
-            .await
+        rpc!(
+            self.client,
+            service.start_scavenge(&StartScavengeRequest {})
+        )
+        .await
     }
 
     /// Stops the running scavenge. With an id, stops only that one.
@@ -258,11 +239,7 @@ impl Cluster {
         let message = StopScavengeRequest {
             scavenge: id.unwrap_or_default().to_owned(),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).stop_scavenge(request).await
-            })
-            .await
+        rpc!(self.client, service.stop_scavenge(&message)).await
     }
 
     /// Returns the status of the latest scavenge on the connected node.
@@ -270,13 +247,11 @@ impl Cluster {
     /// # Errors
     /// The node cannot be reached.
     pub async fn scavenge_status(&self) -> Result<ScavengeReply, Error> {
-        self.client
-            .send(
-                &ScavengeStatusRequest {},
-                Deadline::Default,
-                |channel, request| async move { service(channel).scavenge_status(request).await },
-            )
-            .await
+        rpc!(
+            self.client,
+            service.scavenge_status(&ScavengeStatusRequest {})
+        )
+        .await
     }
 
     /// Returns at most `limit` streams whose names start with `prefix` and sort after `after`, in
@@ -297,12 +272,7 @@ impl Cluster {
             limit,
             system,
         };
-        let mut replies = self
-            .client
-            .send(&message, Deadline::Long, |channel, request| async move {
-                service(channel).list_streams(request).await
-            })
-            .await?;
+        let mut replies = rpc!(self.client, service.list_streams(&message), Deadline::Long).await?;
         let mut streams = Vec::new();
         while let Some(reply) = replies.message().await? {
             streams.extend(reply.streams);
@@ -312,10 +282,7 @@ impl Cluster {
 }
 
 async fn status(client: &Client) -> Result<StatusReply, Error> {
-    let request = || client.request(StatusRequest {}, Deadline::Default);
-    client
-        .call(|channel| async move { service(channel).status(request()).await })
-        .await
+    rpc!(client, service.status(&StatusRequest {})).await
 }
 
 fn service(channel: Channel) -> ClusterClient<Channel> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use annals_proto::annals::v1 as pb;
 
-use crate::client::Deadline;
+use crate::client::rpc;
 use crate::read::service;
 use crate::{Client, Error, Expected, NewEvent};
 
@@ -65,11 +65,7 @@ impl Client {
     /// [`Error::ConditionFailed`]: nothing was written. Otherwise as for [`Client::append_many`].
     pub async fn append_if(&self, append: &ConditionalAppend) -> Result<AppendedIf, Error> {
         let message = append.request();
-        let call = |channel| {
-            let request = self.request(message.clone(), Deadline::Default);
-            async move { service(channel).append(request).await }
-        };
-        let reply = self.call(call).await?;
+        let reply = rpc!(self, service.append(&message)).await?;
         let revisions = reply.revisions.into_iter();
         Ok(AppendedIf {
             revisions: revisions.map(|last| (last.stream, last.revision)).collect(),

@@ -23,7 +23,7 @@ pub use annals_system_streams::connectors::{
 
 pub use self::dead_letters::ParkedRecord;
 pub use self::redactions::{REDACTIONS, RedactedEvent, Redaction};
-use crate::client::{Deadline, MESSAGE_BYTES_MAX};
+use crate::client::{Deadline, MESSAGE_BYTES_MAX, rpc};
 use crate::{Client, Direction, Error, Expected, Group, Kind, Query, Recorded};
 
 const OWNERS: &str = names::CONNECTOR_OWNERS;
@@ -153,12 +153,7 @@ impl Connectors {
         let message = v1::ListConnectorsRequest {
             name: name.map(str::to_owned),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).list(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.list(&message)).await?;
         reply.connectors.into_iter().map(info_from_proto).collect()
     }
 
@@ -168,10 +163,7 @@ impl Connectors {
             change: Some(change),
         };
         // A change makes several writes.
-        self.client
-            .send(&message, Deadline::Long, |channel, request| async move {
-                service(channel).change(request).await
-            })
+        rpc!(self.client, service.change(&message), Deadline::Long)
             .await
             .map(drop)
     }

@@ -9,7 +9,7 @@ pub use annals_system_streams::conventions::{
 use annals_system_streams::names;
 use tonic::Code;
 
-use crate::client::Deadline;
+use crate::client::rpc;
 use crate::read::service;
 use crate::{Appended, Client, Error, Expected, NewEvent};
 
@@ -31,13 +31,7 @@ impl Client {
     /// # Errors
     /// The node cannot be reached, or the caller has no account.
     pub async fn conventions(&self) -> Result<InForce, Error> {
-        let reply = self
-            .send(
-                &GetConventionsRequest {},
-                Deadline::Default,
-                |channel, request| async move { service(channel).get_conventions(request).await },
-            )
-            .await;
+        let reply = rpc!(self, service.get_conventions(&GetConventionsRequest {})).await;
         match reply {
             Ok(reply) => {
                 decode(&reply).map_err(|_| Error::Protocol("the naming conventions are not valid"))

@@ -40,7 +40,7 @@ pub use self::holds::{Hold, Holds, Scope};
 pub use self::kept::{Kept, KeptEntry};
 pub use self::report::{CopyStatus, ErasedEvent, Page, Preview, Report, State};
 pub use self::request::{EventReference, InvalidEventReference, Request, Retry, Subject};
-use crate::client::Deadline;
+use crate::client::{Deadline, rpc};
 use crate::{Client, Error, Halt};
 
 /// The first and the longest interval between two requests of [`Erasures::wait`].
@@ -70,12 +70,7 @@ impl Erasures {
     /// The error that [`Erasures::start`] would return.
     pub async fn preview(&self, request: &Request) -> Result<Preview, Error> {
         let message = request.to_message();
-        let preview = self
-            .client
-            .send(&message, Deadline::Long, |channel, request| async move {
-                service(channel).preview(request).await
-            })
-            .await?;
+        let preview = rpc!(self.client, service.preview(&message), Deadline::Long).await?;
         Ok(Preview::new(preview))
     }
 
@@ -88,12 +83,7 @@ impl Erasures {
     ///   recognizes its id.
     pub async fn start(&self, request: &Request) -> Result<Report, Error> {
         let message = request.to_message();
-        let erasure = self
-            .client
-            .send(&message, Deadline::Long, |channel, request| async move {
-                service(channel).start(request).await
-            })
-            .await?;
+        let erasure = rpc!(self.client, service.start(&message), Deadline::Long).await?;
         Report::new(erasure)
     }
 
@@ -103,12 +93,7 @@ impl Erasures {
     /// [`crate::Kind::NotFound`], or the cluster is unavailable.
     pub async fn status(&self, id: Uuid) -> Result<Report, Error> {
         let message = v1::GetErasureRequest { id: id.to_string() };
-        let erasure = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).get(request).await
-            })
-            .await?;
+        let erasure = rpc!(self.client, service.get(&message)).await?;
         Report::new(erasure)
     }
 
@@ -135,12 +120,7 @@ impl Erasures {
             before,
             open,
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Long, |channel, request| async move {
-                service(channel).list(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.list(&message), Deadline::Long).await?;
 
         let reports = reply.erasures.into_iter().map(Report::new);
         Ok(Page {
@@ -160,12 +140,7 @@ impl Erasures {
             rebuild: retry.rebuild,
             emitted: retry.emitted,
         };
-        let erasure = self
-            .client
-            .send(&message, Deadline::Long, |channel, request| async move {
-                service(channel).retry(request).await
-            })
-            .await?;
+        let erasure = rpc!(self.client, service.retry(&message), Deadline::Long).await?;
         Report::new(erasure)
     }
 
@@ -182,12 +157,7 @@ impl Erasures {
             rows: rows.to_vec(),
             reason: reason.to_owned(),
         };
-        let erasure = self
-            .client
-            .send(&message, Deadline::Long, |channel, request| async move {
-                service(channel).confirm(request).await
-            })
-            .await?;
+        let erasure = rpc!(self.client, service.confirm(&message), Deadline::Long).await?;
         Report::new(erasure)
     }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use annals_proto::annals::v1::{self as pb, EventsRequest, LocateRequest};
 use tonic::{Response, Status};
 
-use crate::client::Deadline;
+use crate::client::{Deadline, rpc};
 use crate::read::{WINDOW, service};
 use crate::scan::{ScanQuery, Scanning};
 use crate::subscribe::Wanted;
@@ -160,11 +160,7 @@ impl Events {
             id: id.map(|id| id.to_string()).unwrap_or_default(),
             position,
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).find(request).await
-            })
-            .await
+        rpc!(self.client, service.find(&message)).await
     }
 
     /// Searches the streams that the caller may read, or their categories. The response reports
@@ -173,11 +169,7 @@ impl Events {
     /// # Errors
     /// As [`Events::find`].
     pub async fn search(&self, search: &pb::SearchRequest) -> Result<pb::SearchReply, Error> {
-        self.client
-            .send(search, Deadline::Long, |channel, request| async move {
-                service(channel).search(request).await
-            })
-            .await
+        rpc!(self.client, service.search(search), Deadline::Long).await
     }
 
     /// Returns the position at which the log ends. Unlike a read of the log, it needs no permission.
@@ -216,11 +208,7 @@ impl Events {
             at: Some(at.into()),
             stream: stream.unwrap_or_default().to_owned(),
         };
-        let call = |channel| {
-            let request = self.client.request(message.clone(), Deadline::Default);
-            async move { service(channel).locate(request).await }
-        };
-        let reply = self.client.call(call).await?;
+        let reply = rpc!(self.client, service.locate(&message)).await?;
         let position = Some(reply.position).filter(|position| *position > 0);
         Ok(Located {
             position,

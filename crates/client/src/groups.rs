@@ -14,7 +14,7 @@ use annals_proto::event_store::client::persistent_subscriptions::{
 use annals_system_streams::group_streams;
 use tonic::transport::Channel;
 
-use crate::client::{Deadline, identifier};
+use crate::client::{Deadline, identifier, rpc};
 use crate::{Client, Cursor, Error};
 
 const ALL: &str = "$all";
@@ -89,10 +89,7 @@ impl Groups {
         let message = CreateReq {
             options: Some(definition(group, new)),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).create(request).await
-            })
+        rpc!(self.client, service.create(&message))
             .await
             .map(|_| ())
     }
@@ -114,12 +111,7 @@ impl Groups {
         let message = GetInfoReq {
             options: Some(options),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).get_info(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.get_info(&message)).await?;
         reply
             .subscription_info
             .ok_or(Error::Protocol("the group info is missing"))
@@ -144,12 +136,7 @@ impl Groups {
         let message = ListReq {
             options: Some(list_req::Options { list_option }),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).list(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.list(&message)).await?;
         Ok(reply.subscriptions)
     }
 
@@ -169,10 +156,7 @@ impl Groups {
                 group_name: group.name.clone(),
             }),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).delete(request).await
-            })
+        rpc!(self.client, service.delete(&message))
             .await
             .map(|_| ())
     }
@@ -198,10 +182,7 @@ impl Groups {
         let message = ReplayParkedReq {
             options: Some(options),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).replay_parked(request).await
-            })
+        rpc!(self.client, service.replay_parked(&message))
             .await
             .map(|_| ())
     }

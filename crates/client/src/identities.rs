@@ -12,8 +12,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_proto::annals::v1;
 use annals_proto::annals::v1::identities_client::IdentitiesClient;
+use tonic::transport::Channel;
 
-use crate::client::Deadline;
+use crate::client::{Deadline, rpc};
 use crate::{Client, Error};
 
 /// The last second of the year 9999. A token may name a later expiry, which no calendar can show.
@@ -152,16 +153,7 @@ impl Identities {
     /// # Errors
     /// [`Error::Unauthenticated`]: the node rejects the credentials.
     pub async fn who_am_i(&self) -> Result<WhoAmI, Error> {
-        let reply =
-            self.client
-                .send(
-                    &v1::WhoAmIRequest {},
-                    Deadline::Default,
-                    |channel, request| async move {
-                        IdentitiesClient::new(channel).who_am_i(request).await
-                    },
-                )
-                .await?;
+        let reply = rpc!(self.client, service.who_am_i(&v1::WhoAmIRequest {})).await?;
 
         let credential = match v1::CredentialKind::try_from(reply.credential) {
             Ok(v1::CredentialKind::None) => CredentialKind::None,
@@ -189,14 +181,7 @@ impl Identities {
     /// The node cannot be reached.
     pub async fn login_options(&self) -> Result<Vec<DeviceLogin>, Error> {
         let message = v1::GetLoginOptionsRequest {};
-        let request = || self.client.request(message, Deadline::Default);
-        let reply = self
-            .client
-            .call(|channel| async move {
-                let mut service = IdentitiesClient::new(channel);
-                service.get_login_options(request()).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.get_login_options(&message)).await?;
 
         let options = reply.providers.into_iter().map(|login| DeviceLogin {
             provider: login.provider,
@@ -219,14 +204,12 @@ impl Identities {
         let message = v1::ApplyProviderRequest {
             definition: definition.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Long);
-        let reply = self
-            .client
-            .call(|channel| async move {
-                let mut service = IdentitiesClient::new(channel);
-                service.apply_provider(request()).await
-            })
-            .await?;
+        let reply = rpc!(
+            self.client,
+            service.apply_provider(&message),
+            Deadline::Long
+        )
+        .await?;
 
         let effect = match Wire::try_from(reply.effect) {
             Ok(Wire::Created) => Effect::Created,
@@ -249,13 +232,7 @@ impl Identities {
         let message = v1::DeleteProviderRequest {
             name: name.to_owned(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
-        self.client
-            .call(|channel| async move {
-                let mut service = IdentitiesClient::new(channel);
-                service.delete_provider(request()).await
-            })
-            .await?;
+        rpc!(self.client, service.delete_provider(&message)).await?;
         Ok(())
     }
 
@@ -265,14 +242,12 @@ impl Identities {
     /// The caller is neither an operator nor an administrator.
     pub async fn providers(&self) -> Result<Vec<Provider>, Error> {
         let message = v1::ListProvidersRequest {};
-        let request = || self.client.request(message, Deadline::Long);
-        let reply = self
-            .client
-            .call(|channel| async move {
-                let mut service = IdentitiesClient::new(channel);
-                service.list_providers(request()).await
-            })
-            .await?;
+        let reply = rpc!(
+            self.client,
+            service.list_providers(&message),
+            Deadline::Long
+        )
+        .await?;
 
         let providers = reply.providers.into_iter().map(|provider| Provider {
             name: provider.name,
@@ -301,14 +276,7 @@ impl Identities {
             name: name.to_owned(),
             change: change.into(),
         };
-        let request = || self.client.request(message.clone(), Deadline::Default);
-        let reply = self
-            .client
-            .call(|channel| async move {
-                let mut service = IdentitiesClient::new(channel);
-                service.change_identity(request()).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.change_identity(&message)).await?;
         Ok(IdentityState {
             name: reply.name,
             disabled: reply.disabled,
@@ -323,4 +291,8 @@ fn time(seconds: u64) -> SystemTime {
 
 fn unless_empty(text: String) -> Option<String> {
     if text.is_empty() { None } else { Some(text) }
+}
+
+fn service(channel: Channel) -> IdentitiesClient<Channel> {
+    IdentitiesClient::new(channel)
 }

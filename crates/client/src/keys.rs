@@ -10,7 +10,7 @@ use annals_proto::annals::v1::{
 };
 use tonic::transport::Channel;
 
-use crate::client::Deadline;
+use crate::client::rpc;
 use crate::{Client, Error};
 
 /// The last second of the year 9999, since 1970. Later times cannot be formatted.
@@ -82,10 +82,7 @@ impl Keys {
             full_name: full_name.to_owned(),
             groups: groups.to_vec(),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).create_service_account(request).await
-            })
+        rpc!(self.client, service.create_service_account(&message))
             .await
             .map(|_| ())
     }
@@ -107,12 +104,7 @@ impl Keys {
             description: description.to_owned(),
             lifetime_seconds: lifetime.map(|lifetime| lifetime.as_secs()),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).create_key(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.create_key(&message)).await?;
         let key = reply
             .key
             .ok_or(Error::Protocol("the response contains no key"))?;
@@ -130,12 +122,7 @@ impl Keys {
         let message = ListKeysRequest {
             login: login.to_owned(),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).list_keys(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.list_keys(&message)).await?;
         Ok(AccountKeys {
             keys: reply.keys.into_iter().map(ApiKey::from).collect(),
             is_service_account: reply.is_service_account,
@@ -152,10 +139,7 @@ impl Keys {
             login: login.to_owned(),
             id: id.to_owned(),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).revoke_key(request).await
-            })
+        rpc!(self.client, service.revoke_key(&message))
             .await
             .map(|_| ())
     }
@@ -169,10 +153,7 @@ impl Keys {
             login: login.to_owned(),
             groups: groups.to_vec(),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).set_delegates(request).await
-            })
+        rpc!(self.client, service.set_delegates(&message))
             .await
             .map(|_| ())
     }

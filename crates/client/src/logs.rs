@@ -7,7 +7,7 @@ use annals_proto::annals::v1::{LogLevelReply, LogLevelRequest, LogLine, LogLines
 use tonic::Streaming;
 use tonic::transport::Channel;
 
-use crate::client::Deadline;
+use crate::client::{Deadline, rpc};
 use crate::{Client, Error};
 
 /// The diagnostic log of the connected node.
@@ -71,32 +71,22 @@ impl Logs {
     /// # Errors
     /// The level is invalid, the node cannot be reached, or the caller lacks permission.
     pub async fn lines(&self, last: u32, level: &str, follow: bool) -> Result<LogLines, Error> {
-        let deadline = || {
-            if follow {
-                Deadline::None
-            } else {
-                Deadline::Long
-            }
+        let deadline = if follow {
+            Deadline::None
+        } else {
+            Deadline::Long
         };
         let message = LogLinesRequest {
             last,
             follow,
             level: level.to_owned(),
         };
-        let request = || self.client.request(message.clone(), deadline());
-        let lines = self
-            .client
-            .call(|channel| async move { service(channel).lines(request()).await })
-            .await?;
+        let lines = rpc!(self.client, service.lines(&message), deadline).await?;
         Ok(LogLines { lines })
     }
 
     async fn request_level(&self, message: LogLevelRequest) -> Result<LogLevelReply, Error> {
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).level(request).await
-            })
-            .await
+        rpc!(self.client, service.level(&message)).await
     }
 }
 

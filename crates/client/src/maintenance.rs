@@ -10,7 +10,7 @@ use annals_proto::annals::v1::{
 };
 use tonic::transport::Channel;
 
-use crate::client::Deadline;
+use crate::client::{Deadline, rpc};
 use crate::{Client, Error, Halt};
 
 /// The parameters of a drain. Durations are rounded down to seconds.
@@ -81,12 +81,7 @@ impl Maintenance {
             mode: options.mode.into(),
             delay_seconds: u32::try_from(options.delay.as_secs()).unwrap_or(u32::MAX),
         };
-        let mut steps = self
-            .client
-            .send(&message, Deadline::None, |channel, request| async move {
-                service(channel).drain(request).await
-            })
-            .await?;
+        let mut steps = rpc!(self.client, service.drain(&message), Deadline::None).await?;
         while let Some(step) = steps.message().await? {
             on_progress(&step);
         }
@@ -98,13 +93,12 @@ impl Maintenance {
     /// # Errors
     /// The node could not be reached.
     pub async fn resume(&self) -> Result<ResumeReply, Error> {
-        self.client
-            .send(
-                &ResumeRequest {},
-                Deadline::Long,
-                |channel, request| async move { service(channel).resume(request).await },
-            )
-            .await
+        rpc!(
+            self.client,
+            service.resume(&ResumeRequest {}),
+            Deadline::Long
+        )
+        .await
     }
 
     /// Returns the work that is suspended or cancelled, and whether the node pauses all work.
@@ -112,13 +106,7 @@ impl Maintenance {
     /// # Errors
     /// The node could not be reached, or the caller is not an operator.
     pub async fn list_work(&self) -> Result<ListWorkReply, Error> {
-        self.client
-            .send(
-                &ListWorkRequest {},
-                Deadline::Default,
-                |channel, request| async move { service(channel).list_work(request).await },
-            )
-            .await
+        rpc!(self.client, service.list_work(&ListWorkRequest {})).await
     }
 
     /// Returns the reason why a piece of unfinished work does not run, if there is one.
@@ -138,11 +126,7 @@ impl Maintenance {
             kind: kind.to_owned(),
             name: name.to_owned(),
         };
-        self.client
-            .send(&message, Deadline::Long, |channel, request| async move {
-                service(channel).retry_work(request).await
-            })
-            .await
+        rpc!(self.client, service.retry_work(&message), Deadline::Long).await
     }
 
     /// Halts an `erasure`, a `projection` or a `group` until it is retried, or stops a `scavenge`.
@@ -154,11 +138,7 @@ impl Maintenance {
             kind: kind.to_owned(),
             name: name.to_owned(),
         };
-        self.client
-            .send(&message, Deadline::Long, |channel, request| async move {
-                service(channel).cancel_work(request).await
-            })
-            .await
+        rpc!(self.client, service.cancel_work(&message), Deadline::Long).await
     }
 
     /// The state of the node.
@@ -166,13 +146,7 @@ impl Maintenance {
     /// # Errors
     /// The node could not be reached.
     pub async fn info(&self) -> Result<InfoReply, Error> {
-        self.client
-            .send(
-                &InfoRequest {},
-                Deadline::Default,
-                |channel, request| async move { service(channel).info(request).await },
-            )
-            .await
+        rpc!(self.client, service.info(&InfoRequest {})).await
     }
 }
 

@@ -15,7 +15,7 @@ use annals_proto::annals::v1::permissions_client::PermissionsClient;
 use annals_system_streams::names;
 use tonic::transport::Channel;
 
-use crate::client::Deadline;
+use crate::client::rpc;
 use crate::{Client, Error, Expected, NewEvent};
 
 /// The document without any rule.
@@ -113,12 +113,7 @@ impl Permissions {
             provider_groups: question.provider_groups.clone(),
             group: question.group.clone().unwrap_or_default(),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).check(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.check(&message)).await?;
         Ok(Answer {
             allowed: reply.allowed,
             user: reply.user,
@@ -134,12 +129,7 @@ impl Permissions {
     /// [`Error::AccessDenied`] unless the caller may read `$policies`.
     pub async fn policies(&self) -> Result<Policies, Error> {
         let message = v1::GetPoliciesRequest {};
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).get_policies(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.get_policies(&message)).await?;
         Ok(Policies {
             document: reply.document,
             revision: reply.revision,

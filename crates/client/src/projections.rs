@@ -21,7 +21,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 
 pub use self::own::{QueryResponses, QueryScript};
-use crate::client::{Deadline, MESSAGE_BYTES_MAX};
+use crate::client::{Deadline, MESSAGE_BYTES_MAX, rpc};
 use crate::work::words_of;
 use crate::{Client, Error, Halt};
 
@@ -205,10 +205,7 @@ impl Projections {
         let message = CreateReq {
             options: Some(options),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).create(request).await
-            })
+        rpc!(self.client, service.create(&message))
             .await
             .map(|_| ())
     }
@@ -236,10 +233,7 @@ impl Projections {
                 ..Default::default()
             }),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).update(request).await
-            })
+        rpc!(self.client, service.update(&message))
             .await
             .map(|_| ())
     }
@@ -270,10 +264,7 @@ impl Projections {
         let message = DeleteReq {
             options: Some(options),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).delete(request).await
-            })
+        rpc!(self.client, service.delete(&message))
             .await
             .map(|_| ())
     }
@@ -288,10 +279,7 @@ impl Projections {
                 name: name.to_owned(),
             }),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).enable(request).await
-            })
+        rpc!(self.client, service.enable(&message))
             .await
             .map(|_| ())
     }
@@ -320,10 +308,7 @@ impl Projections {
                 write_checkpoint,
             }),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).disable(request).await
-            })
+        rpc!(self.client, service.disable(&message))
             .await
             .map(|_| ())
     }
@@ -340,12 +325,7 @@ impl Projections {
                 write_checkpoint: true,
             }),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).reset(request).await
-            })
-            .await
-            .map(|_| ())
+        rpc!(self.client, service.reset(&message)).await.map(|_| ())
     }
 
     /// Returns the state of a partition, or an empty object if it has none. Use `""` for a
@@ -360,12 +340,7 @@ impl Projections {
                 partition: partition.to_owned(),
             }),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).state(request).await
-            })
-            .await;
+        let reply = rpc!(self.client, service.state(&message)).await;
         match reply {
             Ok(reply) => Ok(json(reply.state)),
             Err(error) => {
@@ -449,12 +424,7 @@ impl Projections {
                 partition: partition.to_owned(),
             }),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).result(request).await
-            })
-            .await;
+        let reply = rpc!(self.client, service.result(&message)).await;
         match reply {
             Ok(reply) => Ok(json(reply.result)),
             Err(error) => {
@@ -525,12 +495,7 @@ impl Projections {
                 mode: Some(selection),
             }),
         };
-        let mut replies = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).statistics(request).await
-            })
-            .await?;
+        let mut replies = rpc!(self.client, service.statistics(&message)).await?;
         let mut found = Vec::new();
         while let Some(reply) = replies.message().await? {
             found.extend(reply.details.map(info));

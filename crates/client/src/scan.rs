@@ -23,8 +23,9 @@ use tonic::{Code, Status, Streaming};
 use uuid::Uuid;
 
 pub use self::held::{Held, HeldRows};
-use crate::client::Deadline;
+use crate::client::{Deadline, rpc};
 use crate::event::{BINARY, JSON};
+use crate::read::service;
 use crate::{Client, Direction, Error, Place, Recorded};
 
 /// The delays before the attempts to resume. Together they take about ten seconds, which is longer
@@ -313,11 +314,7 @@ async fn start(
     query: &ScanQuery,
 ) -> Result<(ScanPage, Streaming<ScanPage>), Error> {
     let message = query.request();
-    let call = |channel| {
-        let request = client.request(message.clone(), Deadline::None);
-        async move { crate::read::service(channel).scan(request).await }
-    };
-    let mut pages = client.call(call).await?;
+    let mut pages = rpc!(client, service.scan(&message), Deadline::None).await?;
     let first = pages.message().await?.ok_or_else(ended_early)?;
     if first.rows > 0 {
         return Err(Error::Protocol("the first page of a scan has rows"));

@@ -10,7 +10,7 @@ use annals_proto::event_store::client::users::{
 use futures::TryStreamExt as _;
 use tonic::transport::Channel;
 
-use crate::client::Deadline;
+use crate::client::rpc;
 use crate::{Client, Error};
 
 /// Administration of accounts. Any node can serve them.
@@ -62,10 +62,7 @@ impl Users {
         let message = CreateReq {
             options: Some(options),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).create(request).await
-            })
+        rpc!(self.client, service.create(&message))
             .await
             .map(|_| ())
     }
@@ -89,10 +86,7 @@ impl Users {
         let message = UpdateReq {
             options: Some(options),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).update(request).await
-            })
+        rpc!(self.client, service.update(&message))
             .await
             .map(|_| ())
     }
@@ -107,10 +101,7 @@ impl Users {
                 login_name: login.to_owned(),
             }),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).delete(request).await
-            })
+        rpc!(self.client, service.delete(&message))
             .await
             .map(|_| ())
     }
@@ -125,10 +116,7 @@ impl Users {
                 login_name: login.to_owned(),
             }),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).disable(request).await
-            })
+        rpc!(self.client, service.disable(&message))
             .await
             .map(|_| ())
     }
@@ -143,10 +131,7 @@ impl Users {
                 login_name: login.to_owned(),
             }),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).enable(request).await
-            })
+        rpc!(self.client, service.enable(&message))
             .await
             .map(|_| ())
     }
@@ -163,10 +148,7 @@ impl Users {
         let message = ResetPasswordReq {
             options: Some(options),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).reset_password(request).await
-            })
+        rpc!(self.client, service.reset_password(&message))
             .await
             .map(|_| ())
     }
@@ -189,10 +171,7 @@ impl Users {
         let message = ChangePasswordReq {
             options: Some(options),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).change_password(request).await
-            })
+        rpc!(self.client, service.change_password(&message))
             .await
             .map(|_| ())
     }
@@ -206,12 +185,7 @@ impl Users {
         let message = DetailsReq {
             options: Some(details_req::Options { login_name }),
         };
-        let details = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).details(request).await
-            })
-            .await?;
+        let details = rpc!(self.client, service.details(&message)).await?;
         let details: Vec<_> = details.try_collect().await?;
         Ok(details
             .into_iter()

@@ -7,7 +7,7 @@ use annals_proto::annals::v1::change_connector_request::Change;
 use annals_system_streams::connectors::ParkedRecordMetadata;
 
 use super::{Connectors, ParkedEvents, ignoring, parked, service};
-use crate::client::Deadline;
+use crate::client::rpc;
 use crate::{Error, Item, Kind, Query, Recorded};
 
 /// The record of a parked event.
@@ -48,12 +48,7 @@ impl Connectors {
         let message = v1::GetConnectorParkedRequest {
             name: name.to_owned(),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).get_parked(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.get_parked(&message)).await?;
         Ok(parked_from_proto(reply))
     }
 
@@ -141,10 +136,7 @@ impl Connectors {
             before,
             revision: single,
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).drop_parked(request).await
-            })
+        rpc!(self.client, service.drop_parked(&message))
             .await
             .map(drop)
     }

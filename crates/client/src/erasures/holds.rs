@@ -3,7 +3,7 @@
 use annals_proto::annals::v1;
 
 use super::service;
-use crate::client::Deadline;
+use crate::client::rpc;
 use crate::{Client, Error};
 
 /// A legal hold.
@@ -88,11 +88,8 @@ impl Holds {
     /// # Errors
     /// A different hold has the name, or the hold is invalid.
     pub async fn place(&self, hold: &Hold) -> Result<u64, Error> {
-        let request = || self.client.request(hold.to_message(), Deadline::Default);
-        let reply = self
-            .client
-            .call(|channel| async move { service(channel).place_hold(request()).await })
-            .await?;
+        let message = hold.to_message();
+        let reply = rpc!(self.client, service.place_hold(&message)).await?;
         Ok(reply.position)
     }
 
@@ -105,12 +102,7 @@ impl Holds {
         let message = v1::LiftHoldRequest {
             name: name.to_owned(),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).lift_hold(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.lift_hold(&message)).await?;
         Ok(reply.position)
     }
 
@@ -129,12 +121,7 @@ impl Holds {
     /// As [`Holds::list`].
     pub async fn list_as_of(&self) -> Result<(Vec<Hold>, u64), Error> {
         let message = v1::ListHoldsRequest {};
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).list_holds(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.list_holds(&message)).await?;
         let holds = reply.holds.into_iter().map(Hold::from_message);
         Ok((holds.collect::<Result<_, _>>()?, reply.as_of))
     }

@@ -4,7 +4,7 @@ use annals_proto::annals::v1;
 
 use super::{Erasures, service};
 use crate::Error;
-use crate::client::Deadline;
+use crate::client::rpc;
 use crate::connectors::RedactedEvent;
 
 /// The maximum number of positions that the server accepts in one request.
@@ -22,12 +22,7 @@ impl Erasures {
             let message = v1::DescribeRedactedRequest {
                 positions: chunk.to_vec(),
             };
-            let reply = self
-                .client
-                .send(&message, Deadline::Default, |channel, request| async move {
-                    service(channel).describe_redacted(request).await
-                })
-                .await?;
+            let reply = rpc!(self.client, service.describe_redacted(&message)).await?;
             if reply.stubs.len() != chunk.len() {
                 return Err(Error::Protocol("the stub of a redacted event is missing"));
             }

@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::{ALL, Groups, service};
 use crate::Error;
-use crate::client::{Deadline, identifier};
+use crate::client::{identifier, rpc};
 
 impl Groups {
     /// Updates a group to the settings in `info`, a modified result of [`Groups::info`]. Its
@@ -82,16 +82,10 @@ impl Groups {
             group_name: info.group_name.clone(),
             settings: Some(settings),
         };
-        let request = || {
-            self.client.request(
-                UpdateReq {
-                    options: Some(options.clone()),
-                },
-                Deadline::Default,
-            )
+        let message = UpdateReq {
+            options: Some(options),
         };
-        self.client
-            .call(|channel| async move { service(channel).update(request()).await })
+        rpc!(self.client, service.update(&message))
             .await
             .map(|_| ())
     }

@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Streaming};
 
 use super::{Lifetime, Projections};
-use crate::client::{Deadline, MESSAGE_BYTES_MAX};
+use crate::client::{Deadline, MESSAGE_BYTES_MAX, rpc};
 use crate::select::{Selecting, StateQuery, Table};
 use crate::{Error, Place};
 
@@ -89,10 +89,7 @@ impl Projections {
             script: script.to_owned(),
             mode: Some(mode),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).create_as(request).await
-            })
+        rpc!(self.client, service.create_as(&message))
             .await
             .map(|_| ())
     }
@@ -114,10 +111,7 @@ impl Projections {
             script: script.to_owned(),
             emit,
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).update_as(request).await
-            })
+        rpc!(self.client, service.update_as(&message))
             .await
             .map(|_| ())
     }
@@ -130,11 +124,7 @@ impl Projections {
         let message = ProjectionRequest {
             name: name.to_owned(),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).describe(request).await
-            })
-            .await
+        rpc!(self.client, service.describe(&message)).await
     }
 
     /// Returns a page of the partitions whose names start with a prefix, with their states, all as
@@ -155,11 +145,7 @@ impl Projections {
             after,
             limit,
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).partitions(request).await
-            })
-            .await
+        rpc!(self.client, service.partitions(&message)).await
     }
 
     /// Starts to find states by their columns. See the module [`crate::select`].
@@ -169,12 +155,7 @@ impl Projections {
     /// or a limit, or the projection has not reached the position that this client waits for.
     pub async fn select(&self, name: &str, query: &StateQuery) -> Result<Selecting, Error> {
         let message = query.request(name);
-        let replies = self
-            .client
-            .send(&message, Deadline::None, |channel, request| async move {
-                service(channel).select(request).await
-            })
-            .await?;
+        let replies = rpc!(self.client, service.select(&message), Deadline::None).await?;
         Selecting::open(replies).await
     }
 
@@ -183,14 +164,7 @@ impl Projections {
     /// # Errors
     /// The node cannot be reached, or the caller has no account.
     pub async fn tables(&self) -> Result<Vec<Table>, Error> {
-        let mut replies = self
-            .client
-            .send(
-                &TablesRequest {},
-                Deadline::Default,
-                |channel, request| async move { service(channel).tables(request).await },
-            )
-            .await?;
+        let mut replies = rpc!(self.client, service.tables(&TablesRequest {})).await?;
         let mut tables = Vec::new();
         while let Some(table) = replies.message().await? {
             tables.push(table);
@@ -209,12 +183,7 @@ impl Projections {
             names: names.iter().map(|name| (*name).to_owned()).collect(),
             position,
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).wait(request).await
-            })
-            .await
-            .map(|_| ())
+        rpc!(self.client, service.wait(&message)).await.map(|_| ())
     }
 
     /// Runs an ad hoc query on the server, over the events up to a position or a time, or over all
@@ -305,12 +274,7 @@ impl Projections {
             script: script.map(str::to_owned),
             events_per_second: events_per_second.map_or(0, NonZero::get),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).rebuild(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.rebuild(&message)).await?;
         Ok(reply.generation)
     }
 
@@ -325,10 +289,7 @@ impl Projections {
             name: name.to_owned(),
             generation,
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).confirm_rebuild(request).await
-            })
+        rpc!(self.client, service.confirm_rebuild(&message))
             .await
             .map(|_| ())
     }
@@ -341,10 +302,7 @@ impl Projections {
         let message = ProjectionRequest {
             name: name.to_owned(),
         };
-        self.client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).cancel_rebuild(request).await
-            })
+        rpc!(self.client, service.cancel_rebuild(&message))
             .await
             .map(|_| ())
     }
@@ -357,12 +315,7 @@ impl Projections {
         let message = ProjectionRequest {
             name: name.to_owned(),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).failed(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.failed(&message)).await?;
         Ok(reply.failures)
     }
 
@@ -376,12 +329,7 @@ impl Projections {
             name: name.to_owned(),
             partition: partition.map(str::to_owned),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).retry(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.retry(&message)).await?;
         Ok(reply.positions)
     }
 
@@ -395,12 +343,7 @@ impl Projections {
             name: name.to_owned(),
             partition: partition.map(str::to_owned),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).skip(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.skip(&message)).await?;
         Ok(reply.positions)
     }
 
@@ -412,12 +355,7 @@ impl Projections {
         let message = ProjectionRequest {
             name: name.to_owned(),
         };
-        let reply = self
-            .client
-            .send(&message, Deadline::Default, |channel, request| async move {
-                service(channel).versions(request).await
-            })
-            .await?;
+        let reply = rpc!(self.client, service.versions(&message)).await?;
         Ok(reply.versions)
     }
 }

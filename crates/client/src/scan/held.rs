@@ -5,7 +5,8 @@ use annals_proto::annals::v1::{CheckHeldReply, CheckHeldRequest};
 use backon::BackoffBuilder as _;
 
 use super::{BACKOFF, ScanQuery, pause};
-use crate::client::Deadline;
+use crate::client::rpc;
+use crate::read::service;
 use crate::{Client, Error};
 
 /// The rows that a scan or a select may have returned.
@@ -66,9 +67,5 @@ impl HeldRows {
 }
 
 async fn send(client: &Client, message: &CheckHeldRequest) -> Result<CheckHeldReply, Error> {
-    let call = |channel| {
-        let request = client.request(message.clone(), Deadline::Default);
-        async move { crate::read::service(channel).check_held(request).await }
-    };
-    client.call(call).await
+    rpc!(client, service.check_held(message)).await
 }
