@@ -4,6 +4,7 @@
 //! They are also checked in under `docs/schemas`, where reviewers see every change. Tests compare
 //! the two, and run every command here against a real cluster.
 
+use annals_client::erasures::{ErasureJson, HoldJson};
 use annals_client::event_json::EventJson;
 use schemars::generate::SchemaSettings;
 use schemars::transform::{RecursiveTransform, Transform as _};
@@ -57,7 +58,11 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<stream::Described>("stream show", Shape::Once, "stream"),
     of::<stream::Written>("stream delete", Shape::Once, "stream-written"),
     of::<stream::Written>("stream tombstone", Shape::Once, "stream-written"),
-    of::<erasure::start::ErasureRequested>("erasure create", Shape::Once, "erasure-requested"),
+    of::<erasure::start::ErasureRequested<'static>>(
+        "erasure create",
+        Shape::Once,
+        "erasure-requested",
+    ),
     of::<stream::Metadata>("stream meta show", Shape::Once, "stream-metadata"),
     of::<stream::Written>("stream meta set", Shape::Once, "stream-written"),
     of::<EventJson<'static>>("log read", Shape::Lines, "event"),
@@ -153,13 +158,13 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<work::Work>("work ls", Shape::Lines, "work"),
     of::<work::Work>("work retry", Shape::Once, "work"),
     of::<work::Work>("work cancel", Shape::Once, "work"),
-    of::<erasure::report::ErasureReport>("erasure show", Shape::Once, "erasure"),
-    of::<erasure::report::ErasureReport>("erasure ls", Shape::Lines, "erasure"),
-    of::<erasure::report::ErasureReport>("erasure retry", Shape::Once, "erasure"),
-    of::<erasure::report::ErasureReport>("erasure confirm", Shape::Once, "erasure"),
+    of::<ErasureJson<'static>>("erasure show", Shape::Once, "erasure"),
+    of::<ErasureJson<'static>>("erasure ls", Shape::Lines, "erasure"),
+    of::<ErasureJson<'static>>("erasure retry", Shape::Once, "erasure"),
+    of::<ErasureJson<'static>>("erasure confirm", Shape::Once, "erasure"),
     of::<hold::ChangedHold>("hold create", Shape::Once, "hold-changed"),
     of::<hold::ChangedHold>("hold delete", Shape::Once, "hold-changed"),
-    of::<hold::ListedHold>("hold ls", Shape::Lines, "hold"),
+    of::<HoldJson<'static>>("hold ls", Shape::Lines, "hold"),
     of::<policy::AppliedPolicies>("auth policy apply", Shape::Once, "policies-applied"),
     of::<policy::AppliedPolicies>("auth policy delete", Shape::Once, "policies-applied"),
     of::<policy::ShownPolicies>("auth policy show", Shape::Once, "policies"),

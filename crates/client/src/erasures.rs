@@ -24,6 +24,7 @@
 //! - Only a copy that the server reports as done is [`State::Done`].
 
 mod holds;
+mod json;
 mod kept;
 mod redacted;
 mod report;
@@ -37,6 +38,7 @@ use tonic::transport::Channel;
 use uuid::Uuid;
 
 pub use self::holds::{Hold, Holds, Scope};
+pub use self::json::{ErasureJson, HoldJson, PreviewJson};
 pub use self::kept::{Kept, KeptEntry};
 pub use self::report::{CopyStatus, ErasedEvent, Page, Preview, Report, State};
 pub use self::request::{EventReference, InvalidEventReference, Request, Retry, Subject};

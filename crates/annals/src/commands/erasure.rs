@@ -4,16 +4,16 @@
 //! pending and manual copies differ from that of a rejection, after which nothing was erased.
 
 mod kept;
-pub(crate) mod report;
+mod report;
 pub(crate) mod start;
 
 use std::time::Duration;
 
-use annals_client::erasures::{Erasures, Report, Retry, State};
+use annals_client::erasures::{ErasureJson, Erasures, Report, Retry, State};
+use annals_server::time::rfc3339;
 use clap_complete::engine::ArgValueCandidates;
 use uuid::Uuid;
 
-use self::report::ErasureReport;
 use crate::Connection;
 use crate::commands::work;
 use crate::consent::Consent;
@@ -256,7 +256,7 @@ async fn ls(erasures: &Erasures, limit: u32, format: Format) -> Result<(), Failu
         for report in page.erasures.iter().take(remaining as usize) {
             remaining -= 1;
             match format {
-                Format::Json => output::json(&ErasureReport::of(report))?,
+                Format::Json => output::json(&ErasureJson::new(report, rfc3339))?,
                 Format::Table => rows.push(vec![
                     report.id.to_string(),
                     report.state().to_string(),

@@ -1,7 +1,7 @@
 //! `annals hold`: places, lifts and lists legal holds.
 
 use annals_client::Client;
-use annals_client::erasures::{Hold, Scope};
+use annals_client::erasures::{Hold, HoldJson, Scope};
 use annals_client::identities::CredentialKind;
 use clap_complete::engine::{ArgValueCandidates, ArgValueCompleter};
 use schemars::JsonSchema;
@@ -70,21 +70,6 @@ pub(crate) struct ScopeFlags {
     /// Cover all streams whose names start with this prefix, including future ones.
     #[arg(long)]
     prefix: Option<String>,
-}
-
-/// A legal hold.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct ListedHold {
-    /// Name of the hold.
-    name: String,
-    /// Stream that it covers; null if it covers a prefix.
-    stream: Option<String>,
-    /// Prefix of the streams that it covers; null if it covers one stream.
-    prefix: Option<String>,
-    /// Why it was placed.
-    reason: String,
-    /// Whether it also rejects deletions, truncations and stricter retention.
-    immutable: bool,
 }
 
 /// Result of placing or lifting a legal hold.
@@ -189,17 +174,7 @@ fn print_list(holds: Vec<Hold>, format: Format) -> Result<(), Failure> {
         )?);
     }
     for hold in holds {
-        let (stream, prefix) = match hold.scope {
-            Scope::Stream(stream) => (Some(stream), None),
-            Scope::Prefix(prefix) => (None, Some(prefix)),
-        };
-        output::json(&ListedHold {
-            name: hold.name,
-            stream,
-            prefix,
-            reason: hold.reason,
-            immutable: hold.immutable,
-        })?;
+        output::json(&HoldJson::new(&hold))?;
     }
     Ok(())
 }

@@ -1,8 +1,9 @@
 //! `/api/erasures` and `/api/holds`.
 
-mod kept;
-
-use annals_client::erasures::{self, EventReference, Hold, Report, Request, Retry, Scope, Subject};
+use annals_client::erasures::{
+    ErasureJson, EventReference, Hold, HoldJson, PreviewJson, Report, Request, Retry, Scope,
+    Subject,
+};
 use annals_client::{Client, Error, Kind, Place};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -12,7 +13,6 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use self::kept::ApiKept;
 use super::ApiCall;
 use super::{json, json_headers, respond};
 use crate::context::Console;
@@ -82,98 +82,15 @@ pub(super) struct ApiConfirmation {
     reason: String,
 }
 
-/// An erasure, with the state of every copy.
-#[derive(Serialize, JsonSchema)]
-#[serde(rename = "Erasure", rename_all = "camelCase")]
-pub(super) struct ApiErasure<'a> {
-    id: Uuid,
-    /// Pending while the job runs or any copy is pending; otherwise manual if any copy is manual.
-    #[schemars(extend("enum" = ["done", "pending", "manual"]))]
-    state: &'static str,
-    reason: &'a str,
-    /// The author of the request. Null without authentication.
-    requested_by: Option<&'a str>,
-    /// The time of the request, in UTC (RFC 3339).
-    requested_at: String,
-    /// The time at which the cluster recorded that the report is done, in UTC (RFC 3339). Null in the other states.
-    completed_at: Option<String>,
-    /// The position of the request in the log.
-    position: u64,
-    /// True if projections may be rebuilt.
-    rebuild: bool,
-    /// True if emitted events are redacted.
-    emitted: bool,
-    /// The positions of the single events that the request names.
-    positions: &'a [u64],
-    /// The streams that the request names.
-    streams: &'a [String],
-    /// What the erasure keeps. Null while the job runs, and in a list.
-    kept: Option<ApiKept<'a>>,
-    copies: Vec<ApiCopy<'a>>,
-    /// The log position that the report reflects.
-    as_of: u64,
-    /// Whether it names only what the caller may read. The other copies then have neither a name nor a key.
-    filtered: bool,
-}
-
-/// A copy of the erased content.
-#[derive(Serialize, JsonSchema)]
-#[serde(rename = "ErasureCopy")]
-struct ApiCopy<'a> {
-    /// For example snapshots, projection-states, node-files, backup or connector. Later releases may add kinds.
-    kind: &'a str,
-    /// The projection, node, backup or connector, or in a preview a stream. Empty for all copies of the kind.
-    name: &'a str,
-    /// Done: the content is gone. Pending: it will be removed without further action. Manual: an operator has to remove it.
-    #[schemars(extend("enum" = ["done", "pending", "manual"]))]
-    state: &'static str,
-    /// What was done, what is awaited, or what an operator has to do.
-    detail: &'a str,
-    /// The name of the row in a confirmation.
-    key: &'a str,
-    /// True if a confirmation also closes the row in the reports of other erasures.
-    shared: bool,
-}
-
 /// A page of erasures, the latest first.
 #[derive(Serialize, JsonSchema)]
 #[serde(rename = "Erasures", rename_all = "camelCase")]
 pub(super) struct ApiErasures<'a> {
-    erasures: Vec<ApiErasure<'a>>,
+    erasures: Vec<ErasureJson<'a>>,
     /// The `before` of the next page, or null at the end.
     next: Option<u64>,
     /// The log position that the page reflects.
     as_of: u64,
-}
-
-/// What an erasure would do.
-#[derive(Serialize, JsonSchema)]
-#[serde(rename = "ErasurePreview", rename_all = "camelCase")]
-pub(super) struct ApiPreview<'a> {
-    /// The number of events that it would erase, without their copies.
-    event_count: u64,
-    /// The first 64 of them.
-    events: Vec<ApiErasedEvent<'a>>,
-    /// The projections and connectors that may have read them, and the streams with derived events, with the state that each would end in. A pending row means that the search was not completed.
-    copies: Vec<ApiCopy<'a>>,
-    /// What it would keep.
-    kept: ApiKept<'a>,
-    /// The log position that the preview reflects.
-    as_of: u64,
-    /// Whether it names and counts only what the caller may read.
-    filtered: bool,
-}
-
-/// The parts of an event that remain in its stub.
-#[derive(Serialize, JsonSchema)]
-#[serde(rename = "ErasedEvent", rename_all = "camelCase")]
-struct ApiErasedEvent<'a> {
-    position: u64,
-    stream: &'a str,
-    revision: u64,
-    id: &'a str,
-    r#type: &'a str,
-    correlation_id: Option<&'a str>,
 }
 
 /// A legal hold to place. It has either `stream` or `prefix`.
@@ -191,25 +108,11 @@ pub(super) struct ApiNewHold {
     immutable: bool,
 }
 
-/// A legal hold.
-#[derive(Serialize, JsonSchema)]
-#[serde(rename = "Hold")]
-pub(super) struct ApiHold<'a> {
-    name: &'a str,
-    /// The stream that it covers, or null.
-    stream: Option<&'a str>,
-    /// The prefix of the streams that it covers, or null.
-    prefix: Option<&'a str>,
-    reason: &'a str,
-    /// True if it also rejects deletions, truncations and stricter retention.
-    immutable: bool,
-}
-
 /// The legal holds that are in force, in the order in which they were placed.
 #[derive(Serialize, JsonSchema)]
 #[serde(rename = "Holds")]
 pub(super) struct ApiHolds<'a> {
-    holds: Vec<ApiHold<'a>>,
+    holds: Vec<HoldJson<'a>>,
 }
 
 /// The result of placing or lifting a legal hold.
@@ -257,78 +160,6 @@ impl ApiEventReference {
     }
 }
 
-impl<'a> ApiErasure<'a> {
-    fn of(report: &'a Report) -> Self {
-        ApiErasure {
-            id: report.id,
-            state: report.state().as_str(),
-            reason: &report.reason,
-            requested_by: report.requested_by.as_deref(),
-            requested_at: utc(report.requested_at),
-            completed_at: report.completed_at.map(utc),
-            position: report.position,
-            rebuild: report.rebuild,
-            positions: &report.positions,
-            streams: &report.streams,
-            kept: report.kept.as_ref().map(ApiKept::of),
-            emitted: report.emitted,
-            copies: report.copies.iter().map(ApiCopy::of).collect(),
-            filtered: report.filtered,
-            as_of: report.as_of,
-        }
-    }
-}
-
-impl<'a> ApiCopy<'a> {
-    fn of(copy: &'a erasures::CopyStatus) -> Self {
-        ApiCopy {
-            kind: &copy.kind,
-            name: &copy.name,
-            state: copy.state.as_str(),
-            detail: &copy.detail,
-            key: &copy.key,
-            shared: copy.shared,
-        }
-    }
-}
-
-impl<'a> ApiPreview<'a> {
-    fn of(preview: &'a erasures::Preview) -> Self {
-        let events = preview.events.iter().map(|event| ApiErasedEvent {
-            position: event.position,
-            stream: &event.stream,
-            revision: event.revision,
-            id: &event.id,
-            r#type: &event.event_type,
-            correlation_id: event.correlation_id.as_deref(),
-        });
-        ApiPreview {
-            event_count: preview.event_count,
-            events: events.collect(),
-            copies: preview.copies.iter().map(ApiCopy::of).collect(),
-            kept: ApiKept::of(&preview.kept),
-            filtered: preview.filtered,
-            as_of: preview.as_of,
-        }
-    }
-}
-
-impl<'a> ApiHold<'a> {
-    fn of(hold: &'a Hold) -> Self {
-        let (stream, prefix) = match &hold.scope {
-            Scope::Stream(stream) => (Some(stream.as_str()), None),
-            Scope::Prefix(prefix) => (None, Some(prefix.as_str())),
-        };
-        ApiHold {
-            name: &hold.name,
-            stream,
-            prefix,
-            reason: &hold.reason,
-            immutable: hold.immutable,
-        }
-    }
-}
-
 pub(super) async fn start(call: &ApiCall, body: Body) -> Result<Response> {
     let ApiCall {
         console,
@@ -341,7 +172,7 @@ pub(super) async fn start(call: &ApiCall, body: Body) -> Result<Response> {
     let request = body.into_request()?;
     if is_dry_run {
         let preview = client.erasures().preview(&request).await.map_err(problem)?;
-        return respond(console, client, preview.as_of, &ApiPreview::of(&preview));
+        return respond(console, client, preview.as_of, &PreviewJson::new(&preview));
     }
 
     match client.erasures().start(&request).await {
@@ -375,7 +206,11 @@ pub(super) async fn list(call: &ApiCall) -> Result<Response> {
     let before = params.number("before")?;
     let page = client.erasures().list(limit, before).await?;
     let body = ApiErasures {
-        erasures: page.erasures.iter().map(ApiErasure::of).collect(),
+        erasures: page
+            .erasures
+            .iter()
+            .map(|report| ErasureJson::new(report, utc))
+            .collect(),
         next: page.next,
         as_of: page.as_of,
     };
@@ -388,7 +223,12 @@ pub(super) async fn read(call: &ApiCall) -> Result<Response> {
     } = call;
     let id = call.segment("id");
     let report = client.erasures().status(parse_id(id)?).await?;
-    respond(console, client, report.as_of, &ApiErasure::of(&report))
+    respond(
+        console,
+        client,
+        report.as_of,
+        &ErasureJson::new(&report, utc),
+    )
 }
 
 pub(super) async fn retry(call: &ApiCall, body: Body) -> Result<Response> {
@@ -423,7 +263,7 @@ pub(super) async fn confirm(call: &ApiCall, body: Body) -> Result<Response> {
         .confirm(id, &body.rows, &body.reason)
         .await;
     let report = confirmed.map_err(problem)?;
-    Ok(changed(report.as_of, &ApiErasure::of(&report)))
+    Ok(changed(report.as_of, &ErasureJson::new(&report, utc)))
 }
 
 pub(super) async fn list_holds(call: &ApiCall) -> Result<Response> {
@@ -432,7 +272,7 @@ pub(super) async fn list_holds(call: &ApiCall) -> Result<Response> {
     } = call;
     let (holds, as_of) = client.holds().list_as_of().await?;
     let body = ApiHolds {
-        holds: holds.iter().map(ApiHold::of).collect(),
+        holds: holds.iter().map(HoldJson::new).collect(),
     };
     respond(console, client, as_of, &body)
 }
@@ -444,7 +284,7 @@ pub(super) async fn read_hold(call: &ApiCall) -> Result<Response> {
     let name = call.segment("name");
     let (holds, as_of) = client.holds().list_as_of().await?;
     match holds.iter().find(|hold| hold.name == name) {
-        Some(hold) => respond(console, client, as_of, &ApiHold::of(hold)),
+        Some(hold) => respond(console, client, as_of, &HoldJson::new(hold)),
         None => Err(HttpProblem::not_found("legal hold not found")),
     }
 }
@@ -519,7 +359,7 @@ fn problem(error: Error) -> HttpProblem {
 /// Returns the response to a request that has started the job of an erasure.
 fn accepted(report: &Report) -> Response {
     let location = [(header::LOCATION, format!("/api/erasures/{}", report.id))];
-    let response = changed(report.as_of, &ApiErasure::of(report));
+    let response = changed(report.as_of, &ErasureJson::new(report, utc));
     (StatusCode::ACCEPTED, location, response).into_response()
 }
 

@@ -6,6 +6,7 @@ mod erasures;
 #[cfg(test)]
 mod tests;
 
+use annals_client::erasures::PreviewJson;
 use annals_client::event_json::{EventInput, EventJson};
 use axum::body::Body;
 use futures::FutureExt as _;
@@ -29,7 +30,7 @@ use utoipa::openapi::{
 
 use super::ApiCall;
 use super::append_if::ApiConditionalAppend;
-use super::erasures::{ApiConfirmation, ApiNewErasure, ApiNewHold, ApiPreview, ApiRetry};
+use super::erasures::{ApiConfirmation, ApiNewErasure, ApiNewHold, ApiRetry};
 use super::json::{ApiAppended, ApiPage, ApiState};
 use super::query::ApiQueryRequest;
 use super::sql::{ApiSqlResult, ApiStatement};
@@ -501,7 +502,7 @@ impl Endpoint {
             .response(status, success)
             .response("default", error);
         if self.kind == EndpointKind::StartErasure {
-            let preview = schemas.subschema_for::<ApiPreview>();
+            let preview = schemas.subschema_for::<PreviewJson>();
             operation = operation.response("200", response("A dry run.", media_type, &preview));
         }
         let body = match self.kind {

@@ -1,8 +1,6 @@
 //! Prints what an erasure keeps.
 
 use annals_client::erasures::Kept;
-use schemars::JsonSchema;
-use serde::Serialize;
 
 /// The number of values of each kind that the text shows.
 const SHOWN_MAX: usize = 20;
@@ -11,38 +9,6 @@ const SHOWN_MAX: usize = 20;
 /// that would reveal, for example, that a closed projection has a result for the events.
 const FILTERED: &str = "  This list omits the kept values that your account may not read, such as the names of result \
                         streams. They stay even if the report is done. An administrator sees them.";
-
-/// Values that an erasure does not remove, and that may be personal data.
-#[derive(Serialize, JsonSchema)]
-pub(super) struct ErasureKept {
-    /// Distinct values, grouped by kind.
-    entries: Vec<KeptEntry>,
-    /// Whether further values may be kept, or a value is shortened.
-    truncated: bool,
-}
-
-/// A value that an erasure keeps.
-#[derive(Serialize, JsonSchema)]
-struct KeptEntry {
-    /// One of stream-name, partition-key, tag, correlation-id, event-type and stream-metadata. Later releases may
-    /// add kinds.
-    kind: String,
-    /// The value; for stream metadata, `stream: key = JSON`.
-    value: String,
-}
-
-impl ErasureKept {
-    pub(super) fn of(kept: &Kept) -> Self {
-        let entries = kept.entries.iter().map(|entry| KeptEntry {
-            kind: entry.kind.clone(),
-            value: entry.value.clone(),
-        });
-        ErasureKept {
-            entries: entries.collect(),
-            truncated: kept.truncated,
-        }
-    }
-}
 
 /// Returns a heading, and a line for each kind. They are not escaped yet.
 pub(super) fn describe(kept: &Kept, is_filtered: bool) -> Vec<String> {

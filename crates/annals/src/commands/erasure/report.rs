@@ -2,172 +2,21 @@
 
 use std::io;
 
-use annals_client::erasures::{CopyStatus, Preview, Report, Request, State};
+use annals_client::erasures::{CopyStatus, ErasureJson, Preview, Report, Request, State};
 use annals_client::printable;
-use schemars::JsonSchema;
-use serde::Serialize;
+use annals_server::time::rfc3339;
 
-use super::kept::{self, ErasureKept};
+use super::kept;
 use crate::colour;
 use crate::output::{self, Format, Time};
 
 /// The notice in the report and the preview of a caller that is no administrator.
 const FILTERED: &str = "Filtered: this names and counts only what your account may read. An administrator sees everything.";
 
-/// An erasure, with the state of every copy.
-#[derive(Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ErasureReport {
-    /// Id of the erasure.
-    id: String,
-    /// Pending while the job runs or any copy is pending; otherwise manual if any copy is manual.
-    #[schemars(extend("enum" = ["done", "pending", "manual"]))]
-    state: &'static str,
-    /// Reason that the request gave.
-    reason: String,
-    /// Author of the request; null without authentication.
-    requested_by: Option<String>,
-    /// Time of the request.
-    requested_at: Time,
-    /// Time at which the cluster recorded that the report is done; null in the other states.
-    completed_at: Option<Time>,
-    /// Position of the request in the log.
-    position: u64,
-    /// Whether projections may be rebuilt.
-    rebuild: bool,
-    /// Whether emitted events are redacted.
-    emitted: bool,
-    /// Positions of the single events that the request names.
-    positions: Vec<u64>,
-    /// Streams that the request names.
-    streams: Vec<String>,
-    /// What the erasure keeps; null while the job runs, and in a list.
-    kept: Option<ErasureKept>,
-    /// Copies in the cluster, in backups and in the targets of connectors.
-    copies: Vec<ErasureCopy>,
-    /// Whether it names only what the caller may read. The other copies then have neither a name nor a key.
-    filtered: bool,
-    /// Position that the report reflects.
-    as_of: u64,
-}
-
-/// A copy of the erased content.
-#[derive(Serialize, JsonSchema)]
-struct ErasureCopy {
-    /// Kind of copy, such as snapshots, projection-states, node-files, backup or connector. Later
-    /// releases may add kinds.
-    kind: String,
-    /// Projection, node, backup or connector, or in a preview a stream; empty for all copies of the kind.
-    name: String,
-    /// Done: the content is gone. Pending: it will be removed without further action. Manual: an
-    /// operator has to remove it.
-    #[schemars(extend("enum" = ["done", "pending", "manual"]))]
-    state: &'static str,
-    /// What was done, what is awaited, or what an operator has to do.
-    detail: String,
-    /// Name of the row for `annals erasure confirm`.
-    key: String,
-    /// Whether a confirmation also closes the row in the reports of other erasures.
-    shared: bool,
-}
-
-/// What an erasure would do.
-#[derive(Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ErasurePreview {
-    /// Number of events that it would erase, without their copies.
-    event_count: u64,
-    /// The first 64 of them.
-    events: Vec<ErasedEvent>,
-    /// Projections and connectors that may have read them, and streams with derived events, with the state
-    /// that each would end in. A pending row means that the search was not completed.
-    copies: Vec<ErasureCopy>,
-    /// What it would keep.
-    kept: ErasureKept,
-    /// Whether it names and counts only what the caller may read.
-    filtered: bool,
-    /// Position that the preview reflects.
-    as_of: u64,
-}
-
-/// Parts of an event that remain in its stub.
-#[derive(Serialize, JsonSchema)]
-#[serde(rename_all = "camelCase")]
-struct ErasedEvent {
-    /// Position in the log.
-    position: u64,
-    /// Name of the stream.
-    stream: String,
-    /// Revision in the stream.
-    revision: u64,
-    /// Id of the event.
-    id: String,
-    /// Type of the event.
-    r#type: String,
-    /// Correlation id; null if it has none.
-    correlation_id: Option<String>,
-}
-
-impl ErasureReport {
-    pub(super) fn of(report: &Report) -> Self {
-        ErasureReport {
-            id: report.id.to_string(),
-            state: report.state().as_str(),
-            reason: report.reason.clone(),
-            requested_by: report.requested_by.clone(),
-            requested_at: report.requested_at.into(),
-            completed_at: report.completed_at.map(Time::from),
-            position: report.position,
-            rebuild: report.rebuild,
-            positions: report.positions.clone(),
-            streams: report.streams.clone(),
-            kept: report.kept.as_ref().map(ErasureKept::of),
-            emitted: report.emitted,
-            copies: report.copies.iter().map(ErasureCopy::of).collect(),
-            filtered: report.filtered,
-            as_of: report.as_of,
-        }
-    }
-}
-
-impl ErasureCopy {
-    fn of(copy: &CopyStatus) -> Self {
-        ErasureCopy {
-            kind: copy.kind.clone(),
-            name: copy.name.clone(),
-            state: copy.state.as_str(),
-            detail: copy.detail.clone(),
-            key: copy.key.clone(),
-            shared: copy.shared,
-        }
-    }
-}
-
-impl ErasurePreview {
-    pub(super) fn of(preview: &Preview) -> Self {
-        let events = preview.events.iter().map(|event| ErasedEvent {
-            position: event.position,
-            stream: event.stream.clone(),
-            revision: event.revision,
-            id: event.id.clone(),
-            r#type: event.event_type.clone(),
-            correlation_id: event.correlation_id.clone(),
-        });
-        ErasurePreview {
-            event_count: preview.event_count,
-            events: events.collect(),
-            copies: preview.copies.iter().map(ErasureCopy::of).collect(),
-            kept: ErasureKept::of(&preview.kept),
-            filtered: preview.filtered,
-            as_of: preview.as_of,
-        }
-    }
-}
-
 /// Prints a report.
 pub(super) fn print(report: &Report, format: Format) -> io::Result<()> {
     if format == Format::Json {
-        return output::json(&ErasureReport::of(report));
+        return output::json(&ErasureJson::new(report, rfc3339));
     }
     let style = match report.state() {
         State::Done => colour::GOOD,

@@ -1,13 +1,15 @@
 //! `annals erasure create`.
 
-use annals_client::erasures::{Erasures, EventReference, Preview, Request, Subject};
+use annals_client::erasures::{
+    ErasureJson, Erasures, EventReference, Preview, PreviewJson, Request, Subject,
+};
 use annals_client::{Error, Kind};
 use clap_complete::engine::ArgValueCompleter;
 use schemars::JsonSchema;
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::report::{self, ErasurePreview, ErasureReport};
+use super::report;
 use super::{Waiting, finish, parse_id};
 use crate::complete;
 use crate::consent::Consent;
@@ -67,10 +69,10 @@ pub(crate) struct Arguments {
 /// The report of the erasure, or its preview with `--dry-run`.
 #[derive(Serialize, JsonSchema)]
 #[serde(untagged)]
-pub(crate) enum ErasureRequested {
+pub(crate) enum ErasureRequested<'a> {
     #[expect(dead_code, reason = "it describes what `report::print` prints")]
-    Report(ErasureReport),
-    Preview(ErasurePreview),
+    Report(ErasureJson<'a>),
+    Preview(PreviewJson<'a>),
 }
 
 /// Previews an erasure, asks for confirmation, and starts it.
@@ -97,7 +99,7 @@ pub(super) async fn run(
         }
         let preview = erasures.preview(&request).await?;
         if format == Format::Json {
-            let preview = ErasurePreview::of(&preview);
+            let preview = PreviewJson::new(&preview);
             return Ok(output::json(&ErasureRequested::Preview(preview))?);
         }
         for line in report::describe_preview(&request, &preview) {

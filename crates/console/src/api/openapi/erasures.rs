@@ -1,12 +1,13 @@
 //! The endpoints for erasures and legal holds. Erasures need `$erase`, and holds an administrator.
 
+use annals_client::erasures::{ErasureJson, HoldJson};
 use futures::FutureExt as _;
 use schemars::SchemaGenerator;
 use utoipa::openapi::schema::Type;
 
 use super::{ApiParameter, Endpoint, EndpointKind, path, query};
 use crate::api;
-use crate::api::erasures::{ApiErasure, ApiErasures, ApiHold, ApiHoldChanged, ApiHolds};
+use crate::api::erasures::{ApiErasures, ApiHoldChanged, ApiHolds};
 
 const ERASURE: &[ApiParameter] = &[path("id", "The id of an erasure.")];
 const HOLD: &[ApiParameter] = &[path("name", "The name of a legal hold.")];
@@ -26,7 +27,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         path: "erasures",
         summary: "Permanently erases events and streams, and starts the job that removes their copies. With dryRun, returns a preview instead.",
         parameters: &[],
-        response: SchemaGenerator::subschema_for::<ApiErasure>,
+        response: SchemaGenerator::subschema_for::<ErasureJson>,
         handler: |call, body| api::erasures::start(call, body).boxed(),
     },
     Endpoint {
@@ -44,7 +45,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         path: "erasures/{id}",
         summary: "Reports each copy of the erased events as done, pending or manual.",
         parameters: &[ERASURE],
-        response: SchemaGenerator::subschema_for::<ApiErasure>,
+        response: SchemaGenerator::subschema_for::<ErasureJson>,
         handler: |call, _| api::erasures::read(call).boxed(),
     },
     Endpoint {
@@ -53,7 +54,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         path: "erasures/{id}/retry",
         summary: "Runs the job of an erasure again, for example after a legal hold was lifted.",
         parameters: &[ERASURE],
-        response: SchemaGenerator::subschema_for::<ApiErasure>,
+        response: SchemaGenerator::subschema_for::<ErasureJson>,
         handler: |call, body| api::erasures::retry(call, body).boxed(),
     },
     Endpoint {
@@ -62,7 +63,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         path: "erasures/{id}/confirm",
         summary: "Closes manual rows of a report, and records who did so, when and why. Repeating it has no further effect.",
         parameters: &[ERASURE],
-        response: SchemaGenerator::subschema_for::<ApiErasure>,
+        response: SchemaGenerator::subschema_for::<ErasureJson>,
         handler: |call, body| api::erasures::confirm(call, body).boxed(),
     },
     Endpoint {
@@ -80,7 +81,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = &[
         path: "holds/{name}",
         summary: "Reads one legal hold.",
         parameters: &[HOLD],
-        response: SchemaGenerator::subschema_for::<ApiHold>,
+        response: SchemaGenerator::subschema_for::<HoldJson>,
         handler: |call, _| api::erasures::read_hold(call).boxed(),
     },
     Endpoint {
