@@ -79,6 +79,15 @@ impl ApiCall {
             .raw(name)
             .expect("the endpoint has this segment")
     }
+
+    /// Returns a JSON response that reflects the log up to `position`, charged to the budget.
+    fn respond(&self, position: u64, body: &impl Serialize) -> Result<Response> {
+        let body = self
+            .console
+            .budget
+            .hold(&self.client, json::text(body) + "\n")?;
+        Ok((json_headers(position), body).into_response())
+    }
 }
 
 /// Validates a request, and passes it to the handler of its endpoint.
@@ -158,39 +167,28 @@ fn forwarded_headers(headers: &HeaderMap) -> Result<HeaderMap> {
 
 /// Reads the stream in the path, or the log if the endpoint names no stream.
 async fn read_stream(call: &ApiCall) -> Result<Response> {
-    let ApiCall {
-        console,
-        client,
-        params,
-        ..
-    } = call;
     let stream = call.path_params.raw("name");
-    reject_system_for_stream(stream, params)?;
-    let selection = EventSelection::parse(stream, params, Direction::Forwards)?;
-    read_events(console, client, selection.into(), params).await
+    reject_system_for_stream(stream, &call.params)?;
+    let selection = EventSelection::parse(stream, &call.params, Direction::Forwards)?;
+    read_events(call, selection.into()).await
 }
 
 async fn find_events(call: &ApiCall) -> Result<Response> {
     let source = EventSource::Scan(ScanSelection::parse(&call.params)?);
-    read_events(&call.console, &call.client, source, &call.params).await
+    read_events(call, source).await
 }
 
-async fn read_events(
-    console: &Arc<Console>,
-    client: &Client,
-    source: EventSource,
-    params: &Parameters,
-) -> Result<Response> {
-    if BodyFormat::parse(params)? == BodyFormat::Csv {
+async fn read_events(call: &ApiCall, source: EventSource) -> Result<Response> {
+    if BodyFormat::parse(&call.params)? == BodyFormat::Csv {
         // The limit of an export has no default and no maximum.
-        return match params.number("limit")? {
-            Some(limit) => export::first_events(console, client, source, limit).await,
-            None => export::events(console, client, source).await,
+        return match call.params.number("limit")? {
+            Some(limit) => export::first_events(&call.console, &call.client, source, limit).await,
+            None => export::events(&call.console, &call.client, source).await,
         };
     }
 
-    let page = source.page(client, limit(params)?).await?;
-    respond_with_page(console, client, page).await
+    let page = source.page(&call.client, limit(&call.params)?).await?;
+    respond_with_page(&call.console, &call.client, page).await
 }
 
 /// Returns a page as JSON, charged to the budget. The caller must hold a response slot.
@@ -238,17 +236,9 @@ fn page_body(page: &EventPage) -> Vec<u8> {
 }
 
 async fn read_event(call: &ApiCall) -> Result<Response> {
-    let ApiCall {
-        console,
-        client,
-        params,
-        ..
-    } = call;
     let id_or_position = call.segment("id");
-    match selection::find(client, id_or_position, params.number("from")?).await? {
-        EventSearch::Found(event) => {
-            respond(console, client, event.position, &EventJson::new(&event))
-        }
+    match selection::find(&call.client, id_or_position, call.params.number("from")?).await? {
+        EventSearch::Found(event) => call.respond(event.position, &EventJson::new(&event)),
         EventSearch::Unfinished(next) => {
             Ok(Redirect::temporary(&format!("?from={next}")).into_response())
         }
@@ -256,25 +246,22 @@ async fn read_event(call: &ApiCall) -> Result<Response> {
 }
 
 async fn read_state(call: &ApiCall) -> Result<Response> {
-    let ApiCall {
-        console, client, ..
-    } = call;
     let name = call.segment("name");
     let partition = call.params.text("partition");
-    let projections = client.projections();
+    let projections = call.client.projections();
 
     // This fails if the partition has failed before the position that the caller waits for.
     projections.wait_for_partition(name, partition).await?;
 
     // The listing returns the state as it was written, together with its position.
-    let failed_before = failure_position(client, name, partition).await?;
+    let failed_before = failure_position(&call.client, name, partition).await?;
     let page = projections.partitions(name, partition, None, 1).await?;
     let state = match page.partitions.first() {
         Some(found) if found.partition == partition => ApiState::of(found),
         _ => {
             // A partition also has no state if it failed at its first event. Such a failure can
             // start or end while the page is read, so check on both sides of the read.
-            let failed_after = failure_position(client, name, partition).await?;
+            let failed_after = failure_position(&call.client, name, partition).await?;
             let mut as_of = page.as_of;
             for position in [failed_before, failed_after].into_iter().flatten() {
                 as_of = as_of.min(position.saturating_sub(1));
@@ -287,7 +274,7 @@ async fn read_state(call: &ApiCall) -> Result<Response> {
             }
         }
     };
-    let response = respond(console, client, state.as_of, &state)?;
+    let response = call.respond(state.as_of, &state)?;
     Ok(mark_states(response, StateHealth::from(&page)))
 }
 
@@ -352,17 +339,6 @@ fn checked_limit(requested: Option<usize>) -> Result<usize> {
         )));
     }
     Ok(limit)
-}
-
-/// Returns a JSON response that reflects the log up to `position`, charged to the budget.
-fn respond(
-    console: &Console,
-    client: &Client,
-    position: u64,
-    body: &impl Serialize,
-) -> Result<Response> {
-    let body = console.budget.hold(client, json::text(body) + "\n")?;
-    Ok((json_headers(position), body).into_response())
 }
 
 fn json_headers(position: u64) -> [(&'static str, String); 2] {

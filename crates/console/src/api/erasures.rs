@@ -4,18 +4,17 @@ use annals_client::erasures::{
     ErasureJson, EventReference, Hold, HoldJson, PreviewJson, Report, Request, Retry, Scope,
     Subject,
 };
-use annals_client::{Client, Error, Kind, Place};
+use annals_client::{Error, Kind, Place};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
-use http::{HeaderMap, StatusCode, header};
+use http::{StatusCode, header};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::ApiCall;
-use super::{json, json_headers, respond};
-use crate::context::Console;
+use super::{json, json_headers};
 use crate::problem::{HttpProblem, Result};
 use crate::view::format::utc;
 
@@ -161,21 +160,20 @@ impl ApiEventReference {
 }
 
 pub(super) async fn start(call: &ApiCall, body: Body) -> Result<Response> {
-    let ApiCall {
-        console,
-        client,
-        headers,
-        ..
-    } = call;
-    let body: ApiNewErasure = receive(console, client, headers, body).await?;
+    let body: ApiNewErasure = receive(call, body).await?;
     let is_dry_run = body.dry_run;
     let request = body.into_request()?;
     if is_dry_run {
-        let preview = client.erasures().preview(&request).await.map_err(problem)?;
-        return respond(console, client, preview.as_of, &PreviewJson::new(&preview));
+        let preview = call
+            .client
+            .erasures()
+            .preview(&request)
+            .await
+            .map_err(problem)?;
+        return call.respond(preview.as_of, &PreviewJson::new(&preview));
     }
 
-    match client.erasures().start(&request).await {
+    match call.client.erasures().start(&request).await {
         Ok(report) => Ok(accepted(&report)),
         Err(error) => {
             let mut problem = problem(error);
@@ -191,20 +189,14 @@ pub(super) async fn start(call: &ApiCall, body: Body) -> Result<Response> {
 }
 
 pub(super) async fn list(call: &ApiCall) -> Result<Response> {
-    let ApiCall {
-        console,
-        client,
-        params,
-        ..
-    } = call;
-    let limit = params.number("limit")?.unwrap_or(LIMIT_DEFAULT);
+    let limit = call.params.number("limit")?.unwrap_or(LIMIT_DEFAULT);
     if !(1..=LIMIT_MAX).contains(&limit) {
         return Err(HttpProblem::invalid(format!(
             "`limit` must be between 1 and {LIMIT_MAX}"
         )));
     }
-    let before = params.number("before")?;
-    let page = client.erasures().list(limit, before).await?;
+    let before = call.params.number("before")?;
+    let page = call.client.erasures().list(limit, before).await?;
     let body = ApiErasures {
         erasures: page
             .erasures
@@ -214,51 +206,32 @@ pub(super) async fn list(call: &ApiCall) -> Result<Response> {
         next: page.next,
         as_of: page.as_of,
     };
-    respond(console, client, page.as_of, &body)
+    call.respond(page.as_of, &body)
 }
 
 pub(super) async fn read(call: &ApiCall) -> Result<Response> {
-    let ApiCall {
-        console, client, ..
-    } = call;
     let id = call.segment("id");
-    let report = client.erasures().status(parse_id(id)?).await?;
-    respond(
-        console,
-        client,
-        report.as_of,
-        &ErasureJson::new(&report, utc),
-    )
+    let report = call.client.erasures().status(parse_id(id)?).await?;
+    call.respond(report.as_of, &ErasureJson::new(&report, utc))
 }
 
 pub(super) async fn retry(call: &ApiCall, body: Body) -> Result<Response> {
-    let ApiCall {
-        console,
-        client,
-        headers,
-        ..
-    } = call;
     let id = call.segment("id");
-    let body: ApiRetry = receive(console, client, headers, body).await?;
+    let body: ApiRetry = receive(call, body).await?;
     let retry = Retry {
         rebuild: body.rebuild,
         emitted: body.emitted,
     };
-    let report = client.erasures().retry(parse_id(id)?, retry).await?;
+    let report = call.client.erasures().retry(parse_id(id)?, retry).await?;
     Ok(accepted(&report))
 }
 
 pub(super) async fn confirm(call: &ApiCall, body: Body) -> Result<Response> {
-    let ApiCall {
-        console,
-        client,
-        headers,
-        ..
-    } = call;
     let id = call.segment("id");
-    let body: ApiConfirmation = receive(console, client, headers, body).await?;
+    let body: ApiConfirmation = receive(call, body).await?;
     let id = parse_id(id)?;
-    let confirmed = client
+    let confirmed = call
+        .client
         .erasures()
         .confirm(id, &body.rows, &body.reason)
         .await;
@@ -267,37 +240,25 @@ pub(super) async fn confirm(call: &ApiCall, body: Body) -> Result<Response> {
 }
 
 pub(super) async fn list_holds(call: &ApiCall) -> Result<Response> {
-    let ApiCall {
-        console, client, ..
-    } = call;
-    let (holds, as_of) = client.holds().list_as_of().await?;
+    let (holds, as_of) = call.client.holds().list_as_of().await?;
     let body = ApiHolds {
         holds: holds.iter().map(HoldJson::new).collect(),
     };
-    respond(console, client, as_of, &body)
+    call.respond(as_of, &body)
 }
 
 pub(super) async fn read_hold(call: &ApiCall) -> Result<Response> {
-    let ApiCall {
-        console, client, ..
-    } = call;
     let name = call.segment("name");
-    let (holds, as_of) = client.holds().list_as_of().await?;
+    let (holds, as_of) = call.client.holds().list_as_of().await?;
     match holds.iter().find(|hold| hold.name == name) {
-        Some(hold) => respond(console, client, as_of, &HoldJson::new(hold)),
+        Some(hold) => call.respond(as_of, &HoldJson::new(hold)),
         None => Err(HttpProblem::not_found("legal hold not found")),
     }
 }
 
 pub(super) async fn place_hold(call: &ApiCall, body: Body) -> Result<Response> {
-    let ApiCall {
-        console,
-        client,
-        headers,
-        ..
-    } = call;
     let name = call.segment("name");
-    let body: ApiNewHold = receive(console, client, headers, body).await?;
+    let body: ApiNewHold = receive(call, body).await?;
     let scope = match (body.stream, body.prefix) {
         (Some(stream), None) => Scope::Stream(stream),
         (None, Some(prefix)) => Scope::Prefix(prefix),
@@ -313,14 +274,13 @@ pub(super) async fn place_hold(call: &ApiCall, body: Body) -> Result<Response> {
         reason: body.reason,
         immutable: body.immutable,
     };
-    let position = client.holds().place(&hold).await.map_err(problem)?;
+    let position = call.client.holds().place(&hold).await.map_err(problem)?;
     Ok(changed(position, &ApiHoldChanged { position }))
 }
 
 pub(super) async fn lift_hold(call: &ApiCall) -> Result<Response> {
-    let ApiCall { client, .. } = call;
     let name = call.segment("name");
-    let position = client.holds().lift(name).await?;
+    let position = call.client.holds().lift(name).await?;
     Ok(changed(position, &ApiHoldChanged { position }))
 }
 
@@ -331,16 +291,18 @@ pub(crate) fn parse_id(text: &str) -> Result<Uuid> {
 }
 
 /// Receives a JSON body.
-async fn receive<T: DeserializeOwned>(
-    console: &Console,
-    client: &Client,
-    headers: &HeaderMap,
-    body: Body,
-) -> Result<T> {
-    super::append::require_json(headers)?;
+async fn receive<T: DeserializeOwned>(call: &ApiCall, body: Body) -> Result<T> {
+    super::append::require_json(&call.headers)?;
     // Unauthenticated callers must not use up the memory budget. Any request verifies the credentials.
-    client.events().locate(Place::Position(0), None).await?;
-    let body = console.budget.receive(client, body, BODY_BYTES_MAX).await?;
+    call.client
+        .events()
+        .locate(Place::Position(0), None)
+        .await?;
+    let body = call
+        .console
+        .budget
+        .receive(&call.client, body, BODY_BYTES_MAX)
+        .await?;
     annals_json::from_slice(&body)
         .map_err(|error| HttpProblem::invalid(format!("the body is invalid: {error}")))
 }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use annals_client::Client;
 use annals_client::select::{Column, Row, StateHealth, StateQuery};
 use axum::response::Response;
 use schemars::JsonSchema;
@@ -15,8 +14,7 @@ use serde_json::value::RawValue;
 
 use super::ApiCall;
 use super::json::{ApiState, ApiStates};
-use super::{BodyFormat, limit, mark_states, respond};
-use crate::context::Console;
+use super::{BodyFormat, limit, mark_states};
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 use crate::{export, states};
@@ -67,30 +65,24 @@ pub(super) struct ApiCount {
 }
 
 pub(super) async fn read(call: &ApiCall) -> Result<Response> {
-    let ApiCall {
-        console,
-        client,
-        params,
-        ..
-    } = call;
     let name = call.segment("name");
-    if params.flag("count") {
-        return count(console, client, name, params).await;
+    if call.params.flag("count") {
+        return count(call, name).await;
     }
-    if BodyFormat::parse(params)? == BodyFormat::Csv {
+    if BodyFormat::parse(&call.params)? == BodyFormat::Csv {
         let query = StateQuery {
-            limit: params.number("limit")?,
-            ..paged_query(params)?
+            limit: call.params.number("limit")?,
+            ..paged_query(&call.params)?
         };
-        return export::states(console, client, name, query).await;
+        return export::states(&call.console, &call.client, name, query).await;
     }
     if FIND_PARAMETERS
         .iter()
-        .any(|name| params.raw(name).is_some())
+        .any(|name| call.params.raw(name).is_some())
     {
-        find(console, client, name, params).await
+        find(call, name).await
     } else {
-        list(console, client, name, params).await
+        list(call, name).await
     }
 }
 
@@ -102,18 +94,14 @@ fn paged_query(params: &Parameters) -> Result<StateQuery> {
     Ok(query)
 }
 
-async fn list(
-    console: &Console,
-    client: &Client,
-    name: &str,
-    params: &Parameters,
-) -> Result<Response> {
-    let prefix = params.text("prefix");
+async fn list(call: &ApiCall, name: &str) -> Result<Response> {
+    let prefix = call.params.text("prefix");
     // The empty string is a valid partition name.
-    let after = params.raw("after").map(str::to_owned);
-    let limit = limit(params)? as u32;
+    let after = call.params.raw("after").map(str::to_owned);
+    let limit = limit(&call.params)? as u32;
     // To the node, 0 is its default limit.
-    let mut page = client
+    let mut page = call
+        .client
         .projections()
         .partitions(name, prefix, after, limit.max(1))
         .await?;
@@ -126,21 +114,16 @@ async fn list(
         next: page.next.as_deref(),
         as_of: page.as_of,
     });
-    let response = respond(console, client, page.as_of, &body)?;
+    let response = call.respond(page.as_of, &body)?;
     Ok(mark_states(response, StateHealth::from(&page)))
 }
 
-async fn find(
-    console: &Console,
-    client: &Client,
-    name: &str,
-    params: &Parameters,
-) -> Result<Response> {
+async fn find(call: &ApiCall, name: &str) -> Result<Response> {
     let query = StateQuery {
-        limit: Some(limit(params)? as u64),
-        ..paged_query(params)?
+        limit: Some(limit(&call.params)? as u64),
+        ..paged_query(&call.params)?
     };
-    let page = states::page(client, name, query).await?;
+    let page = states::page(&call.client, name, query).await?;
     let summary = &page.summary;
     let rows = page.rows.iter();
     let body = ApiStatesResponse::Found(ApiFoundStates {
@@ -148,7 +131,7 @@ async fn find(
         next: page.next.as_ref().map(ToString::to_string),
         as_of: summary.as_of,
     });
-    let response = respond(console, client, summary.as_of, &body)?;
+    let response = call.respond(summary.as_of, &body)?;
     Ok(mark_states(response, StateHealth::from(summary)))
 }
 
@@ -165,31 +148,26 @@ fn found<'a>(columns: &'a [Column], row: &'a Row) -> ApiFoundState<'a> {
     }
 }
 
-async fn count(
-    console: &Console,
-    client: &Client,
-    name: &str,
-    params: &Parameters,
-) -> Result<Response> {
+async fn count(call: &ApiCall, name: &str) -> Result<Response> {
     for other in ["order", "columns", "limit", "after", "format"] {
-        if params.get(other).is_some() {
+        if call.params.get(other).is_some() {
             return Err(HttpProblem::invalid(format!(
                 "`count` cannot be combined with `{other}`"
             )));
         }
     }
     let query = StateQuery {
-        conditions: states::query(params)?.conditions,
+        conditions: states::query(&call.params)?.conditions,
         columns: Some(Vec::new()),
         count_only: true,
         ..StateQuery::default()
     };
-    let page = states::page(client, name, query).await?;
+    let page = states::page(&call.client, name, query).await?;
     let as_of = page.summary.as_of;
     let body = ApiStatesResponse::Counted(ApiCount {
         count: page.count,
         as_of,
     });
-    let response = respond(console, client, as_of, &body)?;
+    let response = call.respond(as_of, &body)?;
     Ok(mark_states(response, StateHealth::from(&page.summary)))
 }
