@@ -314,21 +314,21 @@ impl Searched {
 
     /// Fails unless the string is certainly in no file.
     fn check(&self) -> Result<(), Failure> {
-        let files = self.files;
-        if !self.matches.is_empty() {
-            let error = anyhow::anyhow!(
-                "found the string in {} of {files} files",
-                self.matches.len()
-            );
-            return Err(Failure::new(Code::Conflict, error));
-        }
-        if !self.undecoded.is_empty() {
-            let error =
-                anyhow::anyhow!("some files could not be searched, and may contain the string");
-            return Err(Failure::new(Code::Failed, error));
-        }
-        Ok(())
+        search_verdict(self.files, self.matches.len(), self.undecoded.len())
     }
+}
+
+/// Fails if a search has found its string in a file, or could not decode a file.
+pub(super) fn search_verdict(files: u64, matches: usize, undecoded: usize) -> Result<(), Failure> {
+    if matches > 0 {
+        let error = anyhow::anyhow!("found the string in {matches} of {files} files");
+        return Err(Failure::new(Code::Conflict, error));
+    }
+    if undecoded > 0 {
+        let error = anyhow::anyhow!("some files could not be searched, and may contain the string");
+        return Err(Failure::new(Code::Failed, error));
+    }
+    Ok(())
 }
 
 impl From<&Verification> for Verified {

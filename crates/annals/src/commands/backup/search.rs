@@ -6,7 +6,8 @@ use annals_backup::search::Findings;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::failure::{Code, Failure};
+use crate::commands::verify::search_verdict;
+use crate::failure::Failure;
 use crate::output;
 
 /// Result of a search in the files of backups.
@@ -68,19 +69,6 @@ impl BackupSearch {
 
     /// Succeeds only if the string is certainly in none of the files.
     pub(super) fn verdict(&self) -> Result<(), Failure> {
-        if !self.matches.is_empty() {
-            let error = anyhow::anyhow!(
-                "found the string in {} of {} files",
-                self.matches.len(),
-                self.files
-            );
-            return Err(Failure::new(Code::Conflict, error));
-        }
-        if !self.undecoded.is_empty() {
-            let error =
-                anyhow::anyhow!("some files could not be searched, and may contain the string");
-            return Err(Failure::new(Code::Failed, error));
-        }
-        Ok(())
+        search_verdict(self.files, self.matches.len(), self.undecoded.len())
     }
 }
