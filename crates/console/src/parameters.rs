@@ -268,9 +268,9 @@ mod tests {
     #[test]
     fn a_url_escapes_values_and_omits_empty_ones() {
         assert_eq!(
-            url("/all", &[("type", ""), ("text", "a&b")]),
-            "/all?text=a%26b"
+            url("/search", &[("type", ""), ("text", "a&b")]),
+            "/search?text=a%26b"
         );
-        assert_eq!(url("/all", &[("type", "")]), "/all");
+        assert_eq!(url("/search", &[("type", "")]), "/search");
     }
 }
