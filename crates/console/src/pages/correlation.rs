@@ -7,6 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant, SystemTime};
 
 use annals_client::conventions::Conventions;
+use annals_client::printable::shell_word;
 use annals_client::system_streams::names;
 use annals_client::{Error, Item, Place, Query, Recorded};
 use axum::response::{IntoResponse as _, Response};
@@ -17,7 +18,7 @@ use crate::context::RequestContext;
 use crate::parameters::url;
 use crate::problem::Result;
 use crate::view::content::first_id;
-use crate::view::format::{clip, count, counted, duration, seconds_between, shell_quote, time};
+use crate::view::format::{clip, count, counted, duration, seconds_between, time};
 use crate::view::layout::WebPage;
 use crate::view::links;
 use crate::view::parts::{empty, fact, pager};
@@ -117,7 +118,7 @@ fn empty_flow(key: &str, id: &str) -> Markup {
     let metadata = serde_json::json!({ key: id }).to_string();
     let command = format!(
         "annals stream append order-1 --type Noted --metadata {}",
-        shell_quote(&metadata)
+        shell_word(&metadata)
     );
     empty(
         "No event that you may read has this correlation id. Set it in an event's metadata:",

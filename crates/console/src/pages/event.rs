@@ -2,6 +2,7 @@
 
 use annals_client::conventions::{CategoryRule, Conventions};
 use annals_client::event_json::EventJson;
+use annals_client::printable::shell_word;
 use annals_client::scan::{Field, ScanQuery};
 use annals_client::system_streams::names;
 use annals_client::{Client, Direction, Filter, Item, Place, Query, Recorded};
@@ -15,7 +16,7 @@ use crate::parameters::url;
 use crate::problem::{HttpProblem, Result};
 use crate::selection::{self, EventSearch};
 use crate::view::content::{self, ContentView, first_id};
-use crate::view::format::{NO_VALUE, count, shell_quote, size, time};
+use crate::view::format::{NO_VALUE, count, size, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::parts::{copyable, fact, table};
@@ -340,14 +341,14 @@ async fn incoming_links(context: &RequestContext, event: &Recorded) -> Markup {
 }
 
 fn as_command(event: &Recorded) -> String {
-    let event_type = shell_quote(&event.event_type);
-    let data = shell_quote(&String::from_utf8_lossy(&event.data));
+    let event_type = shell_word(&event.event_type);
+    let data = shell_word(&String::from_utf8_lossy(&event.data));
     let mut command = format!("annals stream append --type={event_type} --data={data}");
     if !event.metadata.is_empty() {
-        let metadata = shell_quote(&String::from_utf8_lossy(&event.metadata));
+        let metadata = shell_word(&String::from_utf8_lossy(&event.metadata));
         command.push_str(&format!(" --metadata={metadata}"));
     }
-    format!("{command} -- {}", shell_quote(&event.stream))
+    format!("{command} -- {}", shell_word(&event.stream))
 }
 
 fn as_javascript(event: &Recorded) -> String {

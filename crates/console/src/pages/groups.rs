@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use annals_client::printable::shell_word;
 use annals_client::{Group, Place, Query, Recorded, connectors};
 use annals_proto::event_store::client::persistent_subscriptions::SubscriptionInfo;
 use maud::{Markup, html};
@@ -11,7 +12,7 @@ use crate::metrics::Scraped;
 use crate::problem::Result;
 use crate::selection;
 use crate::view::content::json_field;
-use crate::view::format::{NO_VALUE, clip, count, duration, excerpt, shell_quote, time};
+use crate::view::format::{NO_VALUE, clip, count, duration, excerpt, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::parts::{self, ROWS, empty, fact, paged, pager, table};
@@ -126,8 +127,8 @@ fn consumers(context: &RequestContext, group: &Group, info: &SubscriptionInfo) -
     if consumers.is_empty() {
         let command = format!(
             "annals group consume {} {}",
-            shell_quote(&group.source),
-            shell_quote(&group.name)
+            shell_word(&group.source),
+            shell_word(&group.name)
         );
         return empty("No consumer is connected. Start one:", &command);
     }

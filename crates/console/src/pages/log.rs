@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use annals_client::printable::shell_word;
 use annals_client::{Direction, Item, Subscription};
 use axum::response::sse::Event;
 use futures::StreamExt as _;
@@ -18,7 +19,7 @@ use crate::context::RequestContext;
 use crate::parameters::url;
 use crate::problem::{HttpProblem, Result};
 use crate::selection::{EventSelection, SelectedEvent};
-use crate::view::format::{escape_bidi_controls, shell_quote};
+use crate::view::format::escape_bidi_controls;
 use crate::view::layout::as_of;
 use crate::view::parts::{self, ROWS, copyable};
 
@@ -86,13 +87,13 @@ fn subscribe_command(context: &RequestContext) -> String {
     let endpoint = format!("{scheme}://{}/api/subscribe", options.address);
     let filters = ["type", "category", "prefix", "text", "system"]
         .map(|name| (name, context.params.text(name)));
-    let address = shell_quote(&url(&endpoint, &filters));
+    let address = shell_word(&url(&endpoint, &filters));
     match &context.login {
         // The name of an external identity is not a login name.
         Some(login) if login.contains(':') => {
             format!("curl -N -H \"Authorization: Bearer $(annals auth token)\" {address}")
         }
-        Some(login) => format!("curl -N -u {} {address}", shell_quote(login)),
+        Some(login) => format!("curl -N -u {} {address}", shell_word(login)),
         None => format!("curl -N {address}"),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use annals_client::printable::shell_word;
 use annals_client::system_streams::{self, StreamKind, names};
 use annals_client::{Direction, Place, when};
 use axum::response::Response;
@@ -17,7 +18,7 @@ use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
 use crate::selection::{self, EventPage, EventSelection};
 use crate::view::content::{self, ContentView, TEXT_BYTES_MAX, raw_json_field};
-use crate::view::format::{clip, count, counted, duration, shell_quote, time, utc};
+use crate::view::format::{clip, count, counted, duration, time, utc};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::parts::{self, ROWS, empty, hidden_fields, param_field};
@@ -95,7 +96,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     } else {
         let command = format!(
             "annals stream append {} --type Noted --data '{{}}'",
-            shell_quote(name)
+            shell_word(name)
         );
         empty("This stream has no events. Append one:", &command)
     };

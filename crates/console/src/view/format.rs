@@ -105,11 +105,6 @@ pub(crate) fn excerpt(bytes: &[u8], chars_max: usize) -> String {
     }
 }
 
-/// Quotes a string as one shell argument.
-pub(crate) fn shell_quote(text: &str) -> String {
-    printable::shell_word(text)
-}
-
 /// Replaces the characters that would reorder the text of a page with visible escapes, so that one
 /// name cannot pose as another. Attributes and text areas are unchanged, because forms send them back.
 pub(crate) fn escape_bidi_controls(html: String) -> String {
