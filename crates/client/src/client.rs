@@ -22,7 +22,7 @@ use tonic::{Code, Request, Response, Status};
 use crate::channel::Connector;
 use crate::event::{BINARY, JSON};
 use crate::password_file::basic_authorization;
-use crate::read::{Cursor, Direction, Item, ReadOptions, Source};
+use crate::read::{Cursor, Direction, ReadOptions, Source};
 use crate::{Error, Expected, NewEvent, NodePreference, Reading, Settings, error};
 
 /// The maximum number of redirects that a request follows. An election may move the leader while
@@ -324,16 +324,11 @@ impl Client {
             Err(Error::StreamNotFound(_)) => return Ok(None),
             Err(error) => return Err(error),
         };
-        loop {
-            match reading.next().await {
-                Ok(Some(Item::Event(resolved))) => {
-                    return Ok(resolved.event.map(|event| (event.revision, event.data)));
-                }
-                Ok(Some(_)) => {}
-                Ok(None) | Err(Error::StreamNotFound(_)) => return Ok(None),
-                Err(error) => return Err(error),
-            }
-        }
+        let event = reading
+            .next_event()
+            .await?
+            .and_then(|resolved| resolved.event);
+        Ok(event.map(|event| (event.revision, event.data)))
     }
 
     /// Replaces the metadata of a stream. It is not merged with the previous metadata.

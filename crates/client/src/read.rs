@@ -315,6 +315,22 @@ impl Reading {
         Ok(events)
     }
 
+    /// Returns the next event, and skips other items. It is `None` at the end, and if the stream does not
+    /// exist.
+    ///
+    /// # Errors
+    /// [`Error::StreamDeleted`], or the connection broke.
+    pub async fn next_event(&mut self) -> Result<Option<Resolved>, Error> {
+        loop {
+            match self.next().await {
+                Ok(Some(Item::Event(resolved))) => return Ok(Some(*resolved)),
+                Ok(Some(Item::Confirmed | Item::CaughtUp | Item::Checkpoint(_))) => {}
+                Ok(None) | Err(Error::StreamNotFound(_)) => return Ok(None),
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
     /// Returns the next item, or `None` at the end.
     ///
     /// # Errors

@@ -216,21 +216,16 @@ async fn current_end(client: &Client, source: &Source) -> Result<Cursor, Error> 
         Err(Error::StreamNotFound(_)) => return Ok(Cursor::Start),
         result => result?,
     };
-    loop {
-        let resolved = match reading.next().await {
-            Ok(Some(Item::Event(resolved))) => resolved,
-            Ok(Some(_)) => continue,
-            Ok(None) | Err(Error::StreamNotFound(_)) => return Ok(Cursor::Start),
-            Err(error) => return Err(error),
-        };
-        let event = resolved
-            .original()
-            .ok_or(Error::Protocol("a read returned an empty event"))?;
-        return Ok(match source {
-            Source::Stream { .. } => Cursor::At(event.revision),
-            Source::All { .. } => Cursor::At(event.position),
-        });
-    }
+    let Some(resolved) = reading.next_event().await? else {
+        return Ok(Cursor::Start);
+    };
+    let event = resolved
+        .original()
+        .ok_or(Error::Protocol("a read returned an empty event"))?;
+    Ok(match source {
+        Source::Stream { .. } => Cursor::At(event.revision),
+        Source::All { .. } => Cursor::At(event.position),
+    })
 }
 
 /// True for the codes that a connection produces when it breaks in the middle of a message.

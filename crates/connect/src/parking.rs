@@ -8,7 +8,7 @@ use std::collections::{HashSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use annals_client::connectors::{self, ConnectorEntry, ParkedRecord};
-use annals_client::{Client, Direction, Error, Item, NewEvent, Place, Query};
+use annals_client::{Client, Direction, Error, NewEvent, Place, Query};
 use bytes::Bytes;
 use serde_json::Value;
 use uuid::Uuid;
@@ -133,14 +133,10 @@ pub(crate) async fn reconcile(
     let mut reading = client.linearizable().events().read(&query).await?;
 
     let mut positions = HashSet::new();
-    loop {
-        let event = match reading.next().await {
-            Ok(Some(Item::Event(resolved))) => resolved.event,
-            Ok(Some(_)) => None,
-            Ok(None) | Err(Error::StreamNotFound(_)) => break,
-            Err(error) => return Err(error.into()),
+    while let Some(resolved) = reading.next_event().await? {
+        let Some(event) = resolved.event else {
+            continue;
         };
-        let Some(event) = event else { continue };
         let record = ParkedRecord::from(&event);
 
         // This record and all before it belong to earlier generations.

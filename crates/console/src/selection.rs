@@ -251,12 +251,8 @@ impl EventSelection {
         };
         let first = async {
             let mut reading = client.events().read(&query).await?;
-            while let Some(item) = reading.next().await? {
-                if let Item::Event(resolved) = item {
-                    return Ok(self.select(*resolved));
-                }
-            }
-            Ok(None)
+            let first = reading.next_event().await?;
+            Ok(first.and_then(|resolved| self.select(resolved)))
         };
         default_if_stream_missing(first.await)
     }

@@ -4,7 +4,7 @@ mod append;
 
 use annals_client::system_streams::names;
 use annals_client::{
-    Client, Cursor, Direction, Error, Expected, Item, Place, Query, ReadOptions, Resolved, Source,
+    Client, Cursor, Direction, Error, Expected, Place, Query, ReadOptions, Resolved, Source,
 };
 use annals_proto::annals::v1::list_streams_reply::Stream;
 use clap_complete::engine::ArgValueCompleter;
@@ -733,12 +733,7 @@ async fn first_visible(
                 count: 1,
             })
             .await?;
-        while let Some(item) = reading.next().await? {
-            if let Item::Event(event) = item {
-                return Ok(Some(*event));
-            }
-        }
-        Ok(None)
+        reading.next_event().await
     };
     match first.await {
         Ok(event) => Ok(event),

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 use annals_client::conventions::Conventions;
 use annals_client::printable::shell_word;
 use annals_client::system_streams::names;
-use annals_client::{Error, Item, Place, Query, Recorded};
+use annals_client::{Place, Query, Recorded};
 use axum::response::{IntoResponse as _, Response};
 use maud::{Markup, html};
 use uuid::Uuid;
@@ -142,13 +142,7 @@ impl Flow {
             ..Flow::default()
         };
         let started = Instant::now();
-        loop {
-            let resolved = match reading.next().await {
-                Ok(Some(Item::Event(resolved))) => resolved,
-                Ok(Some(_)) => continue,
-                Ok(None) | Err(Error::StreamNotFound(_)) => return Ok(flow),
-                Err(error) => return Err(error.into()),
-            };
+        while let Some(resolved) = reading.next_event().await? {
             if flow.events.len() == EVENTS_MAX || started.elapsed() > READ_TIME_MAX {
                 flow.next = resolved.original().map(|link| link.revision);
                 return Ok(flow);
@@ -157,6 +151,7 @@ impl Flow {
                 flow.push(event);
             }
         }
+        Ok(flow)
     }
 
     fn push(&mut self, event: Recorded) {
