@@ -38,7 +38,7 @@ use serde_json::{Error, Value};
 use crate::guard::{Guard, GuardState};
 pub use crate::scan::{
     WrongShape, for_each_element, for_each_field, last_value, nesting_levels, salvage_each,
-    salvage_value, without_unicode_escapes,
+    salvage_value,
 };
 pub use crate::search::Needle;
 pub use crate::tree::{object, tree};

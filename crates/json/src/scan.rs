@@ -58,30 +58,6 @@ pub fn salvage_each(json: &[u8], wanted: &str, visit: impl FnMut(&str)) {
     let _ = serde_json::Deserializer::from_str(&text).deserialize_map(salvager);
 }
 
-/// Replaces each `\uXXXX` by its character, so that a search for bytes finds it. The result is no longer
-/// JSON. Half a surrogate pair becomes U+FFFD, and all other bytes are kept.
-pub fn without_unicode_escapes(json: &[u8]) -> Vec<u8> {
-    let mut plain = Vec::with_capacity(json.len());
-    let mut rest = json;
-    loop {
-        // Consecutive escapes are decoded together, because two of them can form one character.
-        let units = std::iter::from_fn(|| take_unicode_escape(&mut rest));
-        for decoded in char::decode_utf16(units) {
-            let character = decoded.unwrap_or(char::REPLACEMENT_CHARACTER);
-            plain.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
-        }
-
-        // The second byte of an escaped backslash starts no escape.
-        let length = match rest {
-            [] => return plain,
-            [b'\\', b'\\', ..] => 2,
-            _ => 1,
-        };
-        plain.extend_from_slice(&rest[..length]);
-        rest = &rest[length..];
-    }
-}
-
 /// Removes `\uXXXX` from the start of a text, and returns its UTF-16 code unit.
 pub(crate) fn take_unicode_escape(text: &mut &[u8]) -> Option<u16> {
     let (digits, rest) = text.strip_prefix(b"\\u")?.split_first_chunk::<4>()?;
@@ -238,17 +214,6 @@ mod tests {
             assert_eq!(last_value(json, "a"), None);
             assert_eq!(salvage_value(json, "a").as_deref(), Some("1"));
             assert_eq!(salvage_value(json, "c"), None);
-        }
-    }
-
-    #[test]
-    fn only_unicode_escapes_are_replaced() {
-        for (json, plain) in [
-            (r#"{"\u0061b":"M\u00FCller"}"#, r#"{"ab":"Müller"}"#),
-            (r"\ud83d\ude00 \ud800x", "\u{1f600} \u{fffd}x"),
-            (r"\\u0061 \n \u+061 \u00", r"\\u0061 \n \u+061 \u00"),
-        ] {
-            assert_eq!(without_unicode_escapes(json.as_bytes()), plain.as_bytes());
         }
     }
 
