@@ -324,9 +324,7 @@ pub(crate) fn read_expected(input: &mut Input) -> Result<Expected, DecodeError> 
         2 => Expected::Exists,
         3 => Expected::SoftDeleted,
         4 => Expected::Tombstoned,
-        5 => Expected::Exactly(
-            Revision::new(input.u64()?).ok_or(DecodeError::Invalid("revision out of range"))?,
-        ),
+        5 => Expected::Exactly(input.revision()?),
         other => return Err(DecodeError::tag("expected state", other)),
     })
 }

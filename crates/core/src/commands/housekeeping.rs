@@ -14,7 +14,7 @@ use crate::erasure;
 use crate::lease::Acquire;
 use crate::projection::Change;
 use crate::scavenge::{self, Reclaim};
-use crate::values::wire::{DecodeError, Input, put_len};
+use crate::values::wire::{DecodeError, Input, put_positions};
 
 /// A command of the cluster itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -189,27 +189,12 @@ impl Housekeeping {
 fn read_reclaim(input: &mut Input) -> Result<Reclaim, DecodeError> {
     Ok(Reclaim {
         scavenge: input.uuid()?,
-        from: Position::new(input.u64()?),
-        through: Position::new(input.u64()?),
+        from: input.position()?,
+        through: input.position()?,
         positions: read_positions(input)?,
     })
 }
 
-fn put_positions(out: &mut BytesMut, positions: &[Position]) {
-    put_len(out, positions.len());
-    for position in positions {
-        out.put_u64_le(position.get());
-    }
-}
-
 fn read_positions(input: &mut Input) -> Result<Vec<Position>, DecodeError> {
-    let count = input.count(8)?;
-    if count > scavenge::EVENTS_MAX {
-        return Err(DecodeError::Invalid("too many events in a scavenge step"));
-    }
-    let mut positions = Vec::with_capacity(count);
-    for _ in 0..count {
-        positions.push(Position::new(input.u64()?));
-    }
-    Ok(positions)
+    input.positions(scavenge::EVENTS_MAX, "too many events in a scavenge step")
 }

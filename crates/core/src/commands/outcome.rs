@@ -315,7 +315,7 @@ impl Outcome {
         input.version(VERSION)?;
         let outcome = match input.u8()? {
             1 => {
-                let position = Position::new(input.u64()?);
+                let position = input.position()?;
                 let repeated = input.u8()? != 0;
                 let count = input.count(8)?;
                 let mut revisions = Vec::with_capacity(count);
@@ -329,13 +329,12 @@ impl Outcome {
                 })
             }
             4 => {
-                let as_of = Position::new(input.u64()?);
+                let as_of = input.position()?;
                 let count = input.count(18)?;
                 let mut violations = Vec::with_capacity(count);
                 for _ in 0..count {
                     let target = input.u32()?;
-                    let stream = StreamName::from_utf8(input.bytes()?)
-                        .map_err(|_| DecodeError::Invalid("invalid stream name"))?;
+                    let stream = read_stream(&mut input)?;
                     let expected = read_expected(&mut input)?;
                     let tag = input.u8()?;
                     let last = Revision::saturating(input.u64()?);
@@ -357,13 +356,12 @@ impl Outcome {
             }
             3 => Outcome::Node(input.u64()?),
             5 => {
-                let as_of = Position::new(input.u64()?);
+                let as_of = input.position()?;
                 let tag = input.u8()?;
                 let permission = Permission::ALL
                     .get(usize::from(tag))
                     .ok_or(DecodeError::tag("permission", tag))?;
-                let stream = StreamName::from_utf8(input.bytes()?)
-                    .map_err(|_| DecodeError::Invalid("invalid stream name"))?;
+                let stream = read_stream(&mut input)?;
                 let reason = Box::from(&*input.text()?);
                 Outcome::Denied(Denied::Permission {
                     as_of,
@@ -373,7 +371,7 @@ impl Outcome {
                 })
             }
             6 => Outcome::Denied(Denied::Account {
-                as_of: Position::new(input.u64()?),
+                as_of: input.position()?,
             }),
             8 => Outcome::Unsatisfied(Unsatisfied::read(&mut input)?),
             16 => Outcome::Scavenge(scavenge::Answer::read(&mut input)?),

@@ -316,9 +316,9 @@ fn read_principal(input: &mut Input) -> Result<Arc<Principal>, DecodeError> {
         ANONYMOUS => return Ok(Arc::new(Principal::anonymous())),
         OPEN => return Ok(Principal::open()),
         NODE => return Ok(Principal::vouched(&input.text()?)),
-        ACCOUNT => Proof::Account(read_revision(input)?),
+        ACCOUNT => Proof::Account(input.revision()?),
         EXTERNAL => Proof::External {
-            providers: read_revision(input)?,
+            providers: input.revision()?,
             revocation: Revision::new(input.u64()?),
         },
         other => return Err(DecodeError::tag("proof", other)),
@@ -335,8 +335,4 @@ fn read_principal(input: &mut Input) -> Result<Arc<Principal>, DecodeError> {
         groups,
         proof,
     }))
-}
-
-fn read_revision(input: &mut Input) -> Result<Revision, DecodeError> {
-    Revision::new(input.u64()?).ok_or(DecodeError::Invalid("revision out of range"))
 }

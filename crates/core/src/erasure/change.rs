@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::{Actor, EVENTS_MAX, Hold, Scope};
-use crate::values::wire::{DecodeError, Input, put_bytes, put_len, read_stream};
+use crate::values::wire::{DecodeError, Input, put_bytes, put_len, put_positions, read_stream};
 use crate::{Position, StreamName};
 
 /// A command about an erasure or a hold.
@@ -242,23 +242,8 @@ impl Change {
     }
 }
 
-fn put_positions(out: &mut BytesMut, positions: &[Position]) {
-    put_len(out, positions.len());
-    for position in positions {
-        out.put_u64_le(position.get());
-    }
-}
-
 fn read_positions(input: &mut Input) -> Result<Vec<Position>, DecodeError> {
-    let count = input.count(8)?;
-    if count > EVENTS_MAX {
-        return Err(DecodeError::Invalid("too many events in a redaction"));
-    }
-    let mut positions = Vec::with_capacity(count);
-    for _ in 0..count {
-        positions.push(Position::new(input.u64()?));
-    }
-    Ok(positions)
+    input.positions(EVENTS_MAX, "too many events in a redaction")
 }
 
 fn read_streams(input: &mut Input) -> Result<Vec<StreamName>, DecodeError> {

@@ -174,7 +174,7 @@ impl Answer {
 
     pub(crate) fn read(input: &mut Input) -> Result<Answer, DecodeError> {
         match input.u8()? {
-            1 => Ok(Answer::Applied(Position::new(input.u64()?))),
+            1 => Ok(Answer::Applied(input.position()?)),
             2 => annals_json::from_slice(&input.bytes()?)
                 .map(Answer::Rejected)
                 .map_err(|_| DecodeError::Invalid("unknown rejection of an erasure")),

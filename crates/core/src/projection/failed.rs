@@ -49,12 +49,12 @@ impl FailedPartition {
     /// [`DecodeError`] if the bytes are invalid.
     pub fn decode(bytes: Bytes) -> Result<FailedPartition, DecodeError> {
         let mut input = Input::new(bytes);
-        let through = Position::new(input.u64()?);
+        let through = input.position()?;
         let reason = Reason::read(&mut input)?;
         let failed_with = if input.is_at_end() {
             None
         } else {
-            Some(super::registry::read_revision(&mut input)?)
+            Some(input.revision()?)
         };
         input.end()?;
         Ok(FailedPartition {

@@ -88,7 +88,7 @@ impl Checkpoint {
     }
 
     pub(super) fn read(input: &mut Input) -> Result<Checkpoint, DecodeError> {
-        let position = Position::new(input.u64()?);
+        let position = input.position()?;
         Ok(Checkpoint {
             position,
             digest: Digest(input.u128()?),
@@ -169,7 +169,7 @@ impl Generation {
     fn read(input: &mut Input) -> Result<Generation, DecodeError> {
         let number = input.u32()?;
         let checkpoint = Checkpoint::read(input)?;
-        let quiet_through = Position::new(input.u64()?);
+        let quiet_through = input.position()?;
         let events = input.u64()?;
         let failed = input.u32()?;
         let flags = input.u8()?;
@@ -223,7 +223,7 @@ impl Rebuild {
 
     fn read(input: &mut Input) -> Result<Rebuild, DecodeError> {
         let generation = Generation::read(input)?;
-        let definition = read_revision(input)?;
+        let definition = input.revision()?;
         let fault = read_optional(input, Reason::read)?;
         Ok(Rebuild {
             generation,
@@ -482,7 +482,7 @@ impl Projection {
         input.version(VERSION)?;
         let id = Id(input.u32()?);
         let name = read_name(&mut input)?;
-        let definition = read_revision(&mut input)?;
+        let definition = input.revision()?;
         let mode = Mode::read(&mut input)?;
         let status = RunStatus::read(&mut input)?;
         let emits = input.flag()?;
@@ -532,16 +532,12 @@ pub(super) fn read_partition(input: &mut Input) -> Result<Partition, DecodeError
     Partition::new(input.text()?).map_err(|_| DecodeError::Invalid("invalid partition name"))
 }
 
-pub(super) fn read_revision(input: &mut Input) -> Result<Revision, DecodeError> {
-    Revision::new(input.u64()?).ok_or(DecodeError::Invalid("revision out of range"))
-}
-
 pub(super) fn read_position_if(
     input: &mut Input,
     is_present: bool,
 ) -> Result<Option<Position>, DecodeError> {
     if is_present {
-        Ok(Some(Position::new(input.u64()?)))
+        Ok(Some(input.position()?))
     } else {
         Ok(None)
     }

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::registry::{
-    put_optional, read_optional, read_partition, read_position_if, read_revision,
-};
+use super::registry::{put_optional, read_optional, read_partition, read_position_if};
 use super::{Digest, FailedPartition, Id, Inline, KeyChange, Name, Partition, failed, inline};
 use crate::event::Event;
 use crate::values::wire::{
@@ -356,8 +354,8 @@ impl Step {
     pub(crate) fn read(input: &mut Input) -> Result<Step, DecodeError> {
         let projection = Id::new(input.u32()?);
         let generation = input.u32()?;
-        let after = Position::new(input.u64()?);
-        let through = Position::new(input.u64()?);
+        let after = input.position()?;
+        let through = input.position()?;
         let mut step = Step::new(projection, generation, after, through);
         for _ in 0..input.count(5)? {
             let partition = read_partition(input)?;
@@ -419,7 +417,7 @@ impl Step {
         }
         for _ in 0..input.count(12)? {
             step.truncated
-                .push((read_stream(input)?, read_revision(input)?));
+                .push((read_stream(input)?, input.revision()?));
         }
         step.attach = read_optional(input, Inline::read)?.map(Arc::new);
         if flags & HAS_KEYS != 0 {

@@ -153,7 +153,7 @@ impl InForce {
 
     pub(crate) fn decode(bytes: Bytes) -> Result<InForce, DecodeError> {
         let mut input = Input::new(bytes);
-        let position = Position::new(input.u64()?);
+        let position = input.position()?;
         let separator = input.text()?;
         let end = input.text()?;
         input.end()?;

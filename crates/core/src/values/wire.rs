@@ -8,7 +8,7 @@ use bytestring::ByteString;
 use uuid::Uuid;
 
 use crate::event::{Event, EventType};
-use crate::{EventId, StreamName, event};
+use crate::{EventId, Position, Revision, StreamName, event};
 
 /// The reason why bytes cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -131,6 +131,33 @@ impl Input {
         Ok(Uuid::from_bytes(self.array()?))
     }
 
+    #[inline]
+    pub(crate) fn position(&mut self) -> Result<Position, DecodeError> {
+        Ok(Position::new(self.u64()?))
+    }
+
+    #[inline]
+    pub(crate) fn revision(&mut self) -> Result<Revision, DecodeError> {
+        Revision::new(self.u64()?).ok_or(DecodeError::Invalid("revision out of range"))
+    }
+
+    /// Reads at most `max` positions. `too_many` is the error message for more.
+    pub(crate) fn positions(
+        &mut self,
+        max: usize,
+        too_many: &'static str,
+    ) -> Result<Vec<Position>, DecodeError> {
+        let count = self.count(8)?;
+        if count > max {
+            return Err(DecodeError::Invalid(too_many));
+        }
+        let mut positions = Vec::with_capacity(count);
+        for _ in 0..count {
+            positions.push(self.position()?);
+        }
+        Ok(positions)
+    }
+
     /// Reads the number of items that follow, each at least `each` bytes long. It is checked
     /// against the remaining input, so the caller can safely allocate for it.
     pub(crate) fn count(&mut self, each: usize) -> Result<usize, DecodeError> {
@@ -171,6 +198,13 @@ pub(crate) fn put_len(out: &mut BytesMut, len: usize) {
 pub(crate) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     put_len(out, bytes.len());
     out.put_slice(bytes);
+}
+
+pub(crate) fn put_positions(out: &mut BytesMut, positions: &[Position]) {
+    put_len(out, positions.len());
+    for position in positions {
+        out.put_u64_le(position.get());
+    }
 }
 
 #[inline]

@@ -3,10 +3,7 @@
 use bytes::{BufMut, BytesMut};
 
 use super::{Change, Ending};
-use crate::Position;
-use crate::projection::registry::{
-    put_optional, read_name, read_optional, read_partition, read_revision,
-};
+use crate::projection::registry::{put_optional, read_name, read_optional, read_partition};
 use crate::projection::{FailedPartition, Id, Mode, Name, REASON_BYTES_MAX, Reason, failed};
 use crate::values::wire::{DecodeError, Input, put_bytes, put_len};
 
@@ -175,7 +172,7 @@ impl Change {
             return Change::read_unconditional(tag, input);
         }
         let projection = Id::new(input.u32()?);
-        let definition = read_revision(input)?;
+        let definition = input.revision()?;
         let change = Box::new(Change::read_unconditional(input.u8()?, input)?);
         Ok(Change::IfDefined {
             projection,
@@ -190,7 +187,7 @@ impl Change {
                 projection: Id::new(input.u32()?),
                 version: input.u32()?,
                 generation: input.u32()?,
-                after: Position::new(input.u64()?),
+                after: input.position()?,
                 ending: match input.u8()? {
                     0 => Ending::Completed,
                     1 => Ending::Faulted(Reason::read(input)?),

@@ -99,8 +99,8 @@ impl Condition {
             _ => Err(INVALID),
         };
 
-        let after = Position::new(input.u64()?);
-        let known_match = Some(Position::new(input.u64()?)).filter(|at| *at != Position::START);
+        let after = input.position()?;
+        let known_match = Some(input.position()?).filter(|at| *at != Position::START);
         let mut items = Vec::new();
         for _ in 0..count(input, ITEMS_MAX)? {
             let mut item = QueryItem::default();
@@ -136,8 +136,8 @@ impl Unsatisfied {
 
     pub(crate) fn read(input: &mut Input) -> Result<Unsatisfied, DecodeError> {
         let kind = input.u8()?;
-        let as_of = Position::new(input.u64()?);
-        let position = Position::new(input.u64()?);
+        let as_of = input.position()?;
+        let position = input.position()?;
         match kind {
             1 => Ok(Unsatisfied::Matched { as_of, position }),
             2 => Ok(Unsatisfied::AheadOfLog { as_of }),
