@@ -361,6 +361,23 @@ pub fn reject_v1(context: &Context, failure: &Failure) -> Status {
     Stamp::of(context, failure).rejection(failure.v1())
 }
 
+impl Context {
+    /// Converts the result of a handler into its v1 response.
+    pub fn answer<T>(&self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
+        result
+            .map(Response::new)
+            .map_err(|failure| reject_v1(self, &failure))
+    }
+
+    /// Runs a handler, and converts its result as [`Context::answer`] does.
+    pub async fn respond<T>(
+        &self,
+        handler: impl Future<Output = Result<T, Failure>>,
+    ) -> Result<Response<T>, Status> {
+        self.answer(handler.await)
+    }
+}
+
 /// Returns the v2 status of a failure, stamped as by [`reject_v1`].
 pub fn reject_v2(context: &Context, failure: &Failure, recipient: Recipient) -> Status {
     let knows_one_node = context.node.watch_status().borrow().members.len() <= 1;

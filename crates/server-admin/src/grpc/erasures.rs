@@ -17,7 +17,6 @@ use annals_log::{Author, Caller, Component, Eraser, Failure, blocking};
 use annals_proto::annals::v1;
 use annals_proto::annals::v1::erasures_server::{Erasures, ErasuresServer};
 use annals_raft::Route;
-use annals_server_common::consistency::reject_v1;
 use annals_store::Store;
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
@@ -135,17 +134,6 @@ impl Service {
             ..report_to_proto(report, as_of)
         })
     }
-
-    /// Converts the result of a handler into its response.
-    async fn respond<T>(
-        &self,
-        handler: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<Response<T>, Status> {
-        match handler.await {
-            Ok(reply) => Ok(Response::new(reply)),
-            Err(failure) => Err(reject_v1(&self.context, &failure)),
-        }
-    }
 }
 
 #[tonic::async_trait]
@@ -154,108 +142,114 @@ impl Erasures for Service {
         &self,
         request: Request<v1::StartErasureRequest>,
     ) -> Result<Response<v1::ErasurePreview>, Status> {
-        self.respond(async {
-            let eraser = self.eraser(&request).await?;
-            let as_of = self.context.log.store().tail();
-            let request = self
-                .parse_request(&eraser, Uuid::nil(), request.into_inner())
-                .await?;
-            let preview = self.context.erasures.preview(&eraser, request).await?;
-            Ok(preview_to_proto(preview, as_of))
-        })
-        .await
+        self.context
+            .respond(async {
+                let eraser = self.eraser(&request).await?;
+                let as_of = self.context.log.store().tail();
+                let request = self
+                    .parse_request(&eraser, Uuid::nil(), request.into_inner())
+                    .await?;
+                let preview = self.context.erasures.preview(&eraser, request).await?;
+                Ok(preview_to_proto(preview, as_of))
+            })
+            .await
     }
 
     async fn start(
         &self,
         request: Request<v1::StartErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
-        self.respond(async {
-            let eraser = self.eraser(&request).await?;
-            let id = parse_id(&request.get_ref().id)?;
-            let request = self
-                .parse_request(&eraser, id, request.into_inner())
-                .await?;
+        self.context
+            .respond(async {
+                let eraser = self.eraser(&request).await?;
+                let id = parse_id(&request.get_ref().id)?;
+                let request = self
+                    .parse_request(&eraser, id, request.into_inner())
+                    .await?;
 
-            let erasures = &self.context.erasures;
-            let turn = erasures.admit_request(&eraser, id).await?;
-            let committed = self.commit(&eraser.caller, Change::Start(request)).await;
-            drop(turn);
-            committed.map_err(|failure| erasures.filter_rejection(&eraser, failure))?;
-            self.report(&eraser, id).await.map_err(Failure::unfinished)
-        })
-        .await
+                let erasures = &self.context.erasures;
+                let turn = erasures.admit_request(&eraser, id).await?;
+                let committed = self.commit(&eraser.caller, Change::Start(request)).await;
+                drop(turn);
+                committed.map_err(|failure| erasures.filter_rejection(&eraser, failure))?;
+                self.report(&eraser, id).await.map_err(Failure::unfinished)
+            })
+            .await
     }
 
     async fn get(
         &self,
         request: Request<v1::GetErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
-        self.respond(async {
-            let eraser = self.eraser(&request).await?;
-            self.report(&eraser, parse_id(&request.get_ref().id)?).await
-        })
-        .await
+        self.context
+            .respond(async {
+                let eraser = self.eraser(&request).await?;
+                self.report(&eraser, parse_id(&request.get_ref().id)?).await
+            })
+            .await
     }
 
     async fn list(
         &self,
         request: Request<v1::ListErasuresRequest>,
     ) -> Result<Response<v1::ListErasuresReply>, Status> {
-        self.respond(async {
-            let eraser = self.eraser(&request).await?;
-            let request = request.into_inner();
-            let limit = match request.limit as usize {
-                0 => LISTED_DEFAULT,
-                limit @ 1..=LISTED_MAX => limit,
-                _ => {
-                    let why = format!("the limit must not exceed {LISTED_MAX}");
-                    return Err(Failure::invalid("limit", why));
-                }
-            };
+        self.context
+            .respond(async {
+                let eraser = self.eraser(&request).await?;
+                let request = request.into_inner();
+                let limit = match request.limit as usize {
+                    0 => LISTED_DEFAULT,
+                    limit @ 1..=LISTED_MAX => limit,
+                    _ => {
+                        let why = format!("the limit must not exceed {LISTED_MAX}");
+                        return Err(Failure::invalid("limit", why));
+                    }
+                };
 
-            let as_of = self.context.log.store().tail();
-            let page = self
-                .context
-                .erasures
-                .reports(&eraser, request.before, limit, request.open)
-                .await?;
-            let reports = page.reports.into_iter();
-            Ok(v1::ListErasuresReply {
-                erasures: reports
-                    .map(|report| report_to_proto(report, as_of))
-                    .collect(),
-                next: page.next,
-                as_of: as_of.get(),
+                let as_of = self.context.log.store().tail();
+                let page = self
+                    .context
+                    .erasures
+                    .reports(&eraser, request.before, limit, request.open)
+                    .await?;
+                let reports = page.reports.into_iter();
+                Ok(v1::ListErasuresReply {
+                    erasures: reports
+                        .map(|report| report_to_proto(report, as_of))
+                        .collect(),
+                    next: page.next,
+                    as_of: as_of.get(),
+                })
             })
-        })
-        .await
+            .await
     }
 
     async fn retry(
         &self,
         request: Request<v1::RetryErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
-        self.respond(async {
-            let eraser = self.eraser(&request).await?;
-            let request = request.into_inner();
-            let id = parse_id(&request.id)?;
-            let position = self
-                .context
-                .erasures
-                .retry(&eraser, id, request.rebuild, request.emitted)
-                .await?;
-            self.wait_for_own_write(position).await?;
-            self.report(&eraser, id).await.map_err(Failure::unfinished)
-        })
-        .await
+        self.context
+            .respond(async {
+                let eraser = self.eraser(&request).await?;
+                let request = request.into_inner();
+                let id = parse_id(&request.id)?;
+                let position = self
+                    .context
+                    .erasures
+                    .retry(&eraser, id, request.rebuild, request.emitted)
+                    .await?;
+                self.wait_for_own_write(position).await?;
+                self.report(&eraser, id).await.map_err(Failure::unfinished)
+            })
+            .await
     }
 
     async fn describe_redacted(
         &self,
         request: Request<v1::DescribeRedactedRequest>,
     ) -> Result<Response<v1::DescribeRedactedReply>, Status> {
-        self.respond(redacted::describe(&self.context, request, self.deadline()))
+        self.context
+            .respond(redacted::describe(&self.context, request, self.deadline()))
             .await
     }
 
@@ -263,63 +257,67 @@ impl Erasures for Service {
         &self,
         request: Request<v1::ConfirmErasureRequest>,
     ) -> Result<Response<v1::Erasure>, Status> {
-        self.respond(async {
-            let eraser = self.eraser(&request).await?;
-            let request = request.into_inner();
-            let id = parse_id(&request.id)?;
-            let erasures = &self.context.erasures;
-            let confirmed = erasures.confirm(&eraser, id, &request.rows, &request.reason);
-            if let Some(position) = confirmed.await? {
-                self.wait_for_own_write(position).await?;
-            }
-            self.report(&eraser, id).await.map_err(Failure::unfinished)
-        })
-        .await
+        self.context
+            .respond(async {
+                let eraser = self.eraser(&request).await?;
+                let request = request.into_inner();
+                let id = parse_id(&request.id)?;
+                let erasures = &self.context.erasures;
+                let confirmed = erasures.confirm(&eraser, id, &request.rows, &request.reason);
+                if let Some(position) = confirmed.await? {
+                    self.wait_for_own_write(position).await?;
+                }
+                self.report(&eraser, id).await.map_err(Failure::unfinished)
+            })
+            .await
     }
 
     async fn place_hold(
         &self,
         request: Request<v1::LegalHold>,
     ) -> Result<Response<v1::HoldReply>, Status> {
-        self.respond(async {
-            let caller = self.administrator(&request).await?;
-            let hold = hold_from_proto(request.into_inner())?;
-            let position = self.commit(&caller, Change::PlaceHold(hold)).await?.get();
-            Ok(v1::HoldReply { position })
-        })
-        .await
+        self.context
+            .respond(async {
+                let caller = self.administrator(&request).await?;
+                let hold = hold_from_proto(request.into_inner())?;
+                let position = self.commit(&caller, Change::PlaceHold(hold)).await?.get();
+                Ok(v1::HoldReply { position })
+            })
+            .await
     }
 
     async fn lift_hold(
         &self,
         request: Request<v1::LiftHoldRequest>,
     ) -> Result<Response<v1::HoldReply>, Status> {
-        self.respond(async {
-            let caller = self.administrator(&request).await?;
-            let name = request.into_inner().name;
-            Hold::check_name(&name)
-                .map_err(|invalid| Failure::invalid("name", invalid.to_string()))?;
-            let position = self.commit(&caller, Change::LiftHold(name)).await?.get();
-            Ok(v1::HoldReply { position })
-        })
-        .await
+        self.context
+            .respond(async {
+                let caller = self.administrator(&request).await?;
+                let name = request.into_inner().name;
+                Hold::check_name(&name)
+                    .map_err(|invalid| Failure::invalid("name", invalid.to_string()))?;
+                let position = self.commit(&caller, Change::LiftHold(name)).await?.get();
+                Ok(v1::HoldReply { position })
+            })
+            .await
     }
 
     async fn list_holds(
         &self,
         request: Request<v1::ListHoldsRequest>,
     ) -> Result<Response<v1::ListHoldsReply>, Status> {
-        self.respond(async {
-            self.administrator(&request).await?;
-            let store = self.context.log.store().clone();
-            let as_of = store.tail().get();
-            let holds = blocking(move || store.holds()).await?.holds;
-            Ok(v1::ListHoldsReply {
-                holds: holds.into_iter().map(hold_to_proto).collect(),
-                as_of,
+        self.context
+            .respond(async {
+                self.administrator(&request).await?;
+                let store = self.context.log.store().clone();
+                let as_of = store.tail().get();
+                let holds = blocking(move || store.holds()).await?.holds;
+                Ok(v1::ListHoldsReply {
+                    holds: holds.into_iter().map(hold_to_proto).collect(),
+                    as_of,
+                })
             })
-        })
-        .await
+            .await
     }
 }
 

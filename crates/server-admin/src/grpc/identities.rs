@@ -12,7 +12,6 @@ use annals_proto::annals::v1::apply_provider_reply::Effect;
 use annals_proto::annals::v1::change_identity_request::Change;
 use annals_proto::annals::v1::identities_server::{Identities, IdentitiesServer};
 use annals_proto::annals::v1::{self, CredentialKind};
-use annals_server_common::consistency::reject_v1;
 use futures::future::join_all;
 use tonic::{Request, Response, Status};
 
@@ -100,17 +99,6 @@ impl Service {
             }
         })
     }
-
-    /// Converts the result of a handler into its response.
-    async fn respond<T>(
-        &self,
-        handler: impl Future<Output = Result<T, Failure>>,
-    ) -> Result<Response<T>, Status> {
-        match handler.await {
-            Ok(reply) => Ok(Response::new(reply)),
-            Err(failure) => Err(reject_v1(&self.context, &failure)),
-        }
-    }
 }
 
 #[tonic::async_trait]
@@ -119,20 +107,21 @@ impl Identities for Service {
         &self,
         request: Request<v1::WhoAmIRequest>,
     ) -> Result<Response<v1::WhoAmIReply>, Status> {
-        self.respond(async {
-            let caller = self.context.caller(&request).await?;
-            let principal = self.context.log.principal(&caller)?;
-            let expires = caller
-                .expires()
-                .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
-            Ok(v1::WhoAmIReply {
-                name: caller.name().to_owned(),
-                groups: principal.groups.clone(),
-                credential: self.credential_kind(&caller)?.into(),
-                expires: expires.map(|since_epoch| since_epoch.as_secs()),
+        self.context
+            .respond(async {
+                let caller = self.context.caller(&request).await?;
+                let principal = self.context.log.principal(&caller)?;
+                let expires = caller
+                    .expires()
+                    .and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+                Ok(v1::WhoAmIReply {
+                    name: caller.name().to_owned(),
+                    groups: principal.groups.clone(),
+                    credential: self.credential_kind(&caller)?.into(),
+                    expires: expires.map(|since_epoch| since_epoch.as_secs()),
+                })
             })
-        })
-        .await
+            .await
     }
 
     /// Credentials are ignored, because a caller whose token has expired needs this to log in again.
@@ -140,97 +129,102 @@ impl Identities for Service {
         &self,
         _request: Request<v1::GetLoginOptionsRequest>,
     ) -> Result<Response<v1::GetLoginOptionsReply>, Status> {
-        self.respond(async {
-            let all = self.context.access.providers()?;
-            let providers = all.providers.iter().filter_map(device_login).collect();
-            Ok(v1::GetLoginOptionsReply { providers })
-        })
-        .await
+        self.context
+            .respond(async {
+                let all = self.context.access.providers()?;
+                let providers = all.providers.iter().filter_map(device_login).collect();
+                Ok(v1::GetLoginOptionsReply { providers })
+            })
+            .await
     }
 
     async fn apply_provider(
         &self,
         request: Request<v1::ApplyProviderRequest>,
     ) -> Result<Response<v1::ApplyProviderReply>, Status> {
-        self.respond(async {
-            let caller = self.context.authorize(&request).await?.caller;
-            let definition = Provider::from_toml(&request.get_ref().definition)
-                .map_err(|error| Failure::invalid(error.key, error.problem))?;
-            let effect = match self
-                .context
-                .access
-                .apply_provider(&caller, &definition)
-                .await?
-            {
-                Applied::Created => Effect::Created,
-                Applied::Updated => Effect::Updated,
-                Applied::Unchanged => Effect::Unchanged,
-            };
-            let problem = self.problem_after_change(&definition.name).await;
-            Ok(v1::ApplyProviderReply {
-                name: definition.name,
-                effect: effect.into(),
-                problem: problem.unwrap_or_default(),
+        self.context
+            .respond(async {
+                let caller = self.context.authorize(&request).await?.caller;
+                let definition = Provider::from_toml(&request.get_ref().definition)
+                    .map_err(|error| Failure::invalid(error.key, error.problem))?;
+                let effect = match self
+                    .context
+                    .access
+                    .apply_provider(&caller, &definition)
+                    .await?
+                {
+                    Applied::Created => Effect::Created,
+                    Applied::Updated => Effect::Updated,
+                    Applied::Unchanged => Effect::Unchanged,
+                };
+                let problem = self.problem_after_change(&definition.name).await;
+                Ok(v1::ApplyProviderReply {
+                    name: definition.name,
+                    effect: effect.into(),
+                    problem: problem.unwrap_or_default(),
+                })
             })
-        })
-        .await
+            .await
     }
 
     async fn delete_provider(
         &self,
         request: Request<v1::DeleteProviderRequest>,
     ) -> Result<Response<v1::DeleteProviderReply>, Status> {
-        self.respond(async {
-            let caller = self.context.caller(&request).await?;
-            let name = &request.get_ref().name;
-            self.context.access.delete_provider(&caller, name).await?;
-            Ok(v1::DeleteProviderReply {})
-        })
-        .await
+        self.context
+            .respond(async {
+                let caller = self.context.caller(&request).await?;
+                let name = &request.get_ref().name;
+                self.context.access.delete_provider(&caller, name).await?;
+                Ok(v1::DeleteProviderReply {})
+            })
+            .await
     }
 
     async fn list_providers(
         &self,
         request: Request<v1::ListProvidersRequest>,
     ) -> Result<Response<v1::ListProvidersReply>, Status> {
-        self.respond(async {
-            self.context.authorize(&request).await?;
-            self.catch_up().await?;
-            let all = self.context.access.providers()?;
-            let described = all.providers.iter().map(|provider| self.describe(provider));
-            let providers = join_all(described).await;
-            Ok(v1::ListProvidersReply { providers })
-        })
-        .await
+        self.context
+            .respond(async {
+                self.context.authorize(&request).await?;
+                self.catch_up().await?;
+                let all = self.context.access.providers()?;
+                let described = all.providers.iter().map(|provider| self.describe(provider));
+                let providers = join_all(described).await;
+                Ok(v1::ListProvidersReply { providers })
+            })
+            .await
     }
 
     async fn change_identity(
         &self,
         request: Request<v1::ChangeIdentityRequest>,
     ) -> Result<Response<v1::IdentityState>, Status> {
-        self.respond(async {
-            let caller = self.context.authorize(&request).await?.caller;
-            let request = request.get_ref();
-            let change = match request.change() {
-                Change::Disable => RevocationChange::Disable,
-                Change::Enable => RevocationChange::Enable,
-                Change::SignOut => RevocationChange::SignOut,
-                Change::Unspecified => {
-                    let why = "expected disable, enable or sign out";
-                    return Err(Failure::invalid("change", why));
-                }
-            };
-            let access = &self.context.access;
-            let (name, state) = access
-                .change_revocation(&caller, &request.name, change)
-                .await?;
-            Ok(v1::IdentityState {
-                name: name.into(),
-                disabled: state.disabled,
-                not_before: state.not_before,
+        self.context
+            .respond(async {
+                let caller = self.context.authorize(&request).await?.caller;
+                let request = request.get_ref();
+                let change = match request.change() {
+                    Change::Disable => RevocationChange::Disable,
+                    Change::Enable => RevocationChange::Enable,
+                    Change::SignOut => RevocationChange::SignOut,
+                    Change::Unspecified => {
+                        let why = "expected disable, enable or sign out";
+                        return Err(Failure::invalid("change", why));
+                    }
+                };
+                let access = &self.context.access;
+                let (name, state) = access
+                    .change_revocation(&caller, &request.name, change)
+                    .await?;
+                Ok(v1::IdentityState {
+                    name: name.into(),
+                    disabled: state.disabled,
+                    not_before: state.not_before,
+                })
             })
-        })
-        .await
+            .await
     }
 }
 

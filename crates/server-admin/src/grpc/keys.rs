@@ -8,7 +8,6 @@ use annals_proto::annals::v1::{
     ListKeysReply, ListKeysRequest, RevokeKeyReply, RevokeKeyRequest, SetDelegatesReply,
     SetDelegatesRequest,
 };
-use annals_server_common::consistency::reject_v1;
 use annals_server_common::grpc::MESSAGE_BYTES_MAX;
 use tonic::{Request, Response, Status};
 
@@ -21,49 +20,42 @@ pub(crate) fn service(context: Shared) -> KeysServer<Service> {
 
 pub(crate) struct Service(Shared);
 
-impl Service {
-    fn answer<T>(&self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
-        result
-            .map(Response::new)
-            .map_err(|failure| reject_v1(&self.0, &failure))
-    }
-}
-
 #[tonic::async_trait]
 impl Keys for Service {
     async fn create_service_account(
         &self,
         request: Request<CreateServiceAccountRequest>,
     ) -> Result<Response<CreateServiceAccountReply>, Status> {
-        self.answer(create_service_account(&self.0, request).await)
+        self.0
+            .answer(create_service_account(&self.0, request).await)
     }
 
     async fn create_key(
         &self,
         request: Request<CreateKeyRequest>,
     ) -> Result<Response<CreateKeyReply>, Status> {
-        self.answer(create_key(&self.0, request).await)
+        self.0.answer(create_key(&self.0, request).await)
     }
 
     async fn list_keys(
         &self,
         request: Request<ListKeysRequest>,
     ) -> Result<Response<ListKeysReply>, Status> {
-        self.answer(list_keys(&self.0, request).await)
+        self.0.answer(list_keys(&self.0, request).await)
     }
 
     async fn revoke_key(
         &self,
         request: Request<RevokeKeyRequest>,
     ) -> Result<Response<RevokeKeyReply>, Status> {
-        self.answer(revoke_key(&self.0, request).await)
+        self.0.answer(revoke_key(&self.0, request).await)
     }
 
     async fn set_delegates(
         &self,
         request: Request<SetDelegatesRequest>,
     ) -> Result<Response<SetDelegatesReply>, Status> {
-        self.answer(set_delegates(&self.0, request).await)
+        self.0.answer(set_delegates(&self.0, request).await)
     }
 }
 

@@ -18,7 +18,6 @@ use annals_proto::event_store::client::users::{
     DetailsReq, DetailsResp, DisableReq, DisableResp, EnableReq, EnableResp, ResetPasswordReq,
     ResetPasswordResp, UpdateReq, UpdateResp,
 };
-use annals_server_common::consistency::reject_v1;
 use annals_server_common::grpc::MESSAGE_BYTES_MAX;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tonic::{Request, Response, Status};
@@ -37,12 +36,6 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    fn answer<T>(&self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
-        result
-            .map(Response::new)
-            .map_err(|failure| reject_v1(&self.context, &failure))
-    }
-
     /// Authorizes a change, which no API key may make, and returns it with its message.
     async fn admin<T>(&self, request: Request<T>) -> Result<(Authorized, T), Failure> {
         let call = self.context.authorize(&request).await?;
@@ -272,37 +265,37 @@ fn to_proto(known: &StoredAccount) -> DetailsResp {
 #[tonic::async_trait]
 impl Users for Service {
     async fn create(&self, request: Request<CreateReq>) -> Result<Response<CreateResp>, Status> {
-        self.answer(self.create_user(request).await)
+        self.context.answer(self.create_user(request).await)
     }
 
     async fn update(&self, request: Request<UpdateReq>) -> Result<Response<UpdateResp>, Status> {
-        self.answer(self.update_user(request).await)
+        self.context.answer(self.update_user(request).await)
     }
 
     async fn delete(&self, request: Request<DeleteReq>) -> Result<Response<DeleteResp>, Status> {
-        self.answer(self.delete_user(request).await)
+        self.context.answer(self.delete_user(request).await)
     }
 
     async fn disable(&self, request: Request<DisableReq>) -> Result<Response<DisableResp>, Status> {
-        self.answer(self.disable_user(request).await)
+        self.context.answer(self.disable_user(request).await)
     }
 
     async fn enable(&self, request: Request<EnableReq>) -> Result<Response<EnableResp>, Status> {
-        self.answer(self.enable_user(request).await)
+        self.context.answer(self.enable_user(request).await)
     }
 
     async fn change_password(
         &self,
         request: Request<ChangePasswordReq>,
     ) -> Result<Response<ChangePasswordResp>, Status> {
-        self.answer(self.change_own(request).await)
+        self.context.answer(self.change_own(request).await)
     }
 
     async fn reset_password(
         &self,
         request: Request<ResetPasswordReq>,
     ) -> Result<Response<ResetPasswordResp>, Status> {
-        self.answer(self.reset(request).await)
+        self.context.answer(self.reset(request).await)
     }
 
     type DetailsStream = BoxStream<'static, Result<DetailsResp, Status>>;
@@ -312,7 +305,7 @@ impl Users for Service {
         request: Request<DetailsReq>,
     ) -> Result<Response<Self::DetailsStream>, Status> {
         let known = self.accounts(request).await;
-        self.answer(known.map(|known| {
+        self.context.answer(known.map(|known| {
             stream::iter(known)
                 .map(|known| Ok(to_proto(&known)))
                 .boxed()

@@ -46,14 +46,6 @@ pub(crate) fn service(context: Shared) -> ProjectionsServer<Service> {
 
 pub(crate) struct Service(Shared);
 
-impl Service {
-    fn answer<T>(&self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
-        result
-            .map(Response::new)
-            .map_err(|failure| reject_v1(&self.0, &failure))
-    }
-}
-
 #[tonic::async_trait]
 impl Projections for Service {
     type QueryStream = QueryReplies;
@@ -64,36 +56,36 @@ impl Projections for Service {
         &self,
         request: Request<ProjectionRequest>,
     ) -> Result<Response<DescribeReply>, Status> {
-        self.answer(describe(&self.0, request).await)
+        self.0.answer(describe(&self.0, request).await)
     }
 
     async fn partitions(
         &self,
         request: Request<PartitionsRequest>,
     ) -> Result<Response<PartitionsReply>, Status> {
-        self.answer(partitions(&self.0, request).await)
+        self.0.answer(partitions(&self.0, request).await)
     }
 
     async fn select(
         &self,
         request: Request<SelectRequest>,
     ) -> Result<Response<SelectReplies>, Status> {
-        self.answer(select(&self.0, request).await)
+        self.0.answer(select(&self.0, request).await)
     }
 
     async fn tables(&self, request: Request<TablesRequest>) -> Result<Response<Tables>, Status> {
-        self.answer(tables(&self.0, request).await)
+        self.0.answer(tables(&self.0, request).await)
     }
 
     async fn wait(&self, request: Request<WaitRequest>) -> Result<Response<WaitReply>, Status> {
-        self.answer(wait(&self.0, request).await)
+        self.0.answer(wait(&self.0, request).await)
     }
 
     async fn failed(
         &self,
         request: Request<ProjectionRequest>,
     ) -> Result<Response<FailedReply>, Status> {
-        self.answer(failed(&self.0, request).await)
+        self.0.answer(failed(&self.0, request).await)
     }
 
     async fn query(
@@ -125,36 +117,36 @@ impl Projections for Service {
         &self,
         request: Request<RebuildRequest>,
     ) -> Result<Response<RebuildReply>, Status> {
-        self.answer(rebuild(&self.0, request).await)
+        self.0.answer(rebuild(&self.0, request).await)
     }
 
     async fn confirm_rebuild(
         &self,
         request: Request<ConfirmRebuildRequest>,
     ) -> Result<Response<RebuildReply>, Status> {
-        self.answer(confirm_rebuild(&self.0, request).await)
+        self.0.answer(confirm_rebuild(&self.0, request).await)
     }
 
     async fn cancel_rebuild(
         &self,
         request: Request<ProjectionRequest>,
     ) -> Result<Response<RebuildReply>, Status> {
-        self.answer(cancel_rebuild(&self.0, request).await)
+        self.0.answer(cancel_rebuild(&self.0, request).await)
     }
 
     async fn retry(&self, request: Request<RetryRequest>) -> Result<Response<RetryReply>, Status> {
-        self.answer(retry(&self.0, request, false).await)
+        self.0.answer(retry(&self.0, request, false).await)
     }
 
     async fn skip(&self, request: Request<RetryRequest>) -> Result<Response<RetryReply>, Status> {
-        self.answer(retry(&self.0, request, true).await)
+        self.0.answer(retry(&self.0, request, true).await)
     }
 
     async fn versions(
         &self,
         request: Request<ProjectionRequest>,
     ) -> Result<Response<VersionsReply>, Status> {
-        self.answer(versions(&self.0, request).await)
+        self.0.answer(versions(&self.0, request).await)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The service `event_store.client.streams.Streams`, which all six official clients speak.
 //!
 //! One file per family of calls. Each parses its request ([`convert`], [`query`]), calls the node,
-//! and converts the response. Errors are [`Failure`]s, which only [`annals_server_common::status`] turns into a
+//! and converts the response. Errors are [`annals_log::Failure`]s, which only [`annals_server_common::status`] turns into a
 //! status.
 //!
 //! Reads and subscriptions share one cursor ([`annals_reading`]). Its events are encoded as gRPC
@@ -27,7 +27,6 @@ pub mod subscribe;
 use std::sync::Arc;
 
 use annals_core::limits::MESSAGE_BYTES_MAX;
-use annals_log::Failure;
 use annals_proto::event_store::client::streams::streams_server::{Streams, StreamsServer};
 use annals_proto::event_store::client::streams::{
     AppendReq, AppendResp, BatchAppendReq, BatchAppendResp, DeleteReq, DeleteResp, ReadReq,
@@ -61,14 +60,6 @@ pub(crate) struct Service {
     context: Arc<Context>,
 }
 
-impl Service {
-    fn answer<T>(&self, result: Result<T, Failure>) -> Result<Response<T>, Status> {
-        result
-            .map(Response::new)
-            .map_err(|failure| consistency::reject_v1(&self.context, &failure))
-    }
-}
-
 #[tonic::async_trait]
 impl Streams for Service {
     /// Always empty: the messages travel as bytes ([`body`]).
@@ -89,20 +80,23 @@ impl Streams for Service {
     }
 
     async fn delete(&self, request: Request<DeleteReq>) -> Result<Response<DeleteResp>, Status> {
-        self.answer(delete::delete(&self.context, request).await)
+        self.context
+            .answer(delete::delete(&self.context, request).await)
     }
 
     async fn tombstone(
         &self,
         request: Request<TombstoneReq>,
     ) -> Result<Response<TombstoneResp>, Status> {
-        self.answer(delete::tombstone(&self.context, request).await)
+        self.context
+            .answer(delete::tombstone(&self.context, request).await)
     }
 
     async fn batch_append(
         &self,
         request: Request<Streaming<BatchAppendReq>>,
     ) -> Result<Response<Self::BatchAppendStream>, Status> {
-        self.answer(batch_append::open(&self.context, request).await)
+        self.context
+            .answer(batch_append::open(&self.context, request).await)
     }
 }
