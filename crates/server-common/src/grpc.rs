@@ -2,12 +2,16 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use annals_proto::event_store::client::Empty;
+use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, MapOk};
 use http::{Request, Response};
 use tonic::Status;
 use tonic::body::Body;
+use tonic::codegen::Service;
+use tonic::server::NamedService;
 
 use crate::inbound_budget::Receiving;
 
@@ -20,10 +24,7 @@ pub const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub type StreamsService = Arc<dyn Fn(Request<Receiving>) -> StreamsFuture + Send + Sync>;
 
 /// A response of the [`StreamsService`]. The type is written out to save a second allocation.
-pub type StreamsFuture = MapOk<
-    BoxFuture<'static, Result<Response<Body>, Infallible>>,
-    fn(Response<Body>) -> Response<Body>,
->;
+pub type StreamsFuture = MapOk<BoxFuture<'static, Result<Response<Body>, Infallible>>, ReplaceBody>;
 
 /// The call of the API of consumer groups that restarts all of them.
 pub type RestartGroups = Box<
@@ -31,3 +32,41 @@ pub type RestartGroups = Box<
         + Send
         + Sync,
 >;
+
+/// Gives a response the body that its handler has put into its extensions, if any.
+pub type ReplaceBody = fn(Response<Body>) -> Response<Body>;
+
+/// Wraps a generated service, so that its handlers can send bytes that are already encoded.
+#[derive(Clone)]
+pub struct ReplacesBody<S> {
+    service: S,
+    replace: ReplaceBody,
+}
+
+impl<S> ReplacesBody<S> {
+    /// Passes each response of `service` through `replace`.
+    pub fn new(service: S, replace: ReplaceBody) -> Self {
+        ReplacesBody { service, replace }
+    }
+}
+
+impl<S: NamedService> NamedService for ReplacesBody<S> {
+    const NAME: &'static str = S::NAME;
+}
+
+impl<S, B> Service<Request<B>> for ReplacesBody<S>
+where
+    S: Service<Request<B>, Response = Response<Body>>,
+{
+    type Response = Response<Body>;
+    type Error = S::Error;
+    type Future = MapOk<S::Future, ReplaceBody>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.service.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Request<B>) -> Self::Future {
+        self.service.call(request).map_ok(self.replace)
+    }
+}

@@ -38,12 +38,11 @@ use annals_proto::event_store::client::projections::{
 use annals_reading::metadata::as_json;
 use annals_server_common::consistency::reject_v1;
 use annals_server_common::deadline;
-use annals_server_common::grpc::MESSAGE_BYTES_MAX;
+use annals_server_common::grpc::{MESSAGE_BYTES_MAX, ReplacesBody};
 use futures::{Stream, stream};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
-use self::encoded::SendsEncoded;
 use self::states::{AT_LEAST, ViewPart};
 use self::statistics::{
     BUILT_IN, NO_STREAM_BY_CATEGORY, STREAM_BY_CATEGORY, mode_name, statistics,
@@ -54,10 +53,10 @@ use crate::context::{Context, Shared};
 const PROPERTIES_BYTES_MAX: usize = 4 * 1024;
 
 /// The service.
-pub(crate) fn service(context: Arc<Context>) -> SendsEncoded<ProjectionsServer<Service>> {
-    SendsEncoded(
-        ProjectionsServer::new(Service(context)).max_decoding_message_size(MESSAGE_BYTES_MAX),
-    )
+pub(crate) fn service(context: Arc<Context>) -> ReplacesBody<ProjectionsServer<Service>> {
+    let service =
+        ProjectionsServer::new(Service(context)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    ReplacesBody::new(service, encoded::replace_body)
 }
 
 pub(crate) struct Service(Arc<Context>);

@@ -22,13 +22,14 @@ use annals_proto::annals::v1::{
 };
 use annals_reading::{ReadOptions, ReadScope, Source, Start, VisibleLen, visible_len};
 use annals_server_common::consistency::{self, Freshness, Stamp};
+use annals_server_common::grpc::ReplacesBody;
 use annals_server_common::records::convert::Ids;
 use annals_server_common::records::frames::ANSWER_BYTES_MAX;
 use annals_server_common::records::span::{self, RequestedPlace, RequestedSpan, missing, moment};
 use annals_store::{Author, Direction, IndexName, Located, Store};
 use tonic::{Request, Response, Status};
 
-use super::streams::body::SendsPages;
+use super::streams::body::replace_body;
 use super::streams::open::{self, Messages};
 use super::streams::query::{Amount, Query, loaded, selection};
 use super::streams::scan;
@@ -47,10 +48,11 @@ pub(crate) struct Service {
 pub(crate) fn service(
     context: Arc<Context>,
     appends: Arc<streams_v2::Service>,
-) -> SendsPages<EventsServer<Service>> {
+) -> ReplacesBody<EventsServer<Service>> {
     let service = EventsServer::new(Service { context, appends })
-        .max_decoding_message_size(MESSAGE_BYTES_MAX);
-    SendsPages(service.max_encoding_message_size(ANSWER_BYTES_MAX))
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(ANSWER_BYTES_MAX);
+    ReplacesBody::new(service, replace_body)
 }
 
 #[tonic::async_trait]

@@ -1,7 +1,7 @@
 //! Responses that are already encoded ([`super::values`]).
 //!
 //! The handler returns an empty message, and puts the frame into the extensions of its response.
-//! [`SendsEncoded`] wraps the generated service and makes that frame the body.
+//! [`replace_body`] makes that frame the body.
 //!
 //! # Invariants
 //! - A large frame holds its share of the node's memory for states until the client has taken it.
@@ -15,15 +15,11 @@ use std::time::Duration;
 use annals_quota::Guard;
 use axum::body::HttpBody;
 use bytes::{Buf as _, Bytes};
-use futures::TryFutureExt as _;
-use futures::future::MapOk;
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Response};
 use hyper::body::Frame;
 use parking_lot::Mutex;
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codegen::Service;
-use tonic::server::NamedService;
 
 /// Bytes that the connection gets at once. Frames up to this size are not counted.
 pub(super) const PIECE_BYTES: usize = 64 * 1024;
@@ -61,32 +57,8 @@ impl EncodedResponse {
     }
 }
 
-/// Wraps a service whose responses may carry an [`EncodedResponse`].
-#[derive(Clone)]
-pub(crate) struct SendsEncoded<S>(pub(super) S);
-
-impl<S: NamedService> NamedService for SendsEncoded<S> {
-    const NAME: &'static str = S::NAME;
-}
-
-impl<S, B> Service<Request<B>> for SendsEncoded<S>
-where
-    S: Service<Request<B>, Response = Response<Body>>,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = MapOk<S::Future, fn(Response<Body>) -> Response<Body>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.0.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        self.0.call(request).map_ok(replace_body as fn(_) -> _)
-    }
-}
-
-fn replace_body(mut response: Response<Body>) -> Response<Body> {
+/// Makes the [`EncodedResponse`] of a response its body.
+pub(crate) fn replace_body(mut response: Response<Body>) -> Response<Body> {
     match response.extensions_mut().remove::<EncodedResponse>() {
         Some(encoded) => response.map(|_| Body::new(EncodedBody(Some(encoded)))),
         None => response,

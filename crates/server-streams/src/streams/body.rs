@@ -2,7 +2,7 @@
 //!
 //! The generated service would encode each message separately. A read already has its messages as
 //! bytes, a page at a time ([`super::frames`]). Its handler therefore returns an empty stream and
-//! puts its pages into the extensions of the response. [`SendsPages`] wraps the service, finds them
+//! puts its pages into the extensions of the response. [`replace_body`] finds them
 //! there, and makes them the response body. Requests, rejections and headers work as in every other
 //! call.
 
@@ -12,14 +12,10 @@ use std::task::{Context, Poll};
 
 use axum::body::HttpBody;
 use bytes::Bytes;
-use futures::TryFutureExt as _;
-use futures::future::MapOk;
-use http::{HeaderMap, Request, Response};
+use http::{HeaderMap, Response};
 use hyper::body::Frame;
 use tonic::Status;
 use tonic::body::Body;
-use tonic::codegen::Service;
-use tonic::server::NamedService;
 
 use super::redaction_watch::RedactionWatch;
 use super::slow_readers::Reader;
@@ -46,32 +42,8 @@ impl ResponsePages {
     }
 }
 
-/// Wraps a service whose responses may carry their body as [`ResponsePages`] pages.
-#[derive(Clone)]
-pub(crate) struct SendsPages<S>(pub(crate) S);
-
-impl<S: NamedService> NamedService for SendsPages<S> {
-    const NAME: &'static str = S::NAME;
-}
-
-impl<S, B> Service<Request<B>> for SendsPages<S>
-where
-    S: Service<Request<B>, Response = Response<Body>>,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = MapOk<S::Future, fn(Response<Body>) -> Response<Body>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.0.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        self.0.call(request).map_ok(replace_body as fn(_) -> _)
-    }
-}
-
-fn replace_body(mut response: Response<Body>) -> Response<Body> {
+/// Makes the [`ResponsePages`] of a response its body.
+pub(crate) fn replace_body(mut response: Response<Body>) -> Response<Body> {
     let pages: Option<ResponsePages> = response.extensions_mut().remove();
     match pages.and_then(ResponsePages::take) {
         Some(body) => response.map(|_| Body::new(body)),

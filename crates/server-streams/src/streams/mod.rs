@@ -33,25 +33,25 @@ use annals_proto::event_store::client::streams::{
     TombstoneReq, TombstoneResp,
 };
 use annals_server_common::consistency;
+use annals_server_common::grpc::ReplacesBody;
 use annals_server_common::records::frames::ANSWER_BYTES_MAX;
 use futures::stream::BoxStream;
 use tonic::{Request, Response, Status, Streaming};
 
 pub(crate) use self::append::{EventBuffer, Writing};
-use self::body::SendsPages;
 use self::open::Messages;
 use self::query::Query;
 use crate::context::Context;
 
 /// The service, wrapped so that reads can send bytes that are already encoded.
-pub(crate) type Server = SendsPages<StreamsServer<Service>>;
+pub(crate) type Server = ReplacesBody<StreamsServer<Service>>;
 
 /// The service, with its limits set.
 pub(crate) fn service(context: Arc<Context>) -> Server {
     let service = StreamsServer::new(Service { context })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
-    SendsPages(service)
+    ReplacesBody::new(service, body::replace_body)
 }
 
 /// Serves streams from one node.
