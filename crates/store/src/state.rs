@@ -554,8 +554,7 @@ impl State {
 
     /// The head of a stream, if it is in memory.
     pub(crate) fn try_head(&self, stream: &StreamName) -> Option<StreamHead> {
-        let mut key = Vec::with_capacity(1 + stream.as_bytes().len());
-        keys::head(ListKind::Stream, stream.as_bytes(), &mut key);
+        let key = keys::stream_head(stream);
         let newest = self.newest.read().delta.streams.get(&key[..]).cloned();
         newest.or_else(|| self.streams.get(&key))
     }

@@ -46,7 +46,7 @@ use crate::disk::options::Options;
 use crate::disk::runs::Direction;
 use crate::error::{Error, OpenError};
 use crate::format::chain::ChainHash;
-use crate::format::keys::{self, Column, ListKind};
+use crate::format::keys::{self, Column};
 use crate::format::record::Record;
 use crate::memory::list_watch::{ListWatch, ListWatches};
 use crate::reads::index::{IndexName, Link};
@@ -481,8 +481,7 @@ impl Store {
     /// Watches a stream. The watch wakes after new events, a tombstone or metadata of the stream
     /// are readable, and may also wake spuriously.
     pub fn watch_stream(&self, stream: &StreamName) -> ListWatch {
-        let mut key = Vec::with_capacity(1 + stream.as_bytes().len());
-        keys::head(ListKind::Stream, stream.as_bytes(), &mut key);
+        let key = keys::stream_head(stream);
         self.inner.watches.announce(&key)
     }
 
@@ -568,11 +567,9 @@ impl Store {
     /// # Errors
     /// [`Error`].
     pub fn record(&self, at: Position) -> Result<Option<Record>, Error> {
-        let state = self.state();
-        if at == Position::START || at > state.tail() {
-            return Ok(None);
-        }
-        Ok(Some(state.record(at, Reach::Disk)?).filter(|record| !record.is_reclaimed()))
+        Ok(self
+            .stored_record(at)?
+            .filter(|record| !record.is_reclaimed()))
     }
 
     /// The record at a position, or its stub if it is reclaimed; `None` if there is no event.
@@ -593,11 +590,7 @@ impl Store {
     /// # Errors
     /// [`Error`].
     pub fn created(&self, at: Position) -> Result<Option<Timestamp>, Error> {
-        let state = self.state();
-        if at == Position::START || at > state.tail() {
-            return Ok(None);
-        }
-        Ok(Some(state.record(at, Reach::Disk)?.created()))
+        Ok(self.stored_record(at)?.map(|record| record.created()))
     }
 
     /// The record at a revision, even if the stream's metadata hides it; `None` once it is

@@ -27,6 +27,7 @@
 
 use std::fmt;
 
+use annals_core::StreamName;
 use annals_core::limits::STREAM_NAME_BYTES_MAX;
 use annals_core::projection::Id;
 use annals_core::{Position, Registers};
@@ -463,6 +464,13 @@ pub(crate) fn head(kind: ListKind, name: &[u8], out: &mut Vec<u8>) {
     out.clear();
     out.push(kind.byte());
     out.extend_from_slice(name);
+}
+
+/// Returns the key of a stream's head.
+pub(crate) fn stream_head(stream: &StreamName) -> Vec<u8> {
+    let mut key = Vec::with_capacity(1 + stream.as_bytes().len());
+    head(ListKind::Stream, stream.as_bytes(), &mut key);
+    key
 }
 
 /// True if the name fits into a stream name. Other indexes are not stored, because no client could

@@ -11,7 +11,7 @@ use annals_core::{Head, Position, StreamName, Timestamp};
 use crate::disk::database::Reach;
 use crate::error::Error;
 use crate::format::heads::StreamHead;
-use crate::format::keys::{self, ListKind};
+use crate::format::keys;
 use crate::reads::index::IndexName;
 use crate::reads::read::StreamView;
 use crate::state::State;
@@ -35,8 +35,10 @@ impl State {
         stream: &StreamName,
         now: Timestamp,
     ) -> Result<StreamSnapshot, Error> {
-        let key = key_of(stream);
-        let described_key = stream.described().map(|described| key_of(&described));
+        let key = keys::stream_head(stream);
+        let described_key = stream
+            .described()
+            .map(|described| keys::stream_head(&described));
         loop {
             let (read_point, (head, described)) = self.read_point(|delta| {
                 let newest = |key: &Vec<u8>| delta.streams.get(&key[..]).cloned();
@@ -72,8 +74,10 @@ impl State {
         stream: &StreamName,
         now: Timestamp,
     ) -> Option<StreamSnapshot> {
-        let key = key_of(stream);
-        let described_key = stream.described().map(|described| key_of(&described));
+        let key = keys::stream_head(stream);
+        let described_key = stream
+            .described()
+            .map(|described| keys::stream_head(&described));
         let (read_point, (head, described)) = self.read_point(|delta| {
             let newest = |key: &Vec<u8>| delta.streams.get(&key[..]).cloned();
             (newest(&key), described_key.as_ref().map(newest))
@@ -107,10 +111,4 @@ impl State {
             }
         }
     }
-}
-
-fn key_of(stream: &StreamName) -> Vec<u8> {
-    let mut key = Vec::with_capacity(1 + stream.as_bytes().len());
-    keys::head(ListKind::Stream, stream.as_bytes(), &mut key);
-    key
 }
