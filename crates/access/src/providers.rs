@@ -12,10 +12,7 @@
 use std::sync::Arc;
 
 use annals_core::access::external::providers_stream;
-use annals_core::{
-    Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision, Role,
-    StreamName, Target,
-};
+use annals_core::{Append, Command, Event, Expected, Revision, Role, StreamName, Target};
 use annals_identity::definition::{Ldap, Oidc};
 use annals_identity::{Protocol, Provider};
 use annals_log::audit::{self, Decision};
@@ -285,14 +282,9 @@ impl<'a> Change<'a> {
 
     /// Commits the event atomically with its audit entry. Returns false if the stream has changed since.
     pub(crate) async fn commit(self, log: &Log, caller: &Caller) -> Result<bool, Failure> {
-        let id = EventId::new(uuid::Uuid::new_v4()).expect("a random id is not nil");
-        let event_type = EventType::new(self.event_type).expect("our own types are valid");
-        let event = Event::new(
-            id,
-            event_type,
-            Content::Json,
-            Properties::Opaque,
-            Bytes::new(),
+        let event = Event::system_json(
+            uuid::Uuid::new_v4(),
+            self.event_type,
             Bytes::from(self.data),
         );
         let expected = self.after.map_or(Expected::NoStream, Expected::Exactly);

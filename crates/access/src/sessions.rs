@@ -18,9 +18,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use annals_core::{
-    Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision, State,
-};
+use annals_core::{Append, Command, Event, Expected, Revision, State};
 use annals_log::{
     Author, Caller, Component, Failure, Identity, IdentityKind, Log, SessionId, broken,
 };
@@ -207,16 +205,7 @@ impl Access {
             self.session_starts.admit(&identity.name)?;
         }
 
-        let event_id = EventId::new(Uuid::new_v4()).expect("a random id is not nil");
-        let event_type = EventType::new(event_type).expect("our own types are valid");
-        let event = Event::new(
-            event_id,
-            event_type,
-            Content::Json,
-            Properties::Opaque,
-            Bytes::new(),
-            data,
-        );
+        let event = Event::system_json(Uuid::new_v4(), event_type, data);
         let expected = match starter {
             Some(_) => Expected::NoStream,
             None => Expected::Exactly(Revision::FIRST),

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use annals_core::erasure::{self, Progress, Redacted, RedactedEvent, Started};
 use annals_core::{
-    Append, Appended, Command, Content, Event, EventId, EventType, Expected, Position, Properties,
-    Revision, StreamName, Timestamp,
+    Append, Appended, Command, Event, Expected, Position, Revision, StreamName, Timestamp,
 };
 use annals_log::resumable::{Work, WorkKind};
 use annals_log::{Author, Failure, Log};
@@ -167,14 +166,7 @@ pub(crate) async fn append(
 
 /// Creates an event with a random id.
 pub(crate) fn json_event(event_type: &'static str, data: Bytes) -> Event {
-    Event::new(
-        EventId::new(Uuid::new_v4()).expect("a random id is not nil"),
-        EventType::new(event_type).expect("our own types are valid"),
-        Content::Json,
-        Properties::Opaque,
-        Bytes::new(),
-        data,
-    )
+    Event::system_json(Uuid::new_v4(), event_type, data)
 }
 
 fn parse<T: serde::de::DeserializeOwned>(record: &Record) -> Result<T, Failure> {

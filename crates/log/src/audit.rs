@@ -17,9 +17,7 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::time::{Duration, Instant, SystemTime};
 
-use annals_core::{
-    Append, Command, Content, Event, EventId, EventType, Expected, Properties, StreamName,
-};
+use annals_core::{Append, Command, Event, Expected, StreamName};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -292,14 +290,9 @@ fn now() -> String {
 }
 
 fn entry_event(entry: &serde_json::Value) -> Event {
-    let id = EventId::new(uuid::Uuid::new_v4()).expect("a random id is not nil");
-    let event_type = EventType::new(AUDIT_TYPE).expect("our own types are valid");
-    Event::new(
-        id,
-        event_type,
-        Content::Json,
-        Properties::Opaque,
-        Bytes::new(),
+    Event::system_json(
+        uuid::Uuid::new_v4(),
+        AUDIT_TYPE,
         Bytes::from(entry.to_string()),
     )
 }

@@ -5,13 +5,9 @@
 //! last backup, also after a restart.
 
 use annals_core::backup::Completed;
-use annals_core::{
-    Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision,
-    StreamName, Timestamp,
-};
+use annals_core::{Append, Command, Event, Expected, Revision, StreamName, Timestamp};
 use annals_log::Failure;
 use annals_store::{Direction, PageLimit, Store};
-use bytes::Bytes;
 use uuid::Uuid;
 
 /// The stream with the reports of complete backups.
@@ -42,14 +38,7 @@ fn stream() -> StreamName {
 pub fn report(completed: &Completed) -> Result<Command, Failure> {
     let data = serde_json::to_vec(completed)
         .map_err(|error| Failure::broken("writing of a backup", &error))?;
-    let event = Event::new(
-        EventId::new(Uuid::new_v4()).expect("a random id is not nil"),
-        EventType::new(Completed::TYPE).expect("our own types are valid"),
-        Content::Json,
-        Properties::Opaque,
-        Bytes::new(),
-        data.into(),
-    );
+    let event = Event::system_json(Uuid::new_v4(), Completed::TYPE, data.into());
     Ok(Command::Append(Append::single(
         stream(),
         Expected::Any,

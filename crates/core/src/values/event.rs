@@ -154,6 +154,21 @@ impl Event {
         }
     }
 
+    /// Creates an event that Annals writes itself, with JSON data and no metadata.
+    ///
+    /// # Panics
+    /// The id is nil, or the type is invalid.
+    pub fn system_json(id: Uuid, event_type: &'static str, data: Bytes) -> Self {
+        Event::new(
+            EventId::new(id).expect("our own ids are not nil"),
+            EventType::new(event_type).expect("our own types are valid"),
+            Content::Json,
+            Properties::Opaque,
+            Bytes::new(),
+            data,
+        )
+    }
+
     /// Creates an event from its parts. Returns `None` if they do not match the checksum `claimed`.
     pub fn verified(
         id: EventId,

@@ -9,9 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use annals_core::system_streams::names;
-use annals_core::{
-    Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision, StreamName,
-};
+use annals_core::{Append, Command, Event, Expected, Revision, StreamName};
 use annals_raft::{Phase, Route};
 use annals_store::Store;
 use bytes::Bytes;
@@ -199,12 +197,9 @@ impl Change {
 }
 
 fn new_event(event_type: &'static str, data: &Value) -> Event {
-    Event::new(
-        EventId::new(uuid::Uuid::new_v4()).expect("a random id is not nil"),
-        EventType::new(event_type).expect("our own types are valid"),
-        Content::Json,
-        Properties::Opaque,
-        Bytes::new(),
+    Event::system_json(
+        uuid::Uuid::new_v4(),
+        event_type,
         Bytes::from(data.to_string()),
     )
 }

@@ -29,8 +29,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use annals_core::{
-    Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Properties,
-    Proposal, StreamName, Timestamp,
+    Append, Batch, Command, Event, Expected, Housekeeping, Proposal, StreamName, Timestamp,
 };
 use annals_store::{Options, Store};
 use bytes::Bytes;
@@ -384,14 +383,7 @@ impl Recovery {
         let data = format!(
             r#"{{"formerCluster":"{former}","cluster":"{cluster}","node":{node},"address":"{address}","membersGivenUp":[{lost}],"logIndex":{index},"committedIndexKnown":{committed}}}"#
         );
-        let event = Event::new(
-            EventId::new(Uuid::new_v4()).expect("a random uuid is not nil"),
-            EventType::new(EVENT_TYPE).expect("a name of our own"),
-            Content::Json,
-            Properties::Opaque,
-            Bytes::new(),
-            data.into(),
-        );
+        let event = Event::system_json(Uuid::new_v4(), EVENT_TYPE, data.into());
         let stream = StreamName::new(STREAM).expect("a name of our own");
         let commands = [
             Command::Housekeeping(Housekeeping::AllocateNode {

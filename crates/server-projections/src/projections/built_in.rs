@@ -5,12 +5,9 @@
 //! on any log, so that an application can repeat it at every start.
 
 use annals_core::conventions::{self, CategoryRule, Conventions, InvalidConventions};
-use annals_core::{
-    Append, Command, Content, Event, EventId, EventType, Expected, Properties, Revision,
-};
+use annals_core::{Append, Command, Event, Expected, Revision};
 use annals_log::{Caller, Failure, blocking};
 use annals_raft::{Route, WaitLimits};
-use bytes::Bytes;
 use serde::Deserialize;
 use uuid::Uuid;
 
@@ -90,12 +87,9 @@ fn parse_category_source(source: &str) -> Result<CategoryRule, InvalidConvention
 }
 
 fn command_to_set(wanted: &Conventions, based_on: Option<Revision>) -> Command {
-    let event = Event::new(
-        EventId::new(Uuid::new_v4()).expect("a random UUID is not nil"),
-        EventType::new(conventions::EVENT_TYPE).expect("our own types are valid"),
-        Content::Json,
-        Properties::Opaque,
-        Bytes::new(),
+    let event = Event::system_json(
+        Uuid::new_v4(),
+        conventions::EVENT_TYPE,
         conventions::encode(wanted),
     );
     let expected = based_on.map_or(Expected::NoStream, Expected::Exactly);

@@ -12,8 +12,7 @@ use annals_core::erasure::{
 use annals_core::former_nodes::Restore;
 use annals_core::system_streams::names;
 use annals_core::{
-    Append, Command, Content, Event, EventId, EventType, Expected, Outcome, Position, Principal,
-    Properties, Proposal, Revision, StreamName,
+    Append, Command, Event, Expected, Outcome, Position, Principal, Proposal, Revision, StreamName,
 };
 use annals_raft::restore::{RestoreError, RestoredState};
 use bytes::Bytes;
@@ -340,14 +339,7 @@ impl Recorder<'_> {
 }
 
 fn json_append(stream: StreamName, event_type: &'static str, data: Bytes) -> Append {
-    let event = Event::new(
-        EventId::new(Uuid::new_v4()).expect("a random id is not nil"),
-        EventType::new(event_type).expect("our own types are valid"),
-        Content::Json,
-        Properties::Opaque,
-        Bytes::new(),
-        data,
-    );
+    let event = Event::system_json(Uuid::new_v4(), event_type, data);
     Append::single(stream, Expected::Any, vec![event])
 }
 
