@@ -144,7 +144,7 @@ impl Frames {
 
     /// Adds a response that is not an event.
     pub fn push_response(&mut self, answer: &impl Message) {
-        self.prefix(answer.encoded_len());
+        self.0.extend_from_slice(&prefix(answer.encoded_len()));
         answer
             .encode(&mut self.0)
             .expect("a vector takes every byte");
@@ -176,10 +176,10 @@ impl Frames {
         }
 
         // Grow the page once. Writing into a slice is cheaper than pushing each byte to a vector.
-        self.prefix(length);
         let begin = self.0.len();
-        self.0.resize(begin + length, 0);
+        self.0.resize(begin + PREFIX + length, 0);
         let mut out = Out(&mut self.0[begin..]);
+        out.next(PREFIX).copy_from_slice(&prefix(length));
         out.head(tag::READ_RESP_EVENT, read_event);
         if let Some(event) = event {
             out.recorded(tag::READ_EVENT_EVENT, event, &event_sizes, ids);
@@ -199,12 +199,14 @@ impl Frames {
     pub fn into_bytes(self) -> Bytes {
         Bytes::from(self.0)
     }
+}
 
-    fn prefix(&mut self, length: usize) {
-        let length = u32::try_from(length).expect("an answer is far below 4 GiB");
-        self.0.push(0);
-        self.0.extend_from_slice(&length.to_be_bytes());
-    }
+/// Returns the bytes before an uncompressed message of this length.
+#[inline(always)]
+fn prefix(length: usize) -> [u8; PREFIX] {
+    let length = u32::try_from(length).expect("an answer is far below 4 GiB");
+    let bytes = length.to_be_bytes();
+    [0, bytes[0], bytes[1], bytes[2], bytes[3]]
 }
 
 /// Numbers of fields, from `proto/event_store/client`.

@@ -970,7 +970,8 @@ fn content_bytes(bytes: &[u8]) -> u64 {
 }
 
 fn id_at(bytes: &[u8]) -> Option<EventId> {
-    EventId::new(Uuid::from_slice(&bytes[ID_AT..CHECKSUM_AT]).expect("sixteen bytes"))
+    let id = bytes[ID_AT..CHECKSUM_AT].try_into().expect("sixteen bytes");
+    EventId::new(Uuid::from_bytes(id))
 }
 
 fn u16_at(bytes: &[u8], at: usize) -> u16 {
