@@ -1,5 +1,7 @@
 //! Runs blocking work off the runtime's worker threads.
 
+use std::any::Any;
+
 use tokio::task::JoinError;
 
 /// Runs `work` on a blocking thread and waits for it. A simulation has only one thread, so there
@@ -15,5 +17,11 @@ pub(crate) async fn run<T: Send + 'static>(
         tokio::time::sleep(duration).await;
         return Ok(work());
     }
-    tokio::task::spawn_blocking(work).await
+
+    // Erase both types. Otherwise tokio's task machinery is compiled again for each caller.
+    let work: Box<dyn FnOnce() -> AnyResult + Send> = Box::new(move || Box::new(work()));
+    let result = tokio::task::spawn_blocking(work).await?;
+    Ok(*result.downcast().expect("the work returned this type"))
 }
+
+type AnyResult = Box<dyn Any + Send>;

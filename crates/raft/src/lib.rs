@@ -54,6 +54,7 @@ pub mod simulation;
 mod status;
 mod stop;
 mod stop_process;
+mod tasks;
 mod types;
 
 pub use config::{Config, InvalidConfig};

@@ -32,7 +32,6 @@ use openraft::errors::{InitializeError, RaftError};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tonic::metadata::MetadataMap;
 use uuid::Uuid;
 
@@ -57,6 +56,7 @@ use crate::state::transfers::Transfers;
 use crate::status::{Contact, Phase, Status};
 use crate::stop::heard::LastHeard;
 use crate::stop::intent::StopIntent;
+use crate::tasks::Tasks;
 use crate::types::NodeInfo;
 pub(crate) use report::no_status;
 
@@ -112,7 +112,7 @@ pub(crate) struct Inner {
     pub(crate) contact: watch::Sender<Contact>,
     pub(crate) status: watch::Sender<Status>,
     pub(crate) stopping: CancellationToken,
-    pub(crate) tasks: TaskTracker,
+    pub(crate) tasks: Tasks,
     /// The lock on the data directory, held until shutdown.
     pub(crate) lock: Mutex<Option<File>>,
 }
@@ -352,7 +352,7 @@ impl Node {
         &self.inner.transfers
     }
 
-    pub(crate) fn tasks(&self) -> &TaskTracker {
+    pub(crate) fn tasks(&self) -> &Tasks {
         &self.inner.tasks
     }
 

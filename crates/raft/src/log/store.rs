@@ -30,6 +30,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::oneshot;
 
 use self::flusher::{FlusherHandle, Request, closed};
+use crate::blocking;
 use crate::codec::{LogIdForm, VoteForm};
 use crate::error::OpenError;
 use crate::log::cache::{self, Tail};
@@ -156,7 +157,7 @@ impl LogStore {
     /// True if the files of all segments before this one are durably deleted.
     pub(crate) async fn is_deleted_before(&self, segment: u64) -> io::Result<bool> {
         let directory = self.directory.clone();
-        tokio::task::spawn_blocking(move || segments::is_deleted_before(&directory, segment))
+        blocking::run(move || segments::is_deleted_before(&directory, segment))
             .await
             .map_err(io::Error::other)?
     }
@@ -173,7 +174,7 @@ impl LogStore {
         let _ = self.flusher.requests().send(Request::Close).await;
         let flusher = self.flusher.clone();
         let shared = self.shared.clone();
-        let closed = tokio::task::spawn_blocking(move || {
+        let closed = blocking::run(move || {
             flusher.join();
             shared.segments.write().take();
         });
@@ -254,9 +255,7 @@ impl LogStore {
                 .read(start, end, bytes)
                 .inspect_err(|_| segments::note_failed_read(&directory))
         };
-        tokio::task::spawn_blocking(read)
-            .await
-            .map_err(io::Error::other)?
+        blocking::run(read).await.map_err(io::Error::other)?
     }
 }
 

@@ -11,9 +11,9 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
+use crate::blocking;
 use crate::config::Config;
 use crate::error::OpenError;
 use crate::identity;
@@ -33,6 +33,7 @@ use crate::request::wall_clock::WallClock;
 use crate::status::{Contact, Phase};
 use crate::stop::heard::LastHeard;
 use crate::stop::intent::StopIntent;
+use crate::tasks::Tasks;
 use disks::{Disks, lock};
 
 impl Node {
@@ -52,7 +53,7 @@ impl Node {
         let lock = lock(&config).await?;
         replica_reset::reset_if_left(&config)?;
         let opening = config.clone();
-        let disks = tokio::task::spawn_blocking(move || Disks::open(&opening))
+        let disks = blocking::run(move || Disks::open(&opening))
             .await
             .map_err(|error| OpenError::Raft(error.to_string()))??;
 
@@ -92,7 +93,7 @@ impl Node {
         let connector = Connector::new(&config, incarnation);
         let channels = Arc::new(Channels::new(connector.clone()));
         let stopping = CancellationToken::new();
-        let tasks = TaskTracker::new();
+        let tasks = Tasks::default();
         let node = Node {
             inner: Arc::new(Inner {
                 store: disks.store,

@@ -15,7 +15,6 @@ use openraft::errors::Fatal;
 use openraft::network::{NetSnapshot, RaftNetworkFactory};
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use tokio::sync::{OnceCell, watch};
-use tokio_util::task::TaskTracker;
 
 use crate::error::{AdminError, AppendError, BarrierError};
 use crate::identity::Identity;
@@ -28,6 +27,7 @@ use crate::request::read_index::{ReadIndex, Round, request_from_leader};
 use crate::state::event_store::{EventStore, SnapshotStorage};
 use crate::state::machine::{Raft, StateMachine};
 use crate::state::snapshot::CatchUps;
+use crate::tasks::Tasks;
 use crate::types::{Metrics, TypeConfig};
 
 /// A running consensus instance, with handles to its tasks.
@@ -70,7 +70,7 @@ pub(crate) trait Spawn {
     fn start(&self, task: impl Future<Output = ()> + Send + 'static);
 }
 
-impl Spawn for TaskTracker {
+impl Spawn for Tasks {
     fn start(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn(task);
     }

@@ -7,6 +7,7 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Node;
+use crate::blocking;
 use crate::membership::admin::{self, AdminRequest};
 use crate::membership::replica_reset;
 use crate::node::running::Running;
@@ -41,7 +42,6 @@ impl Node {
 
         // Stop consensus and all tasks.
         self.inner.stopping.cancel();
-        self.inner.tasks.close();
         if let Some(running) = self.running()
             && let Err(error) = running.raft.shutdown().await
         {
@@ -56,7 +56,7 @@ impl Node {
 
         // Close the state and the log, and unlock the directory last.
         let store = self.inner.store.clone();
-        match tokio::task::spawn_blocking(move || store.close()).await {
+        match blocking::run(move || store.close()).await {
             Ok(Ok(_)) => {}
             Ok(Err(error)) => {
                 tracing::error!(%error, "the state could not be flushed; it will be applied again from the log")

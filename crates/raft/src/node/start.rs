@@ -7,9 +7,10 @@ use std::time::Duration;
 use futures::FutureExt;
 use openraft::SnapshotPolicy;
 use openraft::storage::StorageHelper;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use uuid::Uuid;
 
+use crate::blocking;
 use crate::config::Config;
 use crate::error::OpenError;
 use crate::identity::Identity;
@@ -180,9 +181,14 @@ impl Node {
         let own = self.clone();
         let address = address.to_owned();
         let founders = founders.to_vec();
-        let adoption = async move { own.run_adoption(cluster, node, &address, &founders).await };
-        let task = self.inner.tasks.spawn(adoption);
-        task.await.map_err(|error| error.to_string())?
+        let (reply, adopted) = oneshot::channel();
+        self.inner.tasks.spawn(async move {
+            let result = own.run_adoption(cluster, node, &address, &founders).await;
+            let _ = reply.send(result);
+        });
+        adopted
+            .await
+            .map_err(|_| "the adoption was interrupted".to_owned())?
     }
 
     /// The body of [`Node::adopt`]. It must not be cancelled.
@@ -246,7 +252,7 @@ impl Node {
                 .store(data)
                 .map_err(|error| format!("the identity could not be written: {error}"))
         };
-        tokio::task::spawn_blocking(write)
+        blocking::run(write)
             .await
             .map_err(|error| error.to_string())??;
         if self.inner.identity.set(identity).is_err() {

@@ -22,7 +22,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 use tonic::{Status, Streaming};
 
 use crate::error::AppendError;
@@ -31,6 +30,7 @@ use crate::network::peer::Channels;
 use crate::observer::Observer;
 use crate::request::deadline::{unless, until};
 use crate::request::pipeline::Turn;
+use crate::tasks::Tasks;
 use crate::types::NodeInfo;
 
 /// The most commands that may be queued for one leader's stream.
@@ -53,7 +53,7 @@ pub(crate) struct LinkQueue(mpsc::Sender<Job>);
 pub(crate) struct Forwarder {
     channels: Arc<Channels>,
     observer: Arc<dyn Observer>,
-    tasks: TaskTracker,
+    tasks: Tasks,
     stopping: CancellationToken,
     links: Mutex<HashMap<u64, mpsc::Sender<Job>>>,
     /// Limits the bytes of commands in flight, as the leader does.
@@ -65,7 +65,7 @@ impl Forwarder {
     pub(crate) fn new(
         channels: Arc<Channels>,
         observer: Arc<dyn Observer>,
-        tasks: TaskTracker,
+        tasks: Tasks,
         stopping: CancellationToken,
         budget_bytes: usize,
     ) -> Self {
