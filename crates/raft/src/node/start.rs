@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use openraft::SnapshotPolicy;
 use openraft::storage::StorageHelper;
 use tokio::sync::{oneshot, watch};
@@ -33,7 +34,13 @@ use crate::types::Membership;
 
 impl Node {
     /// Starts everything that needs an identity.
-    pub(crate) async fn participate(&self, identity: Identity) -> Result<(), OpenError> {
+    #[inline(never)]
+    pub(crate) fn participate(&self, identity: Identity) -> BoxFuture<'_, Result<(), OpenError>> {
+        // Boxed, or every crate that opens a node would compile the start of consensus again.
+        Box::pin(self.start_consensus(identity))
+    }
+
+    async fn start_consensus(&self, identity: Identity) -> Result<(), OpenError> {
         let inner = &self.inner;
         let config = &inner.config;
         let failed = |error: &dyn std::fmt::Display| OpenError::Raft(error.to_string());
