@@ -42,6 +42,7 @@ use annals_server_monitoring::telemetry::spans::Tracing;
 use annals_server_transport::tls::{self, LoadError, Tls};
 use annals_server_transport::{http, listener};
 use axum::Router;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -128,7 +129,7 @@ pub struct Server {
     projecting: JoinHandle<()>,
     auditing: JoinHandle<()>,
     reloading: Option<JoinHandle<()>>,
-    scavenging: JoinHandle<((), (), (), ())>,
+    scavenging: JoinHandle<()>,
     erasing: JoinHandle<()>,
     following_halts: JoinHandle<()>,
     maintaining: JoinHandle<()>,
@@ -319,11 +320,11 @@ impl Server {
         // Start the background tasks and the listener. Nothing below can fail.
         context.health.tick();
 
-        tokio::spawn(annals_access::users_file::keep(access.clone()));
-        tokio::spawn(annals_access::ldap::keep(access.clone()));
+        spawn(annals_access::users_file::keep(access.clone()));
+        spawn(annals_access::ldap::keep(access.clone()));
         if context.log.requires_authentication() {
-            tokio::spawn(annals_access::tokens::keep(access.clone()));
-            tokio::spawn(annals_access::first_admin::mint(
+            spawn(annals_access::tokens::keep(access.clone()));
+            spawn(annals_access::first_admin::mint(
                 access,
                 config.data.clone(),
                 first_admin,
@@ -334,24 +335,25 @@ impl Server {
         let site = site.map(|make| make(&context));
         let app = http::App::new(&transport, routes, streams_service, site);
         let server = listener::Listener::new(app, &transport, tls.clone(), &stop_listening, &cut);
+        let scavenging = futures::future::join4(
+            scavenge::expiry::run(admin.clone()),
+            scavenge::schedule::run(admin.clone()),
+            scavenge::drive(admin.clone()),
+            scavenge::compact_reclaimed(admin.clone()),
+        );
         Ok(Server {
             listening: server.spawn(listener),
-            ticking: tokio::spawn(tick(context.clone(), transport, streams)),
-            following_contact: tokio::spawn(follow_contact(context.clone())),
-            explaining: tokio::spawn(waiting::log_while_unready(context.clone())),
-            grouping: tokio::spawn(groups.run(context.leaving.watch())),
-            projecting: tokio::spawn(projections.run()),
-            auditing: tokio::spawn(async move { log.write_audit_trail().await }),
-            reloading: tls.map(|tls| tokio::spawn(tls.reload(context.stopping.clone()))),
-            scavenging: tokio::spawn(futures::future::join4(
-                scavenge::expiry::run(admin.clone()),
-                scavenge::schedule::run(admin.clone()),
-                scavenge::drive(admin.clone()),
-                scavenge::compact_reclaimed(admin.clone()),
-            )),
-            erasing: tokio::spawn(erasures.run()),
-            following_halts: tokio::spawn(work::keep(admin.clone())),
-            maintaining: tokio::spawn(maintenance::keep(admin.clone())),
+            ticking: spawn(tick(context.clone(), transport, streams)),
+            following_contact: spawn(follow_contact(context.clone())),
+            explaining: spawn(waiting::log_while_unready(context.clone())),
+            grouping: spawn(groups.run(context.leaving.watch())),
+            projecting: spawn(projections.run()),
+            auditing: spawn(async move { log.write_audit_trail().await }),
+            reloading: tls.map(|tls| spawn(tls.reload(context.stopping.clone()))),
+            scavenging: spawn(scavenging.map(|_| ())),
+            erasing: spawn(erasures.run()),
+            following_halts: spawn(work::keep(admin.clone())),
+            maintaining: spawn(maintenance::keep(admin.clone())),
             telemetry,
             context,
             admin,
@@ -449,6 +451,11 @@ pub async fn check(config: &Config) -> Result<(), RunError> {
     let telemetry = Telemetry::start(config).map_err(ConfigError::from)?;
     telemetry.stop().await;
     Ok(())
+}
+
+/// Starts a task. It is boxed, because tokio's task machinery is compiled again for each type of future.
+fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    tokio::spawn(task.boxed())
 }
 
 fn first_admin(config: &Config) -> Result<FirstAdmin, RunError> {
