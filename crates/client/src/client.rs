@@ -57,6 +57,13 @@ pub struct Client {
     headers: Arc<MetadataMap>,
 }
 
+/// What has been tried so far to get one request through.
+struct Retries {
+    started: Instant,
+    redirects: usize,
+    has_renewed_credentials: bool,
+}
+
 /// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
@@ -439,9 +446,11 @@ impl Client {
         F: Fn(Channel) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        let started = Instant::now();
-        let mut redirects = 0;
-        let mut has_renewed_credentials = false;
+        let mut retries = Retries {
+            started: Instant::now(),
+            redirects: 0,
+            has_renewed_credentials: false,
+        };
         loop {
             let channel = self.connector.channel().await?;
             let sent_authorization = self.connector.authorization();
@@ -449,38 +458,52 @@ impl Client {
                 Ok(response) => return Ok(response.into_inner()),
                 Err(status) => status,
             };
+            self.prepare_retry(&mut retries, status, sent_authorization.as_ref())
+                .await?;
+        }
+    }
 
-            // The token may have expired, or the password been rotated. Retry once with a new one.
-            if status.code() == Code::Unauthenticated && !has_renewed_credentials {
-                has_renewed_credentials = true;
-                let rejected = sent_authorization.as_ref();
-                if self.connector.renew_credentials(rejected).await? {
-                    continue;
-                }
-            }
-
-            // A request that found no leader was certainly not applied, so it is safe to retry.
-            let error = match error::leader(&status) {
-                Some((host, port)) if redirects < REDIRECTS_MAX => {
-                    // Nodes briefly continue to report a leader that has failed.
-                    let Err(error) = self.connector.move_to(host, port).await else {
-                        redirects += 1;
-                        continue;
-                    };
-                    error
-                }
-                _ => {
-                    self.lost(&status).await;
-                    if !crate::error_code::is_not_ready(&status) {
-                        return Err(status.into());
-                    }
-                    status.into()
-                }
-            };
-            if !self.wait_for_leader(started).await {
-                return Err(error);
+    /// Returns when a request that failed with `status` can be sent again. This is apart from
+    /// [`Client::call`], which is compiled once for each RPC.
+    ///
+    /// # Errors
+    /// The request must not be sent again, and fails with this error.
+    async fn prepare_retry(
+        &self,
+        retries: &mut Retries,
+        status: Status,
+        sent_authorization: Option<&MetadataValue<Ascii>>,
+    ) -> Result<(), Error> {
+        // The token may have expired, or the password been rotated. Retry once with a new one.
+        if status.code() == Code::Unauthenticated && !retries.has_renewed_credentials {
+            retries.has_renewed_credentials = true;
+            if self.connector.renew_credentials(sent_authorization).await? {
+                return Ok(());
             }
         }
+
+        // A request that found no leader was certainly not applied, so it is safe to retry.
+        let error = match error::leader(&status) {
+            Some((host, port)) if retries.redirects < REDIRECTS_MAX => {
+                // Nodes briefly continue to report a leader that has failed.
+                let Err(error) = self.connector.move_to(host, port).await else {
+                    retries.redirects += 1;
+                    return Ok(());
+                };
+                error
+            }
+            _ => {
+                self.lost(&status).await;
+                if !crate::error_code::is_not_ready(&status) {
+                    return Err(status.into());
+                }
+                status.into()
+            }
+        };
+        if !self.wait_for_leader(retries.started).await {
+            return Err(error);
+        }
+        Ok(())
     }
 
     /// Sleeps before a retry. Returns false immediately if [`Settings::leader_wait`] has expired.
