@@ -14,7 +14,7 @@ use annals_log::{Author, Caller, Component, Deadline, Failure, blocking};
 use annals_projector::messages::{Define, OnError, Source};
 use annals_raft::{Route, WaitLimits};
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 
 use crate::definition::{Definition, SCRIPT_BYTES_MAX, check_source_length};
 use crate::folder::{FoldError, Folder};
@@ -30,7 +30,18 @@ use crate::{emitted, failures, holds, progress, step};
 ///
 /// # Errors
 /// [`Failure::InvalidScript`] has the error of the script.
-pub async fn check(
+#[inline(never)]
+pub fn check<'a>(
+    projections: &'a Projections,
+    name: &'a str,
+    definition: Definition,
+    emits: bool,
+) -> BoxFuture<'a, Result<Bytes, Failure>> {
+    // Boxed, or the callers would compile the start of an engine again.
+    Box::pin(check_definition(projections, name, definition, emits))
+}
+
+async fn check_definition(
     projections: &Projections,
     name: &str,
     definition: Definition,

@@ -42,7 +42,7 @@ use annals_core::{Command, Housekeeping, Outcome, Position, Principal};
 use annals_log::{Author, Component, Failure, LEADERLESS_MAX, blocking};
 use annals_raft::{Route, WaitLimits};
 use annals_store::Store;
-use futures::future::try_join_all;
+use futures::future::{BoxFuture, try_join_all};
 
 use self::exposure::Exposure;
 use self::history::{Histories, History};
@@ -237,7 +237,18 @@ enum Correction {
 }
 
 /// Erases the events in one projection, which may have been deleted.
-async fn erase_in(
+#[inline(never)]
+fn erase_in<'a>(
+    projections: &'a Projections,
+    history: &'a Arc<History>,
+    inputs: &'a Arc<Inputs>,
+    rebuild_as: Option<&'a Arc<Principal>>,
+) -> BoxFuture<'a, Result<Erased, Failure>> {
+    // Boxed, or each of the two strategies of `try_join_all` would compile the whole refold.
+    Box::pin(erase_inputs(projections, history, inputs, rebuild_as))
+}
+
+async fn erase_inputs(
     projections: &Projections,
     history: &Arc<History>,
     inputs: &Arc<Inputs>,
