@@ -8,6 +8,7 @@
 //! neither. [`dotnet`] translates the syntax first.
 
 mod dotnet;
+mod units;
 
 use std::sync::Arc;
 
@@ -140,7 +141,7 @@ impl Filter {
     fn compiled(subject: Subject, expression: &str) -> Result<Self, Invalid> {
         let matcher = match compile(expression) {
             Ok(linear) => Matcher::Linear(linear.into()),
-            Err(reason) => match negated(expression).map(|inner| compile(&inner)) {
+            Err(_) => match negated(expression).map(|inner| compile(&inner)) {
                 Some(Ok(inner)) => Matcher::Not(inner.into()),
                 Some(Err(_)) | None => {
                     let mut builder = fancy_regex::RegexBuilder::new(expression);
@@ -150,7 +151,7 @@ impl Filter {
                         .delegate_dfa_size_limit(FILTER_COMPILED_BYTES_MAX);
                     let compiled = builder
                         .build()
-                        .map_err(|_| Invalid::Regex(reason.to_string()))?;
+                        .map_err(|why| Invalid::Regex(why.to_string()))?;
                     Matcher::Backtracking(compiled.into())
                 }
             },
@@ -171,11 +172,15 @@ impl Filter {
             Matcher::Prefixes(prefixes) => Ok(prefixes
                 .iter()
                 .any(|prefix| text.starts_with(prefix.as_str()))),
-            Matcher::Linear(regex) => Ok(regex.is_match(text)),
-            Matcher::Not(regex) => Ok(!regex.is_match(text)),
-            Matcher::Backtracking(regex) => regex.is_match(text).map_err(|_| TooCostly {
-                subject: text.to_owned(),
-            }),
+            Matcher::Linear(regex) => Ok(regex.is_match(&units::encode(text))),
+            Matcher::Not(regex) => Ok(!regex.is_match(&units::encode(text))),
+            Matcher::Backtracking(regex) => {
+                regex
+                    .is_match(&*units::encode(text))
+                    .map_err(|_| TooCostly {
+                        subject: text.to_owned(),
+                    })
+            }
         }
     }
 }
@@ -202,21 +207,16 @@ fn compile(expression: &str) -> Result<regex::Regex, regex::Error> {
 fn negated(expression: &str) -> Option<String> {
     let inner = expression.strip_prefix("^(?!")?.strip_suffix(')')?;
     let mut depth = 0usize;
-    let mut escaped = false;
-    let mut class = false;
-    for c in inner.chars() {
-        match c {
-            _ if escaped => escaped = false,
-            '\\' => escaped = true,
-            '[' => class = true,
-            ']' => class = false,
-            '(' if !class => depth += 1,
+    // The translation writes a literal parenthesis as its code.
+    for character in inner.chars() {
+        match character {
+            '(' => depth += 1,
             // An unmatched `)`: the final parenthesis belongs to another group.
-            ')' if !class => depth = depth.checked_sub(1)?,
+            ')' => depth = depth.checked_sub(1)?,
             _ => {}
         }
     }
-    (depth == 0 && !class && !escaped).then(|| format!("^(?:{inner})"))
+    Some(format!("^(?:{inner})"))
 }
 
 #[cfg(test)]
@@ -254,6 +254,19 @@ mod tests {
     fn the_common_default_excludes_what_begins_with_a_dollar() {
         assert!(passes(r"^[^\$].*", "a"));
         assert!(!passes(r"^[^\$].*", "$a"));
+    }
+
+    #[test]
+    fn word_boundaries_and_final_anchors_need_no_backtracking() {
+        for expression in [
+            r"^[^\$].*",
+            r"\bOrder\b.*\B",
+            r"(^|-)a($|-)",
+            r"^(a$|\w+\Z)",
+        ] {
+            let filter = Filter::regex(Subject::EventType, expression).expect("compiles");
+            assert!(matches!(filter.matcher, Matcher::Linear(_)), "{expression}");
+        }
     }
 
     #[test]

@@ -1,35 +1,27 @@
 //! Translation of .NET regular expressions, which the protocol's filters use, into the syntax of
 //! the `regex` and `fancy-regex` crates.
 //!
-//! The two dialects mostly agree. This module rewrites what .NET accepts and the crates reject, and
-//! what they would silently read with another meaning:
+//! The dialects look alike but differ in many details, so nothing is passed through. The output has
+//! no options and no names, and each literal, dot and class becomes an explicit set of [`Units`]. It
+//! is applied to subjects from [`units::encode`]. The model is .NET 7 and later, with the invariant
+//! culture.
 //!
-//! | .NET | meaning there | without translation |
-//! |---|---|---|
-//! | `[\w-.]` | a word character, `-` or `.` | rejected as a range |
-//! | `[[(]`, `[a&&b]`, `[~~]`, `[+--]` | the characters themselves | nested classes and set operators |
-//! | `[a-z-[aeiou]]` | subtraction | union |
-//! | `[\b]`, `\e`, `\cI`, `\011` | control characters | rejected |
-//! | `\<`, `\>` | the characters themselves | word boundaries |
-//! | `{id}`, `a{,2}` | the characters themselves | rejected, or a repetition |
-//! | `(?'name'…)`, `\k'name'`, `(?#…)` | named group, backreference, comment | rejected |
-//! | `$` | the end, or before a final line feed | only the end |
-//! | `\Z` | the end, or before a final line feed | before any number of them |
-//! | `(a(?i)b)c`, `(?x:a)#` | an option ends with its group | it may last longer |
-//!
-//! What cannot be translated is rejected ([`Untranslatable`]). Other input that is invalid in .NET is
-//! passed on, so that the compiler reports it. The result is at most ten times as long as the input, and the
-//! caller has limited that.
+//! What is invalid in .NET, or would match something else here, is rejected ([`Untranslatable`]).
 
 use std::fmt::Write as _;
 
-/// The deepest nesting of class subtractions that is translated. It bounds the recursion.
-const SUBTRACTIONS_MAX: usize = 16;
+use super::units::{self, Units, is_word_character, unit};
 
-/// The letters that have the same meaning in both dialects after a backslash, outside of a class.
-const COMMON_ESCAPES: &str = "AbBdDGsSwWzafnrtuvx";
+/// The deepest nesting of groups and class subtractions. It bounds the recursion.
+const DEPTH_MAX: usize = 60;
 
-/// A construct that the crates would read with another meaning than .NET.
+/// The maximum size of the output, which bounds the cost of compiling it. A `\w` takes 8 KiB.
+const OUTPUT_BYTES_MAX: usize = 512 * 1024;
+
+/// The translation of `$`: the end, or before a final line feed.
+const END: &str = r"(?=\n?\z)";
+
+/// The reason why an expression is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Untranslatable {
     #[error("conditionals such as (?(a)b|c) are not supported; use (?=a)b|(?!a)c")]
@@ -43,15 +35,33 @@ pub(super) enum Untranslatable {
     Property,
     /// .NET numbers named groups after all others, and merges those with the same name.
     #[error("with named groups, a backreference must use a name, and the names must be unique")]
+    AmbiguousBackreference,
+    #[error(
+        "a backreference needs an earlier group outside of any look-behind, and cannot ignore case"
+    )]
     Backreference,
+    /// .NET matches a look-behind from right to left, and `fancy-regex` cannot with these constructs.
+    #[error(r"a look-behind cannot contain a look-around, $, \b, \B, an atomic group or a backreference")]
+    LookBehind,
+    /// The engines leave such a loop at other points than .NET.
+    #[error(
+        "beside a backreference or an atomic group, a quantifier cannot apply to what may be empty"
+    )]
+    EmptyLoop,
     #[error(
         "a group must start with (, (?:, (?=, (?!, (?<=, (?<!, (?>, (?<name> or the options i, m, s and x"
     )]
     Group,
+    #[error("unbalanced parentheses")]
+    Parentheses,
+    #[error("a quantifier must follow a character or a group, and have valid bounds")]
+    Quantifier,
     #[error("invalid or unclosed character class")]
     Class,
     #[error(r"invalid escape \{0}")]
     Escape(char),
+    #[error(r"it is nested too deeply, or has too many large classes such as \w")]
+    TooComplex,
 }
 
 /// Returns an expression that matches what `expression` matches in .NET.
@@ -59,140 +69,284 @@ pub(super) enum Untranslatable {
 /// # Errors
 /// [`Untranslatable`].
 pub(super) fn translate(expression: &str) -> Result<String, Untranslatable> {
-    let mut input = Input(expression);
-    let mut output = String::with_capacity(expression.len());
-    let mut groups = Groups::default();
-    while let Some(next) = input.next() {
-        match next {
-            '#' if groups.has_comments => {
-                let line_end = input.0.find('\n').unwrap_or(input.0.len());
-                output.push('#');
-                output.push_str(input.take(line_end));
-            }
-            '\\' => translate_escape(&mut input, &mut output, &mut groups)?,
-            '[' => output.push_str(&translate_class(&mut input, 0)?),
-            '{' if !input.continues_repetition() => output.push_str(r"\{"),
-            // This consumes the line feed, because a look-ahead would need the backtracking engine.
-            '$' => output.push_str(r"(?:$|\n\z)"),
-            '(' => groups.start(&mut input, &mut output)?,
-            ')' => groups.end(&mut output),
-            other => output.push(other),
-        }
+    let encoded = units::encode(expression);
+    let has_backreference = encoded
+        .match_indices('\\')
+        .any(|(offset, _)| Input(&encoded[offset..]).backreference_name().is_some());
+    let mut translator = Translator {
+        input: Input(&encoded),
+        depends_on_order: has_backreference || encoded.contains("(?>"),
+        ..Translator::default()
+    };
+    let whole = translator.alternatives(Scope::default())?;
+    if !translator.input.0.is_empty() {
+        return Err(Untranslatable::Parentheses);
     }
-    groups.check_backreferences()?;
-    Ok(output)
+    translator.check_backreferences()?;
+    translator.simplify_anchors(whole.final_anchors);
+    Ok(translator.output)
 }
 
-/// The groups of the part of an expression that has been read.
 #[derive(Default)]
-struct Groups<'a> {
-    /// The groups that have not ended, outermost first.
-    open: Vec<OpenGroup>,
-    /// The names of all named groups.
-    names: Vec<&'a str>,
+struct Translator<'a> {
+    input: Input<'a>,
+    output: String,
+    /// The capturing groups, in the order of their starts.
+    captures: Vec<Capture<'a>>,
     /// The name or the number in each backreference.
     references: Vec<&'a str>,
-    /// True while the option `x` is on, with which `#` starts a comment.
-    has_comments: bool,
+    /// True if the expression may have a backreference or an atomic group. Only these can observe
+    /// which of several possible matches is found first.
+    depends_on_order: bool,
 }
 
-struct OpenGroup {
-    /// The offset in the output at which its content starts.
-    content_offset: usize,
-    /// [`Groups::has_comments`] before the group.
-    had_comments: bool,
-    /// True if its content changes options, as in `(a(?i)b)`.
-    changes_options: bool,
+struct Capture<'a> {
+    name: Option<&'a str>,
+    /// True once the group has ended, unless it is in a look-behind.
+    is_referable: bool,
 }
 
-impl<'a> Groups<'a> {
-    /// Translates the start of a group, or a comment or a change of options. The parenthesis has been read.
-    fn start(&mut self, input: &mut Input<'a>, output: &mut String) -> Result<(), Untranslatable> {
-        const UNNAMED: [&str; 5] = ["?=", "?!", "?<=", "?<!", "?>"];
-        if input.delimited("?#", ')').is_some() {
-            return Ok(());
-        }
-        if input.0.starts_with("?(") {
-            return Err(Untranslatable::Conditional);
-        }
+/// The state that ends with the enclosing group.
+#[derive(Clone, Default)]
+struct Scope {
+    /// The letters of the options that are on.
+    options: String,
+    depth: usize,
+    is_look_behind: bool,
+}
 
-        let had_comments = self.has_comments;
-        output.push('(');
-        if let Some(kind) = UNNAMED.into_iter().find(|kind| input.0.starts_with(*kind)) {
-            output.push_str(input.take(kind.len()));
-        } else if let Some(name) = input
-            .delimited("?'", '\'')
-            .or_else(|| input.delimited("?<", '>'))
-        {
-            // Other names number a group, or balance groups.
-            if !is_word(name) || is_number(name) {
-                return Err(Untranslatable::Group);
-            }
-            self.names.push(name);
-            let _ = write!(output, "?<{name}>");
-        } else if input.skip("?") {
-            let options = input.take_while(|letter| "imsx-".contains(letter));
-            if let Some(index) = options.rfind('x') {
-                self.has_comments = !options[..index].contains('-');
-            }
-            let _ = write!(output, "?{options}");
-            if input.skip(")") {
-                output.push(')');
-                if let Some(enclosing) = self.open.last_mut() {
-                    enclosing.changes_options = true;
-                }
-                return Ok(());
-            }
-            if !input.skip(":") {
-                return Err(Untranslatable::Group);
-            }
-            output.push(':');
-        } else if input.0.starts_with('*') {
-            return Err(Untranslatable::Group);
-        }
-        self.open.push(OpenGroup {
-            content_offset: output.len(),
-            had_comments,
-            changes_options: false,
-        });
-        Ok(())
+/// The properties of a translated part of the expression.
+#[derive(Default)]
+struct Part {
+    may_be_empty: bool,
+    /// The offset in the output of each `$` that nothing in the part can follow.
+    final_anchors: Vec<usize>,
+}
+
+impl Scope {
+    fn has(&self, option: char) -> bool {
+        self.options.contains(option)
     }
 
-    /// Translates the end of a group. The parenthesis has been read.
-    fn end(&mut self, output: &mut String) {
-        if let Some(group) = self.open.pop() {
-            self.has_comments = group.had_comments;
-            // `fancy-regex` restores the options only at the end of `(?:…)`.
-            if group.changes_options {
-                output.insert_str(group.content_offset, "(?:");
-                output.push(')');
+    /// Applies a change such as `i-sx`.
+    fn change_options(&mut self, change: &str) {
+        let (on, off) = change.split_once('-').unwrap_or((change, ""));
+        self.options.push_str(on);
+        self.options.retain(|option| !off.contains(option));
+    }
+
+    fn nested(&self) -> Result<Self, Untranslatable> {
+        if self.depth == DEPTH_MAX {
+            return Err(Untranslatable::TooComplex);
+        }
+        Ok(Scope {
+            depth: self.depth + 1,
+            ..self.clone()
+        })
+    }
+}
+
+impl Part {
+    fn zero_width() -> Self {
+        Part {
+            may_be_empty: true,
+            final_anchors: Vec::new(),
+        }
+    }
+}
+
+impl Translator<'_> {
+    /// Translates up to the `)` of the enclosing group, or the end.
+    fn alternatives(&mut self, mut scope: Scope) -> Result<Part, Untranslatable> {
+        let mut whole = Part::default();
+        loop {
+            let branch = self.sequence(&mut scope)?;
+            whole.may_be_empty |= branch.may_be_empty;
+            whole.final_anchors.extend(branch.final_anchors);
+            if !self.input.skip("|") {
+                return Ok(whole);
+            }
+            self.output.push('|');
+            // The engines would factor out a prefix that all alternatives share, which reorders their
+            // matches. This alternative shares none, and never matches.
+            if self.depends_on_order {
+                Units::empty().write(&mut self.output);
+                self.output.push('|');
             }
         }
-        output.push(')');
+    }
+
+    /// Translates one alternative. A change of options also applies to the later ones.
+    fn sequence(&mut self, scope: &mut Scope) -> Result<Part, Untranslatable> {
+        let mut whole = Part::zero_width();
+        loop {
+            self.input.skip_comments(scope);
+            if self.input.0.is_empty() || self.input.0.starts_with(['|', ')']) {
+                return Ok(whole);
+            }
+            if let Some(change) = self.input.options("(?", ")") {
+                scope.change_options(change);
+                continue;
+            }
+            let part = self.quantified(scope)?;
+            whole.may_be_empty &= part.may_be_empty;
+            whole.final_anchors = part.final_anchors;
+            if self.output.len() > OUTPUT_BYTES_MAX {
+                return Err(Untranslatable::TooComplex);
+            }
+        }
+    }
+
+    /// Translates an atom and its quantifier, if it has one.
+    fn quantified(&mut self, scope: &Scope) -> Result<Part, Untranslatable> {
+        if self.input.quantifier().is_some() {
+            return Err(Untranslatable::Quantifier);
+        }
+        let mut part = self.atom(scope)?;
+        self.input.skip_comments(scope);
+        let Some(quantifier) = self.input.quantifier() else {
+            return Ok(part);
+        };
+        if part.may_be_empty && self.depends_on_order {
+            return Err(Untranslatable::EmptyLoop);
+        }
+        let (minimum, maximum) = bounds(quantifier).ok_or(Untranslatable::Quantifier)?;
+        let _ = write!(self.output, "{{{minimum},{maximum}}}");
+        self.input.skip_comments(scope);
+        if self.input.skip("?") {
+            self.output.push('?');
+        }
+
+        // `fancy-regex` merges adjacent and nested quantifiers, and then `a+b?a+` matches `a`. This
+        // empty string separates them.
+        self.output.push_str("x{0}");
+        part.may_be_empty |= minimum == 0;
+        part.final_anchors.clear();
+        Ok(part)
+    }
+
+    fn atom(&mut self, scope: &Scope) -> Result<Part, Untranslatable> {
+        if self.input.skip("(") {
+            return self.group(scope.nested()?);
+        }
+        if let Some(name) = self.input.backreference_name() {
+            self.references.push(name);
+            return self.backreference(name, scope);
+        }
+        if let Some(anchor) = self.input.anchor(scope) {
+            if scope.is_look_behind && matches!(anchor, END | r"\b" | r"\B") {
+                return Err(Untranslatable::LookBehind);
+            }
+            let mut part = Part::zero_width();
+            if anchor == END {
+                part.final_anchors.push(self.output.len());
+            }
+            self.output.push_str(anchor);
+            return Ok(part);
+        }
+        self.input.set(scope)?.write(&mut self.output);
+        Ok(Part::default())
+    }
+
+    /// Translates a group whose `(` has been read.
+    fn group(&mut self, mut scope: Scope) -> Result<Part, Untranslatable> {
+        const SPECIAL: [&str; 5] = ["?=", "?!", "?<=", "?<!", "?>"];
+        let mut kind = "";
+        let mut capture = None;
+        if let Some(special) = SPECIAL.into_iter().find(|start| self.input.skip(start)) {
+            if scope.is_look_behind {
+                return Err(Untranslatable::LookBehind);
+            }
+            kind = special;
+            scope.is_look_behind = kind.starts_with("?<");
+        } else if let Some(change) = self.input.options("?", ":") {
+            kind = "?:";
+            scope.change_options(change);
+        } else {
+            capture = Some(self.captures.len());
+            self.captures.push(Capture {
+                name: self.input.group_name()?,
+                is_referable: false,
+            });
+        }
+
+        // Unlike .NET, `fancy-regex` backtracks into a look-ahead that has matched.
+        let (open, close) = match kind {
+            "?=" if self.depends_on_order => ("?=(?>", "))"),
+            _ => (kind, ")"),
+        };
+        let is_look_behind = scope.is_look_behind;
+        let _ = write!(self.output, "({open}");
+        let part = self.alternatives(scope)?;
+        if !self.input.skip(")") {
+            return Err(Untranslatable::Parentheses);
+        }
+        self.output.push_str(close);
+
+        if let Some(index) = capture {
+            self.captures[index].is_referable = !is_look_behind;
+        }
+        if !kind.ends_with(['=', '!']) {
+            return Ok(part);
+        }
+        // What comes after a look-around does not follow its content.
+        if !self.depends_on_order {
+            self.simplify_anchors(part.final_anchors);
+        }
+        Ok(Part::zero_width())
+    }
+
+    /// Lets each `$` that nothing follows consume the final line feed, which needs no backtracking.
+    fn simplify_anchors(&mut self, offsets: Vec<usize>) {
+        for offset in offsets {
+            self.output
+                .replace_range(offset..offset + "(?=".len(), "(?:");
+        }
+    }
+
+    fn backreference(&mut self, name: &str, scope: &Scope) -> Result<Part, Untranslatable> {
+        if scope.is_look_behind {
+            return Err(Untranslatable::LookBehind);
+        }
+        let target = (1_usize..).zip(&self.captures).find(|(number, capture)| {
+            capture.is_referable && (capture.name == Some(name) || name.parse() == Ok(*number))
+        });
+        match target {
+            Some((number, _)) if !scope.has('i') => {
+                let _ = write!(self.output, r"\{number}");
+                Ok(Part::zero_width())
+            }
+            Some(_) | None => Err(Untranslatable::Backreference),
+        }
     }
 
     /// Checks that each backreference means the same group in both dialects.
     fn check_backreferences(&self) -> Result<(), Untranslatable> {
         for reference in &self.references {
+            let mut names = self.captures.iter().filter_map(|capture| capture.name);
             let is_ambiguous = if is_number(reference) {
-                !self.names.is_empty()
+                names.next().is_some()
             } else {
-                self.names.iter().filter(|name| *name == reference).count() > 1
+                names.filter(|name| name == reference).count() > 1
             };
             if is_ambiguous {
-                return Err(Untranslatable::Backreference);
+                return Err(Untranslatable::AmbiguousBackreference);
             }
         }
         Ok(())
     }
 }
 
-fn is_word(text: &str) -> bool {
-    !text.is_empty() && text.chars().all(is_word_character)
-}
-
-fn is_word_character(character: char) -> bool {
-    character.is_alphanumeric() || character == '_'
+/// Returns the minimum and the maximum of a quantifier, if they are valid. No limit is an empty maximum.
+fn bounds(quantifier: &str) -> Option<(i32, &str)> {
+    let (minimum, maximum) = match quantifier {
+        "*" => ("0", ""),
+        "+" => ("1", ""),
+        "?" => ("0", "1"),
+        counts => counts.split_once(',').unwrap_or((counts, counts)),
+    };
+    let minimum = minimum.parse().ok()?;
+    (maximum.is_empty() || minimum <= maximum.parse().ok()?).then_some((minimum, maximum))
 }
 
 /// True if the name of a group is a number. No other name starts with a digit.
@@ -200,104 +354,22 @@ fn is_number(name: &str) -> bool {
     name.starts_with(|first: char| first.is_ascii_digit())
 }
 
-/// Translates an escape outside of a class. The backslash has been read.
-fn translate_escape<'a>(
-    input: &mut Input<'a>,
-    output: &mut String,
-    groups: &mut Groups<'a>,
-) -> Result<(), Untranslatable> {
-    if let Some(name) = input.backreference_name() {
-        groups.references.push(name);
-        let _ = write!(output, r"\k<{name}>");
-    } else if is_number(input.0) && !input.0.starts_with('0') {
-        let number = input.take_while(|digit| digit.is_ascii_digit());
-        groups.references.push(number);
-        let _ = write!(output, r"\{number}");
-    } else if let Some(property) = input.property()? {
-        let _ = write!(output, r"\{property}");
-    } else if let Some(code) = input.delimited("x{", '}') {
-        let _ = write!(output, r"\x{{{code}}}");
-    } else if input.skip("Z") {
-        output.push_str(r"(?=\n?\z)");
-    } else if input.0.starts_with(['<', '>', 'e', 'c', '0'])
-        || input.0.starts_with(|first: char| !first.is_ascii())
-    {
-        let character = input
-            .escaped_character()
-            .ok_or(Untranslatable::Escape('c'))?;
-        push_literal(character, output);
-    } else {
-        let escaped = input.next();
-        if let Some(letter) = escaped
-            && letter.is_ascii_alphabetic()
-            && !COMMON_ESCAPES.contains(letter)
-        {
-            return Err(Untranslatable::Escape(letter));
-        }
-        output.push('\\');
-        output.extend(escaped);
-    }
-    Ok(())
-}
-
-/// Translates a character class whose `[` has been read.
-fn translate_class(input: &mut Input<'_>, depth: usize) -> Result<String, Untranslatable> {
-    let mut class = String::from("[");
-    if input.skip("^") {
-        class.push('^');
-    }
-    let mut is_empty = true;
-    loop {
-        // A `]` or `-[` in first place is literal.
-        if !is_empty && input.skip("]") {
-            return Ok(class + "]");
-        }
-        if !is_empty && input.skip("-[") {
-            if depth == SUBTRACTIONS_MAX {
-                return Err(Untranslatable::Class);
-            }
-            let excluded = translate_class(input, depth + 1)?;
-            if !input.skip("]") {
-                return Err(Untranslatable::Class);
-            }
-            return Ok(format!("[{class}]--{excluded}]"));
-        }
-        is_empty = false;
-
-        if input.continues_posix_class() {
-            return Err(Untranslatable::PosixClass);
-        }
-        // A named set cannot begin a range, so a `-` after it is literal.
-        if let Some(set) = input.named_set()? {
-            class.push_str(set);
-            continue;
-        }
-        // Neither can an escaped `-`.
-        if input.skip(r"\-") {
-            push_literal('-', &mut class);
-            continue;
-        }
-        push_literal(input.class_character()?, &mut class);
-        let is_range =
-            input.0.starts_with('-') && !input.0.starts_with("-]") && !input.0.starts_with("-[");
-        if is_range {
-            input.skip("-");
-            class.push('-');
-            push_literal(input.class_character()?, &mut class);
-        }
+/// Returns the units of a general category such as `Lu`.
+fn category(name: &str, scope: &Scope) -> Option<Units> {
+    match name.as_bytes() {
+        b"Lu" | b"Ll" | b"Lt" if scope.has('i') => Units::parse(r"\p{Lu}\p{Ll}\p{Lt}"),
+        b"Cs" => Some(Units::surrogates()),
+        b"C" => Some(Units::parse(r"\P{C}")?.negated()),
+        // The engines know this one, but .NET does not.
+        b"Lc" => None,
+        // They would read a block, such as `IsGreek`, as the script of that name.
+        [b'A'..=b'Z'] | [b'A'..=b'Z', b'a'..=b'z'] => Units::parse(&format!(r"\p{{gc={name}}}")),
+        _ => None,
     }
 }
 
-/// Writes a character so that it has no special meaning, inside or outside of a class.
-fn push_literal(character: char, output: &mut String) {
-    if character.is_alphanumeric() {
-        output.push(character);
-    } else {
-        let _ = write!(output, r"\x{{{:X}}}", u32::from(character));
-    }
-}
-
-/// The part of an expression that has not been read.
+/// The part of an encoded expression that has not been read.
+#[derive(Default)]
 struct Input<'a>(&'a str);
 
 impl<'a> Input<'a> {
@@ -335,115 +407,243 @@ impl<'a> Input<'a> {
         Some(text)
     }
 
-    /// Returns true if the `{` that was just read starts `{n}`, `{n,}` or `{n,m}`.
-    fn continues_repetition(&self) -> bool {
-        let is_digit = |character: char| character.is_ascii_digit();
-        let after_minimum = self.0.trim_start_matches(is_digit);
-        let after_maximum = after_minimum
-            .strip_prefix(',')
-            .unwrap_or(after_minimum)
-            .trim_start_matches(is_digit);
-        self.0.starts_with(is_digit) && after_maximum.starts_with('}')
+    /// Reads comments, and white space if the option `x` is on.
+    fn skip_comments(&mut self, scope: &Scope) {
+        loop {
+            if scope.has('x') {
+                self.take_while(|character| character.is_ascii_whitespace());
+            }
+            if scope.has('x') && self.skip("#") {
+                self.take_while(|character| character != '\n');
+            } else if self.delimited("(?#", ')').is_none() {
+                return;
+            }
+        }
     }
 
-    /// Returns true if a set such as `[:alpha:]` comes next.
-    fn continues_posix_class(&self) -> bool {
-        let mut ahead = Input(self.0);
-        ahead.skip("[:") && !ahead.take_while(is_word_character).is_empty() && ahead.skip(":]")
+    /// Reads a change of options between `open` and `close` if it comes next.
+    fn options(&mut self, open: &str, close: &str) -> Option<&'a str> {
+        let mut ahead = Input(self.0.strip_prefix(open)?);
+        let change = ahead.take_while(|letter| "imsx-".contains(letter));
+        if change.is_empty() && close == ")" {
+            return None;
+        }
+        self.0 = ahead.0.strip_prefix(close)?;
+        Some(change)
     }
 
-    /// Reads `k<name>`, `k'name'`, `<name>` or `'name'` if it comes next, and returns the name. After a
-    /// backslash each is a backreference.
-    fn backreference_name(&mut self) -> Option<&'a str> {
-        let mut ahead = Input(self.0);
-        ahead.skip("k");
+    /// Reads a quantifier if it comes next, and returns it without braces. Any other `{` is a literal.
+    fn quantifier(&mut self) -> Option<&'a str> {
+        if self.0.starts_with(['*', '+', '?']) {
+            return Some(self.take(1));
+        }
+        let mut ahead = Input(self.0.strip_prefix('{')?);
+        let minimum = ahead.digits();
+        ahead.skip(",");
+        ahead.digits();
+        if minimum.is_empty() || !ahead.skip("}") {
+            return None;
+        }
+        self.delimited("{", '}')
+    }
+
+    fn digits(&mut self) -> &'a str {
+        self.take_while(|digit| digit.is_ascii_digit())
+    }
+
+    /// Reads an anchor if it comes next, and returns its translation.
+    fn anchor(&mut self, scope: &Scope) -> Option<&'static str> {
+        let anchors = [
+            ("^", if scope.has('m') { "(?m:^)" } else { "^" }),
+            ("$", if scope.has('m') { "(?m:$)" } else { END }),
+            (r"\A", "^"),
+            (r"\G", "^"),
+            (r"\Z", END),
+            (r"\z", r"\z"),
+            (r"\b", r"\b"),
+            (r"\B", r"\B"),
+        ];
+        let (_, translation) = anchors.into_iter().find(|(anchor, _)| self.skip(anchor))?;
+        Some(translation)
+    }
+
+    /// Reads `<name>` or `'name'` after `prefix` if they come next, and returns the name.
+    fn name(&mut self, prefix: &str) -> Option<&'a str> {
+        let mut ahead = Input(self.0.strip_prefix(prefix)?);
         let name = ahead
             .delimited("<", '>')
             .or_else(|| ahead.delimited("'", '\''))?;
-        if !is_word(name) {
+        if name.is_empty() || !name.chars().all(is_word_character) {
             return None;
         }
         self.0 = ahead.0;
         Some(name)
     }
 
-    /// Reads `p{Name}` or `P{Name}` if it comes next.
-    fn property(&mut self) -> Result<Option<&'a str>, Untranslatable> {
-        if !self.0.starts_with(['p', 'P']) {
-            return Ok(None);
+    /// Reads the name of a capturing group, if it has one. The parenthesis has been read.
+    fn group_name(&mut self) -> Result<Option<&'a str>, Untranslatable> {
+        match self.name("?") {
+            Some(name) if !is_number(name) => Ok(Some(name)),
+            None if self.0.starts_with("?(") => Err(Untranslatable::Conditional),
+            None if !self.0.starts_with('?') => Ok(None),
+            Some(_) | None => Err(Untranslatable::Group),
         }
-        // The crates would read a block, such as `IsGreek`, as the script of that name.
-        let length = match self.0.as_bytes() {
-            [_, b'{', b'A'..=b'Z', b'}', ..] => 4,
-            [_, b'{', b'A'..=b'Z', b'a'..=b'z', b'}', ..] => 5,
-            _ => return Err(Untranslatable::Property),
-        };
-        Ok(Some(self.take(length)))
     }
 
-    /// Reads a set such as `\w` or `\p{L}` if it comes next in a class.
-    fn named_set(&mut self) -> Result<Option<&'a str>, Untranslatable> {
-        let start = self.0;
-        let mut ahead = Input(start);
-        if !ahead.skip("\\") {
-            return Ok(None);
+    /// Reads a backreference such as `\1`, `\k<name>` or `\<name>` if it comes next, and returns its
+    /// number or name.
+    fn backreference_name(&mut self) -> Option<&'a str> {
+        let escaped = self.0.strip_prefix('\\')?;
+        if is_number(escaped) && !escaped.starts_with('0') {
+            self.0 = escaped;
+            return Some(self.digits());
         }
-        let is_set = ahead.property()?.is_some()
-            || ahead.next().is_some_and(|letter| "dDsSwW".contains(letter));
-        if !is_set {
-            return Ok(None);
-        }
-        Ok(Some(self.take(start.len() - ahead.0.len())))
+        self.name(r"\k").or_else(|| self.name(r"\"))
     }
 
-    /// Reads one character of a class, which may be escaped.
-    fn class_character(&mut self) -> Result<char, Untranslatable> {
-        let character = match self.next() {
-            Some('\\') => self.escaped_character(),
-            plain => plain,
-        };
-        character.ok_or(Untranslatable::Class)
-    }
-
-    /// Reads what follows a backslash, and returns the character that it stands for.
-    fn escaped_character(&mut self) -> Option<char> {
-        if self.0.starts_with(|first: char| first.is_digit(8)) {
-            let length = self
-                .0
-                .bytes()
-                .take(3)
-                .take_while(|digit| (b'0'..=b'7').contains(digit))
-                .count();
-            let code = u32::from_str_radix(self.take(length), 8).ok()?;
-            return char::from_u32(code & 0xff);
+    /// Reads an atom that matches one unit.
+    fn set(&mut self, scope: &Scope) -> Result<Units, Untranslatable> {
+        if self.skip("[") {
+            return self.class(scope);
         }
-        if let Some(digits) = self.delimited("x{", '}') {
-            return char::from_u32(u32::from_str_radix(digits, 16).ok()?);
-        }
-        match self.next()? {
-            'a' => Some('\x07'),
-            'b' => Some('\x08'),
-            't' => Some('\t'),
-            'n' => Some('\n'),
-            'v' => Some('\x0b'),
-            'f' => Some('\x0c'),
-            'r' => Some('\r'),
-            'e' => Some('\x1b'),
-            'x' => self.hexadecimal(2),
-            'u' => self.hexadecimal(4),
-            'c' => {
-                let letter = self.next().filter(char::is_ascii_alphabetic)?;
-                char::from_u32(u32::from(letter) % 32)
+        if self.skip(".") {
+            let mut excluded = Units::empty();
+            if !scope.has('s') {
+                excluded = Units::range(unit('\n'), unit('\n'));
             }
-            letter if letter.is_ascii_alphanumeric() => None,
-            other => Some(other),
+            return Ok(excluded.negated());
+        }
+        if let Some(set) = self.named_set(scope)? {
+            return Ok(set);
+        }
+        let literal = self.literal()?;
+        let mut set = Units::range(literal, literal);
+        if scope.has('i') {
+            set.add_other_cases();
+        }
+        Ok(set)
+    }
+
+    /// Reads a character class whose `[` has been read.
+    fn class(&mut self, scope: &Scope) -> Result<Units, Untranslatable> {
+        let is_negated = self.skip("^");
+        let mut members = Units::empty();
+        let mut named = Units::empty();
+        // A `]` or `-[` in first place is literal, so the end is only looked for after a member.
+        loop {
+            match self.named_set(scope)? {
+                Some(set) => named.add(&set),
+                None => members.add(&self.range()?),
+            }
+            if self.0.starts_with(']') || self.0.starts_with("-[") {
+                break;
+            }
+        }
+
+        // .NET applies these steps in this order.
+        if scope.has('i') {
+            members.add_other_cases();
+        }
+        members.add(&named);
+        if is_negated {
+            members = members.negated();
+        }
+        if self.skip("-[") {
+            members.remove(&self.class(&scope.nested()?)?);
+        }
+        if !self.skip("]") {
+            return Err(Untranslatable::Class);
+        }
+        Ok(members)
+    }
+
+    /// Reads a range or a single character in a class.
+    fn range(&mut self) -> Result<Units, Untranslatable> {
+        let mut ahead = Input(self.0);
+        if ahead.skip("[:") && !ahead.take_while(is_word_character).is_empty() && ahead.skip(":]") {
+            return Err(Untranslatable::PosixClass);
+        }
+        let can_start_range = !self.0.starts_with(r"\-");
+        let first = self.literal()?;
+        let mut last = first;
+        if can_start_range
+            && !self.0.starts_with("-]")
+            && !self.0.starts_with("-[")
+            && self.skip("-")
+        {
+            last = self.literal()?;
+        }
+        if last < first {
+            return Err(Untranslatable::Class);
+        }
+        Ok(Units::range(first, last))
+    }
+
+    /// Reads a set such as `\w` or `\p{L}` if it comes next.
+    fn named_set(&mut self, scope: &Scope) -> Result<Option<Units>, Untranslatable> {
+        let mut ahead = Input(self.0);
+        let (Some('\\'), Some(letter)) = (ahead.next(), ahead.next()) else {
+            return Ok(None);
+        };
+        let set = match letter.to_ascii_lowercase() {
+            'd' => Units::parse(r"\p{Nd}"),
+            's' => Units::parse(r"\t-\r\x85\p{Z}"),
+            'w' => Units::parse(r"\p{L}\p{Mn}\p{Nd}\p{Pc}"),
+            'p' => ahead
+                .delimited("{", '}')
+                .and_then(|name| category(name, scope)),
+            _ => return Ok(None),
+        };
+        let set = set.ok_or(Untranslatable::Property)?;
+        self.0 = ahead.0;
+        if letter.is_ascii_uppercase() {
+            return Ok(Some(set.negated()));
+        }
+        Ok(Some(set))
+    }
+
+    /// Reads one unit, which may be escaped. Only a class can reach the end of the input here.
+    fn literal(&mut self) -> Result<u16, Untranslatable> {
+        match self.next().ok_or(Untranslatable::Class)? {
+            '\\' => {
+                let letter = self.0.chars().next().unwrap_or(' ');
+                self.escaped().ok_or(Untranslatable::Escape(letter))
+            }
+            plain => Ok(unit(plain)),
         }
     }
 
-    fn hexadecimal(&mut self, digit_count: usize) -> Option<char> {
-        let code = u32::from_str_radix(self.0.get(..digit_count)?, 16).ok()?;
-        self.take(digit_count);
-        char::from_u32(code)
+    /// Reads what follows a backslash, and returns the unit that it stands for.
+    fn escaped(&mut self) -> Option<u16> {
+        let octal = self.0.chars().take(3).take_while(|digit| digit.is_digit(8));
+        let digit_count = octal.count();
+        if digit_count > 0 {
+            return Some(self.number(digit_count, 8)? & 0xFF);
+        }
+        let character = match self.next()? {
+            'a' => '\x07',
+            'b' => '\x08',
+            't' => '\t',
+            'n' => '\n',
+            'v' => '\x0b',
+            'f' => '\x0c',
+            'r' => '\r',
+            'e' => '\x1b',
+            'x' => return self.number(2, 16),
+            'u' => return self.number(4, 16),
+            'c' => return Some(unit(self.next().filter(char::is_ascii_alphabetic)?) % 32),
+            letter if is_word_character(letter) => return None,
+            other => other,
+        };
+        Some(unit(character))
+    }
+
+    fn number(&mut self, digit_count: usize, radix: u32) -> Option<u16> {
+        let digits = self.0.get(..digit_count)?;
+        if digits.starts_with('+') {
+            return None;
+        }
+        u16::from_str_radix(self.take(digit_count), radix).ok()
     }
 }
 
@@ -490,6 +690,30 @@ mod tests {
             (r"^(a)(b)\2\1$", &["abba"], &["abab"]),
             (r"^(?<n>a)\'n'\k<n>$", &["aaa"], &["a'n'a"]),
             (r"^[:alpha:]$", &[":", "h"], &["b"]),
+            // `$` consumes nothing.
+            (r"a$\n", &["a\n"], &["a", "a\n\n"]),
+            (r"a$(?<=\n)", &[], &["a\n"]),
+            (r"^(a$)\n\1", &[], &["a\na\n"]),
+            (r"(?m)a$(?<!a)", &[], &["a\n"]),
+            // A character above U+FFFF is two units.
+            (r"^..$", &["😀", "\u{100061}", "Ⅳa"], &["Ⅳ", "😀a"]),
+            (r"^😀+$", &["😀"], &["😀😀"]),
+            (r"^[😀]", &["😀", "😁"], &["𝐀"]),
+            (r"^\uD83D\p{Cs}$", &["😀"], &["𝐀"]),
+            (r"^[\u0100-\uFFFF]+$", &["😀Ⅳ\u{E000}"], &["a"]),
+            (r"\p{Co}|\p{L}", &["\u{E000}"], &["😀", "𝐀", "Ⅳ"]),
+            // Words and case.
+            (r"^\w$", &["é", "\u{301}"], &["Ⅳ", "\u{903}", "\u{200D}"]),
+            (r"a\b", &["aⅣ", "aⒶ", "a𝐀"], &["aé", "a\u{200D}"]),
+            (r"(?i)^[ksσⅣ]$", &["\u{212A}", "S", "Σ", "ⅳ"], &["ſ", "ς"]),
+            (r"(?i)^\p{Lu}$", &["a", "ĸ"], &["1"]),
+            ("(?x)^[ #]\u{A0}$", &[" \u{A0}", "#\u{A0}"], &["#"]),
+            // The engines' optimizations must not change the result.
+            (r"^(?!x)a+b?a+$", &["aa", "aba"], &["a"]),
+            (r"^(a+)+\1$", &["aaa"], &["a"]),
+            (r"^(?>a?a|a?b)$", &["aa", "b"], &["ab"]),
+            (r"^(?=((?!x)a+))\1a", &[], &["aa"]),
+            (r"^(a)?b\1", &["aba"], &["b"]),
         ];
         for (expression, matching, others) in cases {
             let filter = Filter::regex(Subject::Stream, expression).expect(expression);
@@ -519,13 +743,26 @@ mod tests {
             (r"[^a[:digit:]_]", Untranslatable::PosixClass),
             (r"\p{IsGreek}", Untranslatable::Property),
             (r"[\P{IsCyrillic}]", Untranslatable::Property),
-            (r"(?<n>a)(b)\1", Untranslatable::Backreference),
-            (r"(?:(?<n>a)|(?<n>b))\k<n>", Untranslatable::Backreference),
+            (r"(?<n>a)(b)\1", Untranslatable::AmbiguousBackreference),
+            (
+                r"(?:(?<n>a)|(?<n>b))\k<n>",
+                Untranslatable::AmbiguousBackreference,
+            ),
             (r"(?<2>a)", Untranslatable::Group),
             (r"(?<a>x)(?<b-a>y)", Untranslatable::Group),
             (r"(?n)(a)", Untranslatable::Group),
             (r"(?U)a*", Untranslatable::Group),
             (r"\h", Untranslatable::Escape('h')),
+            (r"\x{41}", Untranslatable::Escape('x')),
+            (r"a*+", Untranslatable::Quantifier),
+            (r"(a\1?)+", Untranslatable::Backreference),
+            (r"(?i)(a)\1", Untranslatable::Backreference),
+            (r"(?<=(a+))\1", Untranslatable::Backreference),
+            (r"(a)(?<=\1)", Untranslatable::LookBehind),
+            (r"(?<=\bb*?)a", Untranslatable::LookBehind),
+            (r"(a|)*\1", Untranslatable::EmptyLoop),
+            (&r"\w".repeat(500), Untranslatable::TooComplex),
+            (&"(".repeat(1_000), Untranslatable::TooComplex),
         ] {
             assert_eq!(translate(expression), Err(reason), "{expression}");
             assert!(Filter::regex(Subject::Stream, expression).is_err());
