@@ -200,20 +200,31 @@ pub(super) async fn check_from_node(
     if let Ok(all) = client.projections().list(Lifetimes::All).await {
         findings.push(projections(&all));
     }
-    if is_admin && let Ok(Ok(all)) = timeout(CONSOLE_TIMEOUT, client.connectors().list()).await {
-        findings.push(connectors(&all));
+    let mut unchecked = Vec::new();
+    if is_admin {
+        match timeout(CONSOLE_TIMEOUT, client.connectors().list()).await {
+            Ok(listed) => findings.extend(listed.ok().map(|all| connectors(&all))),
+            Err(_elapsed) => unchecked.push("connectors"),
+        }
     }
-    if is_operator && let Ok(found) = timeout(CONSOLE_TIMEOUT, work::check(client)).await {
-        findings.extend(found);
+    if is_operator {
+        match timeout(CONSOLE_TIMEOUT, work::check(client)).await {
+            Ok(found) => findings.extend(found),
+            Err(_elapsed) => unchecked.push("background work"),
+        }
+        match timeout(CONSOLE_TIMEOUT, client.groups().list(None)).await {
+            Ok(Ok(groups)) => findings.push(parked(
+                groups
+                    .into_iter()
+                    .map(|group| (group.group_name, group.parked_message_count)),
+            )),
+            Ok(Err(_)) => {}
+            Err(_elapsed) => unchecked.push("consumer groups"),
+        }
     }
-    if is_operator
-        && let Ok(Ok(groups)) = timeout(CONSOLE_TIMEOUT, client.groups().list(None)).await
-    {
-        findings.push(parked(
-            groups
-                .into_iter()
-                .map(|group| (group.group_name, group.parked_message_count)),
-        ));
+    if !unchecked.is_empty() {
+        let found = format!("timed out, so not checked: {}", unchecked.join(", "));
+        findings.push(Finding::warn(SERVER, found, "run annals doctor again"));
     }
     findings
 }
