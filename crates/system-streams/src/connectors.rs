@@ -182,6 +182,20 @@ pub struct ConnectorInfo {
     pub parked: ParkedEvents,
 }
 
+impl ConnectorInfo {
+    /// True if a replay was requested for a parked event whose record is before a revision. Such an event may
+    /// have been sent already, because its record is removed only afterwards.
+    pub fn is_replaying(&self, before: u64) -> bool {
+        let in_range = self
+            .parked
+            .count_before(before.min(self.entry.replay_before));
+        let is_pending = |request: &SingleReplay| {
+            request.revision < before && self.parked.contains(request.revision)
+        };
+        in_range > 0 || self.entry.single_replays.iter().any(is_pending)
+    }
+}
+
 impl ConnectorState {
     /// Returns the name in lower case, as in reports and metrics.
     pub fn name(self) -> String {

@@ -339,11 +339,16 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
                 &name,
             )?;
             let before = selected?.parked.revisions.end;
-            if connectors.info(&name).await?.parked.count_before(before) == 0 {
+            let info = connectors.info(&name).await?;
+            if info.parked.count_before(before) == 0 {
                 no_match::report("parked events");
                 (Ok(()), name, "nothing was dropped")
             } else {
-                let change = "its parked events are dropped";
+                let change = if info.is_replaying(before) {
+                    "its parked events are dropped, but a replay may already have sent some of them"
+                } else {
+                    "its parked events are dropped"
+                };
                 (connectors.drop_parked(&name, before).await, name, change)
             }
         }

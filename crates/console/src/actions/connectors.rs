@@ -54,7 +54,11 @@ pub(super) async fn drop_parked<'a>(
     let oldest = connectors
         .parked_records(name, count.min(LISTED_MAX), |_| true)
         .await?;
+    let is_replaying = connectors.info(name).await?.is_replaying(before);
     let effect = html! {
+        @if is_replaying {
+            p.notice.warning { "A replay is pending, and may already have sent some of these events." }
+        }
         p {
             "The connector will never deliver " b { (counted(count, "parked event")) } ". "
             "Events from the log remain in their streams."
@@ -65,7 +69,8 @@ pub(super) async fn drop_parked<'a>(
     };
     let work = async move { connectors.drop_parked(name, before).await };
     let plan = ActionPlan::new("Drop", name, effect, work);
-    Ok(Some(plan.destructive().based_on(before)))
+    let observed = format!("{before} {is_replaying}");
+    Ok(Some(plan.destructive().based_on(observed)))
 }
 
 /// Returns the parameter `name`, and sets the title of the form.
