@@ -1,6 +1,7 @@
 //! Actions on consumer groups.
 
 use annals_client::Group;
+use http::StatusCode;
 use maud::html;
 
 use super::plan::{ActionForm, ActionPlan, Planned};
@@ -34,9 +35,21 @@ pub(super) async fn drop_parked<'a>(
     form: &mut ActionForm,
 ) -> Planned<'a> {
     let group = requested_group(context, form, "Drop parked messages of")?;
-    let before = requested_end(context)?;
-    let count = count_parked(context, &group, before).await?;
+    let requested = requested_end(context)?;
+    let count = count_parked(context, &group, requested).await?;
+
+    // Other messages can replace the previewed ones without a change of the count, so the drop needs a fixed end.
+    let before = match requested {
+        Some(before) => Some(before),
+        None => end_of_parked(context, &group).await?,
+    };
     let effect = html! {
+        @if before.is_none() {
+            p.notice.warning {
+                "You may not read the parked messages, so this drops all that are parked when you confirm, "
+                "including newer ones."
+            }
+        }
         p {
             "The group will never deliver " b { (counted(count, "parked message")) } ". "
             "The events remain in their streams."
@@ -45,7 +58,8 @@ pub(super) async fn drop_parked<'a>(
     let name = group.name.clone();
     let work = async move { context.client.groups().drop_parked(&group, before).await };
     let plan = ActionPlan::new("Drop", &name, effect, work);
-    Ok(Some(plan.destructive().based_on(count)))
+    let observed = format!("{count} {}", before.unwrap_or_default());
+    Ok(Some(plan.destructive().based_on(observed)))
 }
 
 pub(super) async fn change_settings<'a>(
@@ -136,6 +150,15 @@ fn requested_group(context: &RequestContext, form: &mut ActionForm, verb: &str) 
 fn requested_end(context: &RequestContext) -> Result<Option<u64>> {
     let through = context.params.number::<u64>("through")?;
     Ok(through.map(|through| through.saturating_add(1)))
+}
+
+/// Returns the revision after the newest parked message. `None` if the user may not read them.
+async fn end_of_parked(context: &RequestContext, group: &Group) -> Result<Option<u64>> {
+    match visible_revisions(context, &group.parked()).await {
+        Ok(revisions) => Ok(Some(revisions.map_or(0, |(_, last)| last + 1))),
+        Err(problem) if problem.status() == StatusCode::FORBIDDEN => Ok(None),
+        Err(problem) => Err(problem),
+    }
 }
 
 /// Counts the parked messages below a revision, or all of them.
