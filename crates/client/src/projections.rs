@@ -259,7 +259,8 @@ impl Projections {
         let options = delete_req::Options {
             name: name.to_owned(),
             delete_emitted_streams,
-            ..Default::default()
+            delete_state_stream: true,
+            delete_checkpoint_stream: true,
         };
         let message = DeleteReq {
             options: Some(options),

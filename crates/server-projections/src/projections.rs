@@ -327,6 +327,7 @@ impl Projections for Service {
     }
 
     async fn delete(&self, request: Request<DeleteReq>) -> Result<Response<DeleteResp>, Status> {
+        let requested = request.get_ref().options.clone().unwrap_or_default();
         let has_deleted = Arc::new(AtomicBool::new(false));
         let flag = has_deleted.clone();
         let change = async move |context: &Shared, caller: &Caller, request: DeleteReq| {
@@ -338,11 +339,7 @@ impl Projections for Service {
             }
             Ok(Change::Delete { name })
         };
-        let target = request
-            .get_ref()
-            .options
-            .as_ref()
-            .map(|options| options.name.clone());
+        let target = Some(requested.name.clone());
         let deleted = self
             .change(
                 request,
@@ -358,6 +355,15 @@ impl Projections for Service {
             return Err(reject_v1(&self.0, &Failure::unfinished(status.message())));
         }
         deleted?;
+
+        // Clients send false by default, so it cannot be rejected, and the protocol cannot return a warning.
+        if !(requested.delete_state_stream && requested.delete_checkpoint_stream) {
+            tracing::warn!(
+                projection = %requested.name,
+                "the states and the checkpoint were deleted with the projection, although the request did not ask \
+                 for that; if it is created again, it starts from the first event and emits again"
+            );
+        }
         Ok(Response::new(DeleteResp {}))
     }
 
