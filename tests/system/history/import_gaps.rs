@@ -553,6 +553,26 @@ fn a_resumed_import_that_appends_governs_its_own_events_after_a_crash() {
 }
 
 #[test]
+fn a_state_file_is_rejected_by_another_cluster() {
+    let node = Node::start();
+    let state = node.path("state");
+    let source = [event("a", 0), event("b", 0)];
+    import(&node, &source[..1], &["--state", &state]).exits(0);
+
+    // The other cluster has another event at the same revision.
+    let other = Node::start();
+    import(&other, &[event("a", 0), event("a", 1)], &[]).exits(0);
+    let file = node.path("events");
+    fs::write(&file, lines(&source)).expect("written");
+    let resume = [
+        "log", "import", "--file", &file, "--state", &state, "--resume",
+    ];
+    let rejected = other.run(&resume).exits(2);
+    assert!(rejected.err.contains("another cluster"), "{rejected:#?}");
+    node.run(&resume).exits(0);
+}
+
+#[test]
 fn an_import_is_resumed_after_an_erasure_in_source_and_target() {
     let node = Node::start();
     let state = node.path("state");

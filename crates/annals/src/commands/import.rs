@@ -89,6 +89,14 @@ async fn prepare<'a>(
     target: &'a Client,
 ) -> Result<Prepared<'a>, Failure> {
     let mut state = load_state(arguments, &source.name())?;
+    if let Some(acknowledged) = &state.acknowledged
+        && !acknowledged.is_in(target).await?
+    {
+        return Err(Failure::usage(
+            "this cluster lacks events that the state file lists, so it is another cluster, or was restored to an \
+             earlier point: correct --server, or remove the file and import without --resume",
+        ));
+    }
     let resumed = state.after > 0;
     let placing = if resumed || arguments.append {
         Placing::Next

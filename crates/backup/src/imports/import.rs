@@ -30,7 +30,7 @@ use crate::history::{EventSelection, Reader};
 pub use crate::line::Incoming;
 use crate::line::{PortableEvent, Rolling, TOMBSTONE, snapshot_parts};
 pub use crate::overlap::{Moved, Placing};
-use crate::owned::Owned;
+use crate::owned::{Acknowledged, Owned};
 use crate::stubs::Upcoming;
 
 /// The maximum size of a batch, in events and in bytes.
@@ -133,6 +133,7 @@ pub struct Import<'a> {
     streams: HashMap<String, StreamProgress>,
     moved: Moved,
     owned: Owned,
+    acknowledged: Option<Acknowledged>,
     /// The number of links to each stream, if the cluster assigns the revisions.
     links: HashMap<String, u64>,
     /// The latest event of the source and the stubs before it, as far as they are not in a batch yet.
@@ -165,6 +166,7 @@ impl<'a> Import<'a> {
             placing,
             allows_new_times: false,
             owned: gaps.owned().clone(),
+            acknowledged: None,
             gaps,
             streams: HashMap::new(),
             moved,
@@ -194,6 +196,11 @@ impl<'a> Import<'a> {
     /// Returns the revisions that the cluster has acknowledged to this and earlier runs. A resumed run needs them.
     pub fn owned(&self) -> &Owned {
         &self.owned
+    }
+
+    /// Returns the latest event that the cluster has acknowledged to this run, other than a stub or a tombstone.
+    pub fn acknowledged(&self) -> Option<&Acknowledged> {
+        self.acknowledged.as_ref()
     }
 
     /// Returns the streams whose revisions have changed. Pass them to [`Import::new`] to resume.
@@ -566,6 +573,7 @@ impl<'a> Import<'a> {
             return Err(wrong("no batch is in flight"));
         };
         let mut place = 0;
+        let mut latest = None;
         for (Incoming { event, place: at }, revision) in front.events.iter().zip(&answer.revisions)
         {
             if !event.is_tombstone() {
@@ -581,6 +589,7 @@ impl<'a> Import<'a> {
             } else {
                 let (first, last) = known.bounds.unwrap_or((*revision, *revision));
                 known.bounds = Some((first.min(*revision), last.max(*revision)));
+                latest = Some((event, *revision));
             }
             self.note_revision(event, *revision);
             self.events += 1;
@@ -588,6 +597,16 @@ impl<'a> Import<'a> {
             self.sent.add(event, *revision);
             self.sent_with_times.add(event, *revision);
             place = *at;
+        }
+        if let Some((event, revision)) = latest
+            && answer.position >= self.position
+        {
+            self.acknowledged = Some(Acknowledged {
+                stream: event.stream.clone(),
+                revision,
+                id: event.id,
+                position: answer.position,
+            });
         }
         self.position = self.position.max(answer.position);
         self.repeated_some |= answer.repeated_some;

@@ -7,7 +7,12 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
+use annals_client::{Client, Place, Query, Recorded};
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::error::Error;
+use crate::overlap::Shown;
 
 /// The revisions of an import in each stream of the target, as ascending ranges that do not touch. A stream has
 /// several only if it has other events or stubs between them.
@@ -47,6 +52,68 @@ impl Owned {
     pub(crate) fn span(&self, stream: &str) -> Option<Range<u64>> {
         let ranges = self.0.get(stream)?;
         Some(ranges.first()?.start..ranges.last()?.end)
+    }
+}
+
+/// The latest event that a cluster has acknowledged to an import. [`Owned`] is valid only for a cluster that has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Acknowledged {
+    pub(crate) stream: String,
+    pub(crate) revision: u64,
+    pub(crate) id: Uuid,
+    /// The position of the last event of its batch.
+    pub(crate) position: u64,
+}
+
+impl Acknowledged {
+    /// Returns false if a cluster has never had the event, or was restored to a point before it.
+    ///
+    /// # Errors
+    /// The cluster cannot be read.
+    pub async fn is_in(&self, target: &Client) -> Result<bool, Error> {
+        // This read also makes the node catch up before it reports its tail.
+        let stored = event_at(target, &self.stream, self.revision, Shown::AlsoHidden).await?;
+        let tail = target.cluster().status().await?.tail;
+        if tail < self.position {
+            return Ok(false);
+        }
+        if let Some(stored) = stored
+            && !stored.is_erased()
+        {
+            return Ok(stored.id == self.id);
+        }
+
+        // After a scavenge or an erasure, only the revision is left to compare.
+        let events = target.events();
+        let located = events
+            .locate(Place::Position(tail), Some(&self.stream))
+            .await?;
+        Ok(located.revision >= Some(self.revision))
+    }
+}
+
+/// Returns the event at a revision of the target, with a linearizable read.
+pub(crate) async fn event_at(
+    target: &Client,
+    stream: &str,
+    revision: u64,
+    shown: Shown,
+) -> Result<Option<Recorded>, Error> {
+    let query = Query {
+        stream: Some(stream.to_owned()),
+        after: revision.checked_sub(1).map(Place::Revision),
+        limit: Some(1),
+        hidden: shown == Shown::AlsoHidden,
+        ..Query::default()
+    };
+    let target = target.linearizable();
+    let read = async { target.events().read(&query).await?.collect().await };
+    match read.await {
+        Ok(events) => Ok(events.into_iter().find(|event| event.revision == revision)),
+        Err(annals_client::Error::StreamNotFound(_) | annals_client::Error::StreamDeleted(_)) => {
+            Ok(None)
+        }
+        Err(error) => Err(error.into()),
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use annals_backup::Error;
 use annals_backup::import::{Import, Moved};
-use annals_backup::owned::Owned;
+use annals_backup::owned::{Acknowledged, Owned};
 use serde::{Deserialize, Serialize};
 
 use super::arguments::Arguments;
@@ -38,6 +38,8 @@ pub(super) struct SavedState {
     pub(super) target_start: Option<u64>,
     /// The value of [`Import::owned`].
     pub(super) owned: Owned,
+    /// The latest value of [`Import::acknowledged`], which ties the file to its target.
+    pub(super) acknowledged: Option<Acknowledged>,
 }
 
 pub(super) fn load_state(arguments: &Arguments, source: &str) -> Result<SavedState, Failure> {
@@ -110,6 +112,9 @@ impl StateWriter {
         };
         self.state.moved.clone_from(import.moved());
         self.state.owned.clone_from(import.owned());
+        if let Some(acknowledged) = import.acknowledged() {
+            self.state.acknowledged = Some(acknowledged.clone());
+        }
         let temporary = path.with_extension("tmp");
         let mut file = File::create(&temporary)?;
         file.write_all(&serde_json::to_vec(&self.state)?)?;
