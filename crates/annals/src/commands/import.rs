@@ -105,10 +105,8 @@ async fn prepare<'a>(
     };
 
     // In this order, an erasure is either known to the filter or after the start.
-    let target_start = match state.target_start {
-        Some(position) => position,
-        None => last_position(&target.linearizable()).await.unwrap_or(0),
-    };
+    let checked_at = last_position(&target.linearizable()).await;
+    let target_start = state.target_start.or(checked_at).unwrap_or(0);
     let conventions = ConventionsFilter::for_target(target).await?;
     let erased = ErasedFilter::for_target(target, placing, arguments.allow_erased_ids).await?;
     let validator = EventValidator::new(arguments, state.after, conventions, erased)?;
@@ -136,6 +134,9 @@ async fn prepare<'a>(
     };
 
     let mut import = Import::new(target, placing, state.moved.clone(), gaps);
+    if let Some(position) = checked_at {
+        import.set_checked_at(position);
+    }
     if arguments.allow_new_times {
         import.allow_new_times();
     }

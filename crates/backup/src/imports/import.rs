@@ -29,8 +29,9 @@ use crate::gaps::{GapFinder, subject_of, truncation_or_deletion};
 use crate::history::{EventSelection, Reader};
 pub use crate::line::Incoming;
 use crate::line::{PortableEvent, Rolling, TOMBSTONE, snapshot_parts};
+use crate::overlap::Shown;
 pub use crate::overlap::{Moved, Placing};
-use crate::owned::{Acknowledged, Owned};
+use crate::owned::{Acknowledged, Owned, event_at};
 use crate::stubs::Upcoming;
 
 /// The maximum size of a batch, in events and in bytes.
@@ -84,6 +85,8 @@ pub struct Found {
     pub hash: Rolling,
     /// True if they have their original timestamps.
     pub times_kept: bool,
+    /// The streams of the import that hide an event which another writer has appended during the run.
+    pub hiding_streams: Vec<String>,
 }
 
 impl Report {
@@ -134,6 +137,8 @@ pub struct Import<'a> {
     moved: Moved,
     owned: Owned,
     acknowledged: Option<Acknowledged>,
+    /// See [`Import::set_checked_at`].
+    checked_at: Option<u64>,
     /// The number of links to each stream, if the cluster assigns the revisions.
     links: HashMap<String, u64>,
     /// The latest event of the source and the stubs before it, as far as they are not in a batch yet.
@@ -167,6 +172,7 @@ impl<'a> Import<'a> {
             allows_new_times: false,
             owned: gaps.owned().clone(),
             acknowledged: None,
+            checked_at: None,
             gaps,
             streams: HashMap::new(),
             moved,
@@ -191,6 +197,12 @@ impl<'a> Import<'a> {
     /// ends the import, and nothing of its batch is written.
     pub fn allow_new_times(&mut self) {
         self.allows_new_times = true;
+    }
+
+    /// Sets the end of the target's log before a preview. Verification looks for other writers from there on, instead
+    /// of from the start of [`Import::run`].
+    pub fn set_checked_at(&mut self, position: u64) {
+        self.checked_at = Some(position);
     }
 
     /// Returns the revisions that the cluster has acknowledged to this and earlier runs. A resumed run needs them.
@@ -275,7 +287,7 @@ impl<'a> Import<'a> {
         self.gaps.finish().await?;
         let took = begun.elapsed();
         let found = if verify {
-            Some(self.compare(before).await?)
+            Some(self.compare(self.checked_at.unwrap_or(before)).await?)
         } else {
             None
         };
@@ -628,9 +640,15 @@ impl<'a> Import<'a> {
         let mut hash = Rolling::new(false);
         let mut with_times = Rolling::new(true);
         let mut events = 0;
+        let mut first_raced = BTreeMap::new();
         while let Some(event) = reader.next().await? {
             if event.position > self.position {
                 break;
+            }
+            if event.position > before && self.is_of_other_writer(&event) {
+                first_raced
+                    .entry(event.stream.clone())
+                    .or_insert(event.revision);
             }
             if !self.is_ours(&event) {
                 continue;
@@ -641,11 +659,33 @@ impl<'a> Import<'a> {
             with_times.add(&event, revision);
             events += 1;
         }
+
+        // A batch has no condition, so another writer can append after the checks. Retention hides the oldest first.
+        let mut hiding_streams = Vec::new();
+        for (stream, revision) in first_raced {
+            let shown = event_at(self.client, &stream, revision, Shown::Visible).await?;
+            if shown.is_none() {
+                hiding_streams.push(stream);
+            }
+        }
         Ok(Found {
+            hiding_streams,
             events,
             hash,
             times_kept: with_times == self.sent_with_times,
         })
+    }
+
+    /// Returns true for an unrelated application event in a stream whose events or metadata this run has written.
+    fn is_of_other_writer(&self, event: &Recorded) -> bool {
+        let stream = &event.stream;
+        if stream.starts_with('$')
+            || event.revision == TOMBSTONE
+            || self.owned.contains(stream, event.revision)
+        {
+            return false;
+        }
+        self.streams.contains_key(stream) || self.streams.contains_key(&format!("$${stream}"))
     }
 
     fn is_ours(&self, event: &Recorded) -> bool {

@@ -113,6 +113,16 @@ pub(super) fn check_complete(
     report: &Report,
     skipped: u64,
 ) -> Result<(), Failure> {
+    if let Some(found) = &report.found
+        && let Some(first) = found.hiding_streams.first()
+    {
+        let error = anyhow::anyhow!(
+            "another writer has appended to {} streams during the import, such as {first:?}, and its events are now \
+             hidden: check the metadata of these streams before the next scavenge",
+            found.hiding_streams.len()
+        );
+        return Err(Failure::new(Code::Conflict, error));
+    }
     if !report.is_equal() {
         let error = anyhow::anyhow!("the imported events differ from those of the source");
         return Err(Failure::new(Code::Conflict, error));
