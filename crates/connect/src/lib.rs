@@ -55,5 +55,5 @@ pub use access::ConnectorAccess;
 pub use definition::{Beginning, ConnectorDefinition, InvalidConnector};
 pub use fault::{ConnectorFault, RejectionReason};
 pub use listener::WorkerListener;
-pub use trial::TriedEvent;
+pub use trial::{EventSample, TriedEvent};
 pub use worker::{WorkerOptions, run};

@@ -29,6 +29,14 @@ pub struct TriedEvent {
     pub sent: Result<Vec<String>, String>,
 }
 
+/// The latest events that a source selects, or their results.
+pub struct EventSample<T> {
+    /// Those that the search has found.
+    pub events: Vec<T>,
+    /// True if the search ran out of time, so that older events may match too.
+    pub timed_out: bool,
+}
+
 impl Beginning {
     /// Returns the position after which the connector starts.
     ///
@@ -121,7 +129,7 @@ impl ConnectorDefinition {
         };
 
         let mut sample = Vec::new();
-        for event in latest_events(client, source, SAMPLE_SIZE).await? {
+        for event in latest_events(client, source, SAMPLE_SIZE).await?.events {
             // `warnings` reports the events that cannot be mapped.
             if let Some(outbound) = mapping.map(event, ConnectorMark::default())
                 && outbound.mapping_error.is_none()
@@ -161,7 +169,7 @@ impl ConnectorDefinition {
         &self,
         client: &Client,
         limit: usize,
-    ) -> Result<Option<Vec<TriedEvent>>, Error> {
+    ) -> Result<Option<EventSample<TriedEvent>>, Error> {
         let ConnectorRoute::Sink(source, target) = &self.route else {
             return Ok(None);
         };
@@ -171,16 +179,16 @@ impl ConnectorDefinition {
             cluster: &client.cluster().status().await?.cluster,
         };
 
+        let EventSample { events, timed_out } = latest_events(client, source, limit).await?;
         let mut tried = Vec::new();
-        for event in latest_events(client, source, limit)
-            .await?
-            .into_iter()
-            .rev()
-        {
+        for event in events.into_iter().rev() {
             let sent = dry_run(mapping, event.clone());
             tried.push(TriedEvent { event, sent });
         }
-        Ok(Some(tried))
+        Ok(Some(EventSample {
+            events: tried,
+            timed_out,
+        }))
     }
 
     /// Warns of expressions that fail for some of the latest events, and of paths and types that none of them has.
@@ -191,9 +199,17 @@ impl ConnectorDefinition {
         let ConnectorRoute::Sink(source, target) = &self.route else {
             return Ok(Vec::new());
         };
-        let tried = self.try_on(client, SAMPLE_SIZE).await?.unwrap_or_default();
+        let Some(sample) = self.try_on(client, SAMPLE_SIZE).await? else {
+            return Ok(Vec::new());
+        };
+        let tried = sample.events;
         if tried.is_empty() {
-            return Ok(vec!["no event matches the source".to_owned()]);
+            let warning = if sample.timed_out {
+                "the search for events of the source timed out, so the definition was not tried on any"
+            } else {
+                "no event matches the source"
+            };
+            return Ok(vec![warning.to_owned()]);
         }
 
         let mut warnings = Vec::new();
@@ -321,7 +337,7 @@ async fn latest_events(
     client: &Client,
     source: &LogSource,
     limit: usize,
-) -> Result<Vec<Recorded>, Error> {
+) -> Result<EventSample<Recorded>, Error> {
     let query = Query {
         filter: Some(source.filter()),
         direction: Direction::Backwards,
@@ -331,15 +347,20 @@ async fn latest_events(
     let deadline = tokio::time::Instant::now() + SAMPLE_TIMEOUT;
 
     let mut events = Vec::new();
-    while events.len() < limit
-        && let Ok(result) = tokio::time::timeout_at(deadline, reading.next()).await
-        && let Some(item) = result?
-    {
+    let mut timed_out = false;
+    while events.len() < limit {
+        let Ok(result) = tokio::time::timeout_at(deadline, reading.next()).await else {
+            timed_out = true;
+            break;
+        };
+        let Some(item) = result? else {
+            break;
+        };
         if let Item::Event(resolved) = item {
             events.extend(resolved.event.filter(|event| source.selects(event)));
         }
     }
-    Ok(events)
+    Ok(EventSample { events, timed_out })
 }
 
 /// Computes [`TriedEvent::sent`].

@@ -495,8 +495,13 @@ async fn try_out(
     format: Format,
 ) -> Result<(), Failure> {
     let definition = read(delegate, file).await?;
-    let results = delegate.try_out(&definition.text, limit).await?;
-    if results.is_empty() {
+    let (results, timed_out) = delegate.try_out(&definition.text, limit).await?;
+    if timed_out {
+        eprintln!(
+            "warning: the search timed out after it had found {} events; older ones may match",
+            results.len()
+        );
+    } else if results.is_empty() {
         eprintln!("no events were found in the connector's source");
     }
     for result in results {

@@ -17,7 +17,8 @@ use crate::exit::Code;
 pub enum Request {
     /// Validates a definition without contacting anything. Returns a [`DefinitionSummary`].
     Validate { definition: String },
-    /// Maps the latest `limit` events and sends nothing. Returns `Vec<TrialResult>`, oldest first.
+    /// Maps the latest `limit` events and sends nothing. Returns `(Vec<TrialResult>, bool)`: the results,
+    /// oldest first, and whether the search for events timed out.
     Try { definition: String, limit: usize },
     /// Evaluates the expressions on recent events. Returns warnings as `Vec<String>`.
     Lint {

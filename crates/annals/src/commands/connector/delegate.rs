@@ -67,11 +67,12 @@ impl Delegate {
         self.send(Request::Validate { definition }).await
     }
 
+    /// Returns the results for the latest events, and whether the search for them timed out.
     pub(super) async fn try_out(
         &mut self,
         definition: &str,
         limit: usize,
-    ) -> Result<Vec<TrialResult>, Failure> {
+    ) -> Result<(Vec<TrialResult>, bool), Failure> {
         let definition = definition.to_owned();
         Ok(self.send(Request::Try { definition, limit }).await??)
     }

@@ -50,8 +50,8 @@ async fn respond(client: &Client, request: Request) -> Response<Value> {
             let Some(tried) = definition.try_on(client, limit).await? else {
                 return Err(usage("only a connector that reads the log can be tried"));
             };
-            let results: Vec<TrialResult> = tried.into_iter().map(trial_result).collect();
-            Ok(json!(results))
+            let results: Vec<TrialResult> = tried.events.into_iter().map(trial_result).collect();
+            Ok(json!((results, tried.timed_out)))
         }
         Request::Lint {
             definition,
