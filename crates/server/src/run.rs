@@ -219,9 +219,22 @@ impl Server {
         let tls = Tls::open(&config, &metrics)?;
         let peers = tls::peers::connector(&config, tls.as_ref());
         let node = open(&config, peers, metrics.clone()).await?;
-        if let Err(rejection) = config.validate_members(&node.status()) {
+        let status = node.status();
+        if let Err(rejection) = config.validate_members(&status) {
             node.shutdown().await;
             return Err(rejection.into());
+        }
+        if let Some(member) = status
+            .members
+            .iter()
+            .find(|member| member.id == status.node)
+            && member.replica != config.replica
+        {
+            tracing::warn!(
+                configured = config.replica,
+                actual = member.replica,
+                "replica has no effect: a member keeps the role with which it joined; replace the node to change it"
+            );
         }
         if config.is_open_to_others() {
             let why = if config.asks_who() {
