@@ -280,6 +280,10 @@ pub struct Summary {
     pub first_missing: Option<u64>,
     /// The build of the states. A rebuild or a reset changes it.
     pub generation: u32,
+    /// Differs from that of a deleted projection with the same name.
+    pub projection_id: u32,
+    /// Two selects have read the same states if they agree in this, the id, the generation and `as_of`.
+    pub digest: u64,
 }
 
 /// Whether the states in a response are current and complete. Every response that lists states has one.
@@ -344,6 +348,8 @@ impl Selecting {
             failed_partitions: first.failed_partitions,
             first_missing: Some(first.first_missing).filter(|position| *position > 0),
             generation: first.generation,
+            projection_id: first.projection_id,
+            digest: first.digest,
         };
         Ok(Selecting {
             replies,

@@ -61,6 +61,7 @@ pub(super) async fn query(
         Some(query_request::Of::Script(_)) | None => String::new(),
     };
     let mut has_other_permissions = false;
+    let mut build = (0, 0);
     let query = match of {
         Some(query_request::Of::Script(script)) => script,
         Some(query_request::Of::Name(name)) => {
@@ -68,10 +69,11 @@ pub(super) async fn query(
             let current = changes::current(projections, &name);
             // A follower must know the projection and its ACL before it decides.
             wanted.linearizable().on_any_node().reach(context).await?;
-            let (_, definition) =
+            let (projection, definition) =
                 permissions::read_contents(projections, &caller, &name, current).await?;
             has_other_permissions =
                 !permissions::reads_like_owner(projections, &caller, &definition)?;
+            build = (projection.id.get(), projection.live.number);
             definition.query
         }
         None => {
@@ -117,7 +119,7 @@ pub(super) async fn query(
     let context = context.clone();
     tokio::spawn(async move {
         let failure = tokio::select! {
-            sent = send(query, as_of, with_columns, &replies) => match sent {
+            sent = send(query, as_of, build, with_columns, &replies) => match sent {
                 Ok(()) => return,
                 Err(failure) => failure,
             },
@@ -136,10 +138,11 @@ pub(super) async fn query(
     Ok(response)
 }
 
-/// Folds a query and sends its progress, then its states.
+/// Folds a query and sends its progress, then its states. `build` is the projection's id and generation.
 async fn send(
     mut query: LiveQuery,
     as_of: Position,
+    build: (u32, u32),
     with_columns: bool,
     replies: &mpsc::Sender<Result<QueryReply, Status>>,
 ) -> Result<(), Failure> {
@@ -160,6 +163,8 @@ async fn send(
             partitions,
             first_missing,
             columns: declared.clone(),
+            projection_id: build.0,
+            generation: build.1,
         })
     };
 

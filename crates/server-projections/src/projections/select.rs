@@ -160,6 +160,8 @@ impl RunningSelect {
             failed_partitions: projection.live.failed,
             first_missing: projection.live.first_missing.map_or(0, Position::get),
             generation: projection.live.number,
+            projection_id: projection.id.get(),
+            digest: projection.live.checkpoint.digest.get() as u64,
             ..self.reply(page)
         }
     }
