@@ -86,12 +86,9 @@ impl Engines {
         self.turn(self.checks.take(&key_of(account), 1).await)
     }
 
-    /// Returns a turn to run a query.
-    ///
-    /// # Errors
-    /// [`Failure::QuotaExceeded`]: the account or the node runs too many queries.
-    pub(crate) fn query_turn(&self, account: Option<&str>) -> Result<EngineTurn, Failure> {
-        Ok(self.turn(try_turn(&self.queries, account, "queries")?))
+    /// Waits for a turn to run a query. The backlog of one account does not delay the others.
+    pub(crate) async fn query_turn(&self, account: Option<&str>) -> EngineTurn {
+        self.turn(self.queries.take(&key_of(account), 1).await)
     }
 
     fn turn(&self, guard: Guard) -> EngineTurn {
@@ -153,7 +150,8 @@ mod tests {
         let engines = Engines::new(&SETTINGS);
         let share = engines.queries.size().share;
         let take_all = |account| {
-            std::iter::from_fn(|| engines.query_turn(Some(account)).ok()).collect::<Vec<_>>()
+            std::iter::from_fn(|| engines.query_turn(Some(account)).now_or_never())
+                .collect::<Vec<_>>()
         };
         let eve = take_all("eve");
         let ann = take_all("ann");
@@ -161,6 +159,25 @@ mod tests {
         assert!(take_all("bob").is_empty(), "the node is full");
         drop(eve);
         assert_eq!(take_all("bob").len(), share);
+    }
+
+    #[test]
+    fn queries_wait_in_order_and_a_cancelled_one_leaves_the_queue() {
+        let engines = Engines::new(&SETTINGS);
+        let mut running: Vec<_> =
+            std::iter::from_fn(|| engines.query_turn(None).now_or_never()).collect();
+        let mut cancelled = Box::pin(engines.query_turn(None));
+        let mut first = Box::pin(engines.query_turn(None));
+        let mut second = Box::pin(engines.query_turn(None));
+        for waiting in [&mut cancelled, &mut first, &mut second] {
+            assert!(waiting.now_or_never().is_none());
+        }
+
+        drop(cancelled);
+        running.pop();
+        assert!((&mut second).now_or_never().is_none());
+        assert!(first.now_or_never().is_some());
+        assert!(second.now_or_never().is_some());
     }
 
     #[test]

@@ -36,6 +36,17 @@ const LAST_MAX: usize = 100_000;
 /// The bytes that each state occupies in addition to its contents.
 const STATE_OVERHEAD: usize = 160;
 
+/// The permission to run one query.
+pub struct QueryTurn(EngineTurn);
+
+impl QueryTurn {
+    /// Waits until the caller's account and the node may run another query. It is cancel safe.
+    pub async fn take(projections: &Projections, caller: &Caller) -> QueryTurn {
+        let account = run_as(caller);
+        QueryTurn(projections.engines.query_turn(account.as_deref()).await)
+    }
+}
+
 /// A running query. Dropping it terminates its engine.
 pub struct LiveQuery {
     folder: Folder,
@@ -56,10 +67,11 @@ impl LiveQuery {
     /// permissions of the caller.
     ///
     /// # Errors
-    /// The script has an error, or too many queries run.
+    /// The script has an error.
     pub async fn begin(
         projections: &Arc<Projections>,
         caller: &Caller,
+        QueryTurn(turn): QueryTurn,
         script: String,
         partition: Option<String>,
         as_of: Position,
@@ -71,7 +83,6 @@ impl LiveQuery {
         };
         check_length(&definition)?;
         let reader = Reader::of_query(caller);
-        let turn = projections.engines.query_turn(run_as(caller).as_deref())?;
         let define = Define {
             name: "query".to_owned(),
             script: definition.query.clone(),

@@ -321,7 +321,7 @@ rows! {
         per: "account",
         size: size(4, 2),
         options: &[],
-        then: "RESOURCE_EXHAUSTED",
+        then: "waits",
     }
     STARTING_SELECTS {
         name: "starting_selects",

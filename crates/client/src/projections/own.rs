@@ -191,7 +191,7 @@ impl Projections {
     /// the permission to deploy projections, and that of a projection the permission to read its states.
     ///
     /// # Errors
-    /// The script is invalid, or the node is running too many queries.
+    /// The script is invalid. If the node is running too many queries, the call waits.
     pub async fn query(
         &self,
         script: QueryScript<'_>,

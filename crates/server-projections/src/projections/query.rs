@@ -11,7 +11,7 @@ use annals_log::audit::Decision;
 use annals_log::{Failure, blocking};
 use annals_projections::changes;
 use annals_projections::permissions;
-use annals_projections::query::{LiveQuery, TIME_MAX};
+use annals_projections::query::{LiveQuery, QueryTurn, TIME_MAX};
 use annals_proto::annals::v1::{PartitionState, QueryReply, QueryRequest, query_request};
 use annals_server_common::consistency::{Freshness, reject_v1};
 use annals_server_common::records::span;
@@ -55,6 +55,16 @@ pub(super) async fn query(
         last,
         with_columns,
     } = request.into_inner();
+    let point = as_of.map(|place| moment(place, "as_of")).transpose()?;
+    let as_of = resolve(context, wanted, point).await?;
+
+    // Nothing is read before the turn, because permissions can change and erasures can pass meanwhile.
+    let turn = tokio::select! {
+        turn = QueryTurn::take(&context.projections, &caller) => turn,
+        () = context.stopping.cancelled() => return Err(Failure::ShuttingDown),
+    };
+    let registered = context.erasures.begin_query_read();
+
     // Find the script: either in the request, or that of an existing projection.
     let audited_name = match &of {
         Some(query_request::Of::Name(name)) => name.clone(),
@@ -83,26 +93,10 @@ pub(super) async fn query(
             ));
         }
     };
-    // Resolve the position that the query reflects, and wait until this node has it.
-    let as_of = match as_of.map(|place| moment(place, "as_of")).transpose()? {
-        Some(point @ PointInTime::Position(position)) => {
-            wanted.covering(Some(position)).reach(context).await?;
-            let store = context.log.store().clone();
-            span::check_reached(point, store.tail(), "as_of")?;
-            blocking(move || span::check_as_of(&store, position)).await?;
-            position
-        }
-        Some(time @ PointInTime::Time(_)) => {
-            wanted.linearizable().reach(context).await?;
-            let store = context.log.store().clone();
-            blocking(move || span::locate(&store, time)).await?.position
-        }
-        None => wanted.linearizable().reach(context).await?.as_of,
-    };
-    let registered = context.erasures.begin_query_read();
     let query = LiveQuery::begin(
         &context.projections,
         &caller,
+        turn,
         query,
         partition,
         as_of,
@@ -136,6 +130,28 @@ pub(super) async fn query(
         headers.insert(OTHER_PERMISSIONS, MetadataValue::from_static("true"));
     }
     Ok(response)
+}
+
+/// Returns the position that a query reflects, once this node has it.
+async fn resolve(
+    context: &Shared,
+    wanted: Freshness,
+    point: Option<PointInTime>,
+) -> Result<Position, Failure> {
+    let store = context.log.store().clone();
+    match point {
+        Some(point @ PointInTime::Position(position)) => {
+            wanted.covering(Some(position)).reach(context).await?;
+            span::check_reached(point, store.tail(), "as_of")?;
+            blocking(move || span::check_as_of(&store, position)).await?;
+            Ok(position)
+        }
+        Some(time @ PointInTime::Time(_)) => {
+            wanted.linearizable().reach(context).await?;
+            Ok(blocking(move || span::locate(&store, time)).await?.position)
+        }
+        None => Ok(wanted.linearizable().reach(context).await?.as_of),
+    }
 }
 
 /// Folds a query and sends its progress, then its states. `build` is the projection's id and generation.
