@@ -226,7 +226,7 @@ class Order(_message.Message):
     def __init__(self, column: _Optional[str] = ..., descending: bool = ...) -> None: ...
 
 class SelectReply(_message.Message):
-    __slots__ = ("rows", "as_of", "next", "index", "examined", "count", "columns", "sorts", "stalled", "running", "failed_partitions", "first_missing", "generation")
+    __slots__ = ("rows", "as_of", "next", "index", "examined", "count", "columns", "sorts", "stalled", "running", "failed_partitions", "first_missing", "generation", "projection_id", "digest")
     ROWS_FIELD_NUMBER: _ClassVar[int]
     AS_OF_FIELD_NUMBER: _ClassVar[int]
     NEXT_FIELD_NUMBER: _ClassVar[int]
@@ -240,6 +240,8 @@ class SelectReply(_message.Message):
     FAILED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     FIRST_MISSING_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
+    PROJECTION_ID_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
     rows: _containers.RepeatedCompositeFieldContainer[Row]
     as_of: int
     next: bytes
@@ -253,7 +255,9 @@ class SelectReply(_message.Message):
     failed_partitions: int
     first_missing: int
     generation: int
-    def __init__(self, rows: _Optional[_Iterable[_Union[Row, _Mapping]]] = ..., as_of: _Optional[int] = ..., next: _Optional[bytes] = ..., index: _Optional[str] = ..., examined: _Optional[int] = ..., count: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., sorts: bool = ..., stalled: _Optional[str] = ..., running: bool = ..., failed_partitions: _Optional[int] = ..., first_missing: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
+    projection_id: int
+    digest: int
+    def __init__(self, rows: _Optional[_Iterable[_Union[Row, _Mapping]]] = ..., as_of: _Optional[int] = ..., next: _Optional[bytes] = ..., index: _Optional[str] = ..., examined: _Optional[int] = ..., count: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., sorts: bool = ..., stalled: _Optional[str] = ..., running: bool = ..., failed_partitions: _Optional[int] = ..., first_missing: _Optional[int] = ..., generation: _Optional[int] = ..., projection_id: _Optional[int] = ..., digest: _Optional[int] = ...) -> None: ...
 
 class Row(_message.Message):
     __slots__ = ("partition", "values", "state", "as_of")
@@ -313,18 +317,22 @@ class QueryRequest(_message.Message):
     def __init__(self, script: _Optional[str] = ..., name: _Optional[str] = ..., partition: _Optional[str] = ..., as_of: _Optional[_Union[_events_pb2.Place, _Mapping]] = ..., last: _Optional[int] = ..., with_columns: bool = ...) -> None: ...
 
 class QueryReply(_message.Message):
-    __slots__ = ("as_of", "position", "partitions", "first_missing", "columns")
+    __slots__ = ("as_of", "position", "partitions", "first_missing", "columns", "projection_id", "generation")
     AS_OF_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     FIRST_MISSING_FIELD_NUMBER: _ClassVar[int]
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
+    PROJECTION_ID_FIELD_NUMBER: _ClassVar[int]
+    GENERATION_FIELD_NUMBER: _ClassVar[int]
     as_of: int
     position: int
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionState]
     first_missing: int
     columns: _containers.RepeatedCompositeFieldContainer[Column]
-    def __init__(self, as_of: _Optional[int] = ..., position: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., first_missing: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ...) -> None: ...
+    projection_id: int
+    generation: int
+    def __init__(self, as_of: _Optional[int] = ..., position: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., first_missing: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., projection_id: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
 
 class CreateAsRequest(_message.Message):
     __slots__ = ("run_as", "script", "continuous", "transient", "one_time")
