@@ -1,6 +1,11 @@
 //! Live queries: a script is folded on demand, in an engine of its own. Nothing is stored or emitted.
 //!
 //! Its clock and its random numbers follow from the events, so the same query has the same result.
+//!
+//! A query for the past states of a projection repeats what the projection did: it folds each event with the
+//! script of that time, and leaves out the failed events that the projection has passed.
+
+mod periods;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -8,11 +13,12 @@ use std::time::{Duration, Instant};
 
 use annals_background::Kind;
 use annals_core::Position;
-use annals_core::projection::{Schema, View};
+use annals_core::projection::{FailedPartition, Partition, Projection, Schema, View};
 use annals_log::{Caller, Failure, blocking};
-use annals_projector::messages::{Change, Define, Fold, OnError, Only};
+use annals_projector::messages::{Change, Define, Event, Fold, OnError, Only};
 use bytes::Bytes;
 
+use self::periods::Period;
 use crate::blame::{BatchOutcome, EventFailure};
 use crate::changes::{check_categories, check_length};
 use crate::definition::Definition;
@@ -20,6 +26,7 @@ use crate::engines::EngineTurn;
 use crate::feed::Feed;
 use crate::folder::Folder;
 use crate::handle::Projections;
+use crate::host::EngineHost;
 use crate::owner::{Reader, run_as};
 use crate::states::{StateSource, bytes_of, view_of};
 
@@ -47,12 +54,155 @@ impl QueryTurn {
     }
 }
 
-/// A running query. Dropping it terminates its engine.
-pub struct LiveQuery {
+/// What a query folds.
+pub struct QuerySubject {
+    /// Oldest first. The last one has no end.
+    periods: Vec<Period>,
+    /// The current columns of the projection. `None`: those that the script declares.
+    schema: Option<Arc<Schema>>,
+    failed_partitions: BTreeMap<Partition, FailedPartition>,
+    /// Unless it is 0, only this many of the latest events of the source are folded.
+    last: usize,
+}
+
+impl QuerySubject {
+    /// One script, over the `last` events of its source. 0 means all.
+    pub fn script(script: String, last: usize) -> QuerySubject {
+        QuerySubject {
+            periods: vec![Period::whole_log(script)],
+            schema: None,
+            failed_partitions: BTreeMap::new(),
+            last,
+        }
+    }
+
+    /// The past states of a projection whose current script is `script`.
+    ///
+    /// # Errors
+    /// Its earlier scripts are not available, or it has just been rebuilt, reset or deleted.
+    pub async fn past_states(
+        projections: &Projections,
+        projection: Arc<Projection>,
+        script: String,
+    ) -> Result<QuerySubject, Failure> {
+        let store = projections.log.store().clone();
+        let load = move || -> Result<QuerySubject, Failure> {
+            let mut failed_partitions = BTreeMap::new();
+            if projection.live.failed > 0 {
+                failed_partitions =
+                    store.failed_partitions(projection.id, projection.live.number)?;
+            }
+            Ok(QuerySubject {
+                periods: periods::load(&store, &projection, script)?,
+                schema: Some(projection.schema.clone().unwrap_or_default()),
+                failed_partitions,
+                last: 0,
+            })
+        };
+        blocking(load).await
+    }
+}
+
+/// What the stages of a query have in common.
+struct Setup {
+    projections: Arc<Projections>,
+    reader: Reader,
+    engine: Vec<Arc<EngineHost>>,
+    /// The only partition to fold. It is `None` with several scripts, because a later one may need all states.
+    only: Option<String>,
+}
+
+/// The fold of one [`Period`].
+struct Stage {
     folder: Folder,
-    schema: Option<Schema>,
     feed: Feed,
     options: Fold,
+    through: Position,
+    settled_through: Position,
+}
+
+impl Setup {
+    /// Loads the script of a period, and opens its source after a position, or at its `last` events.
+    async fn open(
+        &self,
+        period: Period,
+        mut after: Position,
+        as_of: Position,
+        last: usize,
+    ) -> Result<Stage, Failure> {
+        let projections = &self.projections;
+        let (folder, definition) = self.load(period.script).await?;
+        if last > 0 {
+            after = before_last(projections, &self.reader, &definition, as_of, last).await?;
+        }
+        let feed = self.open_feed(&definition, after).await?;
+
+        // Fold only the requested partition, unless a shared state needs the events of all.
+        let mut options = Fold::default();
+        if let Some(name) = &self.only
+            && !folder.source().bi_state
+        {
+            options.only = Some(Only {
+                after: [(name.clone(), 0)].into(),
+            });
+        }
+        Ok(Stage {
+            folder,
+            feed,
+            options,
+            through: period.through.min(as_of),
+            settled_through: period.settled_through,
+        })
+    }
+
+    /// Loads a script into the engine. The definition has the source that the script describes.
+    async fn load(&self, script: String) -> Result<(Folder, Definition), Failure> {
+        let definition = Definition {
+            query: script,
+            ..Definition::default()
+        };
+        check_length(&definition)?;
+        let define = Define {
+            name: "query".to_owned(),
+            script: definition.query.clone(),
+            emit_enabled: true,
+            deterministic: true,
+            ..Define::default()
+        };
+        let folder = Folder::new(define, self.engine.clone(), Arc::default()).await?;
+        check_categories(&self.projections, folder.source()).await?;
+        let definition = definition.with_source(folder.source());
+        Ok((folder, definition))
+    }
+
+    /// Opens the source of a definition. One partition may need only its own stream.
+    async fn open_feed(&self, definition: &Definition, after: Position) -> Result<Feed, Failure> {
+        let projections = &self.projections;
+        let mut filter = definition.filter(projections.log.store())?;
+        if let Some(partition) = self.only.clone() {
+            let store = projections.log.store().clone();
+            let owner = self.reader.principal(projections)?;
+            filter = blocking(move || {
+                filter.restrict_to_partition(&store, &owner, &partition)?;
+                Ok::<_, Failure>(filter)
+            })
+            .await?;
+        }
+        Feed::open_filtered(projections, self.reader.clone(), filter, after, Kind::Scan).await
+    }
+}
+
+/// A running query. Dropping it terminates its engine.
+pub struct LiveQuery {
+    stage: Stage,
+    setup: Setup,
+    /// The periods after that of `stage`.
+    later: VecDeque<Period>,
+    /// The first missing event of the earlier stages, and the time that they waited for the budget.
+    earlier_missing: Option<Position>,
+    earlier_throttled: Duration,
+    schema: Option<Arc<Schema>>,
+    failed_partitions: BTreeMap<Partition, FailedPartition>,
     partition: Option<String>,
     as_of: Position,
     views: BTreeMap<String, View>,
@@ -63,93 +213,69 @@ pub struct LiveQuery {
 
 impl LiveQuery {
     /// Starts to fold the events up to `as_of`, which this node must have applied, for one partition or all.
-    /// Unless `last` is 0, only that many of the latest events of the source are folded. The script reads with the
-    /// permissions of the caller.
+    /// The scripts read with the permissions of the caller.
     ///
     /// # Errors
     /// The script has an error.
     pub async fn begin(
         projections: &Arc<Projections>,
         caller: &Caller,
-        QueryTurn(turn): QueryTurn,
-        script: String,
+        turn: QueryTurn,
+        subject: QuerySubject,
         partition: Option<String>,
         as_of: Position,
-        last: usize,
     ) -> Result<LiveQuery, Failure> {
-        let definition = Definition {
-            query: script,
-            ..Definition::default()
+        let mut later = VecDeque::from(subject.periods);
+        let first = later.pop_front().expect("a subject has a period");
+        let mut setup = Setup {
+            projections: projections.clone(),
+            reader: Reader::of_query(caller),
+            engine: turn.0.engine(),
+            only: None,
         };
-        check_length(&definition)?;
-        let reader = Reader::of_query(caller);
-        let define = Define {
-            name: "query".to_owned(),
-            script: definition.query.clone(),
-            emit_enabled: true,
-            deterministic: true,
-            ..Define::default()
-        };
-        let folder = Folder::new(define, turn.engine(), Arc::default()).await?;
+        if first.through >= as_of {
+            setup.only.clone_from(&partition);
+        }
 
-        let schema = folder.schema()?;
-        check_categories(projections, folder.source()).await?;
-
-        // Open the source that the script has described. One partition may need only its own stream.
-        let definition = definition.with_source(folder.source());
-        let after = if last == 0 {
-            Position::START
-        } else {
-            before_last(projections, &reader, &definition, as_of, last).await?
-        };
-        let mut filter = definition.filter(projections.log.store())?;
-        if let Some(partition) = partition.clone() {
-            let store = projections.log.store().clone();
-            let owner = reader.principal(projections)?;
-            filter = blocking(move || {
-                filter.restrict_to_partition(&store, &owner, &partition)?;
-                Ok::<_, Failure>(filter)
-            })
+        let stage = setup
+            .open(first, Position::START, as_of, subject.last)
             .await?;
-        }
-        let feed = Feed::open_filtered(projections, reader, filter, after, Kind::Scan).await?;
-
-        // Fold only the requested partition, unless a shared state needs the events of all.
-        let mut options = Fold::default();
-        if let Some(name) = &partition
-            && !folder.source().bi_state
-        {
-            options.only = Some(Only {
-                after: [(name.clone(), 0)].into(),
-            });
-        }
+        let schema = match subject.schema {
+            Some(schema) => Some(schema),
+            None => stage.folder.schema()?.map(Arc::new),
+        };
         Ok(LiveQuery {
-            folder,
+            stage,
+            setup,
+            later,
+            earlier_missing: None,
+            earlier_throttled: Duration::ZERO,
             schema,
-            feed,
-            options,
+            failed_partitions: subject.failed_partitions,
             partition,
             as_of,
             views: BTreeMap::new(),
             bytes: 0,
             started: Instant::now(),
-            _turn: turn,
+            _turn: turn.0,
         })
     }
 
-    /// Returns the columns and indexes that the script declares.
+    /// Returns the columns and indexes of the states.
     pub fn schema(&self) -> Option<&Schema> {
-        self.schema.as_ref()
+        self.schema.as_deref()
     }
 
     /// Returns the position up to which everything is folded.
     pub fn position(&self) -> Position {
-        self.feed.position()
+        self.stage.feed.position().min(self.stage.through)
     }
 
-    /// Returns the first event so far that the script did not receive because it no longer exists or was rejected.
+    /// Returns the first event so far that is not in the states because it no longer exists, or was rejected or
+    /// skipped by an operator.
     pub fn first_missing(&self) -> Option<Position> {
-        self.feed.first_missing(self.position())
+        let missing = self.stage.feed.first_missing(self.position());
+        self.earlier_missing.or(missing)
     }
 
     /// Folds the next batch.
@@ -157,46 +283,87 @@ impl LiveQuery {
     /// # Errors
     /// An event has failed, a limit is reached, or the caller may not read the source.
     pub async fn advance(&mut self) -> Result<(), Failure> {
-        if is_out_of_time(self.started, self.feed.throttled())? {
+        let throttled = self.earlier_throttled + self.stage.feed.throttled();
+        if is_out_of_time(self.started, throttled)? {
             return Err(self.limit_exceeded(&format!("takes more than {} s", TIME_MAX.as_secs())));
         }
-        self.feed.fill(self.as_of).await?;
-        if self.feed.pending().is_empty() {
+        if self.position() == self.stage.through {
+            return self.start_next_stage().await;
+        }
+        let stage = &mut self.stage;
+        stage.feed.fill(stage.through).await?;
+        if stage.feed.pending().is_empty() {
             return Ok(());
         }
 
         let states = StateSource::Memory(&self.views);
-        match self
-            .folder
-            .fold(self.feed.pending(), &self.options, states)
-            .await?
-        {
+        let events = stage.feed.pending();
+        let outcome = stage.folder.fold(events, &stage.options, states).await?;
+        match outcome {
             BatchOutcome::Done(folded) => {
-                self.feed.consume(folded.outcomes.len());
+                self.stage.feed.consume(folded.outcomes.len());
                 for change in folded.changes {
                     self.store_change(change)?;
                 }
                 Ok(())
             }
-            BatchOutcome::EventFailed(failure) => self.handle_failed_event(&failure),
+            BatchOutcome::EventFailed(failure) => self.handle_failed_event(&failure).await,
         }
     }
 
-    /// Omits the first pending event if it may be skipped or rejected. Otherwise the query fails.
-    fn handle_failed_event(&mut self, failure: &EventFailure) -> Result<(), Failure> {
-        let event = &self.feed.pending()[0];
-        if self.folder.source().on_error() != OnError::Skip {
-            if !self.folder.should_reject(event, failure) {
-                let message = format!(
-                    "{}@{} at position {} cannot be folded: {}",
-                    event.revision, event.stream, event.position, failure.reason
-                );
-                return Err(Failure::invalid("query", message));
-            }
-            self.feed.reject_next();
-        }
-        self.feed.consume(1);
+    /// Continues with the next script, on the states of the previous one.
+    async fn start_next_stage(&mut self) -> Result<(), Failure> {
+        let Some(period) = self.later.pop_front() else {
+            return Ok(());
+        };
+        self.earlier_missing = self.first_missing();
+        self.earlier_throttled += self.stage.feed.throttled();
+        let after = self.stage.through;
+        self.stage = self.setup.open(period, after, self.as_of, 0).await?;
         Ok(())
+    }
+
+    /// Omits the first pending event if it may be skipped or rejected. Otherwise the query fails.
+    async fn handle_failed_event(&mut self, failure: &EventFailure) -> Result<(), Failure> {
+        let event = self.stage.feed.pending()[0].clone();
+        if self.stage.folder.source().on_error() != OnError::Skip {
+            let is_rejected = self.stage.folder.should_reject(&event, failure);
+            if !is_rejected && !self.was_left_out(&event).await? {
+                return Err(self.cannot_fold(&event, failure));
+            }
+            self.stage.feed.reject_next();
+        }
+        self.stage.feed.consume(1);
+        Ok(())
+    }
+
+    /// True if the projection has continued after an event on which its script fails.
+    async fn was_left_out(&mut self, event: &Event) -> Result<bool, Failure> {
+        let position = Position::new(event.position);
+        if position > self.stage.settled_through {
+            return Ok(false);
+        }
+
+        // The checkpoint also passes the events at which partitions are blocked.
+        let partition = self.stage.folder.partition_of(event).await?;
+        let is_blocked = self.failed_partitions.iter().any(|(name, failed)| {
+            let may_own_event = partition.as_deref().is_none_or(|own| own == name.as_str());
+            may_own_event && failed.through < position
+        });
+        Ok(!is_blocked)
+    }
+
+    fn cannot_fold(&self, event: &Event, failure: &EventFailure) -> Failure {
+        let message = format!(
+            "{}@{} at position {} cannot be folded: {}",
+            event.revision, event.stream, event.position, failure.reason
+        );
+        if self.later.is_empty() {
+            return Failure::invalid("query", message);
+        }
+        Failure::ProjectionRejected(format!(
+            "Rebuild the projection to read these past states. With the script that it had before an update, {message}"
+        ))
     }
 
     /// Replaces the view of a partition, within the memory limit.
@@ -205,7 +372,7 @@ impl LiveQuery {
         if let Some(previous) = self.views.remove(&change.partition) {
             self.bytes -= cost(&previous);
         }
-        let Some(view) = view_of(self.folder.source(), &change) else {
+        let Some(view) = view_of(self.stage.folder.source(), &change) else {
             return Ok(());
         };
         self.bytes += cost(&view);

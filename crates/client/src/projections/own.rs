@@ -22,7 +22,8 @@ use crate::{Error, Place};
 pub enum QueryScript<'a> {
     /// The source code of a script.
     Text(&'a str),
-    /// The current script of the projection with this name.
+    /// The current script of the projection with this name. With a point in time, its past states:
+    /// each event is folded by the script that the projection had then.
     Of(&'a str),
 }
 

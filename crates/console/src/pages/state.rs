@@ -2,7 +2,7 @@
 //! of a stream.
 //!
 //! The current state is the stored one. An earlier state is computed by a query, with the projection's
-//! current script and the caller's permissions.
+//! scripts and the caller's permissions.
 
 use std::time::Duration;
 
@@ -252,7 +252,7 @@ fn show(reading: &StateReading, at: Option<Place>) -> Markup {
             }
             p.quiet {
                 "As of position " (links::position(found.as_of)) "."
-                @if at.is_some() { " Computed with the current script, from the events that you may read." }
+                @if at.is_some() { " Computed again from the events that you may read." }
             }
         } @else if at.is_some() {
             p.empty { "The events that you may read give this partition no state at that point in time." }

@@ -11,7 +11,7 @@ use annals_log::audit::Decision;
 use annals_log::{Failure, blocking};
 use annals_projections::changes;
 use annals_projections::permissions;
-use annals_projections::query::{LiveQuery, QueryTurn, TIME_MAX};
+use annals_projections::query::{LiveQuery, QuerySubject, QueryTurn, TIME_MAX};
 use annals_proto::annals::v1::{PartitionState, QueryReply, QueryRequest, query_request};
 use annals_server_common::consistency::{Freshness, reject_v1};
 use annals_server_common::records::span;
@@ -72,8 +72,8 @@ pub(super) async fn query(
     };
     let mut has_other_permissions = false;
     let mut build = (0, 0);
-    let query = match of {
-        Some(query_request::Of::Script(script)) => script,
+    let subject = match of {
+        Some(query_request::Of::Script(script)) => QuerySubject::script(script, last as usize),
         Some(query_request::Of::Name(name)) => {
             let projections = &context.projections;
             let current = changes::current(projections, &name);
@@ -84,7 +84,11 @@ pub(super) async fn query(
             has_other_permissions =
                 !permissions::reads_like_owner(projections, &caller, &definition)?;
             build = (projection.id.get(), projection.live.number);
-            definition.query
+            if point.is_some() && last == 0 {
+                QuerySubject::past_states(projections, projection, definition.query).await?
+            } else {
+                QuerySubject::script(definition.query, last as usize)
+            }
         }
         None => {
             return Err(Failure::invalid(
@@ -97,10 +101,9 @@ pub(super) async fn query(
         &context.projections,
         &caller,
         turn,
-        query,
+        subject,
         partition,
         as_of,
-        last as usize,
     )
     .await?;
     // A query writes nothing, so the admission gate does not see it. It can read the whole log.
