@@ -42,7 +42,7 @@ pub(crate) use self::parse::parse_one;
 use self::plan::Program;
 use self::run::Mode;
 pub(crate) use self::settings::Settings;
-use self::tables::{Connections, Definition, ErasureWatch, Generations, Reads, Snapshot, Warnings};
+use self::tables::{Connections, Definition, ErasureWatch, Reads, Snapshot, StateReads, Warnings};
 pub(crate) use self::types::Zone;
 pub(crate) use self::types::arrays::{sendable, write_text};
 use self::types::{Type, Value, cast};
@@ -359,7 +359,7 @@ impl Engine {
             context,
             warnings: Arc::clone(&warnings),
             reads: Arc::clone(&reads),
-            generations: Generations::default(),
+            states: StateReads::default(),
         };
         if bound.uses_log {
             if let Some((point, _)) = settings.as_of {

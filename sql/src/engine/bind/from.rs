@@ -331,7 +331,13 @@ impl Binder<'_> {
         self.uses_log = true;
         let (columns, fields) = self.define_all(&table.columns);
         let name = table.name.clone();
-        let scan = Scan::new(table, columns, as_of, self.settings)?;
+        let mut scan = Scan::new(table, columns, as_of, self.settings)?;
+        scan.register(&mut self.state_uses);
+        let mut steps = self.steps.iter();
+        if steps.any(|step| matches!(step.kind, StepKind::WorkTable { .. })) {
+            // Each iteration of a recursive query may read the table.
+            scan.expect_repeated_reads();
+        }
         source(
             Plan::leaf(Node::Scan(Box::new(scan))),
             fields,

@@ -27,7 +27,7 @@ use super::Settings;
 use super::error::{Error, Result, code, excerpt};
 use super::parse::too_complex;
 use super::plan::{ColumnId, Expr, Plan, Program, Step};
-use super::tables::Definition;
+use super::tables::{Definition, StateUses};
 use super::types::Type;
 
 /// The depth of expressions and queries. The code that optimizes and runs them is recursive.
@@ -91,6 +91,7 @@ pub(crate) struct Binder<'a> {
     depth: usize,
     operations: usize,
     relations: usize,
+    state_uses: StateUses,
 }
 
 impl<'a> Binder<'a> {
@@ -113,6 +114,7 @@ impl<'a> Binder<'a> {
             depth: 0,
             operations: 0,
             relations: 0,
+            state_uses: StateUses::default(),
         }
     }
 

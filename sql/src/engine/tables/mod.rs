@@ -7,6 +7,7 @@ mod events;
 mod held;
 mod predicate;
 mod snapshot;
+mod state_reads;
 mod states;
 mod streams;
 
@@ -20,10 +21,10 @@ use futures::{StreamExt, TryStreamExt};
 use self::events::EventScan;
 pub(crate) use self::held::{ErasureWatch, Reads};
 use self::predicate::Predicate;
-pub(crate) use self::snapshot::{
-    Connections, Generations, Snapshot, Warnings, fetch_projections, fix_position,
-};
+pub(crate) use self::snapshot::{Connections, Snapshot, Warnings, fetch_projections, fix_position};
+pub(crate) use self::state_reads::StateReads;
 use self::states::StateScan;
+pub(crate) use self::states::StateUses;
 use self::streams::StreamScan;
 use super::Settings;
 use super::error::{Error, Result};
@@ -134,6 +135,21 @@ impl Scan {
             inexact: Vec::new(),
             received: Arc::default(),
         })
+    }
+
+    /// Announces that [`Scan::read`] may be called more than once. Otherwise a second read of a projection's
+    /// current states fails if they have changed.
+    pub(crate) fn expect_repeated_reads(&self) {
+        if let Request::States(scan) = &self.request {
+            scan.expect_repeated_reads();
+        }
+    }
+
+    /// Lets all scans of a projection's current states know that the statement has others.
+    pub(crate) fn register(&mut self, uses: &mut StateUses) {
+        if let Request::States(scan) = &mut self.request {
+            scan.register(uses);
+        }
     }
 
     /// Offers a condition. Returns true if every row of the scan now satisfies it.

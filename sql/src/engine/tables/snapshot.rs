@@ -1,14 +1,13 @@
 //! The position of a statement, and its connection to a node.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use annals_client::scan::ScanQuery;
 use annals_client::{Client, Place};
 use parking_lot::Mutex;
 
-use super::{Definition, Reads, states};
-use crate::engine::error::{Error, Result, Warning, code};
+use super::{Definition, Reads, StateReads, states};
+use crate::engine::error::{Result, Warning, code};
 use crate::engine::functions::Context;
 use crate::engine::settings::{Consistency, Settings};
 
@@ -73,24 +72,6 @@ impl Warnings {
     }
 }
 
-/// The generation of each projection whose current states a statement has read.
-#[derive(Debug, Default)]
-pub(crate) struct Generations(Mutex<HashMap<String, u32>>);
-
-impl Generations {
-    /// Records a read. Fails if an earlier one saw another generation, whose script may differ.
-    pub(super) fn record(&self, projection: &str, generation: u32) -> Result<()> {
-        let mut all = self.0.lock();
-        let first = *all.entry(projection.to_owned()).or_insert(generation);
-        if first != generation {
-            let message =
-                format!("projection \"{projection}\" was rebuilt or reset during the statement");
-            return Err(Error::new(code::SERIALIZATION_FAILURE, message).with_hint("Try again."));
-        }
-        Ok(())
-    }
-}
-
 /// The view of the log that all scans of a statement share.
 pub(crate) struct Snapshot {
     pub(crate) connection: Arc<Client>,
@@ -101,7 +82,7 @@ pub(crate) struct Snapshot {
     pub(crate) context: Context,
     pub(crate) warnings: Arc<Warnings>,
     pub(crate) reads: Arc<Reads>,
-    pub(crate) generations: Generations,
+    pub(crate) states: StateReads,
 }
 
 impl Snapshot {
@@ -155,20 +136,4 @@ pub(crate) async fn fetch_projections(
         .into_iter()
         .map(|table| Arc::new(states::definition(table)))
         .collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_statement_does_not_read_two_generations_of_a_projection() {
-        let generations = Generations::default();
-        assert!(generations.record("orders", 1).is_ok());
-        assert!(generations.record("carts", 2).is_ok());
-        assert!(generations.record("orders", 1).is_ok());
-
-        let error = generations.record("orders", 2).expect_err("it was rebuilt");
-        assert_eq!(error.code, code::SERIALIZATION_FAILURE);
-    }
 }

@@ -1,7 +1,9 @@
 //! The table of a projection: its live states by `Projections.Select`, or its past states by
 //! `Projections.Query`, which folds the events again.
 
+use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use annals_client::scan::{HeldRows, ScanQuery};
@@ -11,6 +13,7 @@ use futures::{StreamExt, stream};
 
 use super::events::as_json;
 use super::predicate::{Predicate, Test};
+use super::state_reads::StateCopy;
 use super::{Definition, Kind, Page, Pages, Pushed, Snapshot, bigint};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::plan::{Comparison, Direction};
@@ -27,6 +30,8 @@ const ORDER_MAX: usize = 8;
 const SORTED_ROWS_MAX: u64 = 10_000;
 /// The largest page that is made from a count.
 const COUNTED_ROWS_MAX: usize = 8192;
+/// The rows in a page that is made from a copy of the states.
+const COPIED_PAGE_ROWS: usize = 1024;
 
 /// The index of the column `partition`. The declared columns follow, then `state` and `as_of`.
 const PARTITION: usize = 0;
@@ -70,6 +75,10 @@ fn declared_columns(columns: &[select::Column]) -> Vec<(String, Type)> {
     columns.iter().filter_map(convert).collect()
 }
 
+/// For each projection whose current states a statement names, the flag `is_repeated` of its scans.
+#[derive(Debug, Default)]
+pub(crate) struct StateUses(HashMap<String, Arc<AtomicBool>>);
+
 /// What a node is asked for.
 #[derive(Clone, Debug)]
 pub(super) struct StateScan {
@@ -78,6 +87,8 @@ pub(super) struct StateScan {
     query: StateQuery,
     /// The only partition whose past state is needed.
     partition: Option<String>,
+    /// True if the statement may read the current states more than once, with this scan or with others.
+    is_repeated: Arc<AtomicBool>,
 }
 
 impl StateScan {
@@ -87,7 +98,24 @@ impl StateScan {
             is_past,
             query: StateQuery::default(),
             partition: None,
+            is_repeated: Arc::default(),
         }
+    }
+
+    pub(super) fn expect_repeated_reads(&self) {
+        self.is_repeated.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn register(&mut self, uses: &mut StateUses) {
+        if self.is_past {
+            return;
+        }
+        if let Some(shared) = uses.0.get(&self.table.name) {
+            self.is_repeated = Arc::clone(shared);
+            self.expect_repeated_reads();
+        }
+        uses.0
+            .insert(self.table.name.clone(), Arc::clone(&self.is_repeated));
     }
 
     fn state_column(&self) -> usize {
@@ -182,7 +210,7 @@ impl StateScan {
     }
 
     pub(super) async fn read(
-        mut self,
+        self,
         snapshot: Arc<Snapshot>,
         position: u64,
         indexes: Vec<usize>,
@@ -190,6 +218,66 @@ impl StateScan {
         if self.is_past {
             return self.read_past(snapshot, position, indexes).await;
         }
+        match self.copy(&snapshot).await? {
+            Some(copy) => Ok(self.read_copy(copy, indexes)),
+            None => self.read_from_node(&snapshot, indexes).await,
+        }
+    }
+
+    /// Returns the statement's copy of the states. The first of several reads makes it.
+    async fn copy(&self, snapshot: &Snapshot) -> Result<Option<Arc<StateCopy>>> {
+        let name = &self.table.name;
+        if self.is_repeated.load(Ordering::Relaxed) && !snapshot.states.has_tried_copy(name) {
+            let copy = match self.make_copy(snapshot).await {
+                // The node limits long selects. The scan's own may be short.
+                Err(error) if error.code == code::INSUFFICIENT_RESOURCES => None,
+                outcome => outcome?,
+            };
+            snapshot.states.keep_copy(name, copy);
+        }
+        Ok(snapshot.states.copy(name))
+    }
+
+    /// Returns `None` if the states are too large, or no longer have the columns of the table.
+    async fn make_copy(&self, snapshot: &Snapshot) -> Result<Option<StateCopy>> {
+        let everything = StateQuery {
+            with_state: true,
+            ..StateQuery::default()
+        };
+        let mut selecting = self.select(snapshot, &everything).await?;
+        let expected = &self.table.columns[PARTITION + 1..self.state_column()];
+        if declared_columns(&selecting.summary().columns) != expected {
+            return Ok(None);
+        }
+        let copy = StateCopy::read(&mut selecting, snapshot.states.free_bytes()).await?;
+        if copy.is_some() {
+            self.record(snapshot, selecting.summary())?;
+        }
+        Ok(copy)
+    }
+
+    fn read_copy(self, copy: Arc<StateCopy>, indexes: Vec<usize>) -> Pages {
+        let found = copy.select(&self.query);
+        let pages: Vec<Vec<usize>> = found.chunks(COPIED_PAGE_ROWS).map(Vec::from).collect();
+        let convert = move |page: Vec<usize>| {
+            let rows: Vec<_> = page.iter().map(|row| copy.rows[*row].clone()).collect();
+            self.page(&copy.columns, &rows, &indexes)
+        };
+        stream::iter(pages).map(convert).boxed()
+    }
+
+    /// Notes that the statement uses the rows of a select. Fails if it has used other states before.
+    fn record(&self, snapshot: &Snapshot, summary: &select::Summary) -> Result<()> {
+        let name = &self.table.name;
+        let states = &snapshot.states;
+        states.record_build(name, summary.projection_id, summary.generation)?;
+        states.record_version(name, summary.as_of, summary.digest)?;
+        snapshot.reads.add(HeldRows::states(name, snapshot.latest));
+        self.warn(snapshot, summary);
+        Ok(())
+    }
+
+    async fn read_from_node(mut self, snapshot: &Snapshot, indexes: Vec<usize>) -> Result<Pages> {
         let declared = indexes
             .iter()
             .filter(|index| (PARTITION + 1..self.state_column()).contains(index));
@@ -201,13 +289,8 @@ impl StateScan {
         self.query.with_state = indexes.contains(&self.state_column());
         self.query.count_only = indexes.is_empty() && self.query.order.is_empty();
 
-        let selecting = self.select(&snapshot).await?;
-        let generation = selecting.summary().generation;
-        snapshot.generations.record(&self.table.name, generation)?;
-        snapshot
-            .reads
-            .add(HeldRows::states(&self.table.name, snapshot.latest));
-        self.warn(&snapshot, selecting.summary());
+        let selecting = self.select(snapshot, &self.query).await?;
+        self.record(snapshot, selecting.summary())?;
         let pages = stream::try_unfold(
             (self, selecting, indexes, 0),
             |(scan, mut selecting, indexes, mut counted)| async move {
@@ -231,7 +314,7 @@ impl StateScan {
     }
 
     /// Starts the select, once the projection has reached the position that the settings require.
-    async fn select(&self, snapshot: &Snapshot) -> Result<Selecting> {
+    async fn select(&self, snapshot: &Snapshot, query: &StateQuery) -> Result<Selecting> {
         let name = &self.table.name;
         let settings = &snapshot.context.settings;
         let position = match settings.consistency {
@@ -240,7 +323,7 @@ impl StateScan {
         };
         let query = StateQuery {
             allow_stalled: settings.min_position.is_none(),
-            ..self.query.clone()
+            ..query.clone()
         };
         let Some(position) = position else {
             return Ok(snapshot
@@ -306,7 +389,7 @@ impl StateScan {
     fn warn_of_missing_events(&self, snapshot: &Snapshot, first_missing: u64) {
         if first_missing > 0 {
             snapshot.warnings.add(format!(
-                "the states of projection \"{}\" lack events that were deleted, truncated or have expired; the first is at position {first_missing}",
+                "the states of projection \"{}\" lack events that were deleted, truncated, rejected or skipped, or have expired; the first is at position {first_missing}",
                 self.table.name
             ));
         }
@@ -347,6 +430,10 @@ impl StateScan {
                 let Some(reply) = replies.next().await.map_err(past_error)? else {
                     return Ok::<_, Error>(None);
                 };
+                let name = &scan.table.name;
+                snapshot
+                    .states
+                    .record_build(name, reply.projection_id, reply.generation)?;
                 if first_missing == 0 {
                     scan.warn_of_missing_events(&snapshot, reply.first_missing);
                 }

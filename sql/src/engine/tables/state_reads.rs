@@ -1,0 +1,252 @@
+//! Keeps a statement on one snapshot of each projection.
+//!
+//! A node has only the latest states, and each select takes a new snapshot of them. So a statement that reads a
+//! projection repeatedly copies all of its states once, and evaluates its selects on that copy. If the states are
+//! too large for that, the node evaluates each select, and the statement fails if they have changed in between.
+
+use std::cmp::Ordering;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use annals_client::select::{Column, Condition, Operator, Row, Selecting, StateQuery, Value};
+use parking_lot::Mutex;
+
+use crate::engine::error::{Error, Result, code};
+
+/// The memory for all copies of one statement, in bytes.
+const COPIES_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// What a statement has read of each projection, by name.
+#[derive(Debug, Default)]
+pub(crate) struct StateReads {
+    /// The id and the generation, of current and of past states.
+    builds: Mutex<HashMap<String, (u32, u32)>>,
+    /// The position and the digest of the current states.
+    versions: Mutex<HashMap<String, (u64, u64)>>,
+    /// `None` if the states could not be copied.
+    copies: Mutex<HashMap<String, Option<Arc<StateCopy>>>>,
+}
+
+impl StateReads {
+    /// Records a read. Fails if an earlier one saw another build, whose script may differ.
+    pub(super) fn record_build(&self, name: &str, id: u32, generation: u32) -> Result<()> {
+        let build = (id, generation);
+        if *self.builds.lock().entry(name.to_owned()).or_insert(build) == build {
+            return Ok(());
+        }
+        let message = format!("projection \"{name}\" was rebuilt or reset during the statement");
+        Err(Error::new(code::SERIALIZATION_FAILURE, message).with_hint("Try again."))
+    }
+
+    /// Records a read of the current states. Fails if an earlier one may have seen others.
+    pub(super) fn record_version(&self, name: &str, as_of: u64, digest: u64) -> Result<()> {
+        let version = (as_of, digest);
+        if *self
+            .versions
+            .lock()
+            .entry(name.to_owned())
+            .or_insert(version)
+            == version
+        {
+            return Ok(());
+        }
+        let message = format!("projection \"{name}\" changed between two reads of the statement");
+        Err(Error::new(code::SERIALIZATION_FAILURE, message)
+            .with_hint("Try again, or read it once, in a WITH query."))
+    }
+
+    /// True if the statement has tried to copy the states.
+    pub(super) fn has_tried_copy(&self, name: &str) -> bool {
+        self.copies.lock().contains_key(name)
+    }
+
+    pub(super) fn copy(&self, name: &str) -> Option<Arc<StateCopy>> {
+        self.copies.lock().get(name).cloned().flatten()
+    }
+
+    pub(super) fn keep_copy(&self, name: &str, copy: Option<StateCopy>) {
+        self.copies
+            .lock()
+            .insert(name.to_owned(), copy.map(Arc::new));
+    }
+
+    /// Returns the memory that is left for copies.
+    pub(super) fn free_bytes(&self) -> usize {
+        let copies = self.copies.lock();
+        let used: usize = copies.values().flatten().map(|copy| copy.bytes).sum();
+        COPIES_BYTES_MAX.saturating_sub(used)
+    }
+}
+
+/// All states of a projection, from one snapshot.
+#[derive(Debug)]
+pub(super) struct StateCopy {
+    pub(super) columns: Vec<Column>,
+    pub(super) rows: Vec<Row>,
+    bytes: usize,
+}
+
+impl StateCopy {
+    /// Reads all rows of a select. Returns `None` if they need more memory than `bytes_max`.
+    pub(super) async fn read(selecting: &mut Selecting, bytes_max: usize) -> Result<Option<Self>> {
+        let mut copy = StateCopy {
+            columns: selecting.summary().columns.clone(),
+            rows: Vec::new(),
+            bytes: 0,
+        };
+        while let Some(rows) = selecting.next().await? {
+            copy.bytes += rows.iter().map(memory_bytes).sum::<usize>();
+            if copy.bytes > bytes_max {
+                return Ok(None);
+            }
+            copy.rows.extend(rows);
+        }
+        Ok(Some(copy))
+    }
+
+    /// Returns the indexes of the rows that a node would return, in its order.
+    pub(super) fn select(&self, query: &StateQuery) -> Vec<usize> {
+        let mut found: Vec<usize> = (0..self.rows.len()).collect();
+        for condition in &query.conditions {
+            self.filter(&mut found, condition);
+        }
+
+        // The sort is stable, so the most significant column comes last.
+        for order in query.order.iter().rev() {
+            let place = self.place(&order.column);
+            found.sort_by(|one, other| {
+                let ordering = self.key(*one, place).compare(&self.key(*other, place));
+                if order.descending {
+                    ordering.reverse()
+                } else {
+                    ordering
+                }
+            });
+        }
+        if let Some(limit) = query.limit {
+            found.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
+        }
+        found
+    }
+
+    fn filter(&self, found: &mut Vec<usize>, condition: &Condition) {
+        let place = self.place(&condition.column);
+        let mut operands: Vec<Key<'_>> = condition.values.iter().map(Key::of).collect();
+        operands.sort_by(Key::compare);
+        found.retain(|row| {
+            self.key(*row, place)
+                .satisfies(condition.operator, &operands)
+        });
+    }
+
+    /// Returns the place of a column among the values of a row, or `None` for `partition`.
+    fn place(&self, name: &str) -> Option<usize> {
+        self.columns.iter().position(|column| column.name == name)
+    }
+
+    fn key(&self, row: usize, place: Option<usize>) -> Key<'_> {
+        let row = &self.rows[row];
+        match place {
+            Some(place) => Key::of(&row.values[place]),
+            None => Key::Text(&row.partition),
+        }
+    }
+}
+
+/// Estimates the memory of a row.
+fn memory_bytes(row: &Row) -> usize {
+    let mut bytes = size_of::<Row>() + row.partition.len() + row.state.len();
+    for value in &row.values {
+        bytes += size_of::<Value>();
+        if let Value::Text(text) = value {
+            bytes += text.len();
+        }
+    }
+    bytes
+}
+
+/// A value with the order that a node gives it. NULL is the greatest.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum Key<'a> {
+    Text(&'a str),
+    Integer(i64),
+    Double(f64),
+    Null,
+}
+
+impl<'a> Key<'a> {
+    fn of(value: &'a Value) -> Self {
+        match value {
+            Value::Null => Key::Null,
+            Value::Text(text) | Value::Literal(text) => Key::Text(text),
+            Value::BigInt(number) | Value::Timestamp(number) => Key::Integer(*number),
+            Value::Double(number) => Key::Double(*number),
+            Value::Boolean(flag) => Key::Integer(i64::from(*flag)),
+        }
+    }
+
+    fn compare(&self, other: &Self) -> Ordering {
+        self.partial_cmp(other).expect("doubles are finite")
+    }
+
+    /// Evaluates a condition whose operands are sorted.
+    fn satisfies(self, operator: Operator, operands: &[Self]) -> bool {
+        match operator {
+            Operator::IsNull => self == Key::Null,
+            _ if self == Key::Null => false,
+            Operator::IsNotNull => true,
+            Operator::Equal | Operator::In => operands
+                .binary_search_by(|operand| operand.compare(&self))
+                .is_ok(),
+            Operator::NotEqual => self != operands[0],
+            Operator::Less => self < operands[0],
+            Operator::LessOrEqual => self <= operands[0],
+            Operator::Greater => self > operands[0],
+            Operator::GreaterOrEqual => self >= operands[0],
+            Operator::Prefix => matches!(
+                (self, operands[0]),
+                (Key::Text(text), Key::Text(prefix)) if text.starts_with(prefix)
+            ),
+            Operator::Unspecified => unreachable!("a scan sets the operator"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_statement_does_not_read_two_builds_of_a_projection() {
+        let reads = StateReads::default();
+        assert!(reads.record_build("orders", 1, 1).is_ok());
+        assert!(reads.record_build("carts", 2, 2).is_ok());
+        assert!(reads.record_build("orders", 1, 1).is_ok());
+
+        for (id, generation) in [(1, 2), (3, 1)] {
+            let recorded = reads.record_build("orders", id, generation);
+            let error = recorded.expect_err("it was replaced");
+            assert_eq!(error.code, code::SERIALIZATION_FAILURE);
+        }
+    }
+
+    #[test]
+    fn a_statement_does_not_read_two_versions_of_the_states() {
+        let reads = StateReads::default();
+        assert!(reads.record_version("orders", 10, 7).is_ok());
+        assert!(reads.record_version("orders", 10, 7).is_ok());
+        assert!(reads.record_version("orders", 11, 7).is_err());
+        assert!(reads.record_version("orders", 10, 8).is_err());
+    }
+
+    #[test]
+    fn null_satisfies_no_comparison_and_is_the_greatest_value() {
+        let two = [Key::Integer(2)];
+        assert!(Key::Integer(3).satisfies(Operator::Greater, &two));
+        assert!(!Key::Null.satisfies(Operator::Greater, &two));
+        assert!(!Key::Null.satisfies(Operator::NotEqual, &two));
+        assert!(Key::Null.satisfies(Operator::IsNull, &[]));
+        assert!(Key::Double(-0.0).satisfies(Operator::Equal, &[Key::Double(0.0)]));
+        assert_eq!(Key::Null.compare(&two[0]), Ordering::Greater);
+    }
+}
