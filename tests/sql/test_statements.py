@@ -241,7 +241,6 @@ def test_past_states_warn_of_deleted_events(single, client, db):
     client.delete_stream("gone-1", current_version=StreamState.ANY)
     warnings = warnings_of(db)
     assert rows(db, "SELECT * FROM events AS OF %s WHERE category = 'gone'", [position]) == []
-    assert "visible at its position" in warnings.pop()
     assert rows(db, "SELECT * FROM events WHERE category = 'gone'") == []
     assert not warnings
     assert rows(db, "SELECT * FROM gone AS OF %s", [position]) == []

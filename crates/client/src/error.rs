@@ -131,6 +131,14 @@ impl Error {
         trailer(status, "exception").as_deref() == Some("persistent-subscription-failed")
     }
 
+    /// True if a scan cannot return the rows of its snapshot any more. A new scan may succeed.
+    pub fn is_overtaken(&self) -> bool {
+        let Error::Status(status) = self else {
+            return false;
+        };
+        trailer(status, "exception").as_deref() == Some("scan-overtaken")
+    }
+
     /// True if the credentials were rejected or could not be obtained. If
     /// [`crate::Client::can_renew_credentials`], a later request may succeed.
     pub fn is_about_credentials(&self) -> bool {

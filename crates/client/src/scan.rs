@@ -1,22 +1,23 @@
 //! Scans: the events that match a set of conditions, as of one log position. Annals only.
 //!
-//! A scan returns an event only if the caller would get it now by reading its stream.
+//! A scan returns an event only if the caller would have got it by reading its stream when the scan started.
+//! If that is no longer possible, the scan fails: see [`Error::is_overtaken`].
 //!
 //! # Invariants
 //!
 //! - [`Scanning::next`] returns `None` only after the server has reported the end of the scan. A
 //!   connection that ends early is resumed or reported as an error.
-//! - A resumed scan reads as of the same position, and continues after the last page that was returned.
+//! - A resumed scan has the same position and snapshot, and continues after the last page that was returned.
 //! - Each requested column of a returned page has exactly one value for each row.
 
 mod held;
 
 use std::time::{Duration, UNIX_EPOCH};
 
-pub use annals_proto::annals::v1::ScanPage;
 use annals_proto::annals::v1::ScanRequest;
 pub use annals_proto::annals::v1::scan_page::{Plan, Values};
 pub use annals_proto::annals::v1::scan_request::{Field, Revisions};
+pub use annals_proto::annals::v1::{ScanPage, ScanSnapshot};
 use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use bytes::Bytes;
 use tonic::{Code, Status, Streaming};
@@ -35,24 +36,9 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(Duration::from_secs(2))
     .with_max_times(9);
 
-/// The warning about a page that has `overtaken`.
-pub const OVERTAKEN: &str = "the result may be incomplete: events that were visible at its position have since been deleted, truncated or closed to you, or have expired";
-
 /// The warning for a page with `omits_unreadable`.
 pub const OMITS_UNREADABLE: &str =
     "the result may be incomplete: events with these tags are in streams that you may not read";
-
-/// Returns the warnings that a page has for a user. Later pages repeat them.
-pub fn warnings(page: &ScanPage) -> Vec<&'static str> {
-    let mut warnings = Vec::new();
-    if page.omits_unreadable {
-        warnings.push(OMITS_UNREADABLE);
-    }
-    if page.overtaken {
-        warnings.push(OVERTAKEN);
-    }
-    warnings
-}
 
 /// The columns that [`events`] needs.
 pub const EVENT_FIELDS: [Field; 10] = [
@@ -107,6 +93,9 @@ pub struct ScanQuery {
     /// Includes truncated, expired and deleted events that have not been scavenged. Requires
     /// permission to read `$all`.
     pub hidden: bool,
+    /// The [snapshot](Scanning::snapshot) of an earlier scan, whose deletions, retention and permissions apply.
+    /// `None`: the present ones.
+    pub snapshot: Option<ScanSnapshot>,
 }
 
 impl Default for ScanQuery {
@@ -130,6 +119,7 @@ impl Default for ScanQuery {
             fields: EVENT_FIELDS.to_vec(),
             explain: false,
             hidden: false,
+            snapshot: None,
         }
     }
 }
@@ -154,6 +144,7 @@ impl ScanQuery {
             fields: self.fields.iter().map(|field| i32::from(*field)).collect(),
             explain: self.explain,
             hidden: self.hidden,
+            snapshot: self.snapshot,
         }
     }
 
@@ -164,6 +155,7 @@ impl ScanQuery {
             Direction::Backwards => (page.after, page.through),
         };
         self.as_of = Some(Place::Position(page.as_of));
+        self.snapshot = page.snapshot;
         self.after = Some(Place::Position(after));
         self.until = Some(Place::Position(until));
         if let Some(limit) = &mut self.limit {
@@ -219,6 +211,11 @@ impl Scanning {
         self.first.as_of
     }
 
+    /// Returns the state of the log that it applies. Scans that share it are consistent with each other.
+    pub fn snapshot(&self) -> Option<ScanSnapshot> {
+        self.first.snapshot
+    }
+
     /// Returns the position after which the range of the scan starts.
     pub fn after(&self) -> u64 {
         self.first.after
@@ -243,8 +240,7 @@ impl Scanning {
     /// Returns the next page, or `None` once the scan is complete. A page can have no rows: the node
     /// reports its progress about every second.
     ///
-    /// If the node fails, the scan resumes on another one. Deletions and permissions are then those
-    /// that the other node has applied.
+    /// If the node fails, the scan resumes on another one.
     ///
     /// # Errors
     /// The node rejects the scan, or no node was available for about ten seconds. A client from
@@ -313,6 +309,11 @@ async fn start(
     client: &Client,
     query: &ScanQuery,
 ) -> Result<(ScanPage, Streaming<ScanPage>), Error> {
+    // The node must have reached the snapshot, which can be later than `as_of`.
+    let waiting = query
+        .snapshot
+        .map(|snapshot| client.at_least(snapshot.position));
+    let client = waiting.as_ref().unwrap_or(client);
     let message = query.request();
     let mut pages = rpc!(client, service.scan(&message), Deadline::None).await?;
     let first = pages.message().await?.ok_or_else(ended_early)?;

@@ -300,16 +300,9 @@ pub(crate) fn mark_incomplete(mut response: Response, first_missing: u64) -> Res
 
 /// Adds the headers that report why a scan has omitted matches.
 pub(crate) fn mark_omissions(mut response: Response, omissions: Omissions) -> Response {
-    let headers = [
-        ("annals-unreadable", omissions.has_unreadable),
-        ("annals-overtaken", omissions.is_overtaken),
-    ];
-    for (name, applies) in headers {
-        if applies {
-            response
-                .headers_mut()
-                .insert(name, HeaderValue::from_static("true"));
-        }
+    if omissions.has_unreadable {
+        let headers = response.headers_mut();
+        headers.insert("annals-unreadable", HeaderValue::from_static("true"));
     }
     response
 }

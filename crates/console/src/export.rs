@@ -13,6 +13,7 @@
 use std::io;
 use std::sync::Arc;
 
+use annals_client::scan::ScanSnapshot;
 use annals_client::select::{Selecting, StateHealth, StateQuery};
 use annals_client::{Client, Direction, Place, csv};
 use annals_quota::Guard;
@@ -64,8 +65,11 @@ impl EventSource {
         }
     }
 
-    /// Continues at the number `next`, as of the position of the first page.
-    fn continue_at(&mut self, next: u64, as_of: u64) {
+    /// Continues at the number `next`, with the position and the snapshot of the first page.
+    fn continue_at(&mut self, next: u64, as_of: u64, snapshot: Option<ScanSnapshot>) {
+        if let EventSource::Scan(selection) = self {
+            selection.query.snapshot = snapshot;
+        }
         let (from, at) = match self {
             EventSource::Read(selection) => (&mut selection.from, &mut selection.at),
             EventSource::Scan(selection) => (&mut selection.from, &mut selection.query.as_of),
@@ -94,7 +98,7 @@ pub(crate) async fn first_events(
     let slot = console.budget.subscription_slot(client).await?;
     let expects_omissions = match &source {
         EventSource::Read(_) => false,
-        EventSource::Scan(scan) => !scan.query.tags.is_empty() || scan.query.as_of.is_some(),
+        EventSource::Scan(scan) => !scan.query.tags.is_empty(),
     };
     let export = EventExport {
         console: console.clone(),
@@ -137,11 +141,6 @@ pub(crate) async fn first_events(
                 "an event with these tags became unreadable during the export",
             ));
         }
-        if chunk.omissions.is_overtaken && !omissions.is_overtaken {
-            return Err(HttpProblem::not_found(
-                "an event was deleted, truncated, expired or became unreadable during the export",
-            ));
-        }
         Ok(Some((chunk.text, chunk.rest)))
     });
     let chunks = stream::iter([Ok(first.text)]).chain(rest).boxed();
@@ -174,6 +173,7 @@ struct RenderedPage {
     events: usize,
     next: Option<u64>,
     as_of: u64,
+    snapshot: Option<ScanSnapshot>,
     first_missing: Option<u64>,
     lacks_start: bool,
     omissions: Omissions,
@@ -208,7 +208,7 @@ impl EventExport {
 
         let rest = match page.next {
             Some(next) if self.left > 0 => {
-                self.source.continue_at(next, page.as_of);
+                self.source.continue_at(next, page.as_of, page.snapshot);
                 Some(self)
             }
             Some(_) | None => None,
@@ -230,6 +230,7 @@ impl EventExport {
         let rendered = RenderedPage {
             events: page.events.len(),
             next: page.next,
+            snapshot: page.snapshot,
             as_of: page.as_of,
             first_missing: page.first_missing,
             lacks_start: page.lacks_start,

@@ -62,6 +62,7 @@ impl ScanSelection {
         let mut scanning = client.events().scan(&query).await?;
         let mut page = EventPage {
             as_of: scanning.as_of(),
+            snapshot: scanning.snapshot(),
             ..EventPage::default()
         };
 
@@ -145,5 +146,4 @@ impl ScanSelection {
 
 fn note_omissions(omissions: &mut Omissions, page: &ScanPage) {
     omissions.has_unreadable |= page.omits_unreadable;
-    omissions.is_overtaken |= page.overtaken;
 }

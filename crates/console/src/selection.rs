@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use annals_client::conventions::CategoryRule;
 use annals_client::event_json::EventJson;
+use annals_client::scan::ScanSnapshot;
 use annals_client::system_streams::names;
 use annals_client::{
     Client, Direction, Error, EventQuery, Filter, Item, Place, Query, Recorded, Resolved,
@@ -99,6 +100,8 @@ pub(crate) struct EventPage {
     pub(crate) lacks_start: bool,
     /// The reasons why a scan has omitted matches.
     pub(crate) omissions: Omissions,
+    /// The snapshot of a scan.
+    pub(crate) snapshot: Option<ScanSnapshot>,
 }
 
 /// The reasons why a scan has omitted matches, as far as the caller may know them.
@@ -106,8 +109,6 @@ pub(crate) struct EventPage {
 pub(crate) struct Omissions {
     /// True if a scan by tags has omitted an event that the caller may not read.
     pub(crate) has_unreadable: bool,
-    /// True if it has omitted an event that was visible at its position.
-    pub(crate) is_overtaken: bool,
 }
 
 impl EventSelection {

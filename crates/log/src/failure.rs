@@ -85,8 +85,8 @@ pub enum Failure {
     },
     /// An event was deleted while it was being sent in parts.
     Interrupted,
-    /// A scavenge may have removed rows of a scan of hidden events while that was running.
-    ScanScavenged,
+    /// A scan cannot return the rows of its snapshot any more.
+    ScanOvertaken,
     /// The caller has exceeded its rate limit.
     TooManyCalls {
         /// The maximum number of calls per second.
@@ -316,7 +316,7 @@ impl Failure {
             | Failure::AnswerTooLarge { .. }
             | Failure::TooManySubscriptions { .. }
             | Failure::Interrupted
-            | Failure::ScanScavenged
+            | Failure::ScanOvertaken
             | Failure::TooManyCalls { .. }
             | Failure::AccessDenied { .. }
             | Failure::Unauthenticated
@@ -388,7 +388,7 @@ impl Failure {
             Failure::Received { .. } => "not_received",
             Failure::TooManySubscriptions { .. } | Failure::Overloaded => "overloaded",
             Failure::TooManyCalls { .. } => "rate_limited",
-            Failure::Interrupted | Failure::ScanScavenged => "interrupted",
+            Failure::Interrupted | Failure::ScanOvertaken => "interrupted",
             Failure::AccessDenied { .. } => "access_denied",
             Failure::Unauthenticated => "unauthenticated",
             Failure::UserConflict(_) => "invalid",
@@ -465,8 +465,8 @@ impl Failure {
             Failure::Interrupted => "An event was deleted while it was being sent. \
                  Resume after the last event received."
                 .to_owned(),
-            Failure::ScanScavenged => "A scavenge ran during this scan of hidden events, so the \
-                 result may be incomplete. Repeat the scan after the scavenge has ended."
+            Failure::ScanOvertaken => "The scan was overtaken: since it started, events were \
+                 removed or permissions have changed. Repeat it from the start."
                 .to_owned(),
             Failure::TooManyCalls { per_second } => {
                 format!(
@@ -742,6 +742,7 @@ impl From<annals_reading::Error> for Failure {
                 who: None,
                 reason: Some(error.to_string()),
             },
+            annals_reading::Error::Overtaken => Failure::ScanOvertaken,
             annals_reading::Error::Undecided(costly) => costly.into(),
             annals_reading::Error::Store(error) => broken(&error),
             annals_reading::Error::Chosen => Failure::broken("reading", &error),

@@ -26,6 +26,9 @@ pub enum Error {
     /// An event matches a query or a tag whose read must not omit any, and the reader may not read its stream.
     #[error("an event matches the query, but is in a stream that the account may not read")]
     Unreadable,
+    /// A scan cannot return the rows of its [`Snapshot`](crate::Snapshot) any more.
+    #[error("events were removed or permissions have changed since the snapshot of the scan")]
+    Overtaken,
     /// The filter cannot decide on the next event.
     #[error(transparent)]
     Undecided(#[from] TooCostly),
@@ -42,7 +45,11 @@ impl Error {
     pub fn as_of(&self) -> Option<Position> {
         match self {
             Error::Deleted { as_of, .. } | Error::EmptyIndex { as_of, .. } => Some(*as_of),
-            Error::Unreadable | Error::Undecided(_) | Error::Store(_) | Error::Chosen => None,
+            Error::Unreadable
+            | Error::Overtaken
+            | Error::Undecided(_)
+            | Error::Store(_)
+            | Error::Chosen => None,
         }
     }
 }

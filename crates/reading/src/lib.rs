@@ -51,7 +51,7 @@ pub use event::{Entry, RecordedEvent, ResolvedEvent, WITHHELD, link_target};
 pub use index_end::{VisibleLen, visible_len};
 pub use page::{Page, ReadOptions, Sink, entry_at, tagged_at};
 pub use remaining::{Remaining, remaining};
-pub use scan::{Checked, Conditions, HeldEvents, Plan, Rows, Scan, ScanRange};
+pub use scan::{Checked, Conditions, HeldEvents, Plan, Rows, Scan, ScanRange, Snapshot};
 pub use scope::{
     ReadScope, index_verdict, indexing_verdict, is_projection_reader, may_read_projection,
     owns_projection, permits, verdict, writers_may_read,

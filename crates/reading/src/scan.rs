@@ -6,9 +6,8 @@
 //!
 //! # Invariants
 //! - The plan affects the cost of a scan, never its rows.
-//! - Visibility is checked when an event is examined. So an event that is visible throughout a scan
-//!   is a row, and an event that is hidden throughout is not.
-//! - A scan that omits a match which was visible at its position is [overtaken](Scan::is_overtaken).
+//! - A scan returns exactly the matches that were visible in its [`Snapshot`] and are not erased, or fails with
+//!   [`Error::Overtaken`].
 //! - A scan that starts at [`Scan::through`] of another returns exactly the other's remaining rows.
 
 mod conditions;
@@ -19,13 +18,14 @@ mod visibility;
 
 use std::sync::Arc;
 
+use annals_core::Position;
 use annals_core::conventions::CategoryRule;
-use annals_core::{Position, Timestamp};
 use annals_store::{Direction, PageLimit, Record, Store};
 
 pub use self::conditions::Conditions;
 pub use self::held::{Checked, HeldEvents};
-use self::past::{FirstPermissions, Moment};
+use self::past::Moment;
+pub use self::past::Snapshot;
 pub use self::plan::Plan;
 use self::visibility::{Shortcut, Visibility};
 use crate::{Backlog, Cursor, Error, Page, ReadOptions, ReadScope};
@@ -69,11 +69,7 @@ pub struct Scan {
     conditions: Arc<Conditions>,
     category_rule: CategoryRule,
     range: ScanRange,
-    /// The time at which the scan was created. All of its steps apply `$maxAge` as of then.
-    now: Timestamp,
     moment: Moment,
-    /// `None` before the first step.
-    first_permissions: Option<Arc<FirstPermissions>>,
     direction: Direction,
     cursor: Cursor,
     progress: Progress,
@@ -99,8 +95,8 @@ struct Progress {
     last_row: Option<Position>,
     /// See [`Scan::omits_unreadable`].
     omits_unreadable: bool,
-    /// See [`Scan::is_overtaken`].
-    is_overtaken: bool,
+    /// True if it has passed the stub of an event that may have been a row.
+    has_missed_row: bool,
 }
 
 impl Scan {
@@ -123,14 +119,12 @@ impl Scan {
         assert!(range.after <= range.until && range.until <= range.as_of);
         assert!(range.as_of <= store.tail(), "the log reaches the scan");
         let wanted = usize::try_from(limit).unwrap_or(usize::MAX);
-        let now = store.now();
+        let moment = Moment::new(store, conditions.snapshot)?;
         Ok(Scan {
             conditions: Arc::new(conditions),
             category_rule: store.category_rule(),
             range,
-            now,
-            moment: Moment::new(store, range.as_of, now)?,
-            first_permissions: None,
+            moment,
             direction,
             is_at_end: plan.entries() == 0,
             is_end_withheld: false,
@@ -202,13 +196,6 @@ impl Scan {
         self.progress.omits_unreadable
     }
 
-    /// True if it has omitted a match that was or may have been visible at its position, whatever has hidden or
-    /// removed it since. Erased events do not count, nor do streams that the reader could not read at the first step
-    /// and cannot read now.
-    pub fn is_overtaken(&self) -> bool {
-        self.progress.is_overtaken
-    }
-
     /// True if it has reached the end of its range, or its limit.
     pub fn is_done(&self) -> bool {
         self.reports_end() || self.progress.rows_left == 0
@@ -251,7 +238,8 @@ impl Scan {
     /// Blocking.
     ///
     /// # Errors
-    /// [`Error::Store`]. The scan stays before the entry that cannot be read.
+    /// [`Error::Store`]: the scan stays before the entry that cannot be read. [`Error::Overtaken`]: discard the scan
+    /// and the rows of this step.
     pub fn read(
         &mut self,
         store: &Store,
@@ -277,10 +265,6 @@ impl Scan {
             self.shortcut.refresh(store, scope, examined, remaining)?;
         }
 
-        if self.first_permissions.is_none() {
-            self.first_permissions = FirstPermissions::new(store, scope)?.map(Arc::new);
-        }
-
         // The permission is checked in each step, because it may have been revoked.
         let mut reportable = None;
         if self.reports_unreadable && !self.progress.omits_unreadable {
@@ -296,10 +280,9 @@ impl Scan {
             store,
             conditions: &self.conditions,
             category_rule: self.category_rule,
-            visibility: Visibility::new(store, scope, hidden, &self.shortcut, self.now),
+            visibility: Visibility::new(store, scope, hidden, &self.shortcut, self.moment),
             reportable,
             moment: self.moment,
-            first_permissions: self.first_permissions.as_deref(),
             progress: &mut self.progress,
             bytes: 0,
             rows,
@@ -310,7 +293,18 @@ impl Scan {
             Err(Stop::Full) => {}
             Err(Stop::Failed(error)) => return Err(error),
         }
-        Ok(())
+        self.check_snapshot(store, scope)
+    }
+
+    /// Fails if the last step may have departed from the snapshot.
+    fn check_snapshot(&self, store: &Store, scope: &ReadScope) -> Result<(), Error> {
+        if self.progress.has_missed_row {
+            return Err(Error::Overtaken);
+        }
+        match self.conditions.snapshot {
+            Some(snapshot) => snapshot.check_permissions(store, scope),
+            None => Ok(()),
+        }
     }
 
     /// Makes a short scan check visibility as a long one does.
@@ -333,7 +327,6 @@ struct Matching<'a, R> {
     /// The conditions whose unreadable matches are reported. `None` if there is nothing more to report.
     reportable: Option<Conditions>,
     moment: Moment,
-    first_permissions: Option<&'a FirstPermissions>,
     progress: &'a mut Progress,
     /// The bytes of the examined records. They bound the step even if no record is a row.
     bytes: usize,
@@ -355,7 +348,7 @@ impl From<Error> for Stop {
 
 impl<R> Matching<'_, R> {
     /// Records what the reader must know about an event that is not a row.
-    fn note_omitted(&mut self, record: &Record, is_match: bool) -> Result<(), Error> {
+    fn note_omitted(&mut self, record: &Record) -> Result<(), Error> {
         if let Some(reportable) = &self.reportable
             && reportable.matches(record, self.category_rule)
             && self.visibility.withholds(record)?
@@ -363,20 +356,12 @@ impl<R> Matching<'_, R> {
             self.progress.omits_unreadable = true;
             self.reportable = None;
         }
-        if is_match && !self.progress.is_overtaken {
-            self.progress.is_overtaken = self.may_have_shown(record)?;
-        }
         Ok(())
-    }
-
-    fn may_have_shown(&mut self, record: &Record) -> Result<bool, Error> {
-        self.visibility
-            .may_have_shown(record, self.moment, self.first_permissions)
     }
 
     /// True if a stub could overtake the scan. For hidden events, the caller watches [`Scan::scavenged`] instead.
     fn examines_stubs(&self) -> bool {
-        !self.progress.is_overtaken
+        !self.progress.has_missed_row
             && !self.conditions.hidden
             && self.moment.precedes_scavenge(self.store)
     }
@@ -415,7 +400,7 @@ impl<R: Rows> Sink for Matching<'_, R> {
             self.progress.rows_left -= 1;
             self.progress.last_row = Some(record.position());
         } else {
-            self.note_omitted(record, is_match)?;
+            self.note_omitted(record)?;
         }
         self.count_examined(record);
         Ok(())
@@ -428,7 +413,7 @@ impl<R: Rows> Sink for Matching<'_, R> {
     fn reclaimed(&mut self, stub: &Record) {
         if self.examines_stubs() && self.conditions.may_match(stub, self.category_rule) {
             // If its stream cannot be looked up, the event may have been visible.
-            self.progress.is_overtaken = self.may_have_shown(stub).unwrap_or(true);
+            self.progress.has_missed_row = self.visibility.misses(stub).unwrap_or(true);
         }
         self.progress.stubs += 1;
         self.count_examined(stub);

@@ -139,7 +139,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         // These have no error page. Their status code is enough for a program.
         Failure::Received { .. }
         | Failure::UserConflict(_)
-        | Failure::ScanScavenged
+        | Failure::ScanOvertaken
         | Failure::GroupFailed { .. }
         | Failure::GroupExists(_)
         | Failure::MaximumSubscribers(_)

@@ -137,6 +137,7 @@ impl From<annals_client::Error> for Error {
                     "the credentials of this session have expired, or were changed or revoked";
                 return Error::new(code::INVALID_PASSWORD, message).with_hint("Connect again.");
             }
+            _ if error.is_overtaken() => code::SERIALIZATION_FAILURE,
             (Some(ErrorCode::AccessDenied), _) => code::INSUFFICIENT_PRIVILEGE,
             (Some(ErrorCode::InvalidRequest), _) => code::INVALID_PARAMETER,
             (Some(ErrorCode::LimitExceeded), _) => code::INSUFFICIENT_RESOURCES,

@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use annals_client::Client;
+use annals_client::scan::ScanSnapshot;
 use arrow::array::RecordBatch;
 use datafusion_execution::TaskContext;
 use datafusion_execution::config::SessionConfig;
@@ -65,7 +66,7 @@ pub(crate) struct Transaction {
     /// Microseconds since 1970.
     started: i64,
     is_repeatable_read: bool,
-    position: OnceCell<u64>,
+    position: OnceCell<ScanSnapshot>,
 }
 
 impl Transaction {
@@ -86,14 +87,15 @@ impl Transaction {
     }
 
     /// Returns the position of the next statement.
-    async fn position(&self, connection: &Client, settings: &Settings) -> Result<u64> {
+    async fn position(&self, connection: &Client, settings: &Settings) -> Result<ScanSnapshot> {
         if !self.is_repeatable_read {
             return tables::fix_position(connection, settings).await;
         }
-        let position = *self
+        let fixed = *self
             .position
             .get_or_try_init(|| tables::fix_position(connection, settings))
             .await?;
+        let position = fixed.position;
         if settings.min_position > Some(position) {
             let message = format!(
                 "this transaction reads as of position {position}, which is before annals.min_position"
@@ -101,7 +103,7 @@ impl Transaction {
             return Err(Error::new(code::SERIALIZATION_FAILURE, message)
                 .with_hint("Start a new transaction."));
         }
-        Ok(position)
+        Ok(fixed)
     }
 }
 
@@ -167,7 +169,7 @@ struct Bound {
     columns: Vec<Column>,
     uses_log: bool,
     /// The position, if it had to be fixed to find the projections.
-    position: Option<u64>,
+    position: Option<ScanSnapshot>,
 }
 
 /// The engine of one session.
@@ -338,13 +340,14 @@ impl Engine {
         }
 
         // A statement without tables needs no node, unless it fixes the position of its transaction.
-        let latest = match bound.position {
+        let fixed = match bound.position {
             Some(position) => position,
             None if bound.uses_log || transaction.is_repeatable_read => {
                 transaction.position(&connection, settings).await?
             }
-            None => 0,
+            None => ScanSnapshot::default(),
         };
+        let latest = fixed.position;
         let warnings = Arc::<Warnings>::default();
         let reads = Arc::<Reads>::default();
         let context = Context {
@@ -354,6 +357,7 @@ impl Engine {
         };
         let mut snapshot = Snapshot {
             connection,
+            fixed,
             latest,
             position: latest,
             context,
@@ -470,7 +474,7 @@ async fn bind(
     if binder.needs_projections {
         let fixed = transaction.position(connection, settings).await?;
         position = Some(fixed);
-        projections = tables::fetch_projections(connection, fixed).await?;
+        projections = tables::fetch_projections(connection, fixed.position).await?;
         binder = Binder::new(settings, Some(&projections), parameters);
         program = binder.bind(query);
     }

@@ -339,13 +339,11 @@ async fn print_scan(
     };
     let mut scanning = client.events().scan(&query).await?;
     events.ensure_csv_header()?;
-    let mut warned = Vec::new();
+    let mut has_warned = false;
     while let Some(page) = scanning.next().await? {
-        for warning in scan::warnings(&page) {
-            if !warned.contains(&warning) {
-                eprintln!("warning: {warning}");
-                warned.push(warning);
-            }
+        if page.omits_unreadable && !has_warned {
+            eprintln!("warning: {}", scan::OMITS_UNREADABLE);
+            has_warned = true;
         }
         for event in scan::events(&page)? {
             events.print(&Resolved {

@@ -131,7 +131,6 @@ async fn results(context: &RequestContext) -> Result<Markup> {
         (range.describe())
         @if let Some(plan) = explained.plan() { (describe_plan(plan)) }
         @if page.omissions.has_unreadable { p.quiet { "The result may be incomplete: events with these tags are in streams that you may not read." } }
-        @if page.omissions.is_overtaken { p.quiet { "Warning: " (annals_client::scan::OVERTAKEN) "." } }
         (listing.render(context))
     })
 }

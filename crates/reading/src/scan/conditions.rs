@@ -9,6 +9,7 @@ use annals_core::query::{Query, QueryError, QueryItem};
 use annals_core::tag::Tag;
 use annals_store::{Record, Store};
 
+use super::Snapshot;
 use crate::{Error, ReadScope};
 
 /// The conditions that a row must meet. An empty set is no condition.
@@ -34,6 +35,8 @@ pub struct Conditions {
     pub system: bool,
     /// True if truncated, expired and deleted events are rows too.
     pub hidden: bool,
+    /// The state in which a row must be visible. `None`: the state at the start of the scan.
+    pub snapshot: Option<Snapshot>,
 }
 
 impl Default for Conditions {
@@ -50,6 +53,7 @@ impl Default for Conditions {
             revisions: 0..=u64::MAX,
             system: false,
             hidden: false,
+            snapshot: None,
         }
     }
 }

@@ -1,31 +1,200 @@
-//! Streams and permissions as they were earlier. They decide whether a scan is
-//! [overtaken](super::Scan::is_overtaken), and never make an event a row.
+//! Streams and permissions as they were in a [`Snapshot`].
+//!
+//! # Invariants
+//! A reader can forge a snapshot. Therefore:
+//! - A row always needs the permission that the reader has now.
+//! - An event that is hidden now is a row only if it was visible within [`RECENT_SECONDS`] before the call, and
+//!   never if it is erased.
+//! - Whether an older snapshot fails for a lost permission does not depend on the conditions. They could otherwise
+//!   be tested on every stream that was once open.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use annals_core::access::policies::{Applicable, Policies};
-use annals_core::access::{self, Defaults, Grant, Guarded};
-use annals_core::{Head, Metadata, Permission, Position, Principal, Revision, State};
-use annals_core::{StreamName, Timestamp};
+use annals_core::access::policies::Applicable;
+use annals_core::access::{self, Grant, Guarded};
+use annals_core::{Head, Metadata, Permission, Position, Revision, State};
+use annals_core::{StreamName, Timestamp, query};
 use annals_store::{Store, StreamView};
 
+use super::visibility::RESTRICTED_STREAMS_MAX;
 use crate::scope::defaults;
-use crate::{Error, ReadScope};
+use crate::{Error, ReadScope, Remaining, remaining, view};
 
-/// The state of the log that the result of a scan claims to reflect.
+/// A call that starts within this time after its snapshot returns the events that were hidden since.
+const RECENT_SECONDS: u64 = 60;
+
+/// The streams that hold the permissions of many others.
+const PERMISSION_STREAMS: [&str; 2] = [access::SETTINGS, access::policies::STREAM];
+
+/// The state of the log whose deletions, retention and permissions a scan applies. Several calls can share one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    /// The end of the log. This node must have applied it.
+    pub position: Position,
+    /// The time against which `$maxAge` is applied.
+    pub time: Timestamp,
+    /// A hash of the reader's groups.
+    pub groups: u64,
+}
+
+impl Snapshot {
+    /// Returns the present state.
+    pub fn take(store: &Store, scope: &ReadScope) -> Snapshot {
+        Snapshot {
+            position: store.tail(),
+            time: store.now(),
+            groups: hash_groups(scope),
+        }
+    }
+
+    /// Checks that a call may continue with this snapshot. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Overtaken`] if the reader's permissions may have changed, or [`Error::Store`].
+    pub fn admit(self, store: &Store, scope: &ReadScope) -> Result<(), Error> {
+        self.check_permissions(store, scope)?;
+        let moment = Moment::new(store, Some(self))?;
+        if moment.is_recent || !scope.is_limited() || store.tail() == self.position {
+            return Ok(());
+        }
+
+        // The snapshot is old, so check the ACLs of all streams, whatever the call asks for.
+        let mut names = Vec::new();
+        let is_complete = store.visit_restricted_streams(RESTRICTED_STREAMS_MAX, |name| {
+            names.push(String::from_utf8_lossy(name).into_owned());
+        })?;
+        if !is_complete {
+            return Err(Error::Overtaken);
+        }
+        for name in names {
+            if let Ok(stream) = StreamName::new(name)
+                && moment.access(store, scope, &stream)? == Access::Lost
+                && store.stream_len_at(&stream, self.position)? > 0
+            {
+                return Err(Error::Overtaken);
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the permissions that do not belong to one stream. Call it after reading, so that it also detects a
+    /// change during the read. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Overtaken`] if the reader's groups, the defaults or the policies have changed, or [`Error::Store`].
+    pub fn check_permissions(self, store: &Store, scope: &ReadScope) -> Result<(), Error> {
+        let mut has_changed = self.groups != hash_groups(scope);
+        if scope.is_limited() {
+            for name in PERMISSION_STREAMS {
+                let stream = StreamName::new(name).expect("our own names are valid");
+                has_changed |= has_grown(store, &stream, self.position)?;
+            }
+        }
+        if has_changed {
+            return Err(Error::Overtaken);
+        }
+        Ok(())
+    }
+
+    /// Returns the events that a scan of an application stream returns. `None` if there are none. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Overtaken`] or [`Error::Store`].
+    pub fn remaining(
+        self,
+        store: &Store,
+        scope: &ReadScope,
+        stream: &StreamName,
+    ) -> Result<Option<Remaining>, Error> {
+        let moment = Moment::new(store, Some(self))?;
+        let Some(mut past) = moment.stream(store, scope, stream)? else {
+            return Ok(None);
+        };
+        let length = store.stream_len_at(stream, self.position)?;
+        let Some(first) = first_shown(store, &past.then)? else {
+            return Ok(None);
+        };
+        let first = first.max(Revision::saturating(past.now.head.erased_before));
+        if first.get() >= length {
+            return Ok(None);
+        }
+
+        // Count the events up to the snapshot, without the erased ones.
+        past.then.state = State::Live(Revision::saturating(length - 1));
+        past.then.first_visible = first;
+        past.then.head.has_erasure = past.now.head.has_erasure;
+        let events = remaining(store, &past.then)?;
+
+        // Events that were hidden since may have been scavenged, even during the count.
+        let present = view(store, stream, store.now())?;
+        let has_lost_events = first_shown(store, &present)?.is_none_or(|now| now > first);
+        let is_restorable = past.may_restore && !moment.precedes_scavenge(store);
+        if !past.is_certain || (has_lost_events && !is_restorable) {
+            return Err(Error::Overtaken);
+        }
+        Ok(events)
+    }
+}
+
+fn hash_groups(scope: &ReadScope) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    if let Some(principal) = scope.principal() {
+        let groups: BTreeSet<_> = principal.groups.iter().collect();
+        groups.hash(&mut hasher);
+    }
+    hasher.finish()
+}
+
+/// A stream that the reader could read in a snapshot.
+#[derive(Debug)]
+pub(super) struct PastStream {
+    /// The stream in the snapshot. Its end may be later.
+    pub(super) then: StreamView,
+    /// The stream at the start of the call, or later.
+    pub(super) now: StreamView,
+    /// False if the permission is lost, or if `then` may show too many events. None of them is a row then.
+    pub(super) is_certain: bool,
+    /// True if an event that only `then` shows may be a row.
+    pub(super) may_restore: bool,
+}
+
+/// The reader's permission on a stream in a snapshot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Access {
+    Denied,
+    Granted,
+    /// It was granted and is not any more, or it is no longer known.
+    Lost,
+}
+
+/// A snapshot, as one call applies it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Moment {
-    pub(super) position: Position,
-    /// The last time at which the log ended there, or the time of the scan if it still did.
+    position: Position,
     time: Timestamp,
+    /// The time at which the call started.
+    started: Timestamp,
+    /// True if the snapshot was the present state at most [`RECENT_SECONDS`] before that.
+    is_recent: bool,
 }
 
 impl Moment {
-    /// Returns the moment of a position, for a scan at the time `now`. Blocking.
-    pub(super) fn new(store: &Store, position: Position, now: Timestamp) -> Result<Moment, Error> {
+    /// Starts a call with a snapshot, by default with the present state. Blocking.
+    pub(super) fn new(store: &Store, snapshot: Option<Snapshot>) -> Result<Moment, Error> {
+        let Snapshot { position, time, .. } =
+            snapshot.unwrap_or_else(|| Snapshot::take(store, &ReadScope::ALL));
+        let started = store.now();
+
+        // The log, not the reader, says when the position stopped being its end.
         let next = store.created(Position::new(position.get() + 1))?;
-        let time = next.map_or(now, |next| next.min(now));
-        Ok(Moment { position, time })
+        let valid_at = next.map_or(time, |next| next.min(time));
+        Ok(Moment {
+            position,
+            time,
+            started,
+            is_recent: valid_at >= started.minus_seconds(RECENT_SECONDS),
+        })
     }
 
     /// True if a scavenge may have removed events that were visible at this moment.
@@ -38,58 +207,150 @@ impl Moment {
         has_started_since || (has_run_since && store.tail() > self.position)
     }
 
-    /// Returns a stream as it was at this moment. Where that is no longer known, the result shows more
-    /// events, never fewer. Blocking.
-    pub(super) fn view(self, store: &Store, current: &StreamView) -> Result<StreamView, Error> {
-        let stream = &current.stream;
-        let mut view = current.clone();
-
-        // Only the head says which snapshot is the furthest, so that is lost with any change.
-        let is_known = match stream.snapshot_of() {
-            Some(parent) => {
-                !self.precedes_append(store, stream)?
-                    && !self.precedes_append(store, &stream.metastream())?
-                    && !self.precedes_append(store, &parent.metastream())?
-                    && store.position_at(&parent, Revision::TOMBSTONE)? <= Some(self.position)
-            }
-            None => store.tail() == self.position,
-        };
-        if !is_known {
-            view.head = self.head(store, stream)?;
-            view.state = view.head.state();
-            view.first_visible = view.head.first_visible();
-            if stream.is_metastream() {
-                view.first_visible = view.head.last.unwrap_or(Revision::FIRST);
-            }
+    /// Returns a stream as it was at this moment. `None` if the reader could not read it. Blocking.
+    pub(super) fn stream(
+        self,
+        store: &Store,
+        scope: &ReadScope,
+        stream: &StreamName,
+    ) -> Result<Option<PastStream>, Error> {
+        // A read of the name of an index returns the index, whatever is stored under that name.
+        if query::is_index(stream) {
+            return Ok(None);
         }
-        let max_age = view.head.metadata.max_age_seconds;
-        view.not_before = max_age.map(|seconds| self.time.minus_seconds(seconds));
-        Ok(view)
+        let access = self.access(store, scope, stream)?;
+        if access == Access::Denied {
+            return Ok(None);
+        }
+
+        let now = aged(view(store, stream, self.time)?, self.started);
+        let (then, is_exact) = self.rewind(store, &now)?;
+        // The earlier permissions on a system stream are not known, and a tombstone may have widened them.
+        let is_permission_known = !stream.is_system() || !scope.is_limited();
+        Ok(Some(PastStream {
+            then: aged(then, self.time),
+            now,
+            is_certain: is_exact && access == Access::Granted,
+            may_restore: self.is_recent && is_permission_known,
+        }))
     }
 
-    /// Returns the parts of a head that decide which events were visible.
-    fn head(self, store: &Store, stream: &StreamName) -> Result<Head, Error> {
-        // A metastream ends with the stream that it describes.
-        let subject = stream.described().unwrap_or_else(|| stream.clone());
-        let tombstone = store.position_at(&subject, Revision::TOMBSTONE)?;
-        if tombstone.is_some_and(|at| at <= self.position) {
-            return Ok(Head {
-                tombstoned: true,
-                ..Head::default()
-            });
-        }
-        let length = store.stream_len_at(stream, self.position)?;
-        Ok(Head {
-            last: length.checked_sub(1).map(Revision::saturating),
-            metadata: metadata_at(store, stream, self.position)?.unwrap_or_default(),
-            ..Head::default()
+    /// Relies on [`Snapshot::check_permissions`] for everything but the stream's own ACL.
+    fn access(
+        self,
+        store: &Store,
+        scope: &ReadScope,
+        stream: &StreamName,
+    ) -> Result<Access, Error> {
+        let is_granted_now = scope.includes(store, stream)?;
+        let may_differ =
+            scope.is_limited() && !stream.is_system() && self.precedes_metadata(store, stream)?;
+        let was_granted = if may_differ {
+            self.was_granted(store, scope, stream)?
+        } else {
+            Some(is_granted_now)
+        };
+        Ok(match was_granted {
+            Some(false) => Access::Denied,
+            Some(true) if is_granted_now => Access::Granted,
+            Some(true) | None => Access::Lost,
         })
     }
 
-    fn precedes_append(self, store: &Store, stream: &StreamName) -> Result<bool, Error> {
-        let length = Revision::after(store.head(stream)?.last).get();
-        Ok(store.stream_len_at(stream, self.position)? < length)
+    /// Judges a read of an application stream by its ACL at this moment. `None` if that is scavenged.
+    fn was_granted(
+        self,
+        store: &Store,
+        scope: &ReadScope,
+        stream: &StreamName,
+    ) -> Result<Option<bool>, Error> {
+        let Some(principal) = scope.principal() else {
+            return Ok(Some(true));
+        };
+        let Some(metadata) = metadata_at(store, stream, self.position)? else {
+            return Ok(None);
+        };
+        let policies = store.policies()?;
+        let guarded = Guarded {
+            stream,
+            acl: metadata.acl.as_deref(),
+            policies: Applicable::with_category(policies.as_deref(), stream, || {
+                store.category_rule()
+            }),
+        };
+        let settings = || defaults(store);
+        let grant = Grant::AclOrDefaults;
+        let verdict = access::judge(principal, guarded, Permission::Read, grant, settings)?;
+        Ok(Some(verdict.is_allowed))
     }
+
+    /// Undoes the changes since this moment. Also returns false if the result may show too many events.
+    fn rewind(self, store: &Store, current: &StreamView) -> Result<(StreamView, bool), Error> {
+        let stream = &current.stream;
+        let mut view = current.clone();
+        if !self.precedes_change(store, current)? {
+            return Ok((view, true));
+        }
+
+        let metadata = metadata_at(store, stream, self.position)?;
+        // Only the head says which snapshot of a stream is the furthest, so that is lost with any change.
+        let is_exact = metadata.is_some() && stream.snapshot_of().is_none();
+        let length = store.stream_len_at(stream, self.position)?;
+        view.head = Head {
+            last: length.checked_sub(1).map(Revision::saturating),
+            metadata: metadata.unwrap_or_default(),
+            ..Head::default()
+        };
+        view.state = view.head.state();
+        view.first_visible = view.head.first_visible();
+        if stream.is_metastream() {
+            view.first_visible = view.head.last.unwrap_or(Revision::FIRST);
+        }
+        Ok((view, is_exact))
+    }
+
+    /// True if a write since this moment may have hidden or revealed earlier events of a stream.
+    fn precedes_change(self, store: &Store, current: &StreamView) -> Result<bool, Error> {
+        let stream = &current.stream;
+        if let Some(described) = stream.described() {
+            // A metastream shows its latest event, and ends with the stream that it describes.
+            return self.precedes_metadata(store, &described);
+        }
+        if self.precedes_metadata(store, stream)? {
+            return Ok(true);
+        }
+        let Some(parent) = stream.snapshot_of() else {
+            let has_max_count = current.head.metadata.max_count.is_some();
+            return Ok(has_max_count && has_grown(store, stream, self.position)?);
+        };
+        let parent_has_max_count = store.head(&parent)?.metadata.max_count.is_some();
+        Ok(has_grown(store, stream, self.position)?
+            || self.precedes_metadata(store, &parent)?
+            || (parent_has_max_count && has_grown(store, &parent, self.position)?))
+    }
+
+    /// True if a stream has got new metadata or a tombstone since this moment.
+    fn precedes_metadata(self, store: &Store, stream: &StreamName) -> Result<bool, Error> {
+        if store.head(stream)?.tombstoned {
+            return Ok(store.position_at(stream, Revision::TOMBSTONE)? > Some(self.position));
+        }
+        has_grown(store, &stream.metastream(), self.position)
+    }
+}
+
+/// True if a stream has an event after a position. Blocking.
+fn has_grown(store: &Store, stream: &StreamName, since: Position) -> Result<bool, Error> {
+    let Some(last) = store.head(stream)?.last else {
+        return Ok(false);
+    };
+    Ok(store.position_at(stream, last)? > Some(since))
+}
+
+/// Applies `$maxAge` as of a time. The store would advance that to the time of its latest event.
+fn aged(mut view: StreamView, time: Timestamp) -> StreamView {
+    let max_age = view.head.metadata.max_age_seconds;
+    view.not_before = max_age.map(|seconds| time.minus_seconds(seconds));
+    view
 }
 
 /// Returns the first revision that a view shows, if the stream exists in it. Blocking.
@@ -122,60 +383,4 @@ fn metadata_at(
     }
     let record = store.record_at(&metastream, revision)?;
     Ok(record.map(|record| Metadata::parse(record.data_slice())))
-}
-
-/// What a reader could read at the first step of a scan.
-///
-/// The permissions at the scan's position must not be used instead. The reader chooses that position, and
-/// could test conditions on every stream that was once open.
-#[derive(Debug)]
-pub(super) struct FirstPermissions {
-    principal: Arc<Principal>,
-    policies: Option<Arc<Policies>>,
-    defaults: Defaults,
-    may_read_others: bool,
-    position: Position,
-}
-
-impl FirstPermissions {
-    /// Records the current permissions. `None` if the reader is not an account. Blocking.
-    pub(super) fn new(store: &Store, scope: &ReadScope) -> Result<Option<Self>, Error> {
-        let Some(principal) = scope.principal() else {
-            return Ok(None);
-        };
-        let policies = store.policies()?;
-        Ok(Some(FirstPermissions {
-            principal: Arc::clone(principal),
-            may_read_others: scope.includes_streams_with_defaults(store, policies.as_deref())?,
-            policies,
-            defaults: defaults(store)?,
-            position: store.tail(),
-        }))
-    }
-
-    /// True if the reader certainly could not read this application stream, given that it has no ACL.
-    pub(super) fn exclude_plain(&self, stream: &str) -> bool {
-        let policies = self.policies.as_ref();
-        !self.may_read_others && policies.is_none_or(|policies| policies.rule_for(stream).is_none())
-    }
-
-    /// True if it is an application stream that the reader certainly could read. Blocking.
-    pub(super) fn include(&self, store: &Store, stream: &StreamName) -> Result<bool, Error> {
-        if stream.is_system() {
-            return Ok(false);
-        }
-        let Some(metadata) = metadata_at(store, stream, self.position)? else {
-            return Ok(false);
-        };
-        let policies = self.policies.as_deref();
-        let guarded = Guarded {
-            stream,
-            acl: metadata.acl.as_deref(),
-            policies: Applicable::with_category(policies, stream, || store.category_rule()),
-        };
-        let settings = || Ok::<_, Error>(self.defaults.clone());
-        let grant = Grant::AclOrDefaults;
-        let verdict = access::judge(&self.principal, guarded, Permission::Read, grant, settings)?;
-        Ok(verdict.is_allowed)
-    }
 }

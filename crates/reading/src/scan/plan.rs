@@ -23,7 +23,7 @@ use super::past::{Moment, first_shown};
 use super::{Conditions, ScanRange};
 use crate::cursor::{Slice, tag_positions};
 use crate::merged::Part;
-use crate::{Bound, Cursor, Error, ReadScope, Source, Span, Start, view};
+use crate::{Bound, Cursor, Error, ReadScope, Source, Span, Start};
 
 /// The most entries of a tag that are counted. The unit tests reach this with small logs.
 const TAG_ENTRIES_COUNTED: usize = if cfg!(test) { 8 } else { 4_096 };
@@ -266,21 +266,18 @@ fn stream_slice(
     let Ok(name) = StreamName::new(name.to_owned()) else {
         return Ok(None);
     };
-    if !scope.includes(store, &name)? {
+    let moment = Moment::new(store, conditions.snapshot)?;
+    let Some(past) = moment.stream(store, scope, &name)? else {
         return Ok(None);
-    }
+    };
     let mut first = store.stream_len_at(&name, range.after)?;
     let mut end = store.stream_len_at(&name, range.until)?;
     first = first.max(*conditions.revisions.start());
     end = end.min(conditions.revisions.end().saturating_add(1));
 
-    // Skip a beginning that is hidden now and was hidden at the scan's position, without reading it.
+    // Skip a beginning that was hidden in the snapshot, without reading it.
     if !conditions.hidden {
-        let now = store.now();
-        let current = view(store, &name, now)?;
-        let past = Moment::new(store, range.as_of, now)?.view(store, &current)?;
-        let firsts = [first_shown(store, &current)?, first_shown(store, &past)?];
-        let Some(shown) = firsts.into_iter().flatten().min() else {
+        let Some(shown) = first_shown(store, &past.then)? else {
             return Ok(None);
         };
         first = first.max(shown.get());

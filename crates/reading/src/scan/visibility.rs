@@ -1,5 +1,5 @@
-//! The visibility rule of scans: a row is an event that the caller would get now by reading its
-//! stream.
+//! The visibility rule of scans: a row is an event that the caller would have got by reading its
+//! stream in the scan's snapshot.
 //!
 //! The rule needs the head of each stream, and that lookup costs more than reading an event. Most
 //! logs have few streams with metadata or a tombstone. A long scan therefore lists those, and treats
@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::access::policies::Policies;
-use annals_core::{Revision, State, StreamName, Timestamp, query};
+use annals_core::{Revision, State, StreamName};
 use annals_store::{Record, Store, StreamView};
 
-use super::past::{FirstPermissions, Moment};
+use super::past::{Moment, PastStream};
 use crate::{Error, ReadScope, is_erased, shows, view};
 
 /// A scan lists the restricted streams once it has examined this many entries, and has at least as
@@ -22,9 +22,9 @@ use crate::{Error, ReadScope, is_erased, shows, view};
 const LONG_SCAN_ENTRIES: u64 = 4_000;
 
 /// The most streams that are listed. With more, a scan looks up every stream.
-const RESTRICTED_STREAMS_MAX: usize = 4_096;
+pub(super) const RESTRICTED_STREAMS_MAX: usize = 4_096;
 
-/// The list is made again after this time, so that deletions and new ACLs apply to a running scan.
+/// The list is made again after this time, so that new ACLs and erasures apply to a running scan.
 const LIST_LIFETIME: Duration = Duration::from_secs(1);
 
 /// What a scan knows about all application streams at once.
@@ -128,12 +128,9 @@ pub(super) struct Visibility<'a> {
     scope: &'a ReadScope,
     includes_hidden: bool,
     shortcut: &'a Shortcut,
-    /// The time of the scan, against which `$maxAge` is applied.
-    now: Timestamp,
-    /// The streams that were looked up in this step; `None` if the caller cannot read them.
-    views: HashMap<StreamName, Option<StreamView>>,
-    /// The streams with omitted matches, at the scan's position; `None` if the caller must not learn about them.
-    past_views: HashMap<StreamName, Option<StreamView>>,
+    moment: Moment,
+    /// The streams that were looked up in this step; `None` if the caller could not read them.
+    streams: HashMap<StreamName, Option<PastStream>>,
 }
 
 impl<'a> Visibility<'a> {
@@ -142,20 +139,22 @@ impl<'a> Visibility<'a> {
         scope: &'a ReadScope,
         includes_hidden: bool,
         shortcut: &'a Shortcut,
-        now: Timestamp,
+        moment: Moment,
     ) -> Self {
         Visibility {
             store,
             scope,
             includes_hidden,
             shortcut,
-            now,
-            views: HashMap::new(),
-            past_views: HashMap::new(),
+            moment,
+            streams: HashMap::new(),
         }
     }
 
-    /// True if a read of the record's stream returns it. Blocking.
+    /// True if a read of the record's stream returned it in the snapshot. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Overtaken`] if it may have, but the record must not be returned any more.
     pub(super) fn shows(&mut self, record: &Record) -> Result<bool, Error> {
         // No read of a stream returns its tombstone, not even a read of hidden events.
         if record.revision() == Revision::TOMBSTONE {
@@ -166,14 +165,36 @@ impl<'a> Visibility<'a> {
         }
 
         let stream = record.stream_name();
-        if !self.views.contains_key(&stream) {
-            let view = self.readable_view(&stream)?;
-            self.views.insert(stream.clone(), view);
+        if !self.streams.contains_key(&stream) {
+            let past = self.moment.stream(self.store, self.scope, &stream)?;
+            self.streams.insert(stream.clone(), past);
         }
-        let Some(view) = &self.views[&stream] else {
+        match &self.streams[&stream] {
+            Some(past) => self.decide(past, record),
+            None => Ok(false),
+        }
+    }
+
+    fn decide(&self, past: &PastStream, record: &Record) -> Result<bool, Error> {
+        if !self.includes(&past.then, record) {
             return Ok(false);
-        };
-        Ok(self.includes(view, record))
+        }
+        if past.is_certain && self.includes(&past.now, record) {
+            return Ok(true);
+        }
+        // An erased event is meant to be absent from every result.
+        if is_erased(self.store, record)? {
+            return Ok(false);
+        }
+        if past.is_certain && past.may_restore {
+            return Ok(true);
+        }
+        Err(Error::Overtaken)
+    }
+
+    /// True if a stub may have been a row before it was scavenged. Blocking.
+    pub(super) fn misses(&mut self, stub: &Record) -> Result<bool, Error> {
+        Ok(self.shows(stub)? && !is_erased(self.store, stub)?)
     }
 
     /// True if the caller may not read the record's stream, and those who may would get the record. Blocking.
@@ -182,75 +203,13 @@ impl<'a> Visibility<'a> {
         if self.scope.includes(self.store, &stream)? {
             return Ok(false);
         }
-        Ok(self.includes_hidden || shows(&self.view(&stream)?, record))
-    }
-
-    /// For a record that is not [shown](Visibility::shows), or a stub: true if it may have been visible at a
-    /// moment, and the caller may read its stream or could at the first step. Blocking.
-    pub(super) fn may_have_shown(
-        &mut self,
-        record: &Record,
-        moment: Moment,
-        first: Option<&FirstPermissions>,
-    ) -> Result<bool, Error> {
-        if record.revision() == Revision::TOMBSTONE {
-            return Ok(false);
-        }
-        if self.shortcut.decide(record.stream_slice()) == Some(false)
-            && first.is_none_or(|first| first.exclude_plain(record.stream()))
-        {
-            return Ok(false);
-        }
-
-        let stream = record.stream_name();
-        if !self.past_views.contains_key(&stream) {
-            let view = self.past_view(&stream, moment, first)?;
-            self.past_views.insert(stream.clone(), view);
-        }
-        let Some(view) = &self.past_views[&stream] else {
-            return Ok(false);
-        };
-        // An erased event is meant to be absent from every result.
-        Ok(self.includes(view, record) && !is_erased(self.store, record)?)
-    }
-
-    fn past_view(
-        &self,
-        stream: &StreamName,
-        moment: Moment,
-        first: Option<&FirstPermissions>,
-    ) -> Result<Option<StreamView>, Error> {
-        let current = match self.views.get(stream) {
-            Some(view) => view.clone(),
-            None => self.readable_view(stream)?,
-        };
-        let current = match (current, first) {
-            (Some(view), _) => view,
-            (None, Some(first)) if first.include(self.store, stream)? => self.view(stream)?,
-            (None, _) => return Ok(None),
-        };
-        moment.view(self.store, &current).map(Some)
+        let view = view(self.store, &stream, self.store.now())?;
+        Ok(self.includes_hidden || shows(&view, record))
     }
 
     fn includes(&self, view: &StreamView, record: &Record) -> bool {
         // The view of a snapshot stream ends with its furthest snapshot, which need not be the last.
         let is_within_view = matches!(view.state, State::Live(last) if record.revision() <= last);
         self.includes_hidden || (is_within_view && shows(view, record))
-    }
-
-    fn view(&self, stream: &StreamName) -> Result<StreamView, Error> {
-        // The store would advance the time to that of its latest event.
-        let mut view = view(self.store, stream, self.now)?;
-        let max_age = view.head.metadata.max_age_seconds;
-        view.not_before = max_age.map(|seconds| self.now.minus_seconds(seconds));
-        Ok(view)
-    }
-
-    fn readable_view(&self, stream: &StreamName) -> Result<Option<StreamView>, Error> {
-        // A read of the name of an index returns the index, whatever is stored under that name.
-        if query::is_index(stream) || !self.scope.includes(self.store, stream)? {
-            return Ok(None);
-        }
-        self.view(stream).map(Some)
     }
 }

@@ -8,7 +8,7 @@ use annals_core::access::Proof;
 use proptest::sample::{select, subsequence};
 
 use super::*;
-use crate::{Conditions, Plan, Rows, Scan, ScanRange};
+use crate::{Conditions, Plan, Rows, Scan, ScanRange, Snapshot};
 
 const ANY_STEP: PageLimit = PageLimit {
     records: usize::MAX,
@@ -535,130 +535,156 @@ enum When {
     AfterFirstRow,
 }
 
-/// Scans these streams, or the log, as `ann`. Returns whether a change overtakes the scan.
-fn is_overtaken(streams: &[&str], when: When, change: fn(&Store)) -> bool {
+/// The positions of the events that `ann` can read before the change, counted from the first of them.
+const ROWS_BEFORE: [u64; 3] = [0, 3, 5];
+
+/// Scans these streams, or the log, as `ann`. Returns the rows as in [`ROWS_BEFORE`], or `None` if it is overtaken.
+fn rows_despite(
+    change: fn(&Store),
+    streams: &[&str],
+    when: When,
+    age_seconds: u64,
+) -> Option<Vec<u64>> {
     let (store, _directory) = started_store();
-    write(&store, "$$secret-1", "", r#"{"$acl":{"$r":"bob"}}"#);
-    write(&store, "$$old-1", "", r#"{"$tb":1}"#);
-    write(&store, "$$cam-1", "", r#"{"$maxCount":1}"#);
+    write_now(&store, "$$secret-1", r#"{"$acl":{"$r":"bob"}}"#);
+    write_now(&store, "$$old-1", r#"{"$tb":1}"#);
+    write_now(&store, "$$cam-1", r#"{"$maxCount":1}"#);
+    let first = store.tail().get() + 1;
     for stream in ["a-1", "old-1", "cam-1", "a-1", "secret-1", "cam-1"] {
-        write(&store, stream, "", "{}");
+        write_now(&store, stream, "{}");
     }
     let range = whole_range(&store);
+    let scope = scope_of_ann();
+    let mut snapshot = Snapshot::take(&store, &scope);
+    snapshot.time = snapshot.time.minus_seconds(age_seconds);
     if when == When::BeforePlan {
         change(&store);
     }
 
-    let scope = scope_of_ann();
     let conditions = Conditions {
         streams: set_of(streams),
+        snapshot: Some(snapshot),
         ..Conditions::default()
     };
-    let plan = Plan::shortest(&store, &scope, &conditions, range).expect("planned");
-    let scan = Scan::new(
-        &store,
-        conditions,
-        range,
-        plan,
-        Direction::Forward,
-        u64::MAX,
-    );
-    let mut scan = scan.expect("begun");
     let mut found = Found {
         positions: Vec::new(),
         rows_max: 1,
     };
-    if when == When::AfterFirstRow {
-        while found.positions.is_empty() {
-            scan.read(&store, &scope, ANY_STEP, &mut found)
-                .expect("read");
+    let run = || -> Result<(), crate::Error> {
+        snapshot.admit(&store, &scope)?;
+        let plan = Plan::shortest(&store, &scope, &conditions, range)?;
+        let mut scan = Scan::new(
+            &store,
+            conditions,
+            range,
+            plan,
+            Direction::Forward,
+            u64::MAX,
+        )?;
+        if when == When::AfterFirstRow {
+            while found.positions.is_empty() {
+                scan.read(&store, &scope, ANY_STEP, &mut found)?;
+            }
+            change(&store);
         }
-        change(&store);
+        found.rows_max = usize::MAX;
+        while !scan.is_done() {
+            scan.read(&store, &scope, ANY_STEP, &mut found)?;
+        }
+        Ok(())
+    };
+    match run() {
+        Ok(()) => Some(found.positions.iter().map(|at| at - first).collect()),
+        Err(crate::Error::Overtaken) => None,
+        Err(error) => panic!("{error}"),
     }
-
-    found.rows_max = usize::MAX;
-    while !scan.is_done() {
-        scan.read(&store, &scope, ANY_STEP, &mut found)
-            .expect("read");
-    }
-    scan.is_overtaken()
 }
 
-/// The streams of the scans of [`is_overtaken`]. The first reads the log, and the second reads streams.
-const SELECTIONS: [&[&str]; 2] = [&[], &["a-1", "old-1", "cam-1", "secret-1"]];
+/// Appends an event or metadata with the present time, so that a snapshot before it stays recent.
+fn write_now(store: &Store, stream: &str, json: &'static str) {
+    let write = match stream.strip_prefix("$$") {
+        Some(described) => Write::Metadata(described.to_owned(), json),
+        None => Write::Append(stream.to_owned(), vec![("T".to_owned(), None)]),
+    };
+    perform(store, write, store.now());
+}
 
-#[test]
-fn a_scan_is_overtaken_if_it_omits_a_match_that_was_visible_at_its_position() {
-    let changes: [fn(&Store); 5] = [
-        |store| write(store, "cam-1", "", "{}"),
-        |store| write(store, "$$a-1", "", r#"{"$tb":2}"#),
-        |store| {
-            perform(
-                store,
-                Write::Delete("a-1".to_owned()),
-                Timestamp::from_ticks(1),
-            )
-        },
-        |store| {
-            perform(
-                store,
-                Write::Tombstone("a-1".to_owned()),
-                Timestamp::from_ticks(1),
-            )
-        },
-        |store| {
-            write(store, "cam-1", "", "{}");
-            scavenge(store);
-        },
-    ];
-    for (number, change) in changes.into_iter().enumerate() {
+/// Asserts the result of a scan of the log and of a scan of streams, for a change before and during it.
+fn assert_rows(changes: &[fn(&Store)], age_seconds: u64, expected: Option<&[u64]>) {
+    let selections: [&[&str]; 2] = [&[], &["a-1", "old-1", "cam-1", "secret-1"]];
+    for (number, change) in changes.iter().enumerate() {
         for when in [When::BeforePlan, When::AfterFirstRow] {
-            for streams in SELECTIONS {
-                assert!(
-                    is_overtaken(streams, when, change),
-                    "{number} {when:?} {streams:?}"
-                );
+            for streams in selections {
+                let rows = rows_despite(*change, streams, when, age_seconds);
+                assert_eq!(rows.as_deref(), expected, "{number} {when:?} {streams:?}");
             }
         }
     }
 }
 
+/// Changes that hide a row.
+const HIDING: [fn(&Store); 4] = [
+    |store| write_now(store, "cam-1", "{}"),
+    |store| write_now(store, "$$a-1", r#"{"$tb":2}"#),
+    |store| perform(store, Write::Delete("a-1".to_owned()), store.now()),
+    |store| perform(store, Write::Tombstone("a-1".to_owned()), store.now()),
+];
+
 #[test]
-fn a_scan_is_not_overtaken_by_events_that_were_hidden_at_its_position() {
-    let changes: [fn(&Store); 5] = [
+fn a_recent_snapshot_keeps_the_events_that_were_hidden_since() {
+    assert_rows(&HIDING, 0, Some(&ROWS_BEFORE[..]));
+}
+
+#[test]
+fn an_old_snapshot_does_not_reveal_the_events_that_were_hidden_since() {
+    assert_rows(&HIDING, 3_600, None);
+}
+
+#[test]
+fn a_snapshot_does_not_gain_events() {
+    let changes: [fn(&Store); 6] = [
         |_| {},
-        |store| write(store, "a-1", "", "{}"),
-        |store| write(store, "$$cam-1", "", r#"{"$tb":1}"#),
-        |store| write(store, "$$secret-1", "", r#"{"$acl":{"$r":"bob"},"$tb":1}"#),
+        |store| write_now(store, "a-1", "{}"),
+        |store| write_now(store, "$$cam-1", "{}"),
+        |store| write_now(store, "$$secret-1", "{}"),
+        |store| perform(store, Write::Tombstone("secret-1".to_owned()), store.now()),
         scavenge,
     ];
-    for (number, change) in changes.into_iter().enumerate() {
-        for when in [When::BeforePlan, When::AfterFirstRow] {
-            for streams in SELECTIONS {
-                assert!(
-                    !is_overtaken(streams, when, change),
-                    "{number} {when:?} {streams:?}"
-                );
-            }
-        }
+    for age_seconds in [0, 3_600] {
+        assert_rows(&changes, age_seconds, Some(&ROWS_BEFORE[..]));
     }
 }
 
 #[test]
-fn a_lost_permission_overtakes_only_a_scan_that_had_it() {
-    let changes: [fn(&Store); 2] = [
-        |store| write(store, "$$a-1", "", r#"{"$acl":{"$r":"bob"}}"#),
-        |store| write(store, "$settings", "", r#"{"$userStreamAcl":{"$r":"bob"}}"#),
+fn a_scavenged_row_or_a_lost_permission_fails_a_scan() {
+    let changes: [fn(&Store); 3] = [
+        |store| {
+            write_now(store, "cam-1", "{}");
+            scavenge(store);
+        },
+        |store| write_now(store, "$$a-1", r#"{"$acl":{"$r":"bob"}}"#),
+        |store| {
+            perform(
+                store,
+                Write::Defaults(r#"{"$userStreamAcl":{"$r":"bob"}}"#),
+                store.now(),
+            )
+        },
     ];
-    for change in changes {
-        for streams in SELECTIONS {
-            assert!(is_overtaken(streams, When::AfterFirstRow, change));
-            assert!(
-                !is_overtaken(streams, When::BeforePlan, change),
-                "a scan of the past would reveal the events of a stream that is closed now"
-            );
-        }
-    }
+    assert_rows(&changes, 0, None);
+}
+
+#[test]
+fn an_old_snapshot_fails_for_a_lost_permission_whatever_its_conditions() {
+    let close: fn(&Store) = |store| write_now(store, "$$a-1", r#"{"$acl":{"$r":"bob"}}"#);
+    assert_eq!(
+        rows_despite(close, &["cam-1"], When::BeforePlan, 0),
+        Some(vec![5])
+    );
+    assert_eq!(
+        rows_despite(close, &["cam-1"], When::BeforePlan, 3_600),
+        None
+    );
 }
 
 #[test]
@@ -692,7 +718,6 @@ fn an_event_does_not_expire_during_a_scan() {
             .expect("read");
     }
     assert_eq!(found.positions, [range.as_of.get()]);
-    assert!(!scan.is_overtaken());
 }
 
 #[test]

@@ -106,7 +106,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
         Failure::UserNotFound(_)
         | Failure::KeyNotFound(_)
         | Failure::ProviderNotFound(_)
-        | Failure::ScanScavenged
+        | Failure::ScanOvertaken
         | Failure::UserConflict(_)
         | Failure::GroupFailed { .. }
         | Failure::ScavengeNotFound(_)

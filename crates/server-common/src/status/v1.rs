@@ -86,7 +86,10 @@ pub(super) fn status(failure: &Failure) -> Status {
         // Without the trailer `exception`, so that clients show the message.
         Failure::KeyNotAllowed => Code::PermissionDenied,
         Failure::TimedOut(_) | Failure::Interrupted => Code::Aborted,
-        Failure::ScanScavenged => Code::FailedPrecondition,
+        Failure::ScanOvertaken => {
+            put("exception", "scan-overtaken");
+            Code::FailedPrecondition
+        }
         Failure::Behind { .. } | Failure::ProjectionBehind { .. } => Code::DeadlineExceeded,
         Failure::Conflict(violation) => {
             put("exception", "wrong-expected-version");

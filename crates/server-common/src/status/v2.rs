@@ -273,7 +273,7 @@ pub fn status(failure: &Failure, recipient: Recipient) -> Status {
         | Failure::GroupExists(_)
         | Failure::MaximumSubscribers(_)
         | Failure::GroupDropped(_)
-        | Failure::ScanScavenged
+        | Failure::ScanOvertaken
         | Failure::ConnectorNotFound(_)
         | Failure::ProjectionNotFound(_)
         | Failure::ProjectionExists(_)

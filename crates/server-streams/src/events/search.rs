@@ -12,12 +12,13 @@ use annals_log::{Caller, Failure, PagePermit, blocking};
 use annals_proto::annals::v1::search_reply::Match;
 use annals_proto::annals::v1::{EventHeader, FindReply, FindRequest, SearchReply, SearchRequest};
 use annals_quota::{Key, Pool};
-use annals_reading::{ReadScope, remaining, view};
+use annals_reading::{ReadScope, Snapshot, remaining, view};
 use annals_server_common::limits::pools::key_of;
 use annals_store::{Direction, IndexName, PageLimit, Record, Store};
 use uuid::Uuid;
 
 use crate::context::Context;
+use crate::streams::scan::request::admit_snapshot;
 
 const SEARCH_TIME: Duration = Duration::from_secs(1);
 /// A search can resume only after a name that the caller may see. It fails if it finds none within
@@ -182,7 +183,19 @@ pub(super) async fn search(
             format!("the limit must be between 1 and {MATCHES_MAX}"),
         ));
     }
+    let mut snapshot = None;
+    if let Some(requested) = request.snapshot {
+        if request.categories || request.prefix.starts_with('$') {
+            let why = "only a search for application streams can have a snapshot";
+            return Err(Failure::invalid("snapshot", why));
+        }
+        let admit = move |store: &Store, scope: &ReadScope, _: PageLimit| {
+            admit_snapshot(store, scope, requested)
+        };
+        snapshot = Some(searcher.run(admit).await?);
+    }
     let mut search = NameSearch {
+        snapshot,
         prefix: request.prefix,
         contains: request.contains.to_lowercase(),
         categories: request.categories,
@@ -197,7 +210,7 @@ pub(super) async fn search(
             return Err(Failure::Overloaded);
         }
         let examine = move |store: &Store, scope: &ReadScope, step: PageLimit| {
-            let reply = search.examine(store, scope, step.records);
+            let reply = search.step(store, scope, step.records);
             (search, reply)
         };
         let (continued, reply) = searcher.run(examine).await;
@@ -214,6 +227,8 @@ pub(super) async fn search(
 
 /// A search among the names of streams or categories that is in progress.
 struct NameSearch {
+    /// `None` for the present.
+    snapshot: Option<Snapshot>,
     prefix: String,
     /// In lower case.
     contains: String,
@@ -229,6 +244,34 @@ struct NameSearch {
 }
 
 impl NameSearch {
+    /// As [`NameSearch::examine`], but fails if the permissions of the snapshot have changed.
+    fn step(
+        &mut self,
+        store: &Store,
+        scope: &ReadScope,
+        names_max: usize,
+    ) -> Result<Option<SearchReply>, Failure> {
+        let reply = self.examine(store, scope, names_max)?;
+        if let Some(snapshot) = self.snapshot {
+            snapshot.check_permissions(store, scope)?;
+        }
+        Ok(reply)
+    }
+
+    /// Returns the match for a name. `None` if the caller must not see it. Blocking.
+    fn describe(
+        &self,
+        store: &Store,
+        scope: &ReadScope,
+        name: &str,
+    ) -> Result<Option<Match>, Failure> {
+        match self.snapshot {
+            Some(snapshot) => stream_in(snapshot, store, scope, name),
+            None if self.categories => category(store, scope, name),
+            None => stream(store, scope, name),
+        }
+    }
+
     /// Examines at most `names_max` more names. Returns the reply once it is complete. Blocking.
     fn examine(
         &mut self,
@@ -238,14 +281,13 @@ impl NameSearch {
     ) -> Result<Option<SearchReply>, Failure> {
         let at_once = self.at_once.min(names_max);
         let mut names = self.list(store, at_once)?;
-        let describe = if self.categories { category } else { stream };
         for name in &names {
             let is_match = name.to_lowercase().contains(&self.contains);
             let is_late = self.begun.elapsed() > SEARCH_TIME;
             if !is_match && !is_late {
                 continue;
             }
-            let Some(found) = describe(store, scope, name)? else {
+            let Some(found) = self.describe(store, scope, name)? else {
                 continue;
             };
             if is_match && self.matches.len() == self.limit {
@@ -302,6 +344,27 @@ fn stream(store: &Store, scope: &ReadScope, name: &str) -> Result<Option<Match>,
         found.last = Some(header(&events.last));
     }
     Ok(Some(found))
+}
+
+/// Describes a stream as it was in a snapshot. `None` if it had no event that the caller could read.
+fn stream_in(
+    snapshot: Snapshot,
+    store: &Store,
+    scope: &ReadScope,
+    name: &str,
+) -> Result<Option<Match>, Failure> {
+    let stream = StreamName::new(name.to_owned())?;
+    let Some(events) = snapshot.remaining(store, scope, &stream)? else {
+        return Ok(None);
+    };
+    let category = store.category_rule().category_of(name);
+    Ok(Some(Match {
+        category: category.unwrap_or_default().to_owned(),
+        name: name.to_owned(),
+        events: events.count,
+        last: Some(header(&events.last)),
+        tombstoned: false,
+    }))
 }
 
 fn category(store: &Store, scope: &ReadScope, name: &str) -> Result<Option<Match>, Failure> {

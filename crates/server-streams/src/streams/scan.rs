@@ -18,7 +18,7 @@ use annals_core::system_streams::names;
 use annals_core::{Permission, Position, StreamName};
 use annals_log::{Caller, Failure};
 use annals_proto::annals::v1::{ScanPage, ScanRequest, scan_page};
-use annals_reading::{Bound, Plan, Scan, ScanRange};
+use annals_reading::{Bound, Plan, Scan, ScanRange, Snapshot};
 use annals_server_common::consistency::{self, Freshness};
 use annals_server_common::records::read_memory::ReadMemory;
 use annals_server_common::records::span::{RequestedSpan, partial_append};
@@ -27,7 +27,7 @@ use futures::stream;
 use tonic::{Request, Response, Status};
 
 use self::producer::Producer;
-use self::request::ScanQuery;
+use self::request::{ScanQuery, admit_snapshot};
 use self::sending::ScanPages;
 use super::open::{self, Caveats};
 use super::pages::Opened;
@@ -128,12 +128,22 @@ async fn open(
 }
 
 /// Checks the permission for hidden events, resolves the range and chooses the lists. Blocking.
-fn plan(context: &Shared, caller: &Caller, query: ScanQuery) -> Result<Planned, Failure> {
+fn plan(context: &Shared, caller: &Caller, mut query: ScanQuery) -> Result<Planned, Failure> {
     let store = context.log.store();
     if query.conditions.hidden {
         context.log.permit(caller, Permission::Read, &whole_log())?;
     }
-    let (range, partial_append) = resolve(store, &query.span)?;
+
+    // Fix the snapshot first. Times are then resolved in a log that reaches at least as far.
+    let scope = context.log.read_scope(caller)?;
+    let mut snapshot = match query.snapshot {
+        Some(requested) => admit_snapshot(store, &scope, requested)?,
+        None => Snapshot::take(store, &scope),
+    };
+    let (range, partial_append) = resolve(store, &query.span, snapshot.position)?;
+    snapshot.position = snapshot.position.max(range.as_of);
+    query.conditions.snapshot = Some(snapshot);
+
     let mut caveats = Caveats {
         scavenged: None,
         partial_append,
@@ -146,8 +156,8 @@ fn plan(context: &Shared, caller: &Caller, query: ScanQuery) -> Result<Planned, 
     let mut reported = None;
     let mut plan = Plan::of_log(range);
     if query.limit > 0 || query.explain {
-        let scope = context.log.read_scope(caller)?;
         plan = Plan::shortest(store, &scope, &query.conditions, range)?;
+        snapshot.check_permissions(store, &scope)?;
         reported = Some(scan_page::Plan {
             lists: plan.lists(),
             entries: plan.entries(),
@@ -165,9 +175,8 @@ fn plan(context: &Shared, caller: &Caller, query: ScanQuery) -> Result<Planned, 
 fn resolve(
     store: &Store,
     requested: &RequestedSpan,
+    tail: Position,
 ) -> Result<(ScanRange, Option<Position>), Failure> {
-    // Read the tail first. Times are then resolved in a log that reaches at least as far.
-    let tail = store.tail();
     let mut span = requested.settle(store)?;
     let position = |bound| match bound {
         Bound::Position(position) => position,

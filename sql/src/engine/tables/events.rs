@@ -202,6 +202,7 @@ impl EventScan {
                 until: query.until,
                 as_of: query.as_of,
                 system: query.system,
+                snapshot: query.snapshot,
                 ..ScanQuery::default()
             };
             let mut scanning = snapshot.client().events().scan(&by_tag).await?;
@@ -338,6 +339,7 @@ impl EventScan {
             fields: Vec::new(),
             explain: false,
             hidden: false,
+            snapshot: None,
         })
     }
 
@@ -350,6 +352,7 @@ impl EventScan {
         let Some(mut query) = self.query(as_of) else {
             return Ok(stream::empty().boxed());
         };
+        query.snapshot = Some(snapshot.fixed);
         self.check_mentioned_tags(snapshot, &query).await?;
         let fields: BTreeSet<_> = indexes.iter().map(|index| COLUMNS[*index].2).collect();
         query.fields = fields.into_iter().collect();
@@ -367,8 +370,8 @@ impl EventScan {
             let Some(page) = scanning.next().await? else {
                 return Ok::<_, Error>(None);
             };
-            for warning in annals_client::scan::warnings(&page) {
-                warnings.add(warning.to_owned());
+            if page.omits_unreadable {
+                warnings.add(OMITS_UNREADABLE.to_owned());
             }
             let arrays = indexes.iter().map(|index| column(&page, *index)).collect();
             Ok(Some((

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use annals_client::scan::ScanQuery;
+use annals_client::scan::{ScanQuery, ScanSnapshot, Scanning};
 use annals_client::{Client, Place};
 use parking_lot::Mutex;
 
@@ -75,6 +75,8 @@ impl Warnings {
 /// The view of the log that all scans of a statement share.
 pub(crate) struct Snapshot {
     pub(crate) connection: Arc<Client>,
+    /// The state whose deletions, retention and permissions all scans apply. Its position is `latest`.
+    pub(crate) fixed: ScanSnapshot,
     /// The position that the statement or its transaction has fixed.
     pub(crate) latest: u64,
     /// The position of tables without `AS OF`: `latest`, or that of `annals.as_of`.
@@ -93,7 +95,7 @@ impl Snapshot {
 
     /// Returns the position of a point in time. A time in the future means the statement's position.
     pub(crate) async fn resolve(&self, point: Place) -> Result<u64> {
-        let position = probe(&self.client(), Some(point)).await?;
+        let position = probe(&self.client(), Some(point)).await?.as_of();
         if matches!(point, Place::Time(_)) {
             return Ok(position.min(self.latest));
         }
@@ -101,8 +103,8 @@ impl Snapshot {
     }
 }
 
-/// Returns the position that a scan would have, without reading events.
-async fn probe(client: &Client, as_of: Option<Place>) -> Result<u64> {
+/// Runs a scan that reads no events, and only reports its position.
+async fn probe(client: &Client, as_of: Option<Place>) -> Result<Scanning> {
     let query = ScanQuery {
         as_of,
         limit: Some(0),
@@ -111,11 +113,11 @@ async fn probe(client: &Client, as_of: Option<Place>) -> Result<u64> {
     };
     let mut scanning = client.events().scan(&query).await?;
     while scanning.next().await?.is_some() {}
-    Ok(scanning.as_of())
+    Ok(scanning)
 }
 
-/// Returns the end of the log, with the consistency that the settings ask for.
-pub(crate) async fn fix_position(connection: &Client, settings: &Settings) -> Result<u64> {
+/// Returns the present state of the log, with the consistency that the settings ask for.
+pub(crate) async fn fix_position(connection: &Client, settings: &Settings) -> Result<ScanSnapshot> {
     let mut client = match settings.consistency {
         Consistency::Linearizable => connection.linearizable(),
         Consistency::Local => connection.clone(),
@@ -123,7 +125,8 @@ pub(crate) async fn fix_position(connection: &Client, settings: &Settings) -> Re
     if let Some(position) = settings.min_position {
         client = client.at_least(position);
     }
-    probe(&client, None).await
+    let snapshot = probe(&client, None).await?.snapshot();
+    snapshot.ok_or_else(|| annals_client::Error::Protocol("a scan has no snapshot").into())
 }
 
 /// Returns the projections whose states the caller may read, as of at least a position.

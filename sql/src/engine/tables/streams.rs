@@ -1,4 +1,4 @@
-//! The table `streams`, over `Events.Search`. It shows the present, page by page.
+//! The table `streams`, over `Events.Search`. All pages reflect the statement's snapshot.
 
 use annals_proto::annals::v1::SearchRequest;
 use annals_proto::annals::v1::search_reply::Match;
@@ -61,6 +61,7 @@ impl StreamScan {
         let first = SearchRequest {
             prefix: self.prefix,
             limit: PAGE_ROWS,
+            snapshot: Some(snapshot.fixed),
             ..SearchRequest::default()
         };
         let pages = stream::try_unfold(

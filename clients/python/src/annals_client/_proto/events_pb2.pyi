@@ -203,18 +203,20 @@ class EventHeader(_message.Message):
     def __init__(self, stream: _Optional[str] = ..., revision: _Optional[int] = ..., position: _Optional[int] = ..., type: _Optional[str] = ..., created: _Optional[int] = ...) -> None: ...
 
 class SearchRequest(_message.Message):
-    __slots__ = ("prefix", "contains", "after", "limit", "categories")
+    __slots__ = ("prefix", "contains", "after", "limit", "categories", "snapshot")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     CONTAINS_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     CATEGORIES_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     prefix: str
     contains: str
     after: str
     limit: int
     categories: bool
-    def __init__(self, prefix: _Optional[str] = ..., contains: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., categories: bool = ...) -> None: ...
+    snapshot: ScanSnapshot
+    def __init__(self, prefix: _Optional[str] = ..., contains: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., categories: bool = ..., snapshot: _Optional[_Union[ScanSnapshot, _Mapping]] = ...) -> None: ...
 
 class SearchReply(_message.Message):
     __slots__ = ("matches", "next")
@@ -237,8 +239,18 @@ class SearchReply(_message.Message):
     next: str
     def __init__(self, matches: _Optional[_Iterable[_Union[SearchReply.Match, _Mapping]]] = ..., next: _Optional[str] = ...) -> None: ...
 
+class ScanSnapshot(_message.Message):
+    __slots__ = ("position", "time", "groups")
+    POSITION_FIELD_NUMBER: _ClassVar[int]
+    TIME_FIELD_NUMBER: _ClassVar[int]
+    GROUPS_FIELD_NUMBER: _ClassVar[int]
+    position: int
+    time: int
+    groups: int
+    def __init__(self, position: _Optional[int] = ..., time: _Optional[int] = ..., groups: _Optional[int] = ...) -> None: ...
+
 class ScanRequest(_message.Message):
-    __slots__ = ("streams", "categories", "types", "correlations", "stream_prefix", "after", "until", "revisions", "as_of", "backwards", "limit", "system", "fields", "explain", "hidden", "created_by", "tags")
+    __slots__ = ("streams", "categories", "types", "correlations", "stream_prefix", "after", "until", "revisions", "as_of", "backwards", "limit", "system", "fields", "explain", "hidden", "created_by", "tags", "snapshot")
     class Field(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         FIELD_UNSPECIFIED: _ClassVar[ScanRequest.Field]
@@ -293,6 +305,7 @@ class ScanRequest(_message.Message):
     HIDDEN_FIELD_NUMBER: _ClassVar[int]
     CREATED_BY_FIELD_NUMBER: _ClassVar[int]
     TAGS_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     streams: _containers.RepeatedScalarFieldContainer[str]
     categories: _containers.RepeatedScalarFieldContainer[str]
     types: _containers.RepeatedScalarFieldContainer[str]
@@ -310,10 +323,11 @@ class ScanRequest(_message.Message):
     hidden: bool
     created_by: _containers.RepeatedScalarFieldContainer[str]
     tags: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, streams: _Optional[_Iterable[str]] = ..., categories: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., correlations: _Optional[_Iterable[str]] = ..., stream_prefix: _Optional[str] = ..., after: _Optional[_Union[Place, _Mapping]] = ..., until: _Optional[_Union[Place, _Mapping]] = ..., revisions: _Optional[_Union[ScanRequest.Revisions, _Mapping]] = ..., as_of: _Optional[_Union[Place, _Mapping]] = ..., backwards: bool = ..., limit: _Optional[int] = ..., system: bool = ..., fields: _Optional[_Iterable[_Union[ScanRequest.Field, str]]] = ..., explain: bool = ..., hidden: bool = ..., created_by: _Optional[_Iterable[str]] = ..., tags: _Optional[_Iterable[str]] = ...) -> None: ...
+    snapshot: ScanSnapshot
+    def __init__(self, streams: _Optional[_Iterable[str]] = ..., categories: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., correlations: _Optional[_Iterable[str]] = ..., stream_prefix: _Optional[str] = ..., after: _Optional[_Union[Place, _Mapping]] = ..., until: _Optional[_Union[Place, _Mapping]] = ..., revisions: _Optional[_Union[ScanRequest.Revisions, _Mapping]] = ..., as_of: _Optional[_Union[Place, _Mapping]] = ..., backwards: bool = ..., limit: _Optional[int] = ..., system: bool = ..., fields: _Optional[_Iterable[_Union[ScanRequest.Field, str]]] = ..., explain: bool = ..., hidden: bool = ..., created_by: _Optional[_Iterable[str]] = ..., tags: _Optional[_Iterable[str]] = ..., snapshot: _Optional[_Union[ScanSnapshot, _Mapping]] = ...) -> None: ...
 
 class ScanPage(_message.Message):
-    __slots__ = ("as_of", "after", "until", "through", "done", "rows", "examined", "plan", "omits_unreadable", "overtaken", "positions", "streams", "categories", "revisions", "types", "ids", "created", "correlations", "is_json", "data", "metadata", "created_by", "tags")
+    __slots__ = ("as_of", "after", "until", "through", "done", "rows", "examined", "plan", "omits_unreadable", "snapshot", "positions", "streams", "categories", "revisions", "types", "ids", "created", "correlations", "is_json", "data", "metadata", "created_by", "tags")
     class Values(_message.Message):
         __slots__ = ("bytes", "lengths")
         BYTES_FIELD_NUMBER: _ClassVar[int]
@@ -337,7 +351,7 @@ class ScanPage(_message.Message):
     EXAMINED_FIELD_NUMBER: _ClassVar[int]
     PLAN_FIELD_NUMBER: _ClassVar[int]
     OMITS_UNREADABLE_FIELD_NUMBER: _ClassVar[int]
-    OVERTAKEN_FIELD_NUMBER: _ClassVar[int]
+    SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
     POSITIONS_FIELD_NUMBER: _ClassVar[int]
     STREAMS_FIELD_NUMBER: _ClassVar[int]
     CATEGORIES_FIELD_NUMBER: _ClassVar[int]
@@ -360,7 +374,7 @@ class ScanPage(_message.Message):
     examined: int
     plan: ScanPage.Plan
     omits_unreadable: bool
-    overtaken: bool
+    snapshot: ScanSnapshot
     positions: _containers.RepeatedScalarFieldContainer[int]
     streams: ScanPage.Values
     categories: ScanPage.Values
@@ -374,7 +388,7 @@ class ScanPage(_message.Message):
     metadata: ScanPage.Values
     created_by: ScanPage.Values
     tags: ScanPage.Values
-    def __init__(self, as_of: _Optional[int] = ..., after: _Optional[int] = ..., until: _Optional[int] = ..., through: _Optional[int] = ..., done: bool = ..., rows: _Optional[int] = ..., examined: _Optional[int] = ..., plan: _Optional[_Union[ScanPage.Plan, _Mapping]] = ..., omits_unreadable: bool = ..., overtaken: bool = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., categories: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., revisions: _Optional[_Iterable[int]] = ..., types: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., ids: _Optional[bytes] = ..., created: _Optional[_Iterable[int]] = ..., correlations: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., is_json: _Optional[_Iterable[bool]] = ..., data: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., metadata: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., created_by: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., tags: _Optional[_Union[ScanPage.Values, _Mapping]] = ...) -> None: ...
+    def __init__(self, as_of: _Optional[int] = ..., after: _Optional[int] = ..., until: _Optional[int] = ..., through: _Optional[int] = ..., done: bool = ..., rows: _Optional[int] = ..., examined: _Optional[int] = ..., plan: _Optional[_Union[ScanPage.Plan, _Mapping]] = ..., omits_unreadable: bool = ..., snapshot: _Optional[_Union[ScanSnapshot, _Mapping]] = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., categories: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., revisions: _Optional[_Iterable[int]] = ..., types: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., ids: _Optional[bytes] = ..., created: _Optional[_Iterable[int]] = ..., correlations: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., is_json: _Optional[_Iterable[bool]] = ..., data: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., metadata: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., created_by: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., tags: _Optional[_Union[ScanPage.Values, _Mapping]] = ...) -> None: ...
 
 class CheckHeldRequest(_message.Message):
     __slots__ = ("scan", "projection", "after", "until", "read_since", "checked")

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use annals_background::Permit;
 use annals_core::{Permission, Scavenge};
 use annals_log::{Failure, ReadPacer, blocking};
-use annals_proto::annals::v1::ScanPage;
+use annals_proto::annals::v1::{ScanPage, ScanSnapshot};
 use annals_reading::Scan;
 use annals_server_common::records::page_budget::PageBudget;
 use annals_server_common::records::read_memory::ReadMemory;
@@ -72,6 +72,15 @@ impl Producer {
         } else {
             None
         };
+        let snapshot = self
+            .scan
+            .conditions()
+            .snapshot
+            .map(|snapshot| ScanSnapshot {
+                position: snapshot.position.get(),
+                time: snapshot.time.ticks(),
+                groups: snapshot.groups,
+            });
         ScanPage {
             as_of: range.as_of.get(),
             after: range.after.get(),
@@ -80,7 +89,7 @@ impl Producer {
             done: self.scan.is_done(),
             examined,
             omits_unreadable: self.scan.omits_unreadable(),
-            overtaken: self.scan.is_overtaken(),
+            snapshot,
             ..ScanPage::default()
         }
     }
@@ -160,12 +169,12 @@ impl Producer {
         let examined = self.scan.examined() - examined_before;
         self.context.metrics.scan_examined(examined);
 
-        // A scavenge removes only hidden events, so it can shorten only a scan that includes them.
+        // Any stub may have been a row of a scan that includes hidden events.
         if includes_hidden && self.scan.scavenged() > scavenged_before {
             let scavenge = log.store().registers().scavenge;
             let is_running = scavenge.is_some_and(|scavenge| scavenge.is_running());
             if is_running || scavenge != self.scavenge {
-                return Err(Failure::ScanScavenged);
+                return Err(Failure::ScanOvertaken);
             }
         }
         Ok(())
@@ -176,7 +185,7 @@ impl Recipe {
     /// Builds the same frame again.
     ///
     /// # Errors
-    /// [`Failure::Interrupted`]: the rows have changed, for example because a stream was deleted.
+    /// [`Failure::Interrupted`]: the rows have changed, for example because an event was erased.
     pub(super) async fn rebuild(self) -> Result<Bytes, Failure> {
         let mut producer = self.start;
         producer.scan = producer.scan.limited_to(self.rows.into());

@@ -1,13 +1,14 @@
 //! Parsed scan requests.
 
 use annals_core::query::TAGS_MAX;
+use annals_core::{Position, Timestamp};
 use annals_log::Failure;
 use annals_proto::annals::v1::scan_request::Field;
-use annals_proto::annals::v1::{Place, ScanRequest};
-use annals_reading::Conditions;
+use annals_proto::annals::v1::{Place, ScanRequest, ScanSnapshot};
+use annals_reading::{Conditions, ReadScope, Snapshot};
 use annals_server_common::records::span::moment;
 use annals_server_common::records::span::{RequestedPlace, RequestedSpan};
-use annals_store::Direction;
+use annals_store::{Direction, Store};
 
 /// The maximum number of names in all lists of a scan.
 /// Limit (reads): INVALID_ARGUMENT.
@@ -32,6 +33,8 @@ pub(super) struct ScanQuery {
     pub(super) limit: u64,
     pub(super) fields: Fields,
     pub(super) explain: bool,
+    /// The snapshot of an earlier call. It is not checked yet.
+    pub(super) snapshot: Option<ScanSnapshot>,
 }
 
 /// The columns that are sent: one bit for each [`Field`].
@@ -88,6 +91,7 @@ impl ScanQuery {
             revisions: revisions.min..=revisions.max.unwrap_or(u64::MAX),
             system: request.system,
             hidden: request.hidden,
+            snapshot: None,
         };
         let direction = if request.backwards {
             Direction::Backward
@@ -101,6 +105,7 @@ impl ScanQuery {
             limit: request.limit.unwrap_or(u64::MAX),
             fields: Fields::parse(&request.fields)?,
             explain: request.explain,
+            snapshot: request.snapshot,
         })
     }
 
@@ -118,6 +123,26 @@ impl ScanQuery {
 /// Returns only the conditions of a request.
 pub(crate) fn parse_conditions(request: ScanRequest) -> Result<Conditions, Failure> {
     Ok(ScanQuery::parse(request)?.conditions)
+}
+
+/// Checks the snapshot that a call continues with. Blocking.
+pub(crate) fn admit_snapshot(
+    store: &Store,
+    scope: &ReadScope,
+    requested: ScanSnapshot,
+) -> Result<Snapshot, Failure> {
+    if requested.position > store.tail().get() {
+        let why =
+            "this node has not reached the snapshot: send its position as annals-min-position";
+        return Err(Failure::invalid("snapshot", why));
+    }
+    let snapshot = Snapshot {
+        position: Position::new(requested.position),
+        time: Timestamp::from_ticks(requested.time),
+        groups: requested.groups,
+    };
+    snapshot.admit(store, scope)?;
+    Ok(snapshot)
 }
 
 fn check_names(request: &ScanRequest) -> Result<(), Failure> {

@@ -277,12 +277,47 @@ async fn until_metric(node: &Node, series: &str, at_least: f64) {
     waited.unwrap_or_else(|_| panic!("{series} stays below {at_least}"));
 }
 
+/// Removes the events of the stream, which must be deleted. Returns how many of its own scans were overtaken.
+async fn scavenge_stalled_stream(scan: &Stalled) -> u32 {
+    let options = start_scavenge_req::Options {
+        thread_count: 1,
+        start_from_chunk: 0,
+    };
+    let request = StartScavengeReq {
+        options: Some(options),
+    };
+    let mut operations = OperationsClient::new(scan.channel.clone());
+    operations.start_scavenge(request).await.expect("started");
+
+    // A new scan succeeds once the scavenge has ended, and finds nothing.
+    let again = ScanRequest {
+        hidden: true,
+        ..scan_of(STALLED_STREAM, &[])
+    };
+    let scavenged = async {
+        let mut overtaken = 0;
+        loop {
+            let pages = self::scan(&scan.channel, again.clone()).await;
+            overtaken += u32::from(pages.is_err());
+            if pages.is_ok_and(|pages| pages.iter().all(|page| page.rows == 0)) {
+                break overtaken;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let waited = tokio::time::timeout(PATIENCE, scavenged).await;
+    waited.expect("the scavenge ends")
+}
+
 const PARKED: &str = "annals_readers_parked_total";
 
 #[tokio::test]
 async fn a_page_that_was_freed_is_sent_again_from_where_the_client_stopped() {
     let scan = stalled(100, false).await;
     until_metric(&scan.node, PARKED, 1.0).await;
+    // The scan keeps its snapshot.
+    let deleted = delete(&scan.channel, STALLED_STREAM).await;
+    deleted.expect("deleted");
     let pages = rest(scan.pages).await.expect("complete");
     assert!(revisions_of(&pages).into_iter().eq(0..STALLED_EVENTS));
     for data in pages.iter().filter_map(|page| page.data.as_ref()) {
@@ -297,9 +332,13 @@ async fn a_scan_fails_if_a_page_that_was_sent_in_part_has_changed() {
     until_metric(&scan.node, PARKED, 1.0).await;
     let deleted = delete(&scan.channel, STALLED_STREAM).await;
     deleted.expect("deleted");
+    let others = scavenge_stalled_stream(&scan).await;
     rest(scan.pages).await.expect_err("incomplete");
     let interrupted = r#"annals_read_requests_total{api="scan",result="interrupted"}"#;
-    assert_eq!(metric(&scan.node.address, interrupted), 1.0);
+    assert_eq!(
+        metric(&scan.node.address, interrupted),
+        f64::from(others + 1)
+    );
     scan.node.stop.cancel();
 }
 
@@ -334,32 +373,7 @@ async fn a_scavenge_fails_a_scan_of_hidden_events() {
     let scan = stalled(NEVER_MS, true).await;
     let deleted = delete(&scan.channel, STALLED_STREAM).await;
     deleted.expect("deleted");
-    let options = start_scavenge_req::Options {
-        thread_count: 1,
-        start_from_chunk: 0,
-    };
-    let request = StartScavengeReq {
-        options: Some(options),
-    };
-    let mut operations = OperationsClient::new(scan.channel.clone());
-    operations.start_scavenge(request).await.expect("started");
-
-    // A new scan succeeds once the scavenge has ended, and finds nothing.
-    let again = ScanRequest {
-        hidden: true,
-        ..scan_of(STALLED_STREAM, &[])
-    };
-    let scavenged = async {
-        loop {
-            let pages = self::scan(&scan.channel, again.clone()).await;
-            if pages.is_ok_and(|pages| pages.iter().all(|page| page.rows == 0)) {
-                break;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    let waited = tokio::time::timeout(PATIENCE, scavenged).await;
-    waited.expect("the scavenge ends");
+    scavenge_stalled_stream(&scan).await;
 
     let status = rest(scan.pages).await.expect_err("incomplete");
     assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
