@@ -11,6 +11,7 @@ mod machine;
 mod names;
 mod owners;
 mod providers;
+mod runner;
 mod scavenges;
 mod work;
 
@@ -56,6 +57,8 @@ pub(crate) struct Arguments {
 enum Grade {
     /// No problem was found.
     Pass,
+    /// The check was not run, for example because the account lacks a permission.
+    Skip,
     /// It works now, but is at risk.
     Warn,
     /// It does not work.
@@ -66,6 +69,7 @@ impl Grade {
     fn as_str(self) -> &'static str {
         match self {
             Grade::Pass => "PASS",
+            Grade::Skip => "SKIP",
             Grade::Warn => "WARN",
             Grade::Fail => "FAIL",
         }
@@ -168,7 +172,7 @@ pub(crate) async fn health_issues(
     let findings = cluster::check_from_node(&client, is_operator, is_admin, member).await;
     findings
         .into_iter()
-        .filter(|finding| finding.grade != Grade::Pass)
+        .filter(|finding| matches!(finding.grade, Grade::Warn | Grade::Fail))
         .map(|finding| HealthIssue {
             code: finding.check.code,
             is_failure: finding.grade == Grade::Fail,
@@ -198,6 +202,7 @@ fn print_findings(findings: &[Finding], format: Format) -> Result<(), Failure> {
             Format::Table => {
                 let style = match grade {
                     Grade::Pass => colour::GOOD,
+                    Grade::Skip => Default::default(),
                     Grade::Warn => colour::WARNING,
                     Grade::Fail => colour::BAD,
                 };

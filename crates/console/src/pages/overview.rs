@@ -43,6 +43,13 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
         #cluster data-live {
             @if issues.is_empty() { p.notice.good { "The cluster is healthy." } }
             @for issue in &issues { (issue_notice(issue)) }
+            @if !context.is_admin() {
+                p.quiet {
+                    "Not checked with this account: connectors"
+                    @if !context.is_operator() { ", background work, consumer groups" }
+                    "."
+                }
+            }
             (members(context, &metrics))
             (load(context))
         }

@@ -3,14 +3,14 @@
 //! A node is assumed to read its clock halfway between request and response, so the uncertainty is
 //! half the round-trip time. Only skew beyond that uncertainty counts.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use annals_client::Cluster;
-use annals_client::ErrorCode;
+use annals_client::{Error, ErrorCode};
 
 use super::{Check, Finding};
 
-const CHECK: Check = Check {
+pub(super) const CHECK: Check = Check {
     name: "clocks",
     code: ErrorCode::DoctorClocks,
 };
@@ -30,12 +30,12 @@ pub(super) struct Clock {
 }
 
 impl Clock {
-    /// Requests a node's time. Returns `None` if the request fails.
-    pub(super) async fn of(cluster: &Cluster) -> Option<Clock> {
+    /// Requests a node's time.
+    pub(super) async fn of(cluster: &Cluster) -> Result<Clock, Error> {
         let before = SystemTime::now();
-        let node_time = cluster.clock().await.ok()?;
-        let round_trip = before.elapsed().ok()?;
-        Some(Clock::read(node_time, before, round_trip))
+        let started = Instant::now();
+        let node_time = cluster.clock().await?;
+        Ok(Clock::read(node_time, before, started.elapsed()))
     }
 
     fn read(node_time: SystemTime, before: SystemTime, round_trip: Duration) -> Clock {

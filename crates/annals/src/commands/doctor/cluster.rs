@@ -5,18 +5,23 @@ use std::time::{Duration, SystemTime};
 use annals_client::ErrorCode;
 use annals_client::connectors::ConnectorInfo;
 use annals_client::connectors::ConnectorState::{Paused, Running, Starting};
-use annals_client::{Client, Host, Lifetimes, ProjectionInfo, Settings};
+use annals_client::{Client, Error, Host, Lifetimes, ProjectionInfo, Settings};
 use annals_proto::annals::v1::{Node, StatusReply};
 use tokio::time::timeout;
 
 use super::clocks::{self, Clock};
 use super::machine::gib;
-use super::{Check, Finding, certificates, erasures, names, owners, providers, scavenges, work};
+use super::{
+    Check, Finding, certificates, erasures, names, owners, providers, runner, scavenges, work,
+};
 use crate::commands::{host, member};
 use crate::duration;
 
 /// Time between two status requests, long enough to notice frequent elections.
 const RECHECK_DELAY: Duration = Duration::from_secs(2);
+
+/// Timeout for a check of the command.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout for a request to another node while a console page is rendered.
 const CONSOLE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -42,6 +47,14 @@ const LAG: Check = Check {
 const PROJECTIONS: Check = Check {
     name: "projections",
     code: ErrorCode::DoctorProjections,
+};
+const ELECTIONS: Check = Check {
+    name: "elections",
+    code: ErrorCode::DoctorElections,
+};
+const CONNECTORS: Check = Check {
+    name: "connectors",
+    code: ErrorCode::DoctorConnectors,
 };
 const GROUPS: Check = Check {
     name: "groups",
@@ -90,10 +103,8 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
     findings.extend(versions(&members));
     findings.extend(check_cluster_version(&members));
     findings.extend(disks(&members));
-    let clocks: Vec<(u64, Clock)> = members
-        .iter()
-        .filter_map(|member| Some((member.node.id, member.clock?)))
-        .collect();
+    let (clocks, unread) = clocks_of(&members);
+    findings.extend(unread);
     findings.extend(clocks::compare(&clocks));
     findings.extend(clocks::latest_event(
         status.newest_created,
@@ -103,44 +114,39 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
 
     // Each of the remaining checks would wait for a leader, and fail.
     if status.leader == 0 {
+        let reason = "all that needs a leader, such as lag, projections, connectors and groups";
+        findings.push(runner::skipped(SERVER, reason));
         return findings;
     }
 
     // Request the status again after a pause, to detect elections and lag.
     tokio::time::sleep(RECHECK_DELAY).await;
-    if let Ok(later) = cluster.status().await {
-        findings.push(elections(&status, &later));
-        findings.extend(lag(&members, &later));
-    }
+    let recheck = check_again(&client, &status, &members);
+    findings.extend(runner::run(ELECTIONS, CHECK_TIMEOUT, recheck).await);
 
-    // Check projections, connectors and groups. The checks above report an unreachable server.
-    if let Ok(all) = client.projections().list(Lifetimes::All).await {
-        findings.push(projections(&all));
-        findings.extend(owners::check(&client, &all).await);
-    }
-    if let Ok(all) = client.connectors().list().await
-        && !all.is_empty()
-    {
-        findings.push(connectors(&all));
-    }
-    findings.extend(erasures::check(&client).await);
-    findings.extend(scavenges::check(&client).await);
-    findings.extend(work::check(&client).await);
-    findings.extend(providers::check(&clients).await);
-    match client.groups().list(None).await {
-        Ok(groups) => {
-            let counts = groups.iter().map(|group| {
-                let name = format!("{}::{}", group.event_source, group.group_name);
-                (name, group.parked_message_count)
-            });
-            findings.push(parked(counts));
-        }
-        Err(error) => findings.push(Finding::warn(
-            GROUPS,
-            error.to_string(),
-            "connect to the leader with an account that may list groups",
-        )),
-    }
+    // Check what runs in the cluster.
+    findings.extend(runner::run(PROJECTIONS, CHECK_TIMEOUT, check_projections(&client)).await);
+    findings.extend(runner::run(owners::OWNERS, CHECK_TIMEOUT, owners::check(&client)).await);
+    findings.extend(runner::run(CONNECTORS, CHECK_TIMEOUT, check_connectors(&client)).await);
+    findings.extend(runner::run(erasures::ERASURES, CHECK_TIMEOUT, erasures::check(&client)).await);
+    findings.extend(
+        runner::run(
+            scavenges::SCAVENGES,
+            CHECK_TIMEOUT,
+            scavenges::check(&client),
+        )
+        .await,
+    );
+    findings.extend(runner::run(work::WORK, CHECK_TIMEOUT, work::check(&client)).await);
+    findings.extend(
+        runner::run(
+            providers::PROVIDERS,
+            CHECK_TIMEOUT,
+            providers::check(&clients),
+        )
+        .await,
+    );
+    findings.extend(runner::run(GROUPS, CHECK_TIMEOUT, check_groups(&client)).await);
     findings
 }
 
@@ -151,8 +157,9 @@ pub(super) async fn check_from_node(
     is_admin: bool,
     member: impl Fn(&str) -> Option<Client>,
 ) -> Vec<Finding> {
-    let Ok(status) = client.cluster().status().await else {
-        return Vec::new();
+    let status = match client.cluster().status().await {
+        Ok(status) => status,
+        Err(error) => return vec![runner::failed(SERVER, &error)],
     };
     // Probe all members concurrently.
     let probes = status.nodes.iter().map(|node| async {
@@ -168,14 +175,11 @@ pub(super) async fn check_from_node(
         ProbedMember {
             node: node.clone(),
             response: response.ok_or_else(|| "no response".to_owned()),
-            clock: clock.flatten(),
+            clock,
         }
     });
     let members = futures::future::join_all(probes).await;
-    let clocks: Vec<(u64, Clock)> = members
-        .iter()
-        .filter_map(|member| Some((member.node.id, member.clock?)))
-        .collect();
+    let (clocks, unread) = clocks_of(&members);
     let mut findings = vec![leader(&status), voters(&status)];
     findings.extend(waiting_drains(&status));
     let advice = "check that it is running and that the other nodes can reach it";
@@ -194,39 +198,67 @@ pub(super) async fn check_from_node(
         .into_iter()
         .flatten(),
     );
+    findings.extend(unread);
     findings.extend(clocks::compare(&clocks));
 
-    // Connectors and groups are checked only for accounts that may list them.
-    if let Ok(all) = client.projections().list(Lifetimes::All).await {
-        findings.push(projections(&all));
-    }
-    let mut unchecked = Vec::new();
+    // Do not send requests that would be denied, because the audit trail records each denial.
+    findings.extend(runner::run(PROJECTIONS, CONSOLE_TIMEOUT, check_projections(client)).await);
     if is_admin {
-        match timeout(CONSOLE_TIMEOUT, client.connectors().list()).await {
-            Ok(listed) => findings.extend(listed.ok().map(|all| connectors(&all))),
-            Err(_elapsed) => unchecked.push("connectors"),
-        }
+        findings.extend(runner::run(CONNECTORS, CONSOLE_TIMEOUT, check_connectors(client)).await);
     }
     if is_operator {
-        match timeout(CONSOLE_TIMEOUT, work::check(client)).await {
-            Ok(found) => findings.extend(found),
-            Err(_elapsed) => unchecked.push("background work"),
-        }
-        match timeout(CONSOLE_TIMEOUT, client.groups().list(None)).await {
-            Ok(Ok(groups)) => findings.push(parked(
-                groups
-                    .into_iter()
-                    .map(|group| (group.group_name, group.parked_message_count)),
-            )),
-            Ok(Err(_)) => {}
-            Err(_elapsed) => unchecked.push("consumer groups"),
-        }
-    }
-    if !unchecked.is_empty() {
-        let found = format!("timed out, so not checked: {}", unchecked.join(", "));
-        findings.push(Finding::warn(SERVER, found, "run annals doctor again"));
+        findings.extend(runner::run(work::WORK, CONSOLE_TIMEOUT, work::check(client)).await);
+        findings.extend(runner::run(GROUPS, CONSOLE_TIMEOUT, check_groups(client)).await);
     }
     findings
+}
+
+/// Compares a second status with the first, for elections and lag.
+async fn check_again(
+    client: &Client,
+    first: &StatusReply,
+    members: &[ProbedMember],
+) -> Result<Vec<Finding>, Error> {
+    let later = client.cluster().status().await?;
+    let mut findings = vec![elections(first, &later)];
+    findings.extend(lag(members, &later));
+    Ok(findings)
+}
+
+async fn check_projections(client: &Client) -> Result<Option<Finding>, Error> {
+    let all = client.projections().list(Lifetimes::All).await?;
+    Ok(Some(projections(&all)))
+}
+
+async fn check_connectors(client: &Client) -> Result<Option<Finding>, Error> {
+    let all = client.connectors().list().await?;
+    if all.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(connectors(&all)))
+}
+
+async fn check_groups(client: &Client) -> Result<Option<Finding>, Error> {
+    let groups = client.groups().list(None).await?;
+    let counts = groups.iter().map(|group| {
+        let name = format!("{}::{}", group.event_source, group.group_name);
+        (name, group.parked_message_count)
+    });
+    Ok(Some(parked(counts)))
+}
+
+/// Returns the clocks of the members, and a finding for each clock that could not be read.
+fn clocks_of(members: &[ProbedMember]) -> (Vec<(u64, Clock)>, Vec<Finding>) {
+    let mut read = Vec::new();
+    let mut unread = Vec::new();
+    for member in members {
+        match &member.clock {
+            Some(Ok(clock)) => read.push((member.node.id, *clock)),
+            Some(Err(error)) => unread.push(runner::failed(clocks::CHECK, error)),
+            None => {}
+        }
+    }
+    (read, unread)
 }
 
 fn leader(status: &StatusReply) -> Finding {
@@ -296,7 +328,8 @@ fn waiting_drains(status: &StatusReply) -> Vec<Finding> {
 struct ProbedMember {
     node: Node,
     response: Result<StatusReply, String>,
-    clock: Option<Clock>,
+    /// `None` if the member does not respond, which has its own finding.
+    clock: Option<Result<Clock, Error>>,
 }
 
 /// Probes all members. Also returns the address and a client of each one that has responded.
@@ -307,7 +340,7 @@ async fn members(
     let probes = status.nodes.iter().map(|node| async {
         let connected = member::connect_by_name(settings, status, node).await;
         let clock = match &connected {
-            Ok(member) => Clock::of(&member.client.cluster()).await,
+            Ok(member) => Some(Clock::of(&member.client.cluster()).await),
             Err(_) => None,
         };
         let client = match &connected {
@@ -440,15 +473,11 @@ fn disks(members: &[ProbedMember]) -> Vec<Finding> {
 }
 
 fn elections(first: &StatusReply, later: &StatusReply) -> Finding {
-    const CHECK: Check = Check {
-        name: "elections",
-        code: ErrorCode::DoctorElections,
-    };
     if first.term == later.term {
-        return Finding::pass(CHECK, "none during the checks");
+        return Finding::pass(ELECTIONS, "none during the checks");
     }
     Finding::warn(
-        CHECK,
+        ELECTIONS,
         format!(
             "the term changed from {} to {} within {} s",
             first.term,
@@ -516,10 +545,6 @@ fn projections(all: &[ProjectionInfo]) -> Finding {
 }
 
 fn connectors(all: &[ConnectorInfo]) -> Finding {
-    const CHECK: Check = Check {
-        name: "connectors",
-        code: ErrorCode::DoctorConnectors,
-    };
     let unhealthy: Vec<&str> = all
         .iter()
         .filter(|info| {
@@ -528,10 +553,10 @@ fn connectors(all: &[ConnectorInfo]) -> Finding {
         .map(|info| info.name.as_str())
         .collect();
     if unhealthy.is_empty() {
-        return Finding::pass(CHECK, format!("{}, nothing parked", all.len()));
+        return Finding::pass(CONNECTORS, format!("{}, nothing parked", all.len()));
     }
     Finding::warn(
-        CHECK,
+        CONNECTORS,
         format!(
             "not running, or with parked events: {}",
             unhealthy.join(", ")

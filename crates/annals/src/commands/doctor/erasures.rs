@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use annals_client::erasures::State;
-use annals_client::{Client, ErrorCode};
+use annals_client::{Client, Error, ErrorCode};
 use uuid::Uuid;
 
 use super::{Check, Finding};
@@ -20,7 +20,7 @@ const MANUAL_MAX: Duration = Duration::from_secs(30 * DAY_SECONDS);
 /// The number of erasures per request, which is the server's maximum.
 const LIST_PAGE: u32 = 100;
 
-const ERASURES: Check = Check {
+pub(super) const ERASURES: Check = Check {
     name: "erasures",
     code: ErrorCode::DoctorErasures,
 };
@@ -33,28 +33,18 @@ struct Open {
     age: Duration,
 }
 
-/// Checks all open erasures. Returns `None` if nothing was ever erased, or if the caller may not list erasures.
-pub(super) async fn check(client: &Client) -> Option<Finding> {
+/// Checks all open erasures. Returns `None` if nothing was ever erased.
+pub(super) async fn check(client: &Client) -> Result<Option<Finding>, Error> {
     let erasures = client.erasures();
-    if erasures.list(1, None).await.ok()?.erasures.is_empty() {
-        return None;
+    if erasures.list(1, None).await?.erasures.is_empty() {
+        return Ok(None);
     }
 
     let now = SystemTime::now();
     let mut open = Vec::new();
     let mut before = None;
     loop {
-        let page = match erasures.list_open(LIST_PAGE, before).await {
-            Ok(page) => page,
-            Err(error) => {
-                let found = format!("the open ones cannot be listed: {error}");
-                return Some(Finding::warn(
-                    ERASURES,
-                    found,
-                    "list them: annals erasure ls",
-                ));
-            }
-        };
+        let page = erasures.list_open(LIST_PAGE, before).await?;
         open.extend(page.erasures.iter().map(|report| Open {
             id: report.id,
             state: report.state(),
@@ -62,7 +52,7 @@ pub(super) async fn check(client: &Client) -> Option<Finding> {
         }));
         before = page.next;
         if before.is_none() {
-            return Some(finding(&open));
+            return Ok(Some(finding(&open)));
         }
     }
 }

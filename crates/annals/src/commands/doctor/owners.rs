@@ -2,45 +2,52 @@
 //! permissions. They were created while accounts were off, or with a node's certificate.
 
 use annals_client::identities::{CredentialKind, WhoAmI};
-use annals_client::{Client, ErrorCode, ProjectionInfo};
+use annals_client::{Client, Error, ErrorCode, Kind, Lifetimes};
 use annals_proto::annals::v1::versions_reply::Version;
 
-use super::{Check, Finding};
+use super::{Check, Finding, runner};
 
-const OWNERS: Check = Check {
+pub(super) const OWNERS: Check = Check {
     name: "owners",
     code: ErrorCode::DoctorProjections,
 };
 
-/// Nothing is found unless the caller is an administrator, because nobody else may read such a projection.
-pub(super) async fn check(client: &Client, all: &[ProjectionInfo]) -> Option<Finding> {
+/// It is skipped unless the caller is an administrator, because nobody else may read such a projection.
+pub(super) async fn check(client: &Client) -> Result<Option<Finding>, Error> {
     // Do not send requests that would be denied, because the audit trail records each denial.
-    let caller = client.identities().who_am_i().await.ok()?;
+    let caller = client.identities().who_am_i().await?;
+    if caller.credential == CredentialKind::Insecure {
+        return Ok(None);
+    }
     if !is_admin_with_accounts(&caller) {
-        return None;
+        return Ok(Some(runner::skipped(
+            OWNERS,
+            "it needs an account in $admins",
+        )));
     }
 
-    // A built-in projection has no versions, and neither has one that was just deleted.
     let projections = client.projections();
     let mut unowned = Vec::new();
-    for info in all {
-        if let Ok(versions) = projections.versions(&info.name).await
-            && has_no_owner(&versions)
-        {
-            unowned.push(info.name.as_str());
+    for info in projections.list(Lifetimes::All).await? {
+        match projections.versions(&info.name).await {
+            Ok(versions) if has_no_owner(&versions) => unowned.push(info.name),
+            Ok(_) => {}
+            // A built-in projection has no versions, and neither has one that was just deleted.
+            Err(error) if info.name.starts_with('$') || error.kind() == Kind::NotFound => {}
+            Err(error) => return Err(error),
         }
     }
     if unowned.is_empty() {
-        return None;
+        return Ok(None);
     }
-    Some(Finding::warn(
+    Ok(Some(Finding::warn(
         OWNERS,
         format!(
             "projections without an owner, which run with an administrator's permissions: {}",
             unowned.join(", ")
         ),
         "give each an owner: annals projection update NAME --file FILE --run-as LOGIN",
-    ))
+    )))
 }
 
 fn is_admin_with_accounts(caller: &WhoAmI) -> bool {

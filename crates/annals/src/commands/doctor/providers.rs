@@ -2,25 +2,23 @@
 //! their network, so each one is asked.
 
 use annals_client::identities::Provider;
-use annals_client::{Client, ErrorCode};
-use futures::future::join_all;
+use annals_client::{Client, Error, ErrorCode};
+use futures::future::try_join_all;
 
 use super::{Check, Finding};
 
-const PROVIDERS: Check = Check {
+pub(super) const PROVIDERS: Check = Check {
     name: "providers",
     code: ErrorCode::DoctorProviders,
 };
 
-/// `members` are the reachable members and their addresses. Nothing is found if there is no provider,
-/// or if the caller may not list them.
-pub(super) async fn check(members: &[(String, Client)]) -> Vec<Finding> {
+/// `members` are the reachable members and their addresses. Nothing is found if there is no provider.
+pub(super) async fn check(members: &[(String, Client)]) -> Result<Vec<Finding>, Error> {
     let requests = members.iter().map(|(address, client)| async move {
-        let providers = client.identities().providers().await.ok()?;
-        Some((address.as_str(), providers))
+        let providers = client.identities().providers().await?;
+        Ok::<_, Error>((address.as_str(), providers))
     });
-    let responses: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
-    findings(&responses)
+    Ok(findings(&try_join_all(requests).await?))
 }
 
 fn findings(responses: &[(&str, Vec<Provider>)]) -> Vec<Finding> {

@@ -23,26 +23,19 @@ const RETENTION_KEYS: [&str; 3] = ["$maxAge", "$maxCount", "$tb"];
 /// The event type under which the deletions of streams are indexed.
 const DELETIONS: &str = "$deleted";
 
-const SCAVENGES: Check = Check {
+pub(super) const SCAVENGES: Check = Check {
     name: "scavenge",
     code: ErrorCode::DoctorDiskSpace,
 };
 
 /// Returns a warning if a schedule is missing. Only the streams that the caller may read count.
-pub(super) async fn check(client: &Client) -> Option<Finding> {
-    let last = client.cluster().scavenge_status().await.ok()?;
+pub(super) async fn check(client: &Client) -> Result<Option<Finding>, Error> {
+    let last = client.cluster().scavenge_status().await?;
     if is_regular(&last, SystemTime::now()) {
-        return None;
+        return Ok(None);
     }
-    let metadata = latest(client, "$metadata", true).await;
-    let deletions = latest(client, DELETIONS, false).await;
-    let (Some(metadata), Some(deletions)) = (metadata, deletions) else {
-        return Some(Finding::warn(
-            SCAVENGES,
-            "no scavenge is scheduled, and this account may not see whether streams are deleted or have a retention",
-            "run annals doctor as an administrator, or set scavenge_schedule on all nodes",
-        ));
-    };
+    let metadata = latest(client, "$metadata", true).await?;
+    let deletions = latest(client, DELETIONS, false).await?;
     let has_retention = metadata
         .iter()
         .any(|event| hides_events(&event.stream, &event.data));
@@ -51,13 +44,13 @@ pub(super) async fn check(client: &Client) -> Option<Finding> {
             .iter()
             .any(|link| leads_to_application(&link.data))
     {
-        return None;
+        return Ok(None);
     }
-    Some(Finding::warn(
+    Ok(Some(Finding::warn(
         SCAVENGES,
         "streams are deleted or have a retention, but no scavenge is scheduled to reclaim their space",
         "set scavenge_schedule on all nodes, for example to \"daily 03:00\"",
-    ))
+    )))
 }
 
 fn is_regular(last: &ScavengeReply, now: SystemTime) -> bool {
@@ -81,8 +74,12 @@ fn leads_to_application(link: &[u8]) -> bool {
         .is_some_and(|(_, stream)| !stream.starts_with('$'))
 }
 
-/// Returns the latest entries of the index of an event type, or `None` if the caller may not read it.
-async fn latest(client: &Client, event_type: &str, resolve_links: bool) -> Option<Vec<Recorded>> {
+/// Returns the latest entries of the index of an event type.
+async fn latest(
+    client: &Client,
+    event_type: &str,
+    resolve_links: bool,
+) -> Result<Vec<Recorded>, Error> {
     let options = ReadOptions {
         source: Source::Stream {
             name: format!("{}{event_type}", names::EVENT_TYPE),
@@ -103,10 +100,10 @@ async fn latest(client: &Client, event_type: &str, resolve_links: bool) -> Optio
         Ok::<(), Error>(())
     };
 
-    // The index may not exist. Other checks report a node that fails.
+    // The index may not exist.
     match read.await {
-        Err(Error::AccessDenied(_)) => None,
-        Ok(()) | Err(_) => Some(events),
+        Ok(()) | Err(Error::StreamNotFound(_)) => Ok(events),
+        Err(error) => Err(error),
     }
 }
 

@@ -1,6 +1,6 @@
-//! Checks that the cluster runs its resumable work. Nothing is found unless the caller is an operator.
+//! Checks that the cluster runs its resumable work.
 
-use annals_client::{Client, ErrorCode};
+use annals_client::{Client, Error, ErrorCode};
 use annals_proto::annals::v1::Work;
 
 use super::{Check, Finding};
@@ -8,16 +8,14 @@ use super::{Check, Finding};
 /// The maximum number of suspensions that the finding names.
 const NAMED_MAX: usize = 5;
 
-const WORK: Check = Check {
+pub(super) const WORK: Check = Check {
     name: "work",
     code: ErrorCode::DoctorWork,
 };
 
 /// Checks that no work is suspended, and that no member pauses all work.
-pub(super) async fn check(client: &Client) -> Vec<Finding> {
-    let Ok(listed) = client.maintenance().list_work().await else {
-        return Vec::new();
-    };
+pub(super) async fn check(client: &Client) -> Result<Vec<Finding>, Error> {
+    let listed = client.maintenance().list_work().await?;
     let mut findings = vec![finding(&listed.work)];
     for node in listed.paused_by {
         findings.push(Finding::warn(
@@ -26,7 +24,7 @@ pub(super) async fn check(client: &Client) -> Vec<Finding> {
             "restart it without pause_work, or remove it from the cluster if it is lost",
         ));
     }
-    findings
+    Ok(findings)
 }
 
 fn finding(halted: &[Work]) -> Finding {
