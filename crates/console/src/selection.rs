@@ -635,7 +635,10 @@ pub(crate) async fn find(
         until: Some(Place::Position(header.position)),
         ..Query::default()
     };
-    let mut hidden = read(client, &query).await.unwrap_or_default();
+    let mut hidden = match read(client, &query).await {
+        Err(problem) if problem.status().is_client_error() => Vec::new(),
+        result => result?,
+    };
     hidden.pop().map(EventSearch::Found).ok_or_else(not_found)
 }
 

@@ -342,7 +342,7 @@ async fn scavenged_through(client: &Client, after: Option<u64>) -> Result<Option
 ///
 /// # Errors
 /// The cluster is unavailable. An export that continued would lack its warnings.
-fn if_offered<T>(result: Result<T, annals_backup::Error>) -> Result<Option<T>, Failure> {
+pub(super) fn if_offered<T>(result: Result<T, annals_backup::Error>) -> Result<Option<T>, Failure> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(annals_backup::Error::Cluster(error)) if error.is_retryable() => Err(error.into()),

@@ -5,7 +5,7 @@ use annals_client::event_json::EventJson;
 use annals_client::printable::shell_word;
 use annals_client::scan::{Field, ScanQuery};
 use annals_client::system_streams::names;
-use annals_client::{Client, Direction, Filter, Item, Place, Query, Recorded};
+use annals_client::{Client, Direction, Error, Filter, Item, Place, Query, Recorded};
 use axum::response::{IntoResponse as _, Redirect, Response};
 use maud::{Markup, html};
 use uuid::Uuid;
@@ -102,7 +102,7 @@ async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
         &tags,
     )
     .await;
-    let incoming_links = incoming_links(context, event).await;
+    let incoming_links = incoming_links(context, event).await.unwrap_or_else(|error| html! { p.quiet { "The search for links to this event failed: " (error.to_string()) } });
 
     let view_name = context.params.text("as");
     let view = match view_name {
@@ -287,24 +287,35 @@ async fn neighbours(
 
 /// Links to the event that a scan with a limit of 1 finds.
 async fn neighbour_link(client: &Client, query: &ScanQuery) -> Markup {
-    let Ok(mut scanning) = client.events().scan(query).await else {
-        return html! { (NO_VALUE) };
-    };
-    while let Ok(Some(page)) = scanning.next().await {
+    match find_neighbour(client, query).await {
+        Ok(link) => link,
+        Err(error) => html! { span.quiet title=(error.to_string()) { "unknown" } },
+    }
+}
+
+async fn find_neighbour(client: &Client, query: &ScanQuery) -> std::result::Result<Markup, Error> {
+    let mut scanning = client.events().scan(query).await?;
+    while let Some(page) = scanning.next().await? {
         if let Some(position) = page.positions.first()
             && let Some(types) = &page.types
         {
-            return links::event(*position, &String::from_utf8_lossy(&types.bytes));
+            return Ok(links::event(
+                *position,
+                &String::from_utf8_lossy(&types.bytes),
+            ));
         }
     }
-    html! { (NO_VALUE) }
+    Ok(html! { (NO_VALUE) })
 }
 
 /// Lists the streams that contain a link to an event.
-async fn incoming_links(context: &RequestContext, event: &Recorded) -> Markup {
+async fn incoming_links(
+    context: &RequestContext,
+    event: &Recorded,
+) -> std::result::Result<Markup, Error> {
     // By default, only administrators may read the log.
     if !context.is_admin() {
-        return html! {};
+        return Ok(html! {});
     }
     let end = (event.position + LINK_SEARCH_EVENTS).min(context.status.tail);
     let query = Query {
@@ -313,14 +324,12 @@ async fn incoming_links(context: &RequestContext, event: &Recorded) -> Markup {
         until: Some(Place::Position(end)),
         ..Query::default()
     };
-    let Ok(mut reading) = context.client.events().read(&query).await else {
-        return html! {};
-    };
+    let mut reading = context.client.events().read(&query).await?;
 
     let target = format!("{}@{}", event.revision, event.stream);
     let mut streams = Vec::new();
     while streams.len() < LINKS_MAX
-        && let Ok(Some(item)) = reading.next().await
+        && let Some(item) = reading.next().await?
     {
         if let Item::Event(resolved) = item
             && let Some(link) = resolved.event
@@ -329,7 +338,7 @@ async fn incoming_links(context: &RequestContext, event: &Recorded) -> Markup {
             streams.push(link.stream);
         }
     }
-    html! {
+    Ok(html! {
         p.quiet {
             "Links to this event"
             @if end < context.status.tail { " among the next " (count(LINK_SEARCH_EVENTS)) " events" }
@@ -337,7 +346,7 @@ async fn incoming_links(context: &RequestContext, event: &Recorded) -> Markup {
             @if streams.is_empty() { "none." }
             @for stream in streams { (links::stream(&stream)) " " }
         }
-    }
+    })
 }
 
 fn as_command(event: &Recorded) -> String {

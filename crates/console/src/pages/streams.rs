@@ -126,10 +126,12 @@ async fn recently_changed(context: &RequestContext) -> Markup {
     if !context.is_admin() {
         return html! {};
     }
-    let page = EventSelection::latest(None)
+    let Ok(page) = EventSelection::latest(None)
         .page(&context.client, ROWS)
         .await
-        .unwrap_or_default();
+    else {
+        return html! { p.quiet { "The recently changed streams could not be read." } };
+    };
 
     // Keep the latest event of each stream.
     let mut streams = HashSet::new();

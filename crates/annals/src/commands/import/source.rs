@@ -16,6 +16,7 @@ use tokio::sync::mpsc;
 use super::arguments::Arguments;
 use super::lock::lock;
 use super::validator::EventValidator;
+use crate::commands::export::if_offered;
 use crate::commands::last_position;
 use crate::failure::{Code, Failure};
 
@@ -85,7 +86,7 @@ impl Source<'_> {
                 let client = Client::from_connection_string(url).map_err(Failure::usage)?;
                 let end = last_position(&client).await;
                 // Only an administrator may read the holds.
-                let holds = history::holds_in_force(&client).await.unwrap_or_default();
+                let holds = if_offered(history::holds_in_force(&client).await)?.unwrap_or_default();
                 *lock(&validator.holds) = holds;
                 let after = Some(after).filter(|after| *after > 0);
                 tokio::spawn(send_history(client, selection, after, validator, sender));

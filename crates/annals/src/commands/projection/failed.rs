@@ -123,11 +123,21 @@ pub(super) async fn list(
     Ok(())
 }
 
-/// Warns if a printed state is stale because of a failed event, or because the projection does not run. Errors are ignored.
+/// Warns if a printed state is stale because of a failed event, or because the projection does not run.
 pub(super) async fn warn(projections: &Projections, name: &str, partition: &str) {
-    let Ok(info) = projections.info(name).await else {
-        return;
-    };
+    if let Err(error) = warn_if_stale(projections, name, partition).await
+        && error.is_retryable()
+    {
+        eprintln!("warning: cannot check whether this state is stale: {error}");
+    }
+}
+
+async fn warn_if_stale(
+    projections: &Projections,
+    name: &str,
+    partition: &str,
+) -> Result<(), annals_client::Error> {
+    let info = projections.info(name).await?;
     if info.halt.is_some() {
         eprintln!(
             "warning: this state may be stale, because the projection does not run: {}",
@@ -136,10 +146,10 @@ pub(super) async fn warn(projections: &Projections, name: &str, partition: &str)
     } else if !info.is_running() && !info.is_faulted() {
         eprintln!("warning: projection {name} is not running: {}", info.status);
     }
-    let failed = if info.reason.is_empty() {
+    let failed = if info.reason.is_empty() || info.is_faulted() {
         Vec::new()
     } else {
-        projections.failed(name).await.unwrap_or_default()
+        projections.failed(name).await?
     };
     if info.is_faulted() || failed.iter().any(|failure| failure.partition == partition) {
         let name = shell_name(name);
@@ -147,6 +157,7 @@ pub(super) async fn warn(projections: &Projections, name: &str, partition: &str)
             "warning: this state is stale because an event has failed; see: annals projection parked ls {name}"
         );
     }
+    Ok(())
 }
 
 /// Returns true if a projection seems to have failed because it may not emit. The log stores the
