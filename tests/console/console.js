@@ -207,6 +207,9 @@ test("a parked message is replayed, and the others are dropped", async () => {
   assert.match(await annals(["group", "consume", "order-1042", "billing", "--limit", 1]), /OrderPlaced/);
   await page.getByText("0@order-1042").waitFor({ state: "detached" });
   await link("Drop all");
+  // The drop is bound to the count and to the end of the previewed messages.
+  await page.waitForURL(/\/actions\//);
+  assert.match(await page.locator("[name=seen]").inputValue(), /^2 [1-9]\d*$/);
   await act({ preview: "2 parked messages", confirm: { typed: "billing" } });
   await sees("Nothing is parked");
   await link("Settings");
