@@ -102,7 +102,10 @@ async fn show(context: &RequestContext, event: &Recorded) -> Result<WebPage> {
         &tags,
     )
     .await;
-    let incoming_links = incoming_links(context, event).await.unwrap_or_else(|error| html! { p.quiet { "The search for links to this event failed: " (error.to_string()) } });
+    let incoming_links = match incoming_links(context, event).await {
+        Ok(found) => found,
+        Err(error) => html! { p.quiet { "The search for links failed: " (error.to_string()) } },
+    };
 
     let view_name = context.params.text("as");
     let view = match view_name {

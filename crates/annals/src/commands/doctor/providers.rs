@@ -3,9 +3,9 @@
 
 use annals_client::identities::Provider;
 use annals_client::{Client, Error, ErrorCode};
-use futures::future::try_join_all;
+use futures::future::join_all;
 
-use super::{Check, Finding};
+use super::{Check, Finding, runner};
 
 pub(super) const PROVIDERS: Check = Check {
     name: "providers",
@@ -18,7 +18,19 @@ pub(super) async fn check(members: &[(String, Client)]) -> Result<Vec<Finding>, 
         let providers = client.identities().providers().await?;
         Ok::<_, Error>((address.as_str(), providers))
     });
-    Ok(findings(&try_join_all(requests).await?))
+
+    // A member that fails must not hide the problems of the others.
+    let mut responses = Vec::new();
+    let mut errors = Vec::new();
+    for result in join_all(requests).await {
+        match result {
+            Ok(response) => responses.push(response),
+            Err(error) => errors.push(error),
+        }
+    }
+    let mut found = findings(&responses);
+    found.extend(errors.first().map(|error| runner::failed(PROVIDERS, error)));
+    Ok(found)
 }
 
 fn findings(responses: &[(&str, Vec<Provider>)]) -> Vec<Finding> {
