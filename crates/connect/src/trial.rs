@@ -5,6 +5,7 @@ use std::time::Duration;
 use annals_client::connectors::{ConnectorEntry, ConnectorMark, RedactedEvent};
 use annals_client::{Client, Direction, Error, Item, Query, Recorded, when};
 use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, StreamExt as _};
 use jaq_json::Val;
 
 use crate::definition::{
@@ -343,22 +344,41 @@ async fn latest_events(
         direction: Direction::Backwards,
         ..Query::default()
     };
-    let mut reading = client.events().read(&query).await?;
-    let deadline = tokio::time::Instant::now() + SAMPLE_TIMEOUT;
+    let reading = client.events().read(&query).await?;
+    let selected = stream::try_unfold(reading, move |mut reading| async move {
+        loop {
+            let Some(item) = reading.next().await? else {
+                return Ok::<_, Error>(None);
+            };
+            if let Item::Event(resolved) = item
+                && let Some(event) = resolved.event
+                && source.selects(&event)
+            {
+                return Ok(Some((event, reading)));
+            }
+        }
+    });
+    take_sample(selected.boxed(), limit, SAMPLE_TIMEOUT).await
+}
 
+/// Takes up to `limit` events that arrive within `timeout`.
+async fn take_sample<T>(
+    mut selected: BoxStream<'_, Result<T, Error>>,
+    limit: usize,
+    timeout: Duration,
+) -> Result<EventSample<T>, Error> {
+    let deadline = tokio::time::Instant::now() + timeout;
     let mut events = Vec::new();
     let mut timed_out = false;
     while events.len() < limit {
-        let Ok(result) = tokio::time::timeout_at(deadline, reading.next()).await else {
+        let Ok(next) = tokio::time::timeout_at(deadline, selected.next()).await else {
             timed_out = true;
             break;
         };
-        let Some(item) = result? else {
+        let Some(event) = next else {
             break;
         };
-        if let Item::Event(resolved) = item {
-            events.extend(resolved.event.filter(|event| source.selects(event)));
-        }
+        events.push(event?);
     }
     Ok(EventSample { events, timed_out })
 }
@@ -441,4 +461,23 @@ fn describe(target: &TargetSettings, outbound: &Outbound) -> Vec<String> {
         }
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_search_that_stalls_differs_from_one_that_ends() {
+        let one_event = || stream::iter([Ok::<u8, Error>(1)]);
+        let ended = take_sample(one_event().boxed(), 2, SAMPLE_TIMEOUT).await;
+        assert!(!ended.expect("a sample").timed_out);
+
+        let stalling = one_event().chain(stream::pending()).boxed();
+        let stalled = take_sample(stalling, 2, Duration::ZERO)
+            .await
+            .expect("a sample");
+        assert!(stalled.timed_out);
+        assert_eq!(stalled.events, [1]);
+    }
 }
