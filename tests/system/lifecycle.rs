@@ -690,6 +690,15 @@ fn a_replica_follows_for_good_and_may_leave_when_it_stops() {
         "{}",
         nodes.said(replica)
     );
+
+    // The option does not change the role of a member, and the node reports that.
+    let warning = "replica has no effect";
+    assert!(!nodes.said(voter).contains(warning));
+    nodes.terminate(voter);
+    let port = nodes.port(voter);
+    nodes.cluster.add_argument(port, "--replica");
+    nodes.start(voter);
+    nodes.says(voter, warning);
 }
 
 /// Returns a voter and a replica that leaves when it stops, both ready, with an event.
