@@ -3,7 +3,7 @@ SELECT * FROM streams s, LATERAL (SELECT * FROM events e WHERE e.stream = s.stre
 SELECT (SELECT max(position) FROM events e WHERE e.stream = s.stream GROUP BY e.stream) FROM streams s;
 SELECT e FROM events e;
 SELECT position FROM events ORDER BY revision FETCH FIRST 1 ROW WITH TIES;
-SELECT 1.5::real;
+SELECT '10:00'::timetz;
 SELECT ln(2.0);
 SELECT to_char(1234.5, '9.99EEEE');
 SELECT 'Jan 31 2026'::date;

@@ -83,6 +83,7 @@ def test_what_the_documentation_lists_as_rejected_is_rejected(annals, postgres):
 ARGUMENTS = r"""
     NULL ; '1' ; 'a' ; '' ; true ; 0 ; 1 ; -1 ; 2 ; 7 ; 3::int2 ; -32768::int4::int2 ; 5::int8 ; -9223372036854775808
     0.0 ; 0.5 ; -2.50 ; 1234.5678 ; 1e-20 ; 0::float8 ; 2.5::float8 ; -0.1::float8 ; 1e300::float8 ; 'NaN'::float8
+    0.1::real ; -2.5::real ; 3e38::real ; 'NaN'::real
     '-Infinity'::float8 ; NULL::int ; NULL::text ; ''::text ; 'a'::text ; 'Zoë a-b'::text ; '2'::text ; ' 1.50 '::text
     'day'::text ; 'epoch'::text ; 'Europe/Berlin'::text ; '%a_'::text ; '(a)*'::text ; '\x61ff'::bytea
     date '2024-03-10' ; time '23:59:59.5' ; timestamp '2024-11-03 01:30' ; timestamptz '1969-12-31 23:59:59.25Z'
@@ -90,7 +91,9 @@ ARGUMENTS = r"""
     ' 1.0 '::json ; '{"a": 1.0}'::jsonb ; '["a", [2]]'::jsonb ; '"a"'::jsonb ; 'null'::jsonb ; '2.5'::jsonb
     ARRAY['a', '1'] ; ARRAY[1, NULL] ; '{}'::text[] ; '00000000-0000-0000-0000-00000000000a'::uuid
 """
-TYPES = "bool int2 int4 int8 numeric float8 text bytea uuid json jsonb date time timestamp timestamptz interval text[]"
+TYPES = """
+    bool int2 int4 int8 numeric real float8 text bytea uuid json jsonb date time timestamp timestamptz interval text[]
+"""
 
 
 def random_call(chance, names, arguments):

@@ -360,7 +360,7 @@ fn a_condition_protects_the_expressions_after_it() {
 #[test]
 fn what_the_engine_does_not_implement_is_rejected_instead_of_ignored() {
     for sql in [
-        "SELECT 1.5::real",
+        "SELECT '10:00'::timetz",
         "SELECT ln(2.0)",
         "SELECT e FROM events e",
         "SELECT 1 FROM events ORDER BY revision FETCH FIRST 1 ROW WITH TIES",

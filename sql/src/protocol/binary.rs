@@ -234,7 +234,7 @@ fn read_value(reader: &mut Reader<'_>, ty: &Type) -> Result<String, Error> {
         Type::INT4 => ScalarValue::from(reader.i32()?),
         Type::INT8 => ScalarValue::from(reader.i64()?),
         Type::OID => ScalarValue::from(i64::from(reader.u32()?)),
-        Type::FLOAT4 => ScalarValue::from(f64::from(f32::from_be_bytes(reader.array()?))),
+        Type::FLOAT4 => ScalarValue::from(f32::from_be_bytes(reader.array()?)),
         Type::FLOAT8 => ScalarValue::from(f64::from_be_bytes(reader.array()?)),
         Type::BYTEA => ScalarValue::Binary(Some(reader.bytes(rest)?.to_vec())),
         Type::DATE => match reader.i32()? {

@@ -22,6 +22,7 @@ fn results_and_parameters_have_the_bytes_of_postgresql() {
     let cases: [(Type, ScalarValue, &str, &str); 11] = [
         (Type::INT2, (-2i16).into(), "fffe", "-2"),
         (Type::INT8, 258i64.into(), "0000000000000102", "258"),
+        (Type::FLOAT4, 0.1f32.into(), "3dcccccd", "0.1"),
         (Type::FLOAT8, 1.5f64.into(), "3ff8000000000000", "1.5"),
         (
             Type::DATE,

@@ -37,3 +37,15 @@ SELECT n::int8, n, n::int2::int4 FROM generate_series(1, 2) n ORDER BY n::int8;
 SELECT '0'::float8, '-0'::float8, avg(n), sum(n) FROM (VALUES ('-0'::float8)) v(n);
 SELECT n = 'NaN', count(*) FROM (VALUES (1::float8)) v(n) GROUP BY n = 'NaN';
 SELECT - + 2 ^ 2, 2*-3, 2<-3, 2>-3, 2=-2, 2>=-2, 2<=-2, 2+-2, 2<>-2, 2/-1, 2>+1, 2<+1;
+-- The type real.
+SELECT 0.1::real, 100000::float4, 1000000::float(24), 0.1::float(25), 1234567::real, 0.0001::real, 0.00001::real, '-0'::real, real '1e-45', ' nan '::real, '-inf'::real;
+SELECT 9e9::real, 33554448::real, 1048576.25::real, 1048576.75::real, '7.038531e-26'::real, 3.4028235e38::real, 16777217::real, 9007199791611905::real;
+SELECT (2::float8 ^ n)::real, (1.1::float8 ^ n)::real, (n * 1e9)::real FROM generate_series(-149, 127) n;
+SELECT 0.1::real::float8, 0.1::real::numeric, 1234565::real::numeric, 2.5::real::int, 3.5::real::int8, 0.1::float8::real, '0.1'::jsonb::real, 0.1::real::text;
+SELECT r + r, r - 1, r * 1.5, 1::int2 / r, r / 3::real, r + '0.2', r * 2::float8, -r, abs(r), r ^ 2, round(r), sqrt(r), r * interval '1 hour' FROM (VALUES (0.1::real)) v(r);
+SELECT r = 0.1, r = '0.1', r IN (0.1), r IN (0.1, 0.2), 0.1 IN (0.1::real, 0.2::real), r = ANY (ARRAY[0.1]), r IN (SELECT 0.1), r BETWEEN 0 AND 0.1, r BETWEEN '0' AND '0.1', CASE r WHEN 0.1 THEN 1 WHEN '0.1' THEN 2 END, r IS DISTINCT FROM 0.1 FROM (VALUES (0.1::real)) v(r);
+SELECT coalesce(r, 1.5), greatest(r, 0.2), least(r, 1::float8), nullif(r, 0.1), nullif(1, r), ARRAY[r, 1], to_json(r), to_jsonb(r * 1e10::real), to_json('NaN'::real) FROM (VALUES (0.1::real)) v(r);
+SELECT sum(r), avg(r), min(r), max(r), stddev(r), var_pop(r), sum(DISTINCT r), array_agg(r), percentile_cont(0.3) WITHIN GROUP (ORDER BY r), mode() WITHIN GROUP (ORDER BY r) FROM (VALUES (16777216::real), (1), (1), (0.1), (NULL)) v(r);
+SELECT r, count(*), sum(r) OVER (ORDER BY r) FROM (VALUES (0::real), ('-0'), ('NaN'), (0.1), (-1), ('NaN')) v(r) GROUP BY r ORDER BY r;
+SELECT * FROM (VALUES (0.1::real), (0.5)) a(r) FULL JOIN (VALUES (0.1), (0.5)) b(r) USING (r);
+SELECT 0.1::real UNION SELECT 0.1;

@@ -363,22 +363,24 @@ impl Binder<'_> {
                 Expr::new(Op::Coalesce, arguments, ty)
             }
             ("greatest" | "least", [_, ..]) => {
-                let ty = comparison_type(
+                comparison_type(
                     Comparison::Less,
                     arguments.iter().map(|argument| argument.ty),
                 )?;
+                let (arguments, ty) = self.unify(name, arguments)?;
                 let wanted = if name == "least" {
                     Ordering::Less
                 } else {
                     Ordering::Greater
                 };
-                Expr::new(Op::Extreme(wanted), self.cast_all(arguments, ty)?, ty)
+                Expr::new(Op::Extreme(wanted), arguments, ty)
             }
             ("nullif", [value, other]) => {
                 // The value is converted only if PostgreSQL has no `=` for the two types as they are.
                 let is_equal = self.compare(value.clone(), Comparison::Equal, other.clone())?;
                 let compared = &is_equal.args[0];
                 let keeps_type = compared.ty.is_integer()
+                    || value.ty == Type::Float4
                     || matches!(compared.ty, Type::Timestamp | Type::Timestamptz);
                 let result = self.copy(if keeps_type && value.ty != Type::Unknown {
                     value

@@ -38,11 +38,20 @@ pub(crate) fn comparison_type(
     comparison: Comparison,
     types: impl IntoIterator<Item = Type>,
 ) -> Result<Type> {
-    match widest(types) {
+    let types: Vec<_> = types.into_iter().collect();
+    match widest(types.iter().copied()) {
+        // PostgreSQL does not round the other operand, so `0.1::real = 0.1` is false.
+        Ok(Type::Float4) if mixes_real(&types) => Ok(Type::Float8),
         Ok(ty) if ty.is_comparable() => Ok(ty),
         Ok(ty) => Err(functions::undefined(comparison.symbol(), &[ty, ty])),
         Err((left, right)) => Err(functions::undefined(comparison.symbol(), &[left, right])),
     }
+}
+
+/// True if there is a `real` and a value of another type.
+fn mixes_real(types: &[Type]) -> bool {
+    let is_other = |ty: &Type| !matches!(ty, Type::Float4 | Type::Unknown);
+    types.contains(&Type::Float4) && types.iter().any(is_other)
 }
 
 impl Binder<'_> {
@@ -130,6 +139,24 @@ impl Binder<'_> {
     pub(super) fn unify(&mut self, construct: &str, exprs: Vec<Expr>) -> Result<(Vec<Expr>, Type)> {
         let ty = common_type(construct, exprs.iter().map(|expr| expr.ty))?;
         Ok((self.cast_all(exprs, ty)?, ty))
+    }
+
+    /// Converts the elements of an `IN` list of several constants to their common type with the value.
+    /// It matters only for `real`: `0.1::real IN (0.1, 0.2)` is true, unlike `0.1::real IN (0.1)`.
+    pub(super) fn round_list(&mut self, value: Type, elements: Vec<Expr>) -> Result<Vec<Expr>> {
+        let mut types = vec![value];
+        types.extend(elements.iter().map(|element| element.ty));
+        if elements.len() == 1 || !mixes_real(&types) {
+            return Ok(elements);
+        }
+        if elements.iter().any(|element| !element.columns().is_empty()) {
+            return Err(Error::unsupported(
+                "an IN list of columns that mixes real with other types",
+            )
+            .with_hint("Cast all values to one type."));
+        }
+        comparison_type(Comparison::Equal, types.iter().copied())?;
+        self.cast_all(elements, common_type("IN", types)?)
     }
 
     pub(super) fn compare(

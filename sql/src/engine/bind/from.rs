@@ -151,13 +151,13 @@ impl Binder<'_> {
                     scope::find(fields, name)?.ok_or_else(|| scope::undefined_column(name))?;
                 Ok::<_, Error>(fields[index].expr.clone())
             });
-            let is_equal = self.compare(left?, Comparison::Equal, right?)?;
+            let pair = [left?, right?];
+            let is_equal = self.compare(pair[0].clone(), Comparison::Equal, pair[1].clone())?;
+            let (pair, ty) = self.unify("JOIN/USING", pair.into())?;
             let expr = match kind {
-                JoinKind::Inner | JoinKind::Left => is_equal.args[0].clone(),
-                JoinKind::Right => is_equal.args[1].clone(),
-                JoinKind::Full => {
-                    Expr::new(Op::Coalesce, is_equal.args.clone(), is_equal.args[0].ty)
-                }
+                JoinKind::Inner | JoinKind::Left => pair[0].clone(),
+                JoinKind::Right => pair[1].clone(),
+                JoinKind::Full => Expr::new(Op::Coalesce, pair, ty),
             };
             merged.push(Field {
                 name: name.clone(),

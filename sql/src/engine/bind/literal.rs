@@ -167,7 +167,11 @@ pub(crate) fn data_type(written: &DataType) -> Result<(Type, Modifier, String)> 
         DataType::SmallInt(None) => "int2".to_owned(),
         DataType::Int(None) | DataType::Integer(None) => "int4".to_owned(),
         DataType::BigInt(None) => "int8".to_owned(),
-        DataType::DoublePrecision | DataType::Float(ExactNumberInfo::None) => "float8".to_owned(),
+        DataType::Real | DataType::Float(ExactNumberInfo::Precision(1..=24)) => "float4".to_owned(),
+        DataType::DoublePrecision
+        | DataType::Float(ExactNumberInfo::None | ExactNumberInfo::Precision(25..=53)) => {
+            "float8".to_owned()
+        }
         DataType::Time(None, TimezoneInfo::WithoutTimeZone) => "time".to_owned(),
         DataType::Timestamp(None, TimezoneInfo::WithoutTimeZone) => "timestamp".to_owned(),
         DataType::Timestamp(None, TimezoneInfo::WithTimeZone) => "timestamptz".to_owned(),
@@ -181,9 +185,6 @@ pub(crate) fn data_type(written: &DataType) -> Result<(Type, Modifier, String)> 
     };
     match Type::from_name(&name) {
         Some(ty) => Ok((ty, modifier, name)),
-        None if name == "real" || name == "float4" => {
-            Err(Error::unsupported("the type real").with_hint("Use double precision or numeric."))
-        }
         None => Err(Error::unsupported(format!("the type {name}"))),
     }
 }

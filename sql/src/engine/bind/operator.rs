@@ -151,6 +151,7 @@ impl Binder<'_> {
         }
         let value = self.expr(value)?;
         let elements = self.exprs(list)?;
+        let elements = self.round_list(value.ty, elements)?;
         let ty = comparison_type(
             Comparison::Equal,
             [&value].into_iter().chain(&elements).map(|expr| expr.ty),

@@ -10,9 +10,9 @@ use super::{Body, Registry, json, math};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::plan::Direction;
 use crate::engine::types::Type::{
-    self, Any, AnyArray, Bool, Float8, Int2, Int4, Int8, Json, Jsonb, Text,
+    self, Any, AnyArray, Bool, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Text,
 };
-use crate::engine::types::{Numeric, Value, Zone, cast};
+use crate::engine::types::{Numeric, Value, Zone, cast, float};
 
 /// The algorithm of an aggregate function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +94,7 @@ pub(super) fn register(r: &mut Registry) {
             Fold::Regression(regression),
         );
     }
+    add("sum", &[Float4], Float4, Fold::Sum);
     add("sum", &[Type::Interval], Type::Interval, Fold::Sum);
     add("avg", &[Type::Interval], Type::Interval, Fold::Average);
 
@@ -104,7 +105,7 @@ pub(super) fn register(r: &mut Registry) {
         Type::Timestamptz,
         Type::Interval,
     ];
-    for ty in [Int2, Int4, Int8, numeric, Float8, Text]
+    for ty in [Int2, Int4, Int8, numeric, Float4, Float8, Text]
         .into_iter()
         .chain(times)
     {
@@ -359,6 +360,7 @@ fn add(left: &Value<'_>, right: &Value<'_>) -> Result<Value<'static>> {
         (Value::Int(left), Value::Int(right)) if left.checked_add(*right).is_some() => {
             Ok(Value::Int(left + right))
         }
+        (Value::Real(_), _) => float::narrow(left.float() + right.float()),
         (Value::Float(_), _) => {
             math::finite(&[left.view(), right.view()], left.float() + right.float())
         }
@@ -406,10 +408,7 @@ fn fold_rows(
             let variance = squared_deviations(values.map(Value::float))
                 / (rows.len() - usize::from(is_sample)) as f64;
             if variance.is_infinite() {
-                return Err(Error::new(
-                    code::OUT_OF_RANGE,
-                    "value out of range: overflow",
-                ));
+                return Err(float::overflow());
             }
             Ok(Value::Float(if is_root {
                 variance.sqrt()
@@ -483,10 +482,7 @@ fn regress(regression: Regression, rows: &[&[Value<'static>]]) -> Result<Value<'
         .into_iter()
         .all(f64::is_finite)
     {
-        return Err(Error::new(
-            code::OUT_OF_RANGE,
-            "value out of range: overflow",
-        ));
+        return Err(float::overflow());
     }
 
     Ok(Value::Float(match regression {

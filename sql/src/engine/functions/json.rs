@@ -383,7 +383,11 @@ pub(crate) fn object<'a, 'b: 'a>(
                     "the key of a JSON object must not be null",
                 ));
             }
-            Value::Json(_) | Value::Jsonb(_) | Value::Array(_) | Value::Float(_) => {
+            Value::Json(_)
+            | Value::Jsonb(_)
+            | Value::Array(_)
+            | Value::Real(_)
+            | Value::Float(_) => {
                 return Err(invalid_parameter(
                     "the key of a JSON object must not be JSON, an array or a float",
                 ));

@@ -2,9 +2,9 @@
 
 use super::{Arguments, Registry, RowSet, Scalar, invalid_parameter};
 use crate::engine::error::{Error, Result, code};
-use crate::engine::types::Type::{Float8, Int2, Int4, Int8, Numeric};
+use crate::engine::types::Type::{Float4, Float8, Int2, Int4, Int8, Numeric};
 use crate::engine::types::cast::integer;
-use crate::engine::types::{self, Rounding, Value};
+use crate::engine::types::{self, Rounding, Value, float};
 
 const USE_FLOAT: &str = "Cast the argument to double precision.";
 
@@ -13,6 +13,7 @@ const RADIANS_PER_DEGREE: f64 = std::f64::consts::PI / 180.0;
 pub(super) fn register(registry: &mut Registry) {
     register_integers(registry);
     register_numerics(registry);
+    register_reals(registry);
     register_floats(registry);
 }
 
@@ -109,18 +110,40 @@ fn register_numerics(r: &mut Registry) {
     }
 }
 
+/// Only these operations return a `real`, and only if all operands are. A double has enough bits that
+/// rounding its result again gives the nearest `real`.
+fn register_reals(r: &mut Registry) {
+    let binary: [(&str, Scalar); 4] = [
+        ("+", |a| float::narrow(a[0].float() + a[1].float())),
+        ("-", |a| float::narrow(a[0].float() - a[1].float())),
+        ("*", |a| float::narrow(a[0].float() * a[1].float())),
+        ("/", |a| float::narrow(divide_floats(a)?.float())),
+    ];
+    for (name, body) in binary {
+        r.scalar(name, &[Float4, Float4], Float4, body);
+    }
+    r.scalar("+", &[Float4], Float4, |a| Ok(a[0].to_static()));
+    r.scalar("-", &[Float4], Float4, |a| float::narrow(-a[0].float()));
+    r.scalar("abs", &[Float4], Float4, |a| {
+        float::narrow(a[0].float().abs())
+    });
+}
+
 fn register_floats(r: &mut Registry) {
-    let binary: [(&str, Scalar); 7] = [
+    let binary: [(&str, Scalar); 4] = [
         ("+", |a| finite(a, a[0].float() + a[1].float())),
         ("-", |a| finite(a, a[0].float() - a[1].float())),
         ("*", |a| nonzero(a, a[0].float() * a[1].float())),
         ("/", divide_floats),
-        ("^", power),
-        ("power", power),
-        ("pow", power),
     ];
     for (name, body) in binary {
-        r.scalar(name, &[Float8, Float8], Float8, body);
+        // The mixed overloads make `real + integer` a double, as in PostgreSQL.
+        for parameters in [[Float8, Float8], [Float4, Float8], [Float8, Float4]] {
+            r.scalar(name, &parameters, Float8, body);
+        }
+    }
+    for name in ["^", "power", "pow"] {
+        r.scalar(name, &[Float8, Float8], Float8, power);
     }
 
     let unary: [(&str, Scalar); 14] = [
@@ -149,12 +172,12 @@ fn register_floats(r: &mut Registry) {
         r.scalar(name, &[Float8], Float8, body);
     }
     let trigonometric: [(&str, Scalar); 8] = [
-        ("sin", |a| real(a, a[0].float().sin())),
-        ("cos", |a| real(a, a[0].float().cos())),
-        ("tan", |a| real(a, a[0].float().tan())),
-        ("asin", |a| real(a, a[0].float().asin())),
-        ("acos", |a| real(a, a[0].float().acos())),
-        ("atan", |a| real(a, a[0].float().atan())),
+        ("sin", |a| in_domain(a, a[0].float().sin())),
+        ("cos", |a| in_domain(a, a[0].float().cos())),
+        ("tan", |a| in_domain(a, a[0].float().tan())),
+        ("asin", |a| in_domain(a, a[0].float().asin())),
+        ("acos", |a| in_domain(a, a[0].float().acos())),
+        ("atan", |a| in_domain(a, a[0].float().atan())),
         ("radians", |a| nonzero(a, a[0].float() * RADIANS_PER_DEGREE)),
         ("degrees", |a| nonzero(a, a[0].float() / RADIANS_PER_DEGREE)),
     ];
@@ -219,10 +242,7 @@ pub(crate) fn finite(arguments: &[Value<'_>], result: f64) -> Result<Value<'stat
             .iter()
             .all(|argument| argument.float().is_finite())
     {
-        return Err(Error::new(
-            code::OUT_OF_RANGE,
-            "value out of range: overflow",
-        ));
+        return Err(float::overflow());
     }
     Ok(Value::Float(result))
 }
@@ -234,10 +254,7 @@ fn nonzero(arguments: &[Value<'_>], result: f64) -> Result<Value<'static>> {
             .iter()
             .all(|argument| argument.float().is_finite() && argument.float() != 0.0)
     {
-        return Err(Error::new(
-            code::OUT_OF_RANGE,
-            "value out of range: underflow",
-        ));
+        return Err(float::underflow());
     }
     finite(arguments, result)
 }
@@ -290,7 +307,7 @@ fn logarithm(arguments: &Arguments<'_>, logarithm: fn(f64) -> f64) -> Result<Val
 }
 
 /// Rejects the result for an argument outside of a function's domain.
-fn real(arguments: &Arguments<'_>, result: f64) -> Result<Value<'static>> {
+fn in_domain(arguments: &Arguments<'_>, result: f64) -> Result<Value<'static>> {
     if result.is_nan() && !arguments[0].float().is_nan() {
         return Err(Error::new(code::OUT_OF_RANGE, "input is out of range"));
     }

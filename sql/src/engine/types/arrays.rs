@@ -7,13 +7,13 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, BinaryBuilder, BooleanArray, Date32Array, Float64Array, Int64Array,
-    IntervalMonthDayNanoArray, ListArray, StringBuilder, Time64MicrosecondArray,
+    Array, ArrayRef, AsArray, BinaryBuilder, BooleanArray, Date32Array, Float32Array, Float64Array,
+    Int64Array, IntervalMonthDayNanoArray, ListArray, StringBuilder, Time64MicrosecondArray,
     TimestampMicrosecondArray,
 };
 use arrow::buffer::{NullBuffer, OffsetBuffer};
 use arrow::datatypes::{
-    DataType, Date32Type, Field, Float64Type, Int16Type, Int32Type, Int64Type,
+    DataType, Date32Type, Field, Float32Type, Float64Type, Int16Type, Int32Type, Int64Type,
     IntervalMonthDayNano, IntervalMonthDayNanoType, IntervalUnit, Time64MicrosecondType, TimeUnit,
     TimestampMicrosecondType,
 };
@@ -30,6 +30,7 @@ impl Type {
         match self {
             Type::Bool => DataType::Boolean,
             Type::Int2 | Type::Int4 | Type::Int8 => DataType::Int64,
+            Type::Float4 => DataType::Float32,
             Type::Float8 => DataType::Float64,
             Type::Bytea => DataType::Binary,
             Type::Date => DataType::Date32,
@@ -74,6 +75,7 @@ pub(crate) fn read(array: &dyn Array, row: usize, ty: Type) -> Value<'_> {
         DataType::Int16 => Value::Int(array.as_primitive::<Int16Type>().value(row).into()),
         DataType::Int32 => Value::Int(array.as_primitive::<Int32Type>().value(row).into()),
         DataType::Int64 => Value::Int(array.as_primitive::<Int64Type>().value(row)),
+        DataType::Float32 => Value::Real(array.as_primitive::<Float32Type>().value(row)),
         DataType::Float64 => Value::Float(array.as_primitive::<Float64Type>().value(row)),
         DataType::Binary => Value::Bytes(array.as_binary::<i32>().value(row).into()),
         DataType::Date32 => Value::Date(array.as_primitive::<Date32Type>().value(row).into()),
@@ -169,6 +171,11 @@ pub(crate) fn build(ty: Type, values: &[Value<'_>]) -> ArrayRef {
                 .collect::<BooleanArray>(),
         ),
         Type::Int2 | Type::Int4 | Type::Int8 => Arc::new(integers.collect::<Int64Array>()),
+        Type::Float4 => Arc::new(
+            present
+                .map(|value| value.map(|real| real.float() as f32))
+                .collect::<Float32Array>(),
+        ),
         Type::Float8 => Arc::new(
             present
                 .map(|value| value.map(Value::float))

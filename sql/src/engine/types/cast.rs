@@ -2,7 +2,7 @@
 
 use super::datetime::{self, DAY};
 use super::json::{self, Kind};
-use super::{Interval, Numeric, Type, Value, Zone};
+use super::{Interval, Numeric, Type, Value, Zone, float};
 use crate::engine::error::{Error, Result, code, excerpt};
 
 /// True if an explicit cast between these types is supported.
@@ -33,33 +33,13 @@ pub(crate) fn apply(value: Value<'_>, target: Type, zone: Zone) -> Result<Value<
 
         (Value::Bool(flag), Type::Int4) => Value::Int(flag.into()),
         (Value::Int(number), Type::Bool) => Value::Bool(number != 0),
-        (Value::Int(number), Type::Numeric) => Value::Numeric(number.into()),
-        (Value::Int(number), Type::Float8) => Value::Float(number as f64),
-        (Value::Int(number), _) => integer(Some(number), target)?,
-        (Value::Numeric(number), Type::Float8) => parse_float(&number.to_string())?,
-        (Value::Numeric(number), _) if target.is_integer() => integer(number.to_int(), target)?,
-        (Value::Float(number), Type::Numeric) => Value::Numeric(Numeric::from_float(number)?),
-        (Value::Float(number), _) if target.is_integer() => {
-            let rounded = if number.is_nan() {
-                i128::MAX
-            } else {
-                number.round_ties_even() as i128
-            };
-            integer(rounded.try_into().ok(), target)?
+        (number @ (Value::Int(_) | Value::Numeric(_) | Value::Real(_) | Value::Float(_)), _) => {
+            convert_number(number, target)?
         }
 
         (Value::Json(text), Type::Jsonb) => json::normalize(&text)?,
         (Value::Jsonb(text), Type::Json) => Value::Json(text),
-        (Value::Jsonb(text), _) if target != Type::Jsonb => match (Kind::of(&text), target) {
-            (Kind::Boolean, Type::Bool) => Value::Bool(text == "true"),
-            (Kind::Number, _) if target.is_number() => {
-                apply(Value::Numeric(Numeric::parse(&text)?), target, zone)?
-            }
-            (kind, _) => {
-                let message = format!("cannot cast jsonb {} to type {target}", kind.name());
-                return Err(Error::new(code::INVALID_PARAMETER, message));
-            }
-        },
+        (Value::Jsonb(text), _) if target != Type::Jsonb => from_jsonb(&text, target)?,
 
         (Value::Date(days), _) => from_local(days * DAY, target, zone)?,
         (Value::Timestamp(micros), _) => from_local(micros, target, zone)?,
@@ -75,6 +55,50 @@ pub(crate) fn apply(value: Value<'_>, target: Type, zone: Zone) -> Result<Value<
         }
         (unchanged, _) => unchanged,
     })
+}
+
+/// Converts between the types of numbers. Each conversion rounds only once.
+fn convert_number(number: Value<'_>, target: Type) -> Result<Value<'_>> {
+    match (&number, target) {
+        (Value::Int(whole), Type::Numeric) => Ok(Value::Numeric((*whole).into())),
+        (Value::Int(whole), Type::Float4) => Ok(Value::Real(*whole as f32)),
+        (Value::Int(whole), Type::Float8) => Ok(Value::Float(*whole as f64)),
+        (Value::Int(whole), _) => integer(Some(*whole), target),
+
+        (Value::Numeric(_), Type::Numeric) => Ok(number),
+        (Value::Numeric(exact), Type::Float4 | Type::Float8) => {
+            float::parse(&exact.to_string(), target)
+        }
+        (Value::Numeric(exact), _) => integer(exact.to_int(), target),
+
+        (Value::Real(_), Type::Numeric) => {
+            Numeric::from_float(number.float(), float::REAL_DIGITS).map(Value::Numeric)
+        }
+        (_, Type::Numeric) => {
+            Numeric::from_float(number.float(), float::DOUBLE_DIGITS).map(Value::Numeric)
+        }
+        (_, Type::Float4) => float::narrow(number.float()),
+        (_, Type::Float8) => Ok(Value::Float(number.float())),
+        _ if number.float().is_nan() => integer(None, target),
+        _ => {
+            let rounded = number.float().round_ties_even() as i128;
+            integer(rounded.try_into().ok(), target)
+        }
+    }
+}
+
+/// Converts a `jsonb` scalar to a boolean or a number.
+fn from_jsonb(jsonb: &str, target: Type) -> Result<Value<'static>> {
+    match Kind::of(jsonb) {
+        Kind::Boolean if target == Type::Bool => Ok(Value::Bool(jsonb == "true")),
+        Kind::Number if target.is_number() => {
+            convert_number(Value::Numeric(Numeric::parse(jsonb)?), target)
+        }
+        kind => {
+            let message = format!("cannot cast jsonb {} to type {target}", kind.name());
+            Err(Error::new(code::INVALID_PARAMETER, message))
+        }
+    }
 }
 
 /// Converts a wall-clock time to a date or time type.
@@ -119,7 +143,7 @@ pub(crate) fn parse(text: &str, ty: Type, zone: Zone) -> Result<Value<'static>> 
             Err(_) => return Err(invalid()),
         },
         Type::Numeric => Value::Numeric(Numeric::parse(text)?),
-        Type::Float8 => parse_float(text)?,
+        Type::Float4 | Type::Float8 => float::parse(text, ty)?,
         Type::Bytea => Value::Bytes(parse_bytes(text).ok_or_else(invalid)?.into()),
         Type::Uuid if text.starts_with("urn:") => return Err(invalid()),
         Type::Uuid => Value::text(
@@ -170,23 +194,6 @@ pub(crate) fn parse_bool(text: &str) -> Option<bool> {
         start if "false".starts_with(start) || "no".starts_with(start) => Some(false),
         _ => None,
     }
-}
-
-fn parse_float(text: &str) -> Result<Value<'static>> {
-    let number: f64 = text
-        .trim_ascii()
-        .parse()
-        .map_err(|_| invalid_input(Type::Float8, text))?;
-    let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
-    let has_digits = mantissa.contains(|digit| matches!(digit, '1'..='9'));
-    if has_digits && (number == 0.0 || number.is_infinite()) {
-        let message = format!(
-            "\"{}\" is out of range for type double precision",
-            excerpt(text)
-        );
-        return Err(Error::new(code::OUT_OF_RANGE, message));
-    }
-    Ok(Value::Float(number))
 }
 
 /// Parses the hex format, or text without backslashes.

@@ -3,6 +3,7 @@
 pub(crate) mod arrays;
 pub(crate) mod cast;
 pub(crate) mod datetime;
+pub(crate) mod float;
 mod interval;
 pub(crate) mod json;
 mod numeric;
@@ -29,6 +30,7 @@ pub(crate) enum Type {
     Int4,
     Int8,
     Numeric,
+    Float4,
     Float8,
     Text,
     Bytea,
@@ -49,12 +51,13 @@ pub(crate) enum Type {
 }
 
 /// Each type that can be an element, with its names on the wire: alone, and in an array.
-static ELEMENTS: [(Type, WireType, WireType); 16] = [
+static ELEMENTS: [(Type, WireType, WireType); 17] = [
     (Type::Bool, WireType::BOOL, WireType::BOOL_ARRAY),
     (Type::Int2, WireType::INT2, WireType::INT2_ARRAY),
     (Type::Int4, WireType::INT4, WireType::INT4_ARRAY),
     (Type::Int8, WireType::INT8, WireType::INT8_ARRAY),
     (Type::Numeric, WireType::NUMERIC, WireType::NUMERIC_ARRAY),
+    (Type::Float4, WireType::FLOAT4, WireType::FLOAT4_ARRAY),
     (Type::Float8, WireType::FLOAT8, WireType::FLOAT8_ARRAY),
     (Type::Text, WireType::TEXT, WireType::TEXT_ARRAY),
     (Type::Bytea, WireType::BYTEA, WireType::BYTEA_ARRAY),
@@ -133,7 +136,7 @@ impl Type {
     }
 
     pub(crate) fn is_number(self) -> bool {
-        self.is_integer() || matches!(self, Type::Numeric | Type::Float8)
+        self.is_integer() || matches!(self, Type::Numeric | Type::Float4 | Type::Float8)
     }
 
     /// True for the type of a category that wins among overloads.
@@ -154,7 +157,12 @@ impl Type {
     pub(crate) fn needs_key(self) -> bool {
         matches!(
             self,
-            Type::Numeric | Type::Float8 | Type::Interval | Type::Jsonb | Type::Array(_)
+            Type::Numeric
+                | Type::Float4
+                | Type::Float8
+                | Type::Interval
+                | Type::Jsonb
+                | Type::Array(_)
         )
     }
 
@@ -166,6 +174,7 @@ impl Type {
                 Type::Int4,
                 Type::Int8,
                 Type::Numeric,
+                Type::Float4,
                 Type::Float8,
             ],
             &[Type::Date, Type::Timestamp, Type::Timestamptz],
@@ -193,6 +202,7 @@ impl fmt::Display for Type {
             Type::Int4 => "integer",
             Type::Int8 => "bigint",
             Type::Numeric => "numeric",
+            Type::Float4 => "real",
             Type::Float8 => "double precision",
             Type::Text => "text",
             Type::Bytea => "bytea",

@@ -97,9 +97,9 @@ impl Numeric {
         })
     }
 
-    /// Keeps the 15 digits that a double always represents.
-    pub(crate) fn from_float(number: f64) -> Result<Self> {
-        let text = format!("{number:.14e}");
+    /// Keeps this number of significant digits, without trailing zeros.
+    pub(crate) fn from_float(number: f64, digits: usize) -> Result<Self> {
+        let text = format!("{number:.*e}", digits - 1);
         let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
         match mantissa.contains('.') {
             true => Numeric::parse(&format!("{}e{exponent}", mantissa.trim_end_matches('0'))),

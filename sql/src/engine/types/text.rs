@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::datetime::{self, DAY};
-use super::{Value, Zone, json};
+use super::{Value, Zone, float, json};
 use crate::engine::error::Result;
 
 impl Value<'_> {
@@ -20,7 +20,8 @@ impl Value<'_> {
             Value::Null => {}
             Value::Bool(flag) => out.push(if *flag { 't' } else { 'f' }),
             Value::Int(number) => _ = write!(out, "{number}"),
-            Value::Float(number) => write_float(*number, out),
+            Value::Real(number) => float::write_real(*number, out),
+            Value::Float(number) => float::write_double(*number, out),
             Value::Numeric(number) => _ = write!(out, "{number}"),
             Value::Text(text) | Value::Json(text) | Value::Jsonb(text) => out.push_str(text),
             Value::Bytes(bytes) => {
@@ -54,7 +55,9 @@ impl Value<'_> {
         match self {
             Value::Null => out.push_str("null"),
             Value::Bool(flag) => _ = write!(out, "{flag}"),
-            Value::Float(number) if number.is_finite() => write_float(*number, out),
+            Value::Real(_) | Value::Float(_) if self.float().is_finite() => {
+                self.write_text(zone, out)?
+            }
             Value::Int(_) | Value::Numeric(_) | Value::Json(_) | Value::Jsonb(_) => {
                 self.write_text(zone, out)?
             }
@@ -82,28 +85,6 @@ impl Value<'_> {
         }
         Value::check_size(out.len())
     }
-}
-
-/// Appends the shortest digits that identify the number.
-fn write_float(number: f64, out: &mut String) {
-    if !number.is_finite() {
-        let infinity = if number < 0.0 {
-            "-Infinity"
-        } else {
-            "Infinity"
-        };
-        out.push_str(if number.is_nan() { "NaN" } else { infinity });
-        return;
-    }
-    let scientific = format!("{number:e}");
-    let (mantissa, exponent) = scientific
-        .split_once('e')
-        .expect("the format has an exponent");
-    let exponent: i32 = exponent.parse().expect("an exponent is an integer");
-    let _ = match exponent {
-        -4..15 => write!(out, "{number}"),
-        _ => write!(out, "{mantissa}e{exponent:+03}"),
-    };
 }
 
 fn write_element(element: &Value<'_>, zone: Zone, out: &mut String) -> Result<()> {

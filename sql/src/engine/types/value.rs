@@ -16,6 +16,7 @@ pub(crate) enum Value<'a> {
     Bool(bool),
     /// An integer of any width, within the range of its type.
     Int(i64),
+    Real(f32),
     Float(f64),
     Numeric(Numeric),
     /// Text, or a UUID in its canonical form.
@@ -43,7 +44,7 @@ impl PartialEq for Value<'_> {
             return false;
         }
         match self {
-            Value::Float(number) => number.to_bits() == other.float().to_bits(),
+            Value::Real(_) | Value::Float(_) => self.float().to_bits() == other.float().to_bits(),
             Value::Numeric(number) => number == other.numeric(),
             Value::Json(text) | Value::Jsonb(text) => text == other.str(),
             Value::Interval(interval) => *interval == other.interval(),
@@ -82,6 +83,7 @@ impl<'a> Value<'a> {
             Value::Null => Value::Null,
             Value::Bool(flag) => Value::Bool(flag),
             Value::Int(number) => Value::Int(number),
+            Value::Real(number) => Value::Real(number),
             Value::Float(number) => Value::Float(number),
             Value::Numeric(number) => Value::Numeric(number),
             Value::Text(text) => Value::Text(text.into_owned().into()),
@@ -127,11 +129,13 @@ impl<'a> Value<'a> {
         }
     }
 
+    /// Returns a `double precision`, or the exact value of a `real`.
     pub(crate) fn float(&self) -> f64 {
-        let Value::Float(number) = self else {
-            unreachable!("the value is no float")
-        };
-        *number
+        match self {
+            Value::Real(number) => f64::from(*number),
+            Value::Float(number) => *number,
+            _ => unreachable!("the value is no float"),
+        }
     }
 
     pub(crate) fn numeric(&self) -> &Numeric {
@@ -174,7 +178,9 @@ impl<'a> Value<'a> {
         match (self, other) {
             (Value::Null, _) | (_, Value::Null) => self.is_null().cmp(&other.is_null()),
             (Value::Bool(left), Value::Bool(right)) => left.cmp(right),
-            (Value::Float(left), Value::Float(right)) => float_key(*left).cmp(&float_key(*right)),
+            (Value::Real(_) | Value::Float(_), _) => {
+                float_key(self.float()).cmp(&float_key(other.float()))
+            }
             (Value::Numeric(left), Value::Numeric(right)) => left.compare(right),
             (Value::Text(_) | Value::Bytes(_), _) => self.bytes().cmp(other.bytes()),
             (Value::Interval(left), Value::Interval(right)) => left.span().cmp(&right.span()),
@@ -200,7 +206,7 @@ impl<'a> Value<'a> {
         match self {
             Value::Null => {}
             Value::Bool(flag) => key.push(u8::from(*flag)),
-            Value::Float(number) => key.extend(float_key(*number).to_be_bytes()),
+            Value::Real(_) | Value::Float(_) => key.extend(float_key(self.float()).to_be_bytes()),
             Value::Numeric(number) => number.write_key(key),
             Value::Text(_) | Value::Json(_) | Value::Bytes(_) => {
                 for byte in self.bytes() {
