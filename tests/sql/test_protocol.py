@@ -125,6 +125,13 @@ SCRIPTS = {
             "(FORMAT csv, NULL 'x', DELIMITER ';', QUOTE '''', ESCAPE '\\')",
             "(FORMAT csv, FORCE_QUOTE *, HEADER true)",
             "BINARY",
+            '(FORMAT "binary")',
+            """("format" 'csv', HEADER "On", NULL "Nil", ENCODING unicode, FREEZE 0)""",
+            "WITH NULL AS $$-$$",
+            "USING DELIMITERS '|'",
+            '(FORMAT "CSV")',
+            "(NULL)",
+            "(HEADER '1')",
             "(FORMAT xml)",
             "(FORMAT csv, FORMAT csv)",
         ]

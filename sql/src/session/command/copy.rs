@@ -8,22 +8,38 @@ use crate::catalog::quote_identifier;
 use crate::engine::{self, Error, Statement};
 use crate::protocol::copy::{CopyFormat, Lines, Quoting};
 
-/// The options as they were written.
+/// The options that were given. `None` stands for the default.
 #[derive(Default)]
 struct Options {
     format: Option<String>,
     delimiter: Option<String>,
     null: Option<String>,
-    header: Option<String>,
+    header: Option<bool>,
     quote: Option<String>,
     escape: Option<String>,
-    force_quote: Option<String>,
+    force_quote: Option<bool>,
     encoding: Option<String>,
+    /// Has no effect on `COPY TO`.
+    freeze: Option<bool>,
+}
+
+/// What follows the name of an option.
+enum Argument {
+    Absent,
+    Star,
+    Integer(i32),
+    /// A string, or a word with or without double quotes.
+    Text(String),
 }
 
 /// Parses the tokens after `COPY`.
 pub(super) fn parse(tokens: &mut Tokens<'_>) -> Result<Command, Error> {
-    let query = if tokens.accept("(") {
+    let mut options = Options::default();
+    if tokens.accept("binary") {
+        options.format = Some("binary".to_owned());
+    }
+    let is_query = options.format.is_none() && tokens.accept("(");
+    let query = if is_query {
         let query = query(&mut tokens.take_until(&[Token::RParen]))?;
         tokens.expect(")")?;
         query
@@ -39,15 +55,10 @@ pub(super) fn parse(tokens: &mut Tokens<'_>) -> Result<Command, Error> {
         return Err(read_only("COPY to a file or program").with_hint(hint));
     }
 
-    tokens.accept("with");
-    let mut options = Options::default();
-    if tokens.starts_with("(") {
-        tokens.optional_list(|tokens| options.read(tokens))?;
-    } else {
-        while !tokens.is_empty() {
-            options.read_old_syntax(tokens)?;
-        }
+    if !is_query && (tokens.accept("using delimiters") || tokens.accept("delimiters")) {
+        options.delimiter = Some(tokens.string().ok_or_else(|| tokens.unexpected())?);
     }
+    options.read_all(tokens)?;
     Ok(Command::Copy {
         query,
         format: options.validate()?,
@@ -70,125 +81,202 @@ fn table_query(tokens: &mut Tokens<'_>) -> Result<Box<Statement>, Error> {
     engine::parse_one(&format!("SELECT {columns} FROM {}", table.join("."))).map(Box::new)
 }
 
+impl Argument {
+    fn read(tokens: &mut Tokens<'_>) -> Result<Self, Error> {
+        if tokens.starts_with(",") || tokens.starts_with(")") {
+            return Ok(Argument::Absent);
+        }
+        if tokens.starts_with("(") {
+            return Err(Error::unsupported(
+                "an option of COPY with a list of columns",
+            ));
+        }
+        if tokens.accept("*") {
+            return Ok(Argument::Star);
+        }
+        if let Some(text) = tokens.string() {
+            return Ok(Argument::Text(text));
+        }
+        match tokens.literal().map(|number| number.parse()) {
+            Some(Ok(number)) => Ok(Argument::Integer(number)),
+            Some(Err(_)) => Err(Error::unsupported("this number as an option of COPY")),
+            None => tokens.identifier().map(Argument::Text),
+        }
+    }
+
+    fn text(self, option: &str) -> Result<String, Error> {
+        match self {
+            Argument::Absent => Err(Error::new(
+                "42601",
+                format!("{option} requires a parameter"),
+            )),
+            Argument::Star => Ok("*".to_owned()),
+            Argument::Integer(number) => Ok(number.to_string()),
+            Argument::Text(text) => Ok(text),
+        }
+    }
+
+    fn boolean(mut self, option: &str) -> Result<bool, Error> {
+        if let Argument::Text(text) = &mut self {
+            text.make_ascii_lowercase();
+        }
+        match self {
+            Argument::Absent | Argument::Integer(1) => Ok(true),
+            Argument::Integer(0) => Ok(false),
+            Argument::Text(text) if text == "true" || text == "on" => Ok(true),
+            Argument::Text(text) if text == "false" || text == "off" => Ok(false),
+            _ => Err(Error::new(
+                "42601",
+                format!("{option} requires a Boolean value"),
+            )),
+        }
+    }
+}
+
 impl Options {
-    fn read(&mut self, tokens: &mut Tokens<'_>) -> Result<(), Error> {
-        let name = tokens.identifier()?;
-        let value = if tokens.accept("*") {
-            "*".to_owned()
-        } else {
-            let value = tokens.literal().or_else(|| tokens.next_keyword());
-            value.unwrap_or_else(|| "true".to_owned())
-        };
-        self.set(&name, value)
+    /// Reads the options at the end of the statement.
+    fn read_all(&mut self, tokens: &mut Tokens<'_>) -> Result<(), Error> {
+        tokens.accept("with");
+        if tokens.starts_with("(") {
+            tokens
+                .optional_list(|tokens| self.set(&tokens.identifier()?, Argument::read(tokens)?))?;
+            return Ok(());
+        }
+        while !tokens.is_empty() {
+            self.read_old_syntax(tokens)?;
+        }
+        Ok(())
     }
 
     fn read_old_syntax(&mut self, tokens: &mut Tokens<'_>) -> Result<(), Error> {
         if tokens.accept("force quote *") {
-            return self.set("force_quote", "*".to_owned());
+            return self.set("force_quote", Argument::Star);
         }
-        let name = tokens.identifier()?;
+        if tokens.starts_with("force quote") {
+            return Err(Error::unsupported(
+                "an option of COPY with a list of columns",
+            ));
+        }
+        let unexpected = tokens.unexpected();
+        let name = tokens.next_keyword().unwrap_or_default();
         match name.as_str() {
-            "csv" | "binary" => self.set("format", name),
-            "header" => self.set("header", "true".to_owned()),
-            _ => {
+            "csv" | "binary" => self.set("format", Argument::Text(name)),
+            "header" | "freeze" => self.set(&name, Argument::Absent),
+            "delimiter" | "null" | "quote" | "escape" | "encoding" => {
                 tokens.accept("as");
-                let value = tokens.literal().ok_or_else(|| tokens.unexpected())?;
-                self.set(&name, value)
+                let text = tokens.string().ok_or_else(|| tokens.unexpected())?;
+                self.set(&name, Argument::Text(text))
             }
+            _ => Err(unexpected),
         }
     }
 
-    fn set(&mut self, name: &str, value: String) -> Result<(), Error> {
-        let option = match name {
-            "format" => &mut self.format,
-            "delimiter" => &mut self.delimiter,
-            "null" => &mut self.null,
-            "header" => &mut self.header,
-            "quote" => &mut self.quote,
-            "escape" => &mut self.escape,
-            "encoding" => &mut self.encoding,
-            "force_quote" if value == "*" => &mut self.force_quote,
-            "force_quote" => return Err(Error::unsupported("FORCE_QUOTE with a list of columns")),
-            _ => {
-                return Err(Error::new(
-                    "42601",
-                    format!("option \"{name}\" not recognized"),
-                ));
+    fn set(&mut self, name: &str, argument: Argument) -> Result<(), Error> {
+        match name {
+            "format" => set_once(&mut self.format, argument.text(name)?),
+            "delimiter" => set_once(&mut self.delimiter, argument.text(name)?),
+            "null" => set_once(&mut self.null, argument.text(name)?),
+            "quote" => set_once(&mut self.quote, argument.text(name)?),
+            "escape" => set_once(&mut self.escape, argument.text(name)?),
+            "encoding" => set_once(&mut self.encoding, argument.text(name)?),
+            "header" => set_once(&mut self.header, argument.boolean(name)?),
+            "freeze" => set_once(&mut self.freeze, argument.boolean(name)?),
+            "force_quote" if matches!(argument, Argument::Star) => {
+                set_once(&mut self.force_quote, true)
             }
-        };
-        match option.replace(value) {
-            None => Ok(()),
-            Some(_) => Err(Error::new("42601", "conflicting or redundant options")),
+            "force_quote" => Err(invalid("the argument of FORCE_QUOTE must be *")),
+            _ => Err(Error::new(
+                "42601",
+                format!("option \"{name}\" not recognized"),
+            )),
         }
     }
 
+    /// Returns the format. Each format accepts only its own options.
     fn validate(self) -> Result<CopyFormat, Error> {
-        let invalid = |message: &str| Err(Error::new("22023", message));
-        let encoding = self
-            .encoding
-            .as_deref()
-            .unwrap_or("utf8")
-            .to_ascii_lowercase();
-        if !["utf8", "utf-8"].contains(&encoding.as_str()) {
+        if !self.encoding.as_deref().is_none_or(is_utf8) {
             return Err(Error::unsupported("an encoding other than UTF8"));
         }
-        let header = match self
-            .header
-            .as_deref()
-            .map(str::to_ascii_lowercase)
-            .as_deref()
-        {
-            None | Some("false" | "off" | "0") => false,
-            Some("true" | "on" | "1") => true,
-            Some(_) => return invalid("header requires a Boolean value"),
-        };
-
-        // Each format accepts only its own options.
         let has_csv_options =
             self.quote.is_some() || self.escape.is_some() || self.force_quote.is_some();
-        let has_line_options = header || self.delimiter.is_some() || self.null.is_some();
-        let quoting = match self.format.as_deref().unwrap_or("text") {
-            "csv" => {
-                let quote = character(self.quote, b'"')?;
-                Some(Quoting {
-                    quote,
-                    escape: character(self.escape, quote)?,
-                    force: self.force_quote.is_some(),
-                })
-            }
-            "text" if !has_csv_options => None,
+        let has_line_options =
+            self.header == Some(true) || self.delimiter.is_some() || self.null.is_some();
+        let lines = match self.format.as_deref().unwrap_or("text") {
+            "csv" => self.into_csv()?,
+            "text" if !has_csv_options => self.into_text()?,
             "binary" if !has_csv_options && !has_line_options => return Ok(CopyFormat::Binary),
-            "text" | "binary" => return invalid("an option of COPY does not apply to this format"),
-            _ => return invalid("the format of COPY must be text, csv or binary"),
+            "text" | "binary" => {
+                return Err(invalid("an option of COPY does not apply to this format"));
+            }
+            _ => return Err(invalid("the format of COPY must be text, csv or binary")),
         };
-
-        // Reject characters with which the output could not be read back.
-        let delimiter = character(self.delimiter, if quoting.is_some() { b',' } else { b'\t' })?;
-        let null = self
-            .null
-            .unwrap_or_else(|| if quoting.is_some() { "" } else { "\\N" }.to_owned());
-        let is_reserved = |byte: u8| {
-            [b'\r', b'\n'].contains(&byte) || quoting.is_some_and(|csv| csv.quote == byte)
-        };
-        let is_escape = matches!(delimiter, b'\\' | b'.' | b'a'..=b'z' | b'0'..=b'9');
-        if is_reserved(delimiter) || (quoting.is_none() && is_escape) {
-            return invalid("COPY cannot use this delimiter");
-        }
-        if null
-            .bytes()
-            .any(|byte| byte == delimiter || is_reserved(byte))
-        {
-            return invalid(
-                "the NULL string of COPY cannot contain the delimiter, the quote or a line break",
-            );
-        }
-        Ok(CopyFormat::Lines(Lines {
-            delimiter,
-            null,
-            header,
-            quoting,
-        }))
+        check_readable(&lines)?;
+        Ok(CopyFormat::Lines(lines))
     }
+
+    fn into_text(self) -> Result<Lines, Error> {
+        Ok(Lines {
+            delimiter: character(self.delimiter, b'\t')?,
+            null: self.null.unwrap_or_else(|| "\\N".to_owned()),
+            header: self.header == Some(true),
+            quoting: None,
+        })
+    }
+
+    fn into_csv(self) -> Result<Lines, Error> {
+        let quote = character(self.quote, b'"')?;
+        let quoting = Quoting {
+            quote,
+            escape: character(self.escape, quote)?,
+            force: self.force_quote.is_some(),
+        };
+        Ok(Lines {
+            delimiter: character(self.delimiter, b',')?,
+            null: self.null.unwrap_or_default(),
+            header: self.header == Some(true),
+            quoting: Some(quoting),
+        })
+    }
+}
+
+fn set_once<T>(option: &mut Option<T>, value: T) -> Result<(), Error> {
+    match option.replace(value) {
+        None => Ok(()),
+        Some(_) => Err(Error::new("42601", "conflicting or redundant options")),
+    }
+}
+
+/// In the name of an encoding, PostgreSQL ignores case and punctuation.
+fn is_utf8(encoding: &str) -> bool {
+    let name: String = encoding
+        .chars()
+        .filter(char::is_ascii_alphanumeric)
+        .collect();
+    name.eq_ignore_ascii_case("utf8") || name.eq_ignore_ascii_case("unicode")
+}
+
+/// Rejects characters with which the output could not be read back.
+fn check_readable(lines: &Lines) -> Result<(), Error> {
+    let quote = lines.quoting.map(|csv| csv.quote);
+    let is_reserved = |byte: u8| byte == b'\r' || byte == b'\n' || quote == Some(byte);
+    let is_escape = matches!(lines.delimiter, b'\\' | b'.' | b'a'..=b'z' | b'0'..=b'9');
+    if is_reserved(lines.delimiter) || (quote.is_none() && is_escape) {
+        return Err(invalid("COPY cannot use this delimiter"));
+    }
+    if lines
+        .null
+        .bytes()
+        .any(|byte| byte == lines.delimiter || is_reserved(byte))
+    {
+        return Err(invalid(
+            "the NULL string of COPY cannot contain the delimiter, the quote or a line break",
+        ));
+    }
+    Ok(())
+}
+
+fn invalid(message: &str) -> Error {
+    Error::new("22023", message)
 }
 
 fn character(value: Option<String>, default: u8) -> Result<u8, Error> {

@@ -86,6 +86,12 @@ fn the_old_syntax_of_copy_has_the_same_options_as_the_new_one() {
     };
     for (old, new) in [
         ("BINARY", "(FORMAT binary)"),
+        ("BINARY", r#"(FORMAT "binary", HEADER 0)"#),
+        ("CSV FREEZE", r#"("format" 'csv', ENCODING "Unicode")"#),
+        (
+            "USING DELIMITERS '|' NULL '1'",
+            r#"(DELIMITER "|", NULL 01)"#,
+        ),
         ("WITH CSV HEADER", "(FORMAT csv, HEADER on)"),
         ("DELIMITER AS '|' NULL ''", "(NULL '', DELIMITER '|')"),
         ("CSV FORCE QUOTE *", "(FORMAT csv, FORCE_QUOTE *)"),

@@ -129,16 +129,26 @@ impl<'a> Tokens<'a> {
         name.ok_or_else(|| self.unexpected())
     }
 
+    /// Consumes a string constant.
+    pub(super) fn string(&mut self) -> Option<String> {
+        self.next_if(|token| match token {
+            Token::SingleQuotedString(text)
+            | Token::EscapedStringLiteral(text)
+            | Token::UnicodeStringLiteral(text) => Some(text.clone()),
+            Token::DollarQuotedString(text) => Some(text.value.clone()),
+            _ => None,
+        })
+    }
+
     /// Consumes a string, or a number with its sign.
     pub(super) fn literal(&mut self) -> Option<String> {
+        if let Some(text) = self.string() {
+            return Some(text);
+        }
         let mut tokens = *self;
         let sign = ["-", "+"].into_iter().find(|sign| tokens.accept(sign));
-        let value = tokens.next_if(|token| match (token, sign) {
-            (Token::Number(number, _), _) => Some(format!("{}{number}", sign.unwrap_or_default())),
-            (Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text), None) => {
-                Some(text.clone())
-            }
-            (Token::DollarQuotedString(text), None) => Some(text.value.clone()),
+        let value = tokens.next_if(|token| match token {
+            Token::Number(number, _) => Some(format!("{}{number}", sign.unwrap_or_default())),
             _ => None,
         })?;
         *self = tokens;
