@@ -32,3 +32,9 @@ SELECT count(*) FROM events WHERE created > '1900-01-01' AND created < '9000-01-
 SELECT date_trunc('day', created), sum((data->>'total')::numeric) FROM events WHERE type = 'OrderPlaced' GROUP BY 1;
 SELECT to_json(created), to_jsonb(created::timestamp), json_build_array(created::date, created::time, created - '2024-03-01'), ARRAY[created] FROM events WHERE position % 20 = 0;
 SELECT date_part(unit, created), date_part(unit, created::time), date_part(unit, age('2021-01-01', created)) FROM events, unnest(ARRAY['epoch', 'second', 'milliseconds', 'minute']) unit WHERE position % 5 = 0;
+-- Patterns of to_timestamp and to_date. Superset uses the first one.
+SELECT to_timestamp('2025-12-01 00:00:00.000000', 'YYYY-MM-DD HH24:MI:SS.US'), to_date('2025-12-01 23:59:59.999999', 'YYYY-MM-DD HH24:MI:SS.FF1');
+SELECT f, to_timestamp(t, 'YYYY-MM-DD HH24:MI:SS.' || f) FROM unnest(ARRAY['MS', 'us', 'FF1', 'FF2', 'ff3', 'FF6']) f, unnest(ARRAY['2024-03-10 01:59:59.95', '1995-1-2 3:4:5.55', '2024-11-03 01:30:00.005', '2024-03-10 02:30', '2024-02-29']) t;
+SELECT to_timestamp('2025-01-31T10:15:00.123456-03:30', 'YYYY-MM-DD"T"HH24:MI:SS.FF4TZH:TZM'), to_timestamp('20250131 -0030', 'YYYYMMDD TZHTZM'), to_date('2025 23 -03', 'YYYY HH24 TZH');
+SELECT to_timestamp('1 mAr 2025 12:05 am', 'DD Mon YYYY HH12:MI PM'), to_timestamp('May 5, 2025 12 PM', 'MONTH DD, YYYY HH AM'), to_timestamp('2025 12', 'YYYY HH');
+SELECT to_char(timestamp '2025-01-31 10:15:00.098765', 'FF1 FF2 ff3 FF4 FF5 FMFF6');

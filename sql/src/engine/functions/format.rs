@@ -154,6 +154,8 @@ fn pieces(arguments: &Arguments<'_>) -> Result<Vec<(&'static str, Piece)>> {
     let meridiem = if is_afternoon { "PM" } else { "AM" };
     let mut offset = datetime::format_offset(zone.offset_at(instant));
     offset.truncate("+00:00".len());
+    let fraction =
+        |digits: u32| Fraction(time.nanosecond() / 10_u32.pow(9 - digits), digits as usize);
 
     Ok(vec![
         ("YYYY", Number(time.year() as u32, 4)),
@@ -177,8 +179,14 @@ fn pieces(arguments: &Arguments<'_>) -> Result<Vec<(&'static str, Piece)>> {
         ("HH", Number(hour12, 2)),
         ("MI", Number(time.minute(), 2)),
         ("SS", Number(time.second(), 2)),
-        ("MS", Fraction(time.nanosecond() / 1_000_000, 3)),
-        ("US", Fraction(time.nanosecond() / 1000, 6)),
+        ("MS", fraction(3)),
+        ("US", fraction(6)),
+        ("FF1", fraction(1)),
+        ("FF2", fraction(2)),
+        ("FF3", fraction(3)),
+        ("FF4", fraction(4)),
+        ("FF5", fraction(5)),
+        ("FF6", fraction(6)),
         ("AM", Name(meridiem, 0)),
         ("PM", Name(meridiem, 0)),
         ("OF", Verbatim(Some(offset))),
