@@ -25,3 +25,9 @@ SELECT string_to_array('a,b,,c', ','), string_to_array('', ','), string_to_array
 SELECT a, a = ARRAY[1, NULL] FROM (VALUES (ARRAY[1, 2]), ('{1}'), ('{}'), ('{1,NULL}'), ('{-1,5}'), (NULL)) v(a) ORDER BY a;
 SELECT * FROM unnest(ARRAY['a', 'b']) WITH ORDINALITY AS u(letter, number);
 SELECT current_schema()::text, current_setting('TimeZone'), current_setting('no.such', true);
+SELECT md5(''), md5('Zoë'), md5('\x00ff'::bytea), md5(NULL), md5(repeat('a', 1000)), md5('a')::uuid;
+SELECT p, m, n FROM unnest(ARRAY['a*', '', '(a)(ë?)', 'b|ba', '^.', '$', 'x', '\y', NULL]) p, regexp_matches('baAë ac', p, 'gi') WITH ORDINALITY t(m, n);
+SELECT regexp_matches('a1 b2', '(\w)(\d)'), regexp_matches('', '', 'g'), regexp_matches('a', 'b');
+SELECT pg_typeof(1)::text, pg_typeof('a')::text, pg_typeof(NULL)::text, pg_typeof(NULL::real[])::text, pg_typeof(now())::text, pg_typeof(1.5::numeric(3, 1))::text;
+SELECT pg_typeof(sum(n))::text FROM generate_series(1, 3) n;
+SELECT pg_typeof(generate_series(1, 2))::text;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
-use super::coerce::comparison_type;
+use super::coerce::{comparison_type, type_name};
 use super::expr::{Special, forbid};
 use super::{Binder, builtin_name, literal, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
@@ -218,6 +218,9 @@ impl Binder<'_> {
             && ["coalesce", "greatest", "least", "nullif", "grouping"].contains(&name.as_str())
         {
             return self.conditional(&name, arguments);
+        }
+        if let ("pg_typeof", [value], true) = (name.as_str(), &arguments[..], is_plain) {
+            return type_name(value.clone());
         }
         if let ("date", [value], true) = (name.as_str(), &arguments[..], is_plain) {
             return self.cast(value.clone(), Type::Date);

@@ -1,6 +1,6 @@
 //! Implicit and explicit conversions between types.
 
-use super::Binder;
+use super::{Binder, literal};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions;
 use crate::engine::plan::{Comparison, Expr, Modifier, Op};
@@ -45,6 +45,26 @@ pub(crate) fn comparison_type(
         Ok(ty) if ty.is_comparable() => Ok(ty),
         Ok(ty) => Err(functions::undefined(comparison.symbol(), &[ty, ty])),
         Err((left, right)) => Err(functions::undefined(comparison.symbol(), &[left, right])),
+    }
+}
+
+/// Binds `pg_typeof`.
+pub(super) fn type_name(value: Expr) -> Result<Expr> {
+    let name = literal::text(value.ty.to_string());
+    match (&value.op, value.ty) {
+        (Op::Constant(_), _) => Ok(name),
+        (_, Type::Unknown) => Err(Error::unsupported(
+            "pg_typeof of a parameter without a type",
+        )),
+        // The value stays a part of the expression, because it may aggregate rows, return a set or fail.
+        _ => {
+            let is_null = Expr::test(Op::IsNull, vec![value]);
+            Ok(Expr::new(
+                Op::Case,
+                vec![is_null, name.clone(), name],
+                Type::Text,
+            ))
+        }
     }
 }
 

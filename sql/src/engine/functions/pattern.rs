@@ -15,7 +15,7 @@ use std::str::Chars;
 use regex_automata::meta::Regex;
 use regex_automata::{Anchored, Input, MatchKind};
 
-use super::{Arguments, Registry};
+use super::{Arguments, Registry, RowSet};
 use crate::engine::error::{Error, Result, code, excerpt};
 use crate::engine::types::Type::{self, Bool, Text};
 use crate::engine::types::Value;
@@ -70,6 +70,14 @@ pub(super) fn register(r: &mut Registry) {
         Type::Array(&Text),
         first_match,
     );
+    for parameters in [&[Text, Text][..], &[Text, Text, Text]] {
+        r.set(
+            "regexp_matches",
+            parameters,
+            Type::Array(&Text),
+            all_matches,
+        );
+    }
     r.scalar("regexp_like", &[Text, Text], Bool, |a| {
         is_match(a, false).map(Value::Bool)
     });
@@ -283,6 +291,57 @@ impl Pattern {
         Ok(longest.map(|end| first.start()..end.offset()))
     }
 
+    /// Returns an array of the groups of a match, or of the match if the pattern has none.
+    fn groups(&self, text: &str, found: &Range<usize>) -> Result<Value<'static>> {
+        let count = self.first.captures_len();
+        let mut groups = Vec::new();
+        for group in usize::from(count > 1)..count {
+            let matched = self.group(text, found, group)?;
+            groups.push(matched.map_or(Value::Null, |matched| Value::text(matched.to_owned())));
+        }
+        Ok(Value::Array(groups.into()))
+    }
+
+    /// Returns the next match at or after an offset, and moves the offset past it.
+    fn find_next(&self, text: &str, offset: &mut usize) -> Result<Option<Range<usize>>> {
+        if *offset > text.len() {
+            return Ok(None);
+        }
+        let Some(found) = self.find(text, *offset)? else {
+            return Ok(None);
+        };
+        // After an empty match the search continues at the next character.
+        *offset = found.end;
+        if found.is_empty() {
+            *offset += text[found.end..].chars().next().map_or(1, char::len_utf8);
+        }
+        Ok(Some(found))
+    }
+
+    /// Appends a replacement, in which `\1` stands for a group and `\&` for the match.
+    fn expand(
+        &self,
+        replacement: &str,
+        text: &str,
+        found: &Range<usize>,
+        out: &mut String,
+    ) -> Result<()> {
+        let mut characters = replacement.chars().peekable();
+        while let Some(character) = characters.next() {
+            let escaped = characters
+                .next_if(|next| character == '\\' && matches!(next, '1'..='9' | '&' | '\\'));
+            match escaped {
+                None | Some('\\') => out.push(character),
+                Some(group) => {
+                    let group = group.to_digit(10).unwrap_or(0) as usize;
+                    out.push_str(self.group(text, found, group)?.unwrap_or_default());
+                }
+            }
+            Value::check_size(out.len())?;
+        }
+        Ok(())
+    }
+
     /// Returns the text of a group within a match. Group 0 is the match.
     fn group<'a>(
         &self,
@@ -431,23 +490,36 @@ fn flags<'a>(flags: Option<&'a Value<'_>>, supported: &str) -> Result<&'a str> {
     }
 }
 
-/// Returns an array of the groups of the first match, or of the match if the pattern has none.
+/// Returns the groups of the first match.
 fn first_match(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     let text = arguments[0].str();
-    let pattern = Pattern::get(
-        arguments[1].str(),
-        flags(arguments.get(2), "i")?.contains('i'),
-    )?;
-    let Some(found) = pattern.find(text, 0)? else {
-        return Ok(Value::Null);
-    };
-    let count = pattern.first.captures_len();
-    let mut groups = Vec::new();
-    for group in usize::from(count > 1)..count {
-        let matched = pattern.group(text, &found, group)?;
-        groups.push(matched.map_or(Value::Null, |matched| Value::text(matched.to_owned())));
+    let flags = flags(arguments.get(2), "i")?;
+    let pattern = Pattern::get(arguments[1].str(), flags.contains('i'))?;
+    match pattern.find(text, 0)? {
+        Some(found) => pattern.groups(text, &found),
+        None => Ok(Value::Null),
     }
-    Ok(Value::Array(groups.into()))
+}
+
+/// Returns a row with the groups of the first match, or with the flag `g` one for each match.
+fn all_matches(arguments: &Arguments<'_>) -> Result<RowSet> {
+    let text = arguments[0].str();
+    let flags = flags(arguments.get(2), "gi")?;
+    let pattern = Pattern::get(arguments[1].str(), flags.contains('i'))?;
+
+    let mut matches = Vec::new();
+    let mut bytes = 0;
+    let mut offset = 0;
+    while let Some(found) = pattern.find_next(text, &mut offset)? {
+        let groups = pattern.groups(text, &found)?;
+        bytes += groups.size();
+        Value::check_size(bytes)?;
+        matches.push(groups);
+        if !flags.contains('g') {
+            break;
+        }
+    }
+    Ok(Box::new(matches.into_iter().map(|groups| vec![groups])))
 }
 
 fn replace(arguments: &Arguments<'_>) -> Result<Value<'static>> {
@@ -458,35 +530,13 @@ fn replace(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     let mut out = String::new();
     let mut copied = 0;
     let mut offset = 0;
-    while offset <= text.len() {
-        let Some(found) = pattern.find(text, offset)? else {
-            break;
-        };
+    while let Some(found) = pattern.find_next(text, &mut offset)? {
         out.push_str(&text[copied..found.start]);
-        let mut replacement = arguments[2].str().chars().peekable();
-        while let Some(character) = replacement.next() {
-            let escaped = replacement
-                .next_if(|next| character == '\\' && matches!(next, '1'..='9' | '&' | '\\'));
-            match escaped {
-                None | Some('\\') => out.push(character),
-                Some(group) => {
-                    let group = group.to_digit(10).unwrap_or(0) as usize;
-                    out.push_str(pattern.group(text, &found, group)?.unwrap_or_default());
-                }
-            }
-            Value::check_size(out.len())?;
-        }
+        pattern.expand(arguments[2].str(), text, &found, &mut out)?;
         copied = found.end;
         if !flags.contains('g') {
             break;
         }
-        // After an empty match the search continues at the next character.
-        let skipped = if found.is_empty() {
-            text[found.end..].chars().next().map_or(1, char::len_utf8)
-        } else {
-            0
-        };
-        offset = found.end + skipped;
     }
     out.push_str(&text[copied..]);
     Ok(Value::text(out))
@@ -499,7 +549,7 @@ fn split(arguments: &Arguments<'_>) -> Result<Vec<Value<'static>>> {
     let mut parts = Vec::new();
     let mut part_start = 0;
     let mut offset = 0;
-    while let Some(found) = pattern.find(text, offset)? {
+    while let Some(found) = pattern.find_next(text, &mut offset)? {
         if found.start == text.len() {
             break;
         }
@@ -508,11 +558,6 @@ fn split(arguments: &Arguments<'_>) -> Result<Vec<Value<'static>>> {
             parts.push(Value::text(text[part_start..found.start].to_owned()));
             part_start = found.end;
         }
-        offset = if found.is_empty() {
-            text.ceil_char_boundary(found.end + 1)
-        } else {
-            found.end
-        };
     }
     parts.push(Value::text(text[part_start..].to_owned()));
     Ok(parts)

@@ -1,5 +1,9 @@
 //! Functions of strings, bytes and arrays. As in the collation `C`, only ASCII letters have a case.
 
+use std::fmt::Write as _;
+
+use md5::{Digest as _, Md5};
+
 use super::{Arguments, Registry, invalid_parameter};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::types::Type::{self, Any, AnyArray, Bool, Bytea, Int4, Text};
@@ -134,13 +138,16 @@ fn register_bytes(r: &mut Registry) {
     r.scalar("length", &[Bytea], Int4, |a| count(a[0].bytes().len()));
     for ty in [Text, Bytea] {
         r.scalar("octet_length", &[ty], Int4, |a| count(a[0].bytes().len()));
+        r.scalar("md5", &[ty], Text, |a| {
+            text(hex(&Md5::digest(a[0].bytes())))
+        });
     }
     r.scalar("encode", &[Bytea, Text], Text, |a| {
         if !a[1].str().eq_ignore_ascii_case("hex") {
             return Err(Error::unsupported("an encoding other than hex"));
         }
         Value::check_size(2 * a[0].bytes().len())?;
-        text(&a[0].to_text(a.context.zone())?["\\x".len()..])
+        text(hex(a[0].bytes()))
     });
     r.scalar("convert_from", &[Bytea, Text], Text, |a| {
         if !["utf8", "utf-8"].contains(&a[1].str().to_ascii_lowercase().as_str()) {
@@ -188,6 +195,14 @@ fn register_arrays(r: &mut Registry) {
 
 fn text(text: impl Into<String>) -> Result<Value<'static>> {
     Ok(Value::text(text.into()))
+}
+
+fn hex(bytes: &[u8]) -> String {
+    let mut digits = String::with_capacity(2 * bytes.len());
+    for byte in bytes {
+        let _ = write!(digits, "{byte:02x}");
+    }
+    digits
 }
 
 fn count(count: usize) -> Result<Value<'static>> {
