@@ -16,6 +16,7 @@ pub(crate) mod code {
     pub(crate) const PROTOCOL_VIOLATION: &str = "08P01";
     pub(crate) const NOT_SUPPORTED: &str = "0A000";
     pub(crate) const CARDINALITY_VIOLATION: &str = "21000";
+    pub(crate) const STRING_TOO_LONG: &str = "22001";
     pub(crate) const OUT_OF_RANGE: &str = "22003";
     pub(crate) const NULL_NOT_ALLOWED: &str = "22004";
     pub(crate) const INVALID_DATETIME_FORMAT: &str = "22007";
@@ -38,6 +39,7 @@ pub(crate) mod code {
     pub(crate) const SERIALIZATION_FAILURE: &str = "40001";
     pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
     pub(crate) const SYNTAX_ERROR: &str = "42601";
+    pub(crate) const DUPLICATE_COLUMN: &str = "42701";
     pub(crate) const AMBIGUOUS_COLUMN: &str = "42702";
     pub(crate) const UNDEFINED_COLUMN: &str = "42703";
     pub(crate) const UNDEFINED_OBJECT: &str = "42704";

@@ -30,3 +30,12 @@ SELECT data::jsonb->'delay', count(*) FROM events GROUP BY 1 ORDER BY 1;
 SELECT j #> '{a,b}', j #>> '{a,c}', j->'a'->'b', j::jsonb #> '{a,b}' FROM (VALUES ('{"a": {"b": 1}, "a": {"c": 2}}'::json)) v(j);
 SELECT j #> '{}', j #>> '{}', j::jsonb #> '{}', j::jsonb #>> '{}' FROM unnest(ARRAY[' 1 ', ' "a" ', ' null ', ' true ', ' [1] ', ' {} ']::json[]) j;
 SELECT data -> 'customer' ->> 'name', data -> 'items' -> -1 ->> 'sku' || '!' FROM events WHERE stream = 'order-3';
+-- Records.
+SELECT * FROM json_to_recordset('[{"a": 1, "B": "x", "a": "2"}, {}, {"a": null, "b": 1e2, "B": {"k" : [1]}}]') AS t(a int, b text, "B" text);
+SELECT * FROM jsonb_to_recordset('[{"a": 1e2, "b": {"k" : [1]}, "c": "s", "d": true}]') t(a int, b text, c json, d bool);
+SELECT * FROM json_to_record(' {"a": 1.55, "b": "\u00e9\/", "c": "s", "d": [1, null, "2"], "e": "{1}", "f": null, "g": [], "h": [{"a" : 1}, "s"]} ') t(a numeric(3, 1), b json, c jsonb, d int[], e int[], f json, g text[], h json[]);
+SELECT a::text, b, c, d FROM jsonb_to_record('{"a": "ab  ", "b": "2024-03-10T01:02:03.678Z", "c": 0.1, "d": [1]}') t(a varchar(3), b timestamptz(1), c real, d jsonb);
+SELECT * FROM json_to_record(NULL) t(a int);
+SELECT * FROM json_to_recordset(NULL) t(a int);
+SELECT k, t.a, count(*) FROM (VALUES (1, '[{"a": 1.25}, {"a": 1.3}]'::json), (2, '[]'), (3, NULL)) v(k, j) LEFT JOIN LATERAL json_to_recordset(j) t(a numeric(2, 1)) ON true GROUP BY k, a;
+SELECT to_json(t) FROM json_to_recordset('[{"a": 1}]') t(a int);

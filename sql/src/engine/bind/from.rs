@@ -7,7 +7,7 @@ use super::scope::{self, Scope};
 use super::subquery::forbid_correlated;
 use super::{Binder, Field, builtin_name, name_of, path_of, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
-use crate::engine::functions::{Body, Function};
+use crate::engine::functions::{Body, Function, record};
 use crate::engine::plan::{Comparison, Expr, JoinKind, Node, Op, Plan, StepKind};
 use crate::engine::tables::{Definition, Scan};
 use crate::engine::types::Type;
@@ -387,6 +387,9 @@ impl Binder<'_> {
         for argument in &arguments {
             forbid(argument, Special::ALL, "functions in FROM")?;
             forbid_correlated(argument)?;
+        }
+        if let Some(function) = record::find(name) {
+            return self.record_function(function, arguments, has_ordinality, alias);
         }
         let call = self.call(name, arguments)?;
         let mut columns = match call.op {

@@ -12,6 +12,7 @@ mod group;
 mod literal;
 mod operator;
 mod query;
+mod record;
 mod scope;
 mod select;
 mod subquery;

@@ -296,7 +296,7 @@ fn at_path(json: &str, path: &[Value<'_>], ty: Type) -> Result<Value<'static>> {
 }
 
 /// Returns the first argument, which must be of this kind.
-fn expect<'a>(arguments: &'a Arguments<'_>, kind: Kind) -> Result<&'a str> {
+pub(super) fn expect<'a>(arguments: &'a Arguments<'_>, kind: Kind) -> Result<&'a str> {
     let found = Kind::of(arguments[0].str());
     if found != kind {
         return Err(invalid_parameter(format!(
@@ -308,11 +308,15 @@ fn expect<'a>(arguments: &'a Arguments<'_>, kind: Kind) -> Result<&'a str> {
     Ok(arguments[0].str())
 }
 
-fn rows(rows: impl Iterator<Item = Result<Vec<Value<'static>>>>) -> Result<RowSet> {
+/// Collects the rows of a set, within the size of one value.
+pub(super) fn rows(rows: impl Iterator<Item = Result<Vec<Value<'static>>>>) -> Result<RowSet> {
     let mut collected = Vec::new();
+    let mut bytes = 0;
     for row in rows {
-        Value::check_size(collected.len() * size_of::<Value<'_>>())?;
-        collected.push(row?);
+        let row = row?;
+        bytes += row.iter().map(Value::size).sum::<usize>();
+        Value::check_size(bytes)?;
+        collected.push(row);
     }
     Ok(Box::new(collected.into_iter()))
 }

@@ -15,6 +15,7 @@ mod json;
 mod math;
 pub(crate) mod pattern;
 mod read_time;
+pub(crate) mod record;
 mod session;
 mod text;
 mod time;
@@ -40,6 +41,7 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
     read_time::register(&mut registry);
     array::register(&mut registry);
     json::register(&mut registry);
+    record::register(&mut registry);
     session::register(&mut registry);
     aggregate::register(&mut registry);
     window::register(&mut registry);
