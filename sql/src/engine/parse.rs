@@ -27,6 +27,7 @@ pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
         .tokenize_with_location()
         .map_err(ParserError::from)?;
     let tokens = rewrite(tokens);
+    check_escape(&tokens)?;
     check_size(&tokens)?;
     check_as_of(&tokens)?;
 
@@ -39,6 +40,37 @@ pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
         parser.expected::<()>("end of statement", parser.peek_token())?;
     }
     Ok(statement)
+}
+
+/// Rejects an operator after `ESCAPE '/'`, which the parser would apply to the result of `LIKE`.
+fn check_escape(tokens: &[TokenWithSpan]) -> Result<()> {
+    for [keyword, escape, next] in tokens.array_windows() {
+        let is_clause =
+            matches!(&keyword.token, Token::Word(word) if word.keyword == Keyword::ESCAPE);
+        let is_constant = matches!(
+            escape.token,
+            Token::SingleQuotedString(_)
+                | Token::EscapedStringLiteral(_)
+                | Token::UnicodeStringLiteral(_)
+                | Token::DollarQuotedString(_)
+                | Token::Placeholder(_)
+        ) || matches!(&escape.token, Token::Word(word) if word.keyword == Keyword::NULL);
+        if is_clause && is_constant && !ends_escape(&next.token) {
+            return Err(Error::unsupported("an expression after ESCAPE")
+                .with_hint("Write a string constant or a parameter."));
+        }
+    }
+    Ok(())
+}
+
+/// True unless the token is an operator that binds more tightly than `LIKE`.
+fn ends_escape(token: &Token) -> bool {
+    match token {
+        Token::Word(word) => !matches!(word.keyword, Keyword::AT | Keyword::OPERATOR),
+        Token::Eq | Token::Neq | Token::Lt | Token::LtEq | Token::Gt | Token::GtEq => true,
+        Token::Comma | Token::RParen | Token::RBracket | Token::SemiColon => true,
+        _ => false,
+    }
 }
 
 pub(crate) fn too_complex(reason: impl std::fmt::Display) -> Error {

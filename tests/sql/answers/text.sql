@@ -31,3 +31,4 @@ SELECT regexp_matches('a1 b2', '(\w)(\d)'), regexp_matches('', '', 'g'), regexp_
 SELECT pg_typeof(1)::text, pg_typeof('a')::text, pg_typeof(NULL)::text, pg_typeof(NULL::real[])::text, pg_typeof(now())::text, pg_typeof(1.5::numeric(3, 1))::text;
 SELECT pg_typeof(sum(n))::text FROM generate_series(1, 3) n;
 SELECT pg_typeof(generate_series(1, 2))::text;
+SELECT 'a_' LIKE 'a/_' ESCAPE '/', 'a\' LIKE 'a\' ESCAPE '', 'a%' LIKE 'a%%' ESCAPE '%', 'a_' ILIKE 'Aë_' ESCAPE 'ë', 'a' NOT LIKE 'a' ESCAPE NULL, 'a' LIKE 'a' ESCAPE '/' = true;
