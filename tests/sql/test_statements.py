@@ -157,6 +157,13 @@ def test_past_states_and_events_equal_those_of_a_shorter_log(db, postgres):
         assert sqlstate(db, "SELECT * FROM streams") == "0A000"
         db.execute("RESET annals.as_of")
 
+        # A pool may give the session to someone else after each transaction.
+        with db.transaction():
+            db.execute(f"SET LOCAL annals.as_of = {position}")
+            assert rows(db, "SELECT count(*) FROM events") == count
+        assert rows(db, "SELECT count(*) FROM events") > count
+        assert rows(db, f"SELECT count(*) FROM events FOR TIMESTAMP AS OF {position} AS e") == count
+
 
 def test_a_timestamp_of_an_event_includes_that_event(client, db):
     position = append(client, "tick-1", {})

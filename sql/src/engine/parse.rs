@@ -178,9 +178,14 @@ fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
             rewritten.extend(parts.map(|part| TokenWithSpan::new(part, token.span)));
             continue;
         }
+        // Superset's parser prints `FOR SYSTEM_TIME` as `FOR TIMESTAMP`.
+        if is_word(previous, "FOR") && is_word(index, "TIMESTAMP") && is_word(index + 1, "AS") {
+            rewritten.push(keyword("SYSTEM_TIME"));
+            continue;
+        }
         let is_short_as_of = is_word(index, "AS")
             && is_word(index + 1, "OF")
-            && !is_word(previous, "SYSTEM_TIME")
+            && !is_word(index.wrapping_sub(2), "FOR")
             && tokens
                 .get(index + 2)
                 .is_some_and(|next| starts_value(&next.token));

@@ -374,6 +374,15 @@ fn what_the_engine_does_not_implement_is_rejected_instead_of_ignored() {
 }
 
 #[test]
+fn each_spelling_of_as_of_is_the_same_clause() -> Result<()> {
+    let parse = |clause: &str| parse_one(&format!("SELECT 1 FROM events {clause} '2h' AS e"));
+    for clause in ["FOR SYSTEM_TIME AS OF", "for timestamp as of"] {
+        assert_eq!(parse(clause)?, parse("AS OF")?, "{clause}");
+    }
+    Ok(())
+}
+
+#[test]
 fn a_write_inside_a_statement_is_rejected() {
     for sql in [
         "EXPLAIN ANALYZE DELETE FROM events",
