@@ -240,7 +240,10 @@ impl Accumulator {
             return Ok(());
         };
         match fold {
-            Fold::Sum | Fold::Average => row[0] = add(&row[0], value)?,
+            Fold::Sum | Fold::Average => match (&mut row[0], value) {
+                (Value::Numeric(sum), Value::Numeric(addend)) => sum.add_assign(addend)?,
+                (sum, _) => *sum = add(sum, value)?,
+            },
             // Of equal values such as 1.0 and 1.00, PostgreSQL keeps the later one.
             Fold::Extreme(wanted) if row[0].compare(value) != wanted => row[0] = value.to_static(),
             Fold::Only => {

@@ -2,7 +2,7 @@
 //!
 //! Both types are text, and a part of a normalized text is normalized, so they share their code.
 
-use super::{Arguments, Body, Registry, RowSet, invalid_parameter};
+use super::{Arguments, Body, Registry, RowSet, Scalar, SetReturning, invalid_parameter};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::types::Type::{self, Any, Bool, Int4, Json, Jsonb, Text};
 use crate::engine::types::json::{self, Kind};
@@ -12,127 +12,137 @@ const TEXTS: Type = Type::Array(&Text);
 
 pub(super) fn register(r: &mut Registry) {
     for ty in [Json, Jsonb] {
-        let name = |for_json, for_jsonb| if ty == Json { for_json } else { for_jsonb };
-        for (result, by_key, by_path) in [(ty, "->", "#>"), (Text, "->>", "#>>")] {
-            r.scalar(by_key, &[ty, Text], result, |a| {
-                part(json::field(a[0].str(), a[1].str()), a.ty)
-            });
-            r.scalar(by_key, &[ty, Int4], result, |a| {
-                part(element(&a[0], a[1].int()), a.ty)
-            });
-            r.scalar(by_path, &[ty, TEXTS], result, |a| {
-                at_path(a[0].str(), a[1].elements(), a.ty)
-            });
-        }
-        for (result, name) in [
-            (ty, name("json_extract_path", "jsonb_extract_path")),
-            (
-                Text,
-                name("json_extract_path_text", "jsonb_extract_path_text"),
-            ),
-        ] {
-            r.scalar(name, &[ty, Text], result, |a| {
-                at_path(a[0].str(), &a[1..], a.ty)
-            })
-            .variadic();
-        }
-        r.scalar(name("json_typeof", "jsonb_typeof"), &[ty], Text, |a| {
-            Ok(Value::text(Kind::of(a[0].str()).name()))
-        });
-        r.scalar(
-            name("json_array_length", "jsonb_array_length"),
-            &[ty],
-            Int4,
-            |a| {
-                Ok(Value::Int(
-                    json::elements(expect(a, Kind::Array)?).count() as i64
-                ))
-            },
-        );
+        register_extraction(r, ty);
+        register_inspection(r, ty);
+        register_construction(r, ty);
+    }
+    register_expansion(r);
+    register_jsonb(r);
 
-        r.scalar(name("to_json", "to_jsonb"), &[Any], ty, |a| {
-            let mut out = String::new();
-            a[0].write_json(a.context.zone(), &mut out)?;
-            finish(out, a.ty)
-        });
-        for parameters in [&[][..], &[Any]] {
-            let array = r.scalar(
-                name("json_build_array", "jsonb_build_array"),
-                parameters,
-                ty,
-                |a| array(a.iter(), a.ty, a.context.zone()),
-            );
-            array.accepting_nulls().is_variadic = !parameters.is_empty();
-            let object = r.scalar(
-                name("json_build_object", "jsonb_build_object"),
-                parameters,
-                ty,
-                build_object,
-            );
-            object.accepting_nulls().is_variadic = !parameters.is_empty();
-        }
-        r.set(
-            name("json_object_keys", "jsonb_object_keys"),
-            &[ty],
+    // The binder passes the name and the value of each column.
+    r.scalar("row_to_json", &[Text, Any], Json, row_to_json)
+        .variadic()
+        .accepting_nulls();
+}
+
+/// Chooses between the names of a function for `json` and for `jsonb`.
+fn name(ty: Type, for_json: &'static str, for_jsonb: &'static str) -> &'static str {
+    if ty == Json { for_json } else { for_jsonb }
+}
+
+fn register_extraction(r: &mut Registry, ty: Type) {
+    for (result, by_key, by_path, function) in [
+        (
+            ty,
+            "->",
+            "#>",
+            name(ty, "json_extract_path", "jsonb_extract_path"),
+        ),
+        (
             Text,
-            |a| {
-                rows(
-                    json::members(expect(a, Kind::Object)?)
-                        .map(|(key, _)| Ok(vec![json::to_text(key)?])),
-                )
-            },
+            "->>",
+            "#>>",
+            name(ty, "json_extract_path_text", "jsonb_extract_path_text"),
+        ),
+    ] {
+        r.scalar(by_key, &[ty, Text], result, |a| {
+            part(json::field(a[0].str(), a[1].str()), a.ty)
+        })
+        .borrowing = Some(|json, key, ty| borrow_part(json::field(json, key), ty));
+        r.scalar(by_key, &[ty, Int4], result, |a| {
+            part(element(&a[0], a[1].int()), a.ty)
+        });
+        r.scalar(by_path, &[ty, TEXTS], result, |a| {
+            at_path(a[0].str(), a[1].elements(), a.ty)
+        });
+        r.scalar(function, &[ty, Text], result, |a| {
+            at_path(a[0].str(), &a[1..], a.ty)
+        })
+        .variadic();
+    }
+}
+
+fn register_inspection(r: &mut Registry, ty: Type) {
+    r.scalar(name(ty, "json_typeof", "jsonb_typeof"), &[ty], Text, |a| {
+        Ok(Value::text(Kind::of(a[0].str()).name()))
+    });
+    r.scalar(
+        name(ty, "json_array_length", "jsonb_array_length"),
+        &[ty],
+        Int4,
+        |a| {
+            let elements = json::elements(expect(a, Kind::Array)?);
+            Ok(Value::Int(elements.count() as i64))
+        },
+    );
+    r.set(
+        name(ty, "json_object_keys", "jsonb_object_keys"),
+        &[ty],
+        Text,
+        |a| {
+            let members = json::members(expect(a, Kind::Object)?);
+            rows(members.map(|(key, _)| Ok(vec![part(Some(key), Text)?])))
+        },
+    );
+}
+
+fn register_construction(r: &mut Registry, ty: Type) {
+    r.scalar(name(ty, "to_json", "to_jsonb"), &[Any], ty, |a| {
+        let mut out = String::new();
+        a[0].write_json(a.context.zone(), &mut out)?;
+        finish(out, a.ty)
+    });
+    let builders: [(&str, Scalar); 2] = [
+        (name(ty, "json_build_array", "jsonb_build_array"), |a| {
+            array(a.iter(), a.ty, a.context.zone())
+        }),
+        (
+            name(ty, "json_build_object", "jsonb_build_object"),
+            build_object,
+        ),
+    ];
+    for (name, body) in builders {
+        r.scalar(name, &[], ty, body).accepting_nulls();
+        r.scalar(name, &[Any], ty, body)
+            .accepting_nulls()
+            .variadic();
+    }
+}
+
+/// Registers the functions that return a row for each element or member.
+fn register_expansion(r: &mut Registry) {
+    let mut add = |name, ty, body, columns: &'static [(&str, Type)]| {
+        let (_, value_type) = columns[columns.len() - 1];
+        r.add(name, &[ty], value_type, Body::Set(body, columns));
+    };
+    let elements: SetReturning = elements;
+    add("json_array_elements", Json, elements, &[("value", Json)]);
+    add("jsonb_array_elements", Jsonb, elements, &[("value", Jsonb)]);
+    for ty in [Json, Jsonb] {
+        add(
+            name(ty, "json_array_elements_text", "jsonb_array_elements_text"),
+            ty,
+            elements,
+            &[("value", Text)],
+        );
+        add(
+            name(ty, "json_each_text", "jsonb_each_text"),
+            ty,
+            each,
+            &[("key", Text), ("value", Text)],
         );
     }
-
-    r.add(
-        "json_array_elements",
-        &[Json],
-        Json,
-        Body::Set(elements, &[("value", Json)]),
-    );
-    r.add(
-        "jsonb_array_elements",
-        &[Jsonb],
-        Jsonb,
-        Body::Set(elements, &[("value", Jsonb)]),
-    );
-    r.add(
-        "json_array_elements_text",
-        &[Json],
-        Text,
-        Body::Set(elements, &[("value", Text)]),
-    );
-    r.add(
-        "jsonb_array_elements_text",
-        &[Jsonb],
-        Text,
-        Body::Set(elements, &[("value", Text)]),
-    );
-    r.add(
-        "json_each",
-        &[Json],
-        Json,
-        Body::Set(each, &[("key", Text), ("value", Json)]),
-    );
-    r.add(
+    add("json_each", Json, each, &[("key", Text), ("value", Json)]);
+    add(
         "jsonb_each",
-        &[Jsonb],
         Jsonb,
-        Body::Set(each, &[("key", Text), ("value", Jsonb)]),
+        each,
+        &[("key", Text), ("value", Jsonb)],
     );
-    r.add(
-        "json_each_text",
-        &[Json],
-        Text,
-        Body::Set(each, &[("key", Text), ("value", Text)]),
-    );
-    r.add(
-        "jsonb_each_text",
-        &[Jsonb],
-        Text,
-        Body::Set(each, &[("key", Text), ("value", Text)]),
-    );
+}
 
+/// Registers what `json` lacks.
+fn register_jsonb(r: &mut Registry) {
     r.scalar("@>", &[Jsonb, Jsonb], Bool, |a| {
         Ok(Value::Bool(json::contains(a[0].str(), a[1].str())))
     });
@@ -155,11 +165,6 @@ pub(super) fn register(r: &mut Registry) {
         write_indented(a[0].str(), 0, &mut out)?;
         Ok(Value::text(out))
     });
-
-    // The binder passes the name and the value of each column.
-    r.scalar("row_to_json", &[Text, Any], Json, row_to_json)
-        .variadic()
-        .accepting_nulls();
 }
 
 fn row_to_json(arguments: &Arguments<'_>) -> Result<Value<'static>> {
@@ -244,13 +249,18 @@ fn object_of<'a>(members: impl Iterator<Item = (&'a str, &'a str)>) -> Result<Va
 }
 
 /// Converts a part of a JSON value to `json`, `jsonb` or text.
-fn part(part: Option<&str>, ty: Type) -> Result<Value<'static>> {
+fn borrow_part(part: Option<&str>, ty: Type) -> Result<Value<'_>> {
     match (part, ty) {
         (None, _) => Ok(Value::Null),
-        (Some(part), Json) => Ok(Value::Json(part.trim_ascii().to_owned().into())),
-        (Some(part), Jsonb) => Ok(Value::Jsonb(part.to_owned().into())),
+        (Some(part), Json) => Ok(Value::Json(part.trim_ascii().into())),
+        (Some(part), Jsonb) => Ok(Value::Jsonb(part.into())),
         (Some(part), _) => json::to_text(part),
     }
+}
+
+/// Like [`borrow_part`], but returns a copy.
+fn part(part: Option<&str>, ty: Type) -> Result<Value<'static>> {
+    borrow_part(part, ty).map(Value::into_owned)
 }
 
 fn element<'a>(value: &'a Value<'_>, index: i64) -> Option<&'a str> {
@@ -328,9 +338,12 @@ fn elements(arguments: &Arguments<'_>) -> Result<RowSet> {
 
 fn each(arguments: &Arguments<'_>) -> Result<RowSet> {
     let members = json::members(expect(arguments, Kind::Object)?);
-    rows(
-        members.map(|(key, value)| Ok(vec![json::to_text(key)?, part(Some(value), arguments.ty)?])),
-    )
+    rows(members.map(|(key, value)| {
+        Ok(vec![
+            part(Some(key), Text)?,
+            part(Some(value), arguments.ty)?,
+        ])
+    }))
 }
 
 fn keys<'a>(arguments: &'a Arguments<'_>) -> impl Iterator<Item = &'a Value<'static>> + use<'a> {

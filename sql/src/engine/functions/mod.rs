@@ -81,6 +81,8 @@ impl<'a> std::ops::Deref for Arguments<'a> {
 }
 
 pub(crate) type Scalar = fn(&Arguments<'_>) -> Result<Value<'static>>;
+/// Takes a JSON value, a key and the type of the result, which may borrow from the JSON value.
+pub(crate) type Borrowing = for<'a> fn(&'a str, &str, Type) -> Result<Value<'a>>;
 /// The rows of a set-returning function.
 pub(crate) type RowSet = Box<dyn Iterator<Item = Vec<Value<'static>>> + Send>;
 pub(crate) type SetReturning = fn(&Arguments<'_>) -> Result<RowSet>;
@@ -111,6 +113,8 @@ pub(crate) struct Function {
     /// True if two calls with the same arguments may differ.
     pub(crate) is_volatile: bool,
     pub(crate) body: Body,
+    /// Gives the same result as the body without a copy, if the first argument is in a batch.
+    pub(crate) borrowing: Option<Borrowing>,
 }
 
 impl PartialEq for Function {
@@ -190,6 +194,7 @@ impl Registry {
             is_strict: true,
             is_volatile: false,
             body,
+            borrowing: None,
         });
         self.0.last_mut().expect("one was added")
     }

@@ -4,6 +4,8 @@
 //! Events of different types have different JSON, so statements rely on that:
 //! `type = 'Paid' AND (data->>'amount')::int > 0` must not fail on events of another type.
 
+use std::borrow::Cow;
+
 use arrow::array::ArrayRef;
 
 use super::{ColumnId, Expr, Modifier, Op};
@@ -64,7 +66,12 @@ impl Expr {
                 };
                 match self.args.len() {
                     1 => call(&[argument(0)?])?,
-                    2 => call(&[argument(0)?, argument(1)?])?,
+                    2 => match (function.borrowing, [argument(0)?, argument(1)?]) {
+                        (Some(body), [Value::Json(Cow::Borrowed(json)), Value::Text(key)]) => {
+                            body(json, &key, self.ty)?
+                        }
+                        (_, values) => call(&values)?,
+                    },
                     _ => call(&self.evaluate_arguments(row)?)?,
                 }
             }

@@ -4,10 +4,11 @@
 //! `uuid`, `json` and `jsonb` are strings in their text format.
 
 use std::borrow::Cow;
+use std::fmt::Write as _;
 use std::sync::Arc;
 
 use arrow::array::{
-    Array, ArrayRef, AsArray, BinaryBuilder, BooleanArray, Date32Array, Float32Array, Float64Array,
+    Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Date32Array, Float32Array, Float64Array,
     Int64Array, IntervalMonthDayNanoArray, ListArray, StringBuilder, Time64MicrosecondArray,
     TimestampMicrosecondArray,
 };
@@ -160,84 +161,82 @@ pub(crate) fn collect<'a>(
 
 /// Builds an array of values that have this type.
 pub(crate) fn build(ty: Type, values: &[Value<'_>]) -> ArrayRef {
-    let present = values
-        .iter()
-        .map(|value| if value.is_null() { None } else { Some(value) });
-    let integers = present.clone().map(|value| value.map(Value::int));
     match ty {
-        Type::Bool => Arc::new(
-            present
-                .map(|value| value.map(Value::is_true))
-                .collect::<BooleanArray>(),
-        ),
-        Type::Int2 | Type::Int4 | Type::Int8 => Arc::new(integers.collect::<Int64Array>()),
-        Type::Float4 => Arc::new(
-            present
-                .map(|value| value.map(|real| real.float() as f32))
-                .collect::<Float32Array>(),
-        ),
-        Type::Float8 => Arc::new(
-            present
-                .map(|value| value.map(Value::float))
-                .collect::<Float64Array>(),
-        ),
-        Type::Date => Arc::new(
-            integers
-                .map(|days| days.map(|days| days as i32))
-                .collect::<Date32Array>(),
-        ),
-        Type::Time => Arc::new(integers.collect::<Time64MicrosecondArray>()),
-        Type::Timestamp => Arc::new(integers.collect::<TimestampMicrosecondArray>()),
-        Type::Timestamptz => Arc::new(
-            integers
-                .collect::<TimestampMicrosecondArray>()
-                .with_timezone("UTC"),
-        ),
-        Type::Interval => {
-            let convert = |value: &Value<'_>| {
-                let Interval {
-                    months,
-                    days,
-                    micros,
-                } = value.interval();
-                IntervalMonthDayNano::new(months as i32, days as i32, micros * 1000)
-            };
-            Arc::new(
-                present
-                    .map(|value| value.map(convert))
-                    .collect::<IntervalMonthDayNanoArray>(),
-            )
+        Type::Bool => Arc::new(convert::<BooleanArray, _>(values, Value::is_true)),
+        Type::Int2 | Type::Int4 | Type::Int8 => {
+            Arc::new(convert::<Int64Array, _>(values, Value::int))
         }
-        Type::Bytea => {
-            let mut builder = BinaryBuilder::with_capacity(values.len(), 0);
-            builder.extend(present.map(|value| value.map(Value::bytes)));
-            Arc::new(builder.finish())
+        Type::Float4 => Arc::new(convert::<Float32Array, _>(values, |real| {
+            real.float() as f32
+        })),
+        Type::Float8 => Arc::new(convert::<Float64Array, _>(values, Value::float)),
+        Type::Date => Arc::new(convert::<Date32Array, _>(values, |days| days.int() as i32)),
+        Type::Time => Arc::new(convert::<Time64MicrosecondArray, _>(values, Value::int)),
+        Type::Timestamp => Arc::new(convert::<TimestampMicrosecondArray, _>(values, Value::int)),
+        Type::Timestamptz => {
+            let instants: TimestampMicrosecondArray = convert(values, Value::int);
+            Arc::new(instants.with_timezone("UTC"))
         }
-        Type::Array(element_type) => {
-            let lists = present.map(|value| value.map(Value::elements).unwrap_or_default());
-            let elements: Vec<_> = lists.clone().flatten().map(Value::view).collect();
-            Arc::new(ListArray::new(
-                Arc::new(Field::new_list_field(element_type.to_arrow(), true)),
-                OffsetBuffer::from_lengths(lists.map(<[_]>::len)),
-                build(*element_type, &elements),
-                Some(
-                    values
-                        .iter()
-                        .map(|value| !value.is_null())
-                        .collect::<NullBuffer>(),
-                ),
-            ))
-        }
-        _ => {
-            let mut builder = StringBuilder::with_capacity(values.len(), 0);
-            for value in values {
-                match value {
-                    Value::Null => builder.append_null(),
-                    Value::Numeric(number) => builder.append_value(number.to_string()),
-                    text => builder.append_value(text.str()),
-                }
+        Type::Interval => Arc::new(convert::<IntervalMonthDayNanoArray, _>(values, to_interval)),
+        Type::Bytea => Arc::new(convert::<BinaryArray, _>(values, Value::bytes)),
+        Type::Array(element_type) => build_lists(*element_type, values),
+        _ => build_strings(values),
+    }
+}
+
+/// Collects what a function makes of each value that is not NULL.
+fn convert<'a, 'b, A: FromIterator<Option<T>>, T>(
+    values: &'a [Value<'b>],
+    to_native: impl Fn(&'a Value<'b>) -> T,
+) -> A {
+    let natives = values.iter().map(|value| match value {
+        Value::Null => None,
+        _ => Some(to_native(value)),
+    });
+    natives.collect()
+}
+
+fn to_interval(value: &Value<'_>) -> IntervalMonthDayNano {
+    let interval = value.interval();
+    IntervalMonthDayNano::new(
+        interval.months as i32,
+        interval.days as i32,
+        interval.micros * 1000,
+    )
+}
+
+fn build_lists(element_type: Type, values: &[Value<'_>]) -> ArrayRef {
+    let lists = values.iter().map(|value| match value {
+        Value::Null => &[],
+        _ => value.elements(),
+    });
+    let elements: Vec<_> = lists.clone().flatten().map(Value::view).collect();
+    let present: NullBuffer = values.iter().map(|value| !value.is_null()).collect();
+    Arc::new(ListArray::new(
+        Arc::new(Field::new_list_field(element_type.to_arrow(), true)),
+        OffsetBuffer::from_lengths(lists.map(<[_]>::len)),
+        build(element_type, &elements),
+        Some(present),
+    ))
+}
+
+fn build_strings(values: &[Value<'_>]) -> ArrayRef {
+    // With the exact capacity, each string is copied once.
+    let lengths = values.iter().map(|value| match value {
+        Value::Null | Value::Numeric(_) => 0,
+        text => text.str().len(),
+    });
+    let mut builder = StringBuilder::with_capacity(values.len(), lengths.sum());
+    for value in values {
+        match value {
+            Value::Null => builder.append_null(),
+            Value::Numeric(number) => {
+                // What is written becomes the start of the next value.
+                let _ = write!(builder, "{number}");
+                builder.append_value("");
             }
-            Arc::new(builder.finish())
+            text => builder.append_value(text.str()),
         }
     }
+    Arc::new(builder.finish())
 }

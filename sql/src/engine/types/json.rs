@@ -123,8 +123,14 @@ pub(crate) fn field<'a>(json: &'a str, name: &str) -> Option<&'a str> {
 
 /// Returns all values of a key.
 pub(crate) fn fields<'a>(json: &'a str, name: &str) -> impl Iterator<Item = &'a str> {
-    let matching = members(json).filter(move |(key, _)| unquote(key).is_ok_and(|key| key == name));
+    let matching = members(json).filter(move |(key, _)| is_key(key, name));
     matching.map(|(_, value)| value)
+}
+
+/// True if a quoted key denotes this name.
+fn is_key(quoted: &str, name: &str) -> bool {
+    // An escape is longer than its character, so a shorter key cannot match.
+    quoted.len() >= name.len() + 2 && unquote(quoted).is_ok_and(|key| key == name)
 }
 
 /// Returns an element of an array. A negative index counts from the end.
@@ -159,12 +165,12 @@ pub(crate) fn quote(text: &str, out: &mut String) {
 }
 
 /// Returns a value as `->>` does: a string without quotes, `null` as NULL, and others as written.
-pub(crate) fn to_text(json: &str) -> Result<Value<'static>> {
+pub(crate) fn to_text(json: &str) -> Result<Value<'_>> {
     let json = json.trim_ascii();
     Ok(match Kind::of(json) {
         Kind::Null => Value::Null,
-        Kind::String => Value::text(unquote(json)?.into_owned()),
-        _ => Value::text(json.to_owned()),
+        Kind::String => Value::Text(unquote(json)?),
+        _ => Value::text(json),
     })
 }
 

@@ -19,6 +19,9 @@ const SCALE_MAX: i64 = 16_383;
 const SIGNIFICANT_DIGITS: i64 = 16;
 const INEXACT_SCALE_MAX: i64 = 1000;
 
+/// Any number with this many digits fits into an `i64`.
+const SHORT_DIGITS_MAX: usize = 18;
+
 /// The number `digits / 10^scale`. `==` distinguishes `1.0` from `1.00`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Numeric {
@@ -52,15 +55,54 @@ impl Numeric {
     fn checked(digits: BigInt, scale: i64) -> Result<Self> {
         assert!(scale >= 0);
         let number = Numeric { digits, scale };
-        // A decimal digit has more than three bits, so most numbers need no exact count.
-        let may_overflow = number.digits.bits() as i64 > 3 * INTEGER_DIGITS_MAX;
-        if scale > SCALE_MAX || (may_overflow && number.integer_digits() > INTEGER_DIGITS_MAX) {
-            return Err(overflow());
-        }
+        number.check_range()?;
         Ok(number)
     }
 
+    fn check_range(&self) -> Result<()> {
+        // A decimal digit has more than three bits, so most numbers need no exact count.
+        let may_overflow = self.digits.bits() as i64 > 3 * INTEGER_DIGITS_MAX;
+        if self.scale > SCALE_MAX || (may_overflow && self.integer_digits() > INTEGER_DIGITS_MAX) {
+            return Err(overflow());
+        }
+        Ok(())
+    }
+
+    /// Parses the text format, which may have a sign, a decimal point and an exponent.
     pub(crate) fn parse(text: &str) -> Result<Self> {
+        match Numeric::parse_short(text) {
+            Some(number) => Ok(number),
+            None => Numeric::parse_any(text),
+        }
+    }
+
+    /// Parses a plain decimal whose digits fit into 64 bits, in one pass.
+    fn parse_short(text: &str) -> Option<Self> {
+        let unsigned = text.strip_prefix('-').unwrap_or(text);
+        if unsigned.len() > SHORT_DIGITS_MAX || matches!(unsigned, "" | ".") {
+            return None;
+        }
+        let mut magnitude = 0_i64;
+        let mut scale = None;
+        for (index, byte) in unsigned.bytes().enumerate() {
+            match byte {
+                b'0'..=b'9' => magnitude = magnitude * 10 + i64::from(byte - b'0'),
+                b'.' if scale.is_none() => scale = Some(unsigned.len() - index - 1),
+                _ => return None,
+            }
+        }
+        let digits = if text.starts_with('-') {
+            -magnitude
+        } else {
+            magnitude
+        };
+        Some(Numeric {
+            digits: digits.into(),
+            scale: scale.unwrap_or(0) as i64,
+        })
+    }
+
+    fn parse_any(text: &str) -> Result<Self> {
         let invalid = || invalid_input(Type::Numeric, text);
         let trimmed = text.trim_ascii();
         let unsigned = trimmed.strip_prefix(['-', '+']).unwrap_or(trimmed);
@@ -163,8 +205,23 @@ impl Numeric {
     }
 
     pub(crate) fn add(&self, other: &Self) -> Result<Self> {
-        let scale = self.scale.max(other.scale);
-        Numeric::checked(self.digits_at(scale) + other.digits_at(scale), scale)
+        let mut sum = self.clone();
+        sum.add_assign(other)?;
+        Ok(sum)
+    }
+
+    /// Adds in place, so that a running sum is not copied for each row.
+    pub(crate) fn add_assign(&mut self, other: &Self) -> Result<()> {
+        if self.scale < other.scale {
+            self.digits = self.digits_at(other.scale);
+            self.scale = other.scale;
+        }
+        if self.scale == other.scale {
+            self.digits += &other.digits;
+        } else {
+            self.digits += other.digits_at(self.scale);
+        }
+        self.check_range()
     }
 
     pub(crate) fn subtract(&self, other: &Self) -> Result<Self> {
@@ -314,6 +371,18 @@ impl fmt::Display for Numeric {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let sign = if self.signum() < 0 { "-" } else { "" };
         let scale = self.scale as usize;
+
+        // Most numbers need no allocation.
+        if let Ok(magnitude) = u64::try_from(self.digits.magnitude())
+            && scale <= SHORT_DIGITS_MAX
+        {
+            let unit = 10_u64.pow(scale as u32);
+            return match scale {
+                0 => write!(f, "{sign}{magnitude}"),
+                _ => write!(f, "{sign}{}.{:0scale$}", magnitude / unit, magnitude % unit),
+            };
+        }
+
         let mut decimals = self.digits.magnitude().to_string();
         if scale == 0 {
             return write!(f, "{sign}{decimals}");
@@ -351,5 +420,37 @@ fn divide(dividend: &BigInt, divisor: &BigInt, rounding: Rounding) -> BigInt {
         (false, _) => quotient,
         (true, false) => quotient + 1,
         (true, true) => quotient - 1,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_numbers_are_parsed_like_all_others() {
+        let texts = [
+            "0",
+            "-0.00",
+            "007.50",
+            ".5",
+            "-5.",
+            "999999999999999999",
+            "9999999999999999999",
+            "",
+            ".",
+            "-",
+            "-.",
+            "--1",
+            "1.2.3",
+            "1-",
+        ];
+        for text in texts {
+            assert_eq!(
+                Numeric::parse(text).ok(),
+                Numeric::parse_any(text).ok(),
+                "{text}"
+            );
+        }
     }
 }
