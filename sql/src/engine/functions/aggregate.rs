@@ -53,33 +53,58 @@ pub(crate) enum Regression {
     Intercept,
 }
 
-pub(super) fn register(r: &mut Registry) {
-    let mut add = |name, parameters: &[Type], result, fold| {
-        r.add(name, parameters, result, Body::Aggregate(fold));
-    };
-    let numeric = Type::Numeric;
+pub(super) fn register(registry: &mut Registry) {
+    register_sums(registry);
+    register_spreads(registry);
+    register_regressions(registry);
+    register_extremes(registry);
+    register_collections(registry);
+    register_ordered_sets(registry);
+}
 
-    add("count", &[Any], Int8, Fold::Count);
-    for (ty, sum, exact) in [
-        (Int2, Int8, numeric),
-        (Int4, Int8, numeric),
-        (Int8, numeric, numeric),
-        (numeric, numeric, numeric),
-        (Float8, Float8, Float8),
+impl Registry {
+    fn aggregate(&mut self, name: &'static str, parameters: &[Type], result: Type, fold: Fold) {
+        self.add(name, parameters, result, Body::Aggregate(fold));
+    }
+}
+
+/// Each type of number, with the type of its sum and that of its other statistics.
+const NUMBERS: [(Type, Type, Type); 5] = [
+    (Int2, Int8, Type::Numeric),
+    (Int4, Int8, Type::Numeric),
+    (Int8, Type::Numeric, Type::Numeric),
+    (Type::Numeric, Type::Numeric, Type::Numeric),
+    (Float8, Float8, Float8),
+];
+
+fn register_sums(r: &mut Registry) {
+    r.aggregate("count", &[Any], Int8, Fold::Count);
+    for (ty, sum, statistic) in NUMBERS {
+        r.aggregate("sum", &[ty], sum, Fold::Sum);
+        r.aggregate("avg", &[ty], statistic, Fold::Average);
+    }
+    // The other statistics of a `real` are those of `double precision`.
+    r.aggregate("sum", &[Float4], Float4, Fold::Sum);
+    r.aggregate("sum", &[Type::Interval], Type::Interval, Fold::Sum);
+    r.aggregate("avg", &[Type::Interval], Type::Interval, Fold::Average);
+}
+
+fn register_spreads(r: &mut Registry) {
+    for (name, is_sample, is_root) in [
+        ("variance", true, false),
+        ("var_samp", true, false),
+        ("var_pop", false, false),
+        ("stddev", true, true),
+        ("stddev_samp", true, true),
+        ("stddev_pop", false, true),
     ] {
-        add("sum", &[ty], sum, Fold::Sum);
-        add("avg", &[ty], exact, Fold::Average);
-        for (name, is_sample, is_root) in [
-            ("variance", true, false),
-            ("var_samp", true, false),
-            ("var_pop", false, false),
-            ("stddev", true, true),
-            ("stddev_samp", true, true),
-            ("stddev_pop", false, true),
-        ] {
-            add(name, &[ty], exact, Fold::Spread { is_sample, is_root });
+        for (ty, _, statistic) in NUMBERS {
+            r.aggregate(name, &[ty], statistic, Fold::Spread { is_sample, is_root });
         }
     }
+}
+
+fn register_regressions(r: &mut Registry) {
     for (name, regression) in [
         ("corr", Regression::Correlation),
         ("covar_samp", Regression::SampleCovariance),
@@ -87,57 +112,58 @@ pub(super) fn register(r: &mut Registry) {
         ("regr_slope", Regression::Slope),
         ("regr_intercept", Regression::Intercept),
     ] {
-        add(
+        r.aggregate(
             name,
             &[Float8, Float8],
             Float8,
             Fold::Regression(regression),
         );
     }
-    add("sum", &[Float4], Float4, Fold::Sum);
-    add("sum", &[Type::Interval], Type::Interval, Fold::Sum);
-    add("avg", &[Type::Interval], Type::Interval, Fold::Average);
+}
 
-    let times = [
-        Type::Date,
-        Type::Time,
-        Type::Timestamp,
-        Type::Timestamptz,
-        Type::Interval,
-    ];
-    for ty in [Int2, Int4, Int8, numeric, Float4, Float8, Text]
+fn register_extremes(r: &mut Registry) {
+    let least = Fold::Extreme(Ordering::Less);
+    let greatest = Fold::Extreme(Ordering::Greater);
+    let numbers = [Int2, Int4, Int8, Type::Numeric, Float4, Float8];
+    let times = [Type::Date, Type::Time, Type::Timestamp, Type::Timestamptz];
+    for ty in numbers
         .into_iter()
         .chain(times)
+        .chain([Type::Interval, Text])
     {
-        add("min", &[ty], ty, Fold::Extreme(Ordering::Less));
-        add("max", &[ty], ty, Fold::Extreme(Ordering::Greater));
+        r.aggregate("min", &[ty], ty, least);
+        r.aggregate("max", &[ty], ty, greatest);
     }
-    add("bool_and", &[Bool], Bool, Fold::Extreme(Ordering::Less));
-    add("every", &[Bool], Bool, Fold::Extreme(Ordering::Less));
-    add("bool_or", &[Bool], Bool, Fold::Extreme(Ordering::Greater));
+    r.aggregate("bool_and", &[Bool], Bool, least);
+    r.aggregate("every", &[Bool], Bool, least);
+    r.aggregate("bool_or", &[Bool], Bool, greatest);
+}
 
-    add("string_agg", &[Text, Text], Text, Fold::Strings);
-    add("array_agg", &[Any], AnyArray, Fold::Array);
-    add("json_agg", &[Any], Json, Fold::JsonArray);
-    add("jsonb_agg", &[Any], Jsonb, Fold::JsonArray);
-    add("json_object_agg", &[Any, Any], Json, Fold::JsonObject);
-    add("jsonb_object_agg", &[Any, Any], Jsonb, Fold::JsonObject);
+fn register_collections(r: &mut Registry) {
+    r.aggregate("string_agg", &[Text, Text], Text, Fold::Strings);
+    r.aggregate("array_agg", &[Any], AnyArray, Fold::Array);
+    r.aggregate("json_agg", &[Any], Json, Fold::JsonArray);
+    r.aggregate("jsonb_agg", &[Any], Jsonb, Fold::JsonArray);
+    r.aggregate("json_object_agg", &[Any, Any], Json, Fold::JsonObject);
+    r.aggregate("jsonb_object_agg", &[Any, Any], Jsonb, Fold::JsonObject);
+}
 
+fn register_ordered_sets(r: &mut Registry) {
     for ty in [Float8, Type::Interval] {
-        add(
+        r.aggregate(
             "percentile_cont",
             &[ty, Float8],
             ty,
             Fold::PercentileContinuous,
         );
     }
-    add(
+    r.aggregate(
         "percentile_disc",
         &[Any, Float8],
         Any,
         Fold::PercentileDiscrete,
     );
-    add("mode", &[Any], Any, Fold::Mode);
+    r.aggregate("mode", &[Any], Any, Fold::Mode);
 }
 
 impl Fold {
@@ -391,53 +417,53 @@ fn fold_rows(
             Ok(Value::Json(format!("[{}]", objects.join(", \n ")).into()))
         }
         Fold::JsonObject => json::object(rows.iter().copied(), " ", aggregate.result, zone),
-        Fold::Strings => {
-            let mut joined = String::new();
-            for (index, row) in rows.iter().enumerate() {
-                joined.push_str(if index == 0 || row[1].is_null() {
-                    ""
-                } else {
-                    row[1].str()
-                });
-                joined.push_str(row[0].str());
-                Value::check_size(joined.len())?;
-            }
-            Ok(Value::text(joined))
-        }
-        Fold::Spread {
-            is_sample: true, ..
-        } if rows.len() == 1 => Ok(Value::Null),
-        Fold::Spread { is_sample, is_root } if aggregate.result == Float8 => {
-            let variance = squared_deviations(values.map(Value::float))
-                / (rows.len() - usize::from(is_sample)) as f64;
-            if variance.is_infinite() {
-                return Err(float::overflow());
-            }
-            Ok(Value::Float(if is_root {
-                variance.sqrt()
-            } else {
-                variance
-            }))
-        }
-        Fold::Spread { is_sample, is_root } => {
-            let variance = exact_variance(values.map(to_numeric), is_sample)?;
-            Ok(Value::Numeric(if is_root {
-                variance.sqrt_keeping_scale()?
-            } else {
-                variance
-            }))
-        }
+        Fold::Strings => join_strings(rows),
+        Fold::Spread { is_sample, .. } if is_sample && rows.len() == 1 => Ok(Value::Null),
+        Fold::Spread { is_sample, is_root } => spread(rows, is_sample, is_root),
         Fold::Regression(regression) => regress(regression, rows),
-        Fold::Mode => {
-            // Of several longest runs, the first one wins.
-            let runs = rows.chunk_by(|left, right| left[0].compare(&right[0]).is_eq());
-            Ok(runs
-                .rev()
-                .max_by_key(|run| run.len())
-                .map_or(Value::Null, |run| run[0][0].clone()))
-        }
+        Fold::Mode => Ok(most_frequent(rows)),
         _ => percentile(aggregate.fold, rows),
     }
+}
+
+/// Each row has a string, and the separator that comes before it.
+fn join_strings(rows: &[&[Value<'static>]]) -> Result<Value<'static>> {
+    let mut joined = String::new();
+    for (index, row) in rows.iter().enumerate() {
+        if index > 0 && !row[1].is_null() {
+            joined.push_str(row[1].str());
+        }
+        joined.push_str(row[0].str());
+        Value::check_size(joined.len())?;
+    }
+    Ok(Value::text(joined))
+}
+
+/// Of several values that are equally frequent, the first one wins.
+fn most_frequent(sorted: &[&[Value<'static>]]) -> Value<'static> {
+    let runs = sorted.chunk_by(|left, right| left[0].compare(&right[0]).is_eq());
+    let longest = runs.rev().max_by_key(|run| run.len());
+    longest.map_or(Value::Null, |run| run[0][0].clone())
+}
+
+/// Returns the variance, or its root.
+fn spread(rows: &[&[Value<'static>]], is_sample: bool, is_root: bool) -> Result<Value<'static>> {
+    let values = rows.iter().map(|row| &row[0]);
+    if !matches!(rows[0][0], Value::Float(_)) {
+        let variance = exact_variance(values.map(to_numeric), is_sample)?;
+        if is_root {
+            return variance.sqrt_keeping_scale().map(Value::Numeric);
+        }
+        return Ok(Value::Numeric(variance));
+    }
+
+    let degrees_of_freedom = rows.len() - usize::from(is_sample);
+    let variance = squared_deviations(values.map(Value::float)) / degrees_of_freedom as f64;
+    if variance.is_infinite() {
+        return Err(float::overflow());
+    }
+    let result = if is_root { variance.sqrt() } else { variance };
+    Ok(Value::Float(result))
 }
 
 /// The algorithm of Youngs and Cramer, which PostgreSQL uses too.

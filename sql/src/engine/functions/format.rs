@@ -5,6 +5,7 @@
 
 use chrono::{Datelike, Month, Timelike};
 
+use super::read_time::starts_with_word;
 use super::time::zone_of;
 use super::{Arguments, Registry};
 use crate::engine::error::{Error, Result, excerpt};
@@ -76,43 +77,50 @@ fn to_char(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     let pieces = pieces(arguments)?;
     let mut out = String::new();
     while let Some(first) = rest.chars().next() {
-        let unsupported = || {
-            Error::unsupported(format!("the to_char pattern at \"{}\"", excerpt(rest)))
-                .with_hint("Put literal letters in double quotes, as in YYYY-MM-DD\"T\"HH24:MI.")
+        let after = match first {
+            '"' => copy_quoted(&rest[1..], &mut out),
+            'A'..='Z' | 'a'..='z' | '\\' => print_pattern(rest, &pieces, &mut out),
+            _ => {
+                out.push(first);
+                Some(&rest[first.len_utf8()..])
+            }
         };
-        if first == '"' {
-            let (quoted, after) = rest[1..]
-                .split_once('"')
-                .filter(|(quoted, _)| !quoted.contains('\\'))
-                .ok_or_else(unsupported)?;
-            out.push_str(quoted);
-            rest = after;
-            continue;
-        }
-        if !first.is_ascii_alphabetic() && first != '\\' {
-            out.push(first);
-            rest = &rest[first.len_utf8()..];
-            continue;
-        }
-
-        let unfilled = rest.strip_prefix("FM").or_else(|| rest.strip_prefix("fm"));
-        let text = unfilled.unwrap_or(rest);
-        let starts_with = |pattern: &str| {
-            text.get(..pattern.len())
-                .is_some_and(|start| start.eq_ignore_ascii_case(pattern))
-        };
-        if UNSUPPORTED.into_iter().any(starts_with) {
-            return Err(unsupported());
-        }
-        let (pattern, piece) = pieces
-            .iter()
-            .find(|(pattern, _)| starts_with(pattern))
-            .ok_or_else(unsupported)?;
-        let (written, after) = text.split_at(pattern.len());
-        out.push_str(&print(piece, pattern, written, unfilled.is_none()).ok_or_else(unsupported)?);
-        rest = after;
+        rest = after.ok_or_else(|| unsupported_pattern(rest))?;
     }
     Ok(Value::text(out))
+}
+
+fn unsupported_pattern(pattern: &str) -> Error {
+    Error::unsupported(format!("the to_char pattern at \"{}\"", excerpt(pattern)))
+        .with_hint("Put literal letters in double quotes, as in YYYY-MM-DD\"T\"HH24:MI.")
+}
+
+/// Copies the text before the closing quote, and returns what follows it. Escapes are not supported.
+fn copy_quoted<'a>(text: &'a str, out: &mut String) -> Option<&'a str> {
+    let (quoted, after) = text.split_once('"')?;
+    if quoted.contains('\\') {
+        return None;
+    }
+    out.push_str(quoted);
+    Some(after)
+}
+
+/// Prints the pattern at the start of a text, and returns what follows it.
+fn print_pattern<'a>(text: &'a str, pieces: &[(&str, Piece)], out: &mut String) -> Option<&'a str> {
+    let unpadded = text.strip_prefix("FM").or_else(|| text.strip_prefix("fm"));
+    let text = unpadded.unwrap_or(text);
+    if UNSUPPORTED
+        .iter()
+        .any(|pattern| starts_with_word(text, pattern))
+    {
+        return None;
+    }
+    let (pattern, piece) = pieces
+        .iter()
+        .find(|(pattern, _)| starts_with_word(text, pattern))?;
+    let (written, after) = text.split_at(pattern.len());
+    out.push_str(&print(piece, pattern, written, unpadded.is_none())?);
+    Some(after)
 }
 
 /// Prints a piece. `None` if PostgreSQL does not know the pattern in the case in which it is written.

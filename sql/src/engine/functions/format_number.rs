@@ -3,7 +3,7 @@
 use super::{Arguments, Registry};
 use crate::engine::error::{Error, Result, excerpt};
 use crate::engine::types::Type::{self, Float8, Int4, Int8, Text};
-use crate::engine::types::{Rounding, Value, cast};
+use crate::engine::types::{Numeric, Rounding, Value, cast};
 
 const PATTERN_BYTES_MAX: usize = 100;
 
@@ -50,65 +50,74 @@ impl<'a> Pattern<'a> {
             suffix,
         })
     }
+
+    /// Returns the digits without a sign. If they do not fit, each is `#`.
+    fn digits(&self, rounded: &Numeric) -> String {
+        let places = self.whole.matches(['9', '0']).count();
+        let digits = rounded.abs().to_string();
+        if digits.find('.').unwrap_or(digits.len()) <= places {
+            return digits;
+        }
+        format!("{}.{}", "#".repeat(places), "#".repeat(self.fraction.len()))
+    }
+
+    /// With `FM`, drops the trailing zeros for which the pattern has a 9.
+    fn trim_fraction<'d>(&self, digits: &'d str) -> &'d str {
+        if self.is_padded {
+            return digits;
+        }
+        let required = self.fraction.trim_end_matches('9').len();
+        let significant = digits.trim_end_matches('0').len();
+        &digits[..significant.max(required)]
+    }
+
+    /// Adds the leading zeros, and the commas that have a digit before them.
+    fn group(&self, digits: &str) -> String {
+        let places = self.whole.replace([',', 'G'], "");
+        let width = places.trim_start_matches('9').len();
+        let mut grouped = format!("{digits:0>width$}");
+        for (distance, symbol) in self.whole.chars().rev().enumerate() {
+            if matches!(symbol, ',' | 'G') && grouped.len() > distance {
+                grouped.insert(grouped.len() - distance, ',');
+            }
+        }
+        grouped
+    }
+
+    /// Prints a number that has as many fractional digits as the pattern.
+    fn print(&self, rounded: &Numeric) -> String {
+        let digits = self.digits(rounded);
+        let (whole, fraction) = digits.split_once('.').unwrap_or((&digits, ""));
+        let fraction = self.trim_fraction(fraction);
+
+        // A zero before a fraction is printed only if the pattern asks for it.
+        let is_implied = whole == "0" && !fraction.is_empty();
+        let mut whole = self.group(if is_implied { "" } else { whole });
+        if rounded.signum() < 0 {
+            whole.insert(0, '-');
+        }
+
+        // Padding leaves room for a sign.
+        let width = if self.is_padded {
+            self.whole.len() + 1
+        } else {
+            0
+        };
+        let point = if self.fraction.is_empty() { "" } else { "." };
+        let Pattern { prefix, suffix, .. } = self;
+        format!("{prefix}{whole:>width$}{point}{fraction}{suffix}")
+    }
 }
 
 fn to_char(arguments: &Arguments<'_>) -> Result<Value<'static>> {
-    let pattern = Pattern::parse(arguments[1].str()).ok_or_else(|| {
-        Error::unsupported(format!(
-            "the to_char pattern \"{}\"",
-            excerpt(arguments[1].str())
-        ))
-        .with_hint("Use 9, 0, commas and a decimal point, as in FM9,990.00.")
-    })?;
-    let places = pattern.whole.replace([',', 'G'], "");
-
-    // Round the number. If it does not fit, all digits are `#`.
-    let number = cast::apply(arguments[0].view(), Type::Numeric, arguments.context.zone())?;
-    let rounded = number
-        .numeric()
-        .round(pattern.fraction.len() as i64, Rounding::HalfAwayFromZero)?;
-    let mut digits = rounded.abs().to_string();
-    if digits.find('.').unwrap_or(digits.len()) > places.len() {
-        digits = format!(
-            "{}.{}",
-            "#".repeat(places.len()),
-            "#".repeat(pattern.fraction.len())
-        );
-    }
-    let (mut whole, mut fraction) = digits.split_once('.').unwrap_or((&digits, ""));
-
-    // Drop the zeros for which the pattern has a 9.
-    if !pattern.is_padded {
-        let required = pattern.fraction.trim_end_matches('9').len();
-        fraction = &fraction[..fraction.trim_end_matches('0').len().max(required)];
-    }
-    if whole == "0" && !fraction.is_empty() {
-        whole = "";
-    }
-    let mut whole = format!(
-        "{whole:0>width$}",
-        width = places.trim_start_matches('9').len()
-    );
-
-    // Insert the commas that have a digit before them, from the right.
-    for (distance, symbol) in pattern.whole.chars().rev().enumerate() {
-        if matches!(symbol, ',' | 'G') && whole.len() > distance {
-            whole.insert(whole.len() - distance, ',');
-        }
-    }
-    if rounded.signum() < 0 {
-        whole.insert(0, '-');
-    }
-
-    // Padding leaves room for a sign.
-    let width = if pattern.is_padded {
-        pattern.whole.len() + 1
-    } else {
-        0
+    let written = arguments[1].str();
+    let Some(pattern) = Pattern::parse(written) else {
+        let subject = format!("the to_char pattern \"{}\"", excerpt(written));
+        return Err(Error::unsupported(subject)
+            .with_hint("Use 9, 0, commas and a decimal point, as in FM9,990.00."));
     };
-    let point = if pattern.fraction.is_empty() { "" } else { "." };
-    let Pattern { prefix, suffix, .. } = pattern;
-    Ok(Value::text(format!(
-        "{prefix}{whole:>width$}{point}{fraction}{suffix}"
-    )))
+    let number = cast::apply(arguments[0].view(), Type::Numeric, arguments.context.zone())?;
+    let scale = pattern.fraction.len() as i64;
+    let rounded = number.numeric().round(scale, Rounding::HalfAwayFromZero)?;
+    Ok(Value::text(pattern.print(&rounded)))
 }

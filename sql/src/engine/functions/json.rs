@@ -392,36 +392,35 @@ pub(crate) fn object<'a, 'b: 'a>(
     let mut out = format!("{{{padding}");
     for (index, pair) in pairs.enumerate() {
         out.push_str(if index > 0 { ", " } else { "" });
-        let mut key = String::new();
-        match &pair[0] {
-            Value::Null => {
-                return Err(Error::new(
-                    code::NULL_NOT_ALLOWED,
-                    "the key of a JSON object must not be null",
-                ));
-            }
-            Value::Json(_)
-            | Value::Jsonb(_)
-            | Value::Array(_)
-            | Value::Real(_)
-            | Value::Float(_) => {
-                return Err(invalid_parameter(
-                    "the key of a JSON object must not be JSON, an array or a float",
-                ));
-            }
-            scalar => scalar.write_json(zone, &mut key)?,
-        }
-        if key.starts_with('"') {
-            out.push_str(&key)
-        } else {
-            json::quote(&key, &mut out)
-        }
+        write_key(&pair[0], zone, &mut out)?;
         out.push_str(" : ");
         pair[1].write_json(zone, &mut out)?;
     }
     out.push_str(padding);
     out.push('}');
     finish(out, ty)
+}
+
+/// Appends a scalar as a JSON string.
+fn write_key(key: &Value<'_>, zone: Zone, out: &mut String) -> Result<()> {
+    let mut written = String::new();
+    match key {
+        Value::Null => {
+            let message = "the key of a JSON object must not be null";
+            return Err(Error::new(code::NULL_NOT_ALLOWED, message));
+        }
+        Value::Json(_) | Value::Jsonb(_) | Value::Array(_) | Value::Real(_) | Value::Float(_) => {
+            let message = "the key of a JSON object must not be JSON, an array or a float";
+            return Err(invalid_parameter(message));
+        }
+        scalar => scalar.write_json(zone, &mut written)?,
+    }
+    if written.starts_with('"') {
+        out.push_str(&written);
+    } else {
+        json::quote(&written, out);
+    }
+    Ok(())
 }
 
 fn build_object(arguments: &Arguments<'_>) -> Result<Value<'static>> {

@@ -12,9 +12,12 @@ const RADIANS_PER_DEGREE: f64 = std::f64::consts::PI / 180.0;
 
 pub(super) fn register(registry: &mut Registry) {
     register_integers(registry);
-    register_numerics(registry);
+    register_numeric_operators(registry);
+    register_numeric_functions(registry);
     register_reals(registry);
-    register_floats(registry);
+    register_float_operators(registry);
+    register_float_functions(registry);
+    register_angles(registry);
 }
 
 fn register_integers(r: &mut Registry) {
@@ -54,7 +57,7 @@ fn register_integers(r: &mut Registry) {
     }
 }
 
-fn register_numerics(r: &mut Registry) {
+fn register_numeric_operators(r: &mut Registry) {
     let binary: [(&str, Scalar); 10] = [
         ("+", |a| numeric(a[0].numeric().add(a[1].numeric()))),
         ("-", |a| numeric(a[0].numeric().subtract(a[1].numeric()))),
@@ -75,7 +78,9 @@ fn register_numerics(r: &mut Registry) {
     for (name, body) in binary {
         r.scalar(name, &[Numeric, Numeric], Numeric, body);
     }
+}
 
+fn register_numeric_functions(r: &mut Registry) {
     let unary: [(&str, Scalar); 8] = [
         ("+", |a| Ok(a[0].to_static())),
         ("-", |a| Ok(Value::Numeric(a[0].numeric().negate()))),
@@ -129,7 +134,7 @@ fn register_reals(r: &mut Registry) {
     });
 }
 
-fn register_floats(r: &mut Registry) {
+fn register_float_operators(r: &mut Registry) {
     let binary: [(&str, Scalar); 4] = [
         ("+", |a| finite(a, a[0].float() + a[1].float())),
         ("-", |a| finite(a, a[0].float() - a[1].float())),
@@ -145,7 +150,9 @@ fn register_floats(r: &mut Registry) {
     for name in ["^", "power", "pow"] {
         r.scalar(name, &[Float8, Float8], Float8, power);
     }
+}
 
+fn register_float_functions(r: &mut Registry) {
     let unary: [(&str, Scalar); 14] = [
         ("+", |a| Ok(a[0].to_static())),
         ("-", |a| Ok(Value::Float(-a[0].float()))),
@@ -171,6 +178,20 @@ fn register_floats(r: &mut Registry) {
     for (name, body) in unary {
         r.scalar(name, &[Float8], Float8, body);
     }
+    r.scalar(
+        "width_bucket",
+        &[Float8, Float8, Float8, Int4],
+        Int4,
+        width_bucket,
+    );
+    r.scalar("pi", &[], Float8, |_| {
+        Ok(Value::Float(std::f64::consts::PI))
+    });
+    r.scalar("random", &[], Float8, |_| Ok(Value::Float(rand::random())))
+        .is_volatile = true;
+}
+
+fn register_angles(r: &mut Registry) {
     let trigonometric: [(&str, Scalar); 8] = [
         ("sin", |a| in_domain(a, a[0].float().sin())),
         ("cos", |a| in_domain(a, a[0].float().cos())),
@@ -187,17 +208,6 @@ fn register_floats(r: &mut Registry) {
     r.scalar("atan2", &[Float8, Float8], Float8, |a| {
         Ok(Value::Float(a[0].float().atan2(a[1].float())))
     });
-    r.scalar(
-        "width_bucket",
-        &[Float8, Float8, Float8, Int4],
-        Int4,
-        width_bucket,
-    );
-    r.scalar("pi", &[], Float8, |_| {
-        Ok(Value::Float(std::f64::consts::PI))
-    });
-    r.scalar("random", &[], Float8, |_| Ok(Value::Float(rand::random())))
-        .is_volatile = true;
 }
 
 fn divisor(arguments: &Arguments<'_>) -> Result<i64> {

@@ -230,44 +230,67 @@ pub(crate) fn resolve(name: &str, arguments: &[Type]) -> Result<&'static Functio
         .iter()
         .filter(|function| function.name == name && function.accepts(arguments))
         .collect();
-    let positions = || arguments.iter().copied().enumerate();
-    let known = || positions().filter(|(_, ty)| *ty != Type::Unknown);
 
-    // An untyped operand of a binary operator has the type of the other one, if that is possible.
-    if let (true, [Type::Unknown, other] | [other, Type::Unknown]) = (is_operator(name), arguments)
-    {
-        keep_best(&mut candidates, |function| {
-            usize::from(function.parameters == [*other, *other])
-        });
+    // Each step keeps the best of the candidates that are left.
+    if is_operator(name) {
+        prefer_equal_operands(&mut candidates, arguments);
     }
+    prefer_fewest_conversions(&mut candidates, arguments);
+    prefer_categories(&mut candidates, arguments);
+    prefer_type_of_others(&mut candidates, arguments);
 
-    // Prefer exact matches, then conversions to the preferred type of a category.
-    keep_best(&mut candidates, |function| {
-        known()
-            .filter(|(index, ty)| function.parameter(*index) == *ty)
+    let function = match candidates[..] {
+        [] => return Err(undefined(name, arguments)),
+        [function] => function,
+        _ => return Err(ambiguous(name, arguments)),
+    };
+    match function.body {
+        Body::Rejected(hint) => Err(Error::unsupported(describe(name, arguments)).with_hint(hint)),
+        _ => Ok(function),
+    }
+}
+
+/// An untyped operand of a binary operator has the type of the other one, if that is possible.
+fn prefer_equal_operands(candidates: &mut Vec<&'static Function>, arguments: &[Type]) {
+    if let [Type::Unknown, other] | [other, Type::Unknown] = *arguments {
+        keep_best(candidates, |function| function.parameters == [other, other]);
+    }
+}
+
+/// Prefers exact matches, then conversions to the preferred type of a category.
+fn prefer_fewest_conversions(candidates: &mut Vec<&'static Function>, arguments: &[Type]) {
+    let count = |function: &Function, fits: fn(Type, Type) -> bool| {
+        let typed = arguments
+            .iter()
+            .enumerate()
+            .filter(|(_, ty)| **ty != Type::Unknown);
+        typed
+            .filter(|(index, ty)| fits(**ty, function.parameter(*index)))
             .count()
+    };
+    keep_best(candidates, |function| {
+        count(function, |ty, parameter| ty == parameter)
     });
-    keep_best(&mut candidates, |function| {
-        let is_good = |(index, ty): &(usize, Type)| {
-            let parameter = function.parameter(*index);
-            parameter == *ty || parameter.is_preferred()
-        };
-        known().filter(is_good).count()
+    keep_best(candidates, |function| {
+        count(function, |ty, parameter| {
+            ty == parameter || parameter.is_preferred()
+        })
     });
+}
 
-    // An untyped argument is text if possible. Otherwise all candidates must agree on its category.
-    let mut untyped: Vec<_> = (0..arguments.len())
-        .filter(|index| arguments[*index] == Type::Unknown)
-        .collect();
+/// An untyped argument is text if possible. Otherwise all candidates must agree on its category, and
+/// it gets the preferred type of that.
+fn prefer_categories(candidates: &mut Vec<&'static Function>, arguments: &[Type]) {
+    let untyped = (0..arguments.len()).filter(|index| arguments[*index] == Type::Unknown);
     if !untyped
-        .iter()
-        .all(|index| has_one_category(&candidates, *index))
+        .clone()
+        .all(|index| has_one_category(candidates, index))
     {
-        untyped.clear();
+        return;
     }
     for index in untyped {
-        keep_best(&mut candidates, |function| {
-            usize::from(function.parameter(index) == Type::Text)
+        keep_best(candidates, |function| {
+            function.parameter(index) == Type::Text
         });
         let mut types = candidates.iter().map(|function| function.parameter(index));
         if let Some(preferred) = types.clone().find(|ty| ty.is_preferred())
@@ -276,29 +299,16 @@ pub(crate) fn resolve(name: &str, arguments: &[Type]) -> Result<&'static Functio
             candidates.retain(|function| function.parameter(index) == preferred);
         }
     }
+}
 
-    // Finally, untyped arguments have the type that all others have.
-    if let Some((_, first)) = known().next()
-        && known().all(|(_, ty)| ty == first)
+/// If all typed arguments have one type, the untyped ones have it too.
+fn prefer_type_of_others(candidates: &mut Vec<&'static Function>, arguments: &[Type]) {
+    let mut typed = arguments.iter().filter(|ty| **ty != Type::Unknown);
+    if let Some(first) = typed.next()
+        && typed.all(|ty| ty == first)
     {
-        keep_best(&mut candidates, |function| {
-            usize::from(function.accepts(&vec![first; arguments.len()]))
-        });
-    }
-
-    match candidates[..] {
-        [] => Err(undefined(name, arguments)),
-        [function] => match function.body {
-            Body::Rejected(hint) => {
-                Err(Error::unsupported(describe(name, arguments)).with_hint(hint))
-            }
-            _ => Ok(function),
-        },
-        _ => Err(Error::new(
-            code::AMBIGUOUS_FUNCTION,
-            format!("{} is not unique", describe(name, arguments)),
-        )
-        .with_hint("Add explicit type casts.")),
+        let assumed = vec![*first; arguments.len()];
+        keep_best(candidates, |function| function.accepts(&assumed));
     }
 }
 
@@ -314,7 +324,7 @@ fn has_one_category(candidates: &[&'static Function], index: usize) -> bool {
     categories.contains(&Type::Text) || categories.windows(2).all(|pair| pair[0] == pair[1])
 }
 
-fn keep_best(candidates: &mut Vec<&'static Function>, score: impl Fn(&Function) -> usize) {
+fn keep_best<S: Ord>(candidates: &mut Vec<&'static Function>, score: impl Fn(&Function) -> S) {
     let best = candidates.iter().map(|function| score(function)).max();
     candidates.retain(|function| Some(score(function)) == best);
 }
@@ -328,6 +338,11 @@ fn describe(name: &str, arguments: &[Type]) -> String {
             format!("function {name}({})", types.join(", "))
         }
     }
+}
+
+fn ambiguous(name: &str, arguments: &[Type]) -> Error {
+    let message = format!("{} is not unique", describe(name, arguments));
+    Error::new(code::AMBIGUOUS_FUNCTION, message).with_hint("Add explicit type casts.")
 }
 
 pub(crate) fn undefined(name: &str, arguments: &[Type]) -> Error {

@@ -25,7 +25,13 @@ const CACHED_MAX: usize = 16;
 /// The characters of `\s` in the collation `C`.
 const SPACE: &str = r"\t-\r ";
 
-pub(super) fn register(r: &mut Registry) {
+pub(super) fn register(registry: &mut Registry) {
+    register_like(registry);
+    register_tests(registry);
+    register_extraction(registry);
+}
+
+fn register_like(r: &mut Registry) {
     r.scalar("~~", &[Text, Text], Bool, |a| {
         like(a[0].str(), a[1].str(), false).map(Value::Bool)
     });
@@ -39,10 +45,14 @@ pub(super) fn register(r: &mut Registry) {
         Ok(Value::Bool(!like(a[0].str(), a[1].str(), true)?))
     });
     r.scalar("like_escape", &[Text, Text], Text, like_escape);
+}
 
-    r.scalar("~", &[Text, Text], Bool, |a| {
-        is_match(a, false).map(Value::Bool)
-    });
+fn register_tests(r: &mut Registry) {
+    for name in ["~", "regexp_like"] {
+        r.scalar(name, &[Text, Text], Bool, |a| {
+            is_match(a, false).map(Value::Bool)
+        });
+    }
     r.scalar("~*", &[Text, Text], Bool, |a| {
         is_match(a, true).map(Value::Bool)
     });
@@ -52,25 +62,17 @@ pub(super) fn register(r: &mut Registry) {
     r.scalar("!~*", &[Text, Text], Bool, |a| {
         Ok(Value::Bool(!is_match(a, true)?))
     });
+}
+
+fn register_extraction(r: &mut Registry) {
     r.scalar("substring", &[Text, Text], Text, |a| {
         match first_match(a)? {
             Value::Null => Ok(Value::Null),
             groups => Ok(groups.elements()[0].clone()),
         }
     });
-    r.scalar(
-        "regexp_match",
-        &[Text, Text],
-        Type::Array(&Text),
-        first_match,
-    );
-    r.scalar(
-        "regexp_match",
-        &[Text, Text, Text],
-        Type::Array(&Text),
-        first_match,
-    );
     for parameters in [&[Text, Text][..], &[Text, Text, Text]] {
+        r.scalar("regexp_match", parameters, Type::Array(&Text), first_match);
         r.set(
             "regexp_matches",
             parameters,
@@ -78,9 +80,6 @@ pub(super) fn register(r: &mut Registry) {
             all_matches,
         );
     }
-    r.scalar("regexp_like", &[Text, Text], Bool, |a| {
-        is_match(a, false).map(Value::Bool)
-    });
     r.scalar(
         "regexp_split_to_array",
         &[Text, Text],
@@ -214,62 +213,17 @@ impl Pattern {
     }
 
     fn compile(source: &str, ignores_case: bool) -> Option<Pattern> {
-        let mut out = String::from("(?s)");
-        let mut is_lazy = false;
-        let mut has_choices = false;
-        let mut can_repeat = false;
-        let mut characters = source.chars().peekable();
-
-        while let Some(character) = characters.next() {
-            let follows_atom = std::mem::replace(&mut can_repeat, true);
-            match character {
-                '*' | '+' | '?' | '{' => {
-                    if !follows_atom {
-                        return None;
-                    }
-                    has_choices |= out.ends_with(')');
-                    out.push(character);
-                    if character == '{' {
-                        translate_bounds(&mut characters, &mut out)?;
-                    }
-                    is_lazy |= characters.next_if_eq(&'?').is_some();
-                    can_repeat = false;
-                }
-                '(' | '|' | '^' | '$' => {
-                    out.push(character);
-                    has_choices |= character == '|';
-                    if character == '(' && characters.next_if_eq(&'?').is_some() {
-                        characters.next_if_eq(&':')?;
-                        out.push_str("?:");
-                    }
-                    can_repeat = false;
-                }
-                ')' | '.' => out.push(character),
-                '[' => translate_class(&mut characters, ignores_case, &mut out)?,
-                '\\' if characters.next_if_eq(&'y').is_some() => {
-                    out.push_str(r"(?-u:\b)");
-                    can_repeat = false;
-                }
-                _ => {
-                    out.push('[');
-                    if let Some(literal) = translate_member(character, &mut characters, &mut out)? {
-                        write_range(literal, literal, ignores_case, &mut out);
-                    }
-                    out.push(']');
-                }
-            }
-        }
-
+        let translation = Translation::of(source, ignores_case)?;
         let longest = Regex::builder()
             .configure(Regex::config().match_kind(MatchKind::All))
-            .build(&out);
+            .build(&translation.out);
         Some(Pattern {
             source: source.to_owned(),
             ignores_case,
-            first: Regex::new(&out).ok()?,
+            first: Regex::new(&translation.out).ok()?,
             longest: longest.ok()?,
-            is_lazy,
-            has_choices,
+            is_lazy: translation.is_lazy,
+            has_choices: translation.has_choices,
         })
     }
 
@@ -370,6 +324,87 @@ impl Pattern {
     }
 }
 
+/// A regular expression in the syntax of the library. The flags are those of [`Pattern`].
+#[derive(Default)]
+struct Translation {
+    out: String,
+    is_lazy: bool,
+    has_choices: bool,
+}
+
+impl Translation {
+    /// Returns `None` for an expression that is invalid or unsupported.
+    fn of(source: &str, ignores_case: bool) -> Option<Translation> {
+        // In PostgreSQL, `.` also matches a line break.
+        let mut translation = Translation {
+            out: "(?s)".to_owned(),
+            ..Translation::default()
+        };
+        let mut characters = source.chars().peekable();
+        let mut follows_atom = false;
+        while let Some(character) = characters.next() {
+            let mut is_atom = false;
+            match character {
+                '*' | '+' | '?' | '{' if !follows_atom => return None,
+                '*' | '+' | '?' | '{' => translation.quantifier(character, &mut characters)?,
+                '(' | '|' | '^' | '$' => translation.structure(character, &mut characters)?,
+                '\\' if characters.next_if_eq(&'y').is_some() => {
+                    translation.out.push_str(r"(?-u:\b)")
+                }
+                _ => {
+                    translation.atom(character, &mut characters, ignores_case)?;
+                    is_atom = true;
+                }
+            }
+            follows_atom = is_atom;
+        }
+        Some(translation)
+    }
+
+    fn quantifier(&mut self, first: char, rest: &mut Peekable<Chars<'_>>) -> Option<()> {
+        self.has_choices |= self.out.ends_with(')');
+        self.out.push(first);
+        if first == '{' {
+            translate_bounds(rest, &mut self.out)?;
+        }
+        self.is_lazy |= rest.next_if_eq(&'?').is_some();
+        Some(())
+    }
+
+    /// Translates an anchor, or the start of a group or of an alternative.
+    fn structure(&mut self, first: char, rest: &mut Peekable<Chars<'_>>) -> Option<()> {
+        self.out.push(first);
+        self.has_choices |= first == '|';
+        if first == '(' && rest.next_if_eq(&'?').is_some() {
+            rest.next_if_eq(&':')?;
+            self.out.push_str("?:");
+        }
+        Some(())
+    }
+
+    /// Translates something that a quantifier can follow.
+    fn atom(
+        &mut self,
+        first: char,
+        rest: &mut Peekable<Chars<'_>>,
+        ignores_case: bool,
+    ) -> Option<()> {
+        match first {
+            ')' | '.' => self.out.push(first),
+            '[' => translate_class(rest, ignores_case, &mut self.out)?,
+            // A single character becomes a class, which can hold both of its cases.
+            _ => {
+                self.out.push('[');
+                if let Some(literal) = translate_member(first, rest, &mut self.out)? {
+                    write_range(literal, literal, ignores_case, &mut self.out);
+                }
+                self.out.push(']');
+            }
+        }
+        Some(())
+    }
+}
+
 /// Translates the rest of `{m}`, `{m,}` or `{m,n}`.
 fn translate_bounds(characters: &mut Peekable<Chars<'_>>, out: &mut String) -> Option<()> {
     let mut bounds = String::new();
@@ -403,22 +438,8 @@ fn translate_class(
         }
         is_first = false;
 
-        if character == '['
-            && characters
-                .peek()
-                .is_some_and(|next| matches!(next, ':' | '.' | '='))
-        {
-            let name: String = characters
-                .by_ref()
-                .take_while(|next| *next != ']')
-                .collect();
-            let name = match name.as_str() {
-                ":upper:" | ":lower:" if ignores_case => ":alpha:",
-                ":alnum:" | ":alpha:" | ":digit:" | ":lower:" | ":punct:" | ":space:"
-                | ":upper:" | ":xdigit:" => &name,
-                _ => return None,
-            };
-            let _ = write!(out, "[{name}]");
+        if character == '[' && matches!(characters.peek(), Some(':' | '.' | '=')) {
+            translate_named_class(characters, ignores_case, out)?;
         } else if let Some(start) = translate_member(character, characters, out)? {
             let mut ahead = characters.clone();
             let end = match (ahead.next(), ahead.next()) {
@@ -429,6 +450,22 @@ fn translate_class(
             write_range(start, end, ignores_case, out);
         }
     }
+}
+
+/// Translates the rest of a class such as `[:digit:]`.
+fn translate_named_class(
+    characters: &mut Peekable<Chars<'_>>,
+    ignores_case: bool,
+    out: &mut String,
+) -> Option<()> {
+    let name: String = characters.take_while(|next| *next != ']').collect();
+    let name = match name.as_str() {
+        ":upper:" | ":lower:" if ignores_case => ":alpha:",
+        ":alnum:" | ":alpha:" | ":digit:" | ":lower:" | ":punct:" | ":space:" | ":upper:"
+        | ":xdigit:" => &name,
+        _ => return None,
+    };
+    write!(out, "[{name}]").ok()
 }
 
 /// Reads a character or an escape. Writes a class such as `\d`, or returns the literal character.

@@ -233,8 +233,8 @@ fn take_field(pattern: &mut &str) -> Option<Field> {
     }
 }
 
-/// Ignores case.
-fn starts_with_word(text: &str, word: &str) -> bool {
+/// True if the text starts with the word in any case.
+pub(super) fn starts_with_word(text: &str, word: &str) -> bool {
     text.get(..word.len())
         .is_some_and(|start| start.eq_ignore_ascii_case(word))
 }

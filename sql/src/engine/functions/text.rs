@@ -10,14 +10,22 @@ use crate::engine::types::Type::{self, Any, AnyArray, Bool, Bytea, Int4, Text};
 use crate::engine::types::Value;
 
 pub(super) fn register(registry: &mut Registry) {
-    register_strings(registry);
+    register_concatenation(registry);
+    register_characters(registry);
+    register_searching(registry);
+    register_substrings(registry);
+    register_padding(registry);
+    register_replacement(registry);
     register_bytes(registry);
     register_arrays(registry);
 }
 
-fn register_strings(r: &mut Registry) {
+fn register_concatenation(r: &mut Registry) {
     r.scalar("||", &[Text, Text], Text, |a| join(a, "", a));
     r.scalar("concat", &[Any], Text, |a| join(a, "", a))
+        .variadic()
+        .accepting_nulls();
+    r.scalar("format", &[Text, Any], Text, format)
         .variadic()
         .accepting_nulls();
     r.scalar("concat_ws", &[Text, Any], Text, |a| match &a[0] {
@@ -26,7 +34,9 @@ fn register_strings(r: &mut Registry) {
     })
     .variadic()
     .accepting_nulls();
+}
 
+fn register_characters(r: &mut Registry) {
     for name in ["length", "char_length", "character_length"] {
         r.scalar(name, &[Text], Int4, |a| count(a[0].str().chars().count()));
     }
@@ -36,6 +46,7 @@ fn register_strings(r: &mut Registry) {
     r.scalar("upper", &[Text], Text, |a| {
         text(a[0].str().to_ascii_uppercase())
     });
+    r.scalar("initcap", &[Text], Text, initcap);
     r.scalar("reverse", &[Text], Text, |a| {
         text(a[0].str().chars().rev().collect::<String>())
     });
@@ -51,16 +62,22 @@ fn register_strings(r: &mut Registry) {
             )),
         }
     });
+}
+
+fn register_searching(r: &mut Registry) {
     for name in ["starts_with", "^@"] {
         r.scalar(name, &[Text, Text], Bool, |a| {
             Ok(Value::Bool(a[0].str().starts_with(a[1].str())))
         });
     }
+    r.scalar("split_part", &[Text, Text, Int4], Text, split_part);
     r.scalar("strpos", &[Text, Text], Int4, |a| {
         let offset = a[0].str().find(a[1].str());
         count(offset.map_or(0, |offset| a[0].str()[..offset].chars().count() + 1))
     });
+}
 
+fn register_substrings(r: &mut Registry) {
     for parameters in [&[Text][..], &[Text, Text]] {
         r.scalar("btrim", parameters, Text, |a| {
             text(a[0].str().trim_matches(|next| is_trimmed(a, next)))
@@ -81,30 +98,11 @@ fn register_strings(r: &mut Registry) {
         &[Text, Text, Text],
         "Use a POSIX regular expression.",
     );
-    r.scalar("left", &[Text, Int4], Text, |a| {
-        let length = a[0].str().chars().count() as i64;
-        characters(
-            a[0].str(),
-            0,
-            if a[1].int() < 0 {
-                length + a[1].int()
-            } else {
-                a[1].int()
-            },
-        )
-    });
-    r.scalar("right", &[Text, Int4], Text, |a| {
-        let length = a[0].str().chars().count() as i64;
-        characters(
-            a[0].str(),
-            if a[1].int() < 0 {
-                -a[1].int()
-            } else {
-                length - a[1].int()
-            },
-            length,
-        )
-    });
+    r.scalar("left", &[Text, Int4], Text, left);
+    r.scalar("right", &[Text, Int4], Text, right);
+}
+
+fn register_padding(r: &mut Registry) {
     for parameters in [&[Text, Int4][..], &[Text, Int4, Text]] {
         r.scalar("lpad", parameters, Text, |a| {
             pad(a).map(|(kept, padding)| Value::text(padding + &kept))
@@ -118,6 +116,9 @@ fn register_strings(r: &mut Registry) {
         Value::check_size(a[0].str().len() * times)?;
         text(a[0].str().repeat(times))
     });
+}
+
+fn register_replacement(r: &mut Registry) {
     r.scalar("replace", &[Text, Text, Text], Text, replace);
     r.scalar("translate", &[Text, Text, Text], Text, |a| {
         let translate = |character| match a[1].str().chars().position(|from| from == character) {
@@ -126,11 +127,6 @@ fn register_strings(r: &mut Registry) {
         };
         text(a[0].str().chars().filter_map(translate).collect::<String>())
     });
-    r.scalar("initcap", &[Text], Text, initcap);
-    r.scalar("format", &[Text, Any], Text, format)
-        .variadic()
-        .accepting_nulls();
-    r.scalar("split_part", &[Text, Text, Int4], Text, split_part);
 }
 
 fn register_bytes(r: &mut Registry) {
@@ -232,6 +228,26 @@ fn is_trimmed(arguments: &Arguments<'_>, character: char) -> bool {
 fn characters(string: &str, start: i64, end: i64) -> Result<Value<'static>> {
     let before_end = string.chars().take(end.max(0) as usize);
     text(before_end.skip(start.max(0) as usize).collect::<String>())
+}
+
+/// A negative count returns all but that many characters at the end.
+fn left(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let string = arguments[0].str();
+    let end = match arguments[1].int() {
+        count @ 0.. => count,
+        dropped => string.chars().count() as i64 + dropped,
+    };
+    characters(string, 0, end)
+}
+
+/// A negative count returns all but that many characters at the start.
+fn right(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let string = arguments[0].str();
+    let start = match arguments[1].int() {
+        count @ 0.. => string.chars().count() as i64 - count,
+        dropped => -dropped,
+    };
+    characters(string, start, i64::MAX)
 }
 
 fn substring(arguments: &Arguments<'_>) -> Result<Value<'static>> {

@@ -17,11 +17,17 @@ const INTERVAL: Type = Type::Interval;
 const NO_ZONE: Zone = Zone::Fixed(0);
 
 pub(super) fn register(registry: &mut Registry) {
-    register_operators(registry);
-    register_functions(registry);
+    register_timestamp_operators(registry);
+    register_date_operators(registry);
+    register_time_operators(registry);
+    register_interval_operators(registry);
+    register_zones(registry);
+    register_rounding(registry);
+    register_fields(registry);
+    register_constructors(registry);
 }
 
-fn register_operators(r: &mut Registry) {
+fn register_timestamp_operators(r: &mut Registry) {
     for (ty, result) in [
         (Date, Timestamp),
         (Timestamp, Timestamp),
@@ -42,6 +48,9 @@ fn register_operators(r: &mut Registry) {
             Interval::between(a[0].int(), a[1].int()).map(Value::Interval)
         });
     }
+}
+
+fn register_date_operators(r: &mut Registry) {
     for parameters in [[Date, Int4], [Int4, Date]] {
         r.scalar("+", &parameters, Date, |a| {
             datetime::checked_days(a[0].int() + a[1].int()).map(Value::Date)
@@ -56,7 +65,9 @@ fn register_operators(r: &mut Registry) {
     r.scalar("+", &[Date, Time], Timestamp, |a| {
         Ok(Value::Timestamp(a[0].int() * DAY + a[1].int()))
     });
+}
 
+fn register_time_operators(r: &mut Registry) {
     r.scalar("-", &[Time, Time], INTERVAL, |a| {
         Interval::new(0, 0, a[0].int() - a[1].int()).map(Value::Interval)
     });
@@ -70,6 +81,9 @@ fn register_operators(r: &mut Registry) {
             (a[0].int() - a[1].interval().micros).rem_euclid(DAY),
         ))
     });
+}
+
+fn register_interval_operators(r: &mut Registry) {
     r.scalar("+", &[INTERVAL, INTERVAL], INTERVAL, |a| {
         a[0].interval().add(a[1].interval()).map(Value::Interval)
     });
@@ -101,7 +115,7 @@ fn register_operators(r: &mut Registry) {
     });
 }
 
-fn register_functions(r: &mut Registry) {
+fn register_zones(r: &mut Registry) {
     for name in ["now", "transaction_timestamp"] {
         r.scalar(name, &[], Timestamptz, |a| {
             Ok(Value::Timestamptz(a.context.now))
@@ -115,20 +129,18 @@ fn register_functions(r: &mut Registry) {
         datetime::checked(Zone::parse_operand(a[0].str())?.to_utc(a[1].int()))
             .map(Value::Timestamptz)
     });
+}
 
+fn register_rounding(r: &mut Registry) {
     for ty in [Timestamp, Timestamptz] {
         r.scalar("date_trunc", &[Text, ty], ty, |a| {
             truncate(a, zone_of(&a[1], a))
         });
         r.scalar("date_bin", &[INTERVAL, ty, ty], ty, bin);
-        r.scalar("age", &[ty, ty], INTERVAL, age);
-        r.scalar("age", &[ty], INTERVAL, age_today);
-        r.set("generate_series", &[ty, ty, INTERVAL], ty, series);
     }
     r.scalar("date_trunc", &[Text, Timestamptz, Text], Timestamptz, |a| {
         truncate(a, Zone::parse_operand(a[2].str())?)
     });
-    r.reject("age", &[Int4], "Transactions have no ids.");
     r.scalar("date_trunc", &[Text, INTERVAL], INTERVAL, truncate_interval);
     r.scalar("justify_hours", &[INTERVAL], INTERVAL, |a| {
         a[0].interval().justify_hours().map(Value::Interval)
@@ -136,39 +148,49 @@ fn register_functions(r: &mut Registry) {
     r.scalar("justify_interval", &[INTERVAL], INTERVAL, |a| {
         a[0].interval().justify().map(Value::Interval)
     });
-    for (name, ty) in [
-        ("make_timestamp", Timestamp),
-        ("make_timestamptz", Timestamptz),
-    ] {
-        r.scalar(
-            name,
-            &[Int4, Int4, Int4, Int4, Int4, Float8],
-            ty,
-            make_timestamp,
-        );
-    }
+}
+
+fn register_fields(r: &mut Registry) {
     for ty in [Date, Time, Timestamp, Timestamptz, INTERVAL] {
         r.scalar("extract", &[Text, ty], Type::Numeric, |a| {
             extract(a).map(Value::Numeric)
         });
         r.scalar("date_part", &[Text, ty], Float8, date_part);
     }
+    for ty in [Timestamp, Timestamptz] {
+        r.scalar("age", &[ty, ty], INTERVAL, age);
+        r.scalar("age", &[ty], INTERVAL, age_today);
+    }
+    r.reject("age", &[Int4], "Transactions have no ids.");
+}
 
-    r.scalar("to_timestamp", &[Float8], Timestamptz, |a| {
-        // PostgreSQL counts from 2000, which decides the rounding of the last digit.
-        const YEAR_2000: i64 = 946_684_800;
-        let micros = ((a[0].float() - YEAR_2000 as f64) * 1e6).round_ties_even();
-        if micros.is_nan() {
-            return Err(datetime::out_of_range());
-        }
-        datetime::checked((micros as i128).saturating_add((YEAR_2000 * SECOND).into()))
-            .map(Value::Timestamptz)
-    });
-    r.scalar("make_date", &[Int4, Int4, Int4], Date, |a| {
-        let midnight = datetime::from_fields(a[0].int(), a[1].int(), a[2].int())
-            .ok_or_else(datetime::out_of_range)?;
-        Ok(Value::Date(midnight / DAY))
-    });
+fn register_constructors(r: &mut Registry) {
+    let fields = [Int4, Int4, Int4, Int4, Int4, Float8];
+    r.scalar("make_timestamp", &fields, Timestamp, make_timestamp);
+    r.scalar("make_timestamptz", &fields, Timestamptz, make_timestamp);
+    r.scalar("make_date", &[Int4, Int4, Int4], Date, make_date);
+    r.scalar("to_timestamp", &[Float8], Timestamptz, from_epoch);
+    for ty in [Timestamp, Timestamptz] {
+        r.set("generate_series", &[ty, ty, INTERVAL], ty, series);
+    }
+}
+
+fn make_date(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let [year, month, day] = [0, 1, 2].map(|index| arguments[index].int());
+    let midnight = datetime::from_fields(year, month, day).ok_or_else(datetime::out_of_range)?;
+    Ok(Value::Date(midnight / DAY))
+}
+
+/// Converts seconds since 1970.
+fn from_epoch(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    // PostgreSQL counts from 2000, which decides the rounding of the last digit.
+    const YEAR_2000: i64 = 946_684_800;
+    let since_2000 = ((arguments[0].float() - YEAR_2000 as f64) * 1e6).round_ties_even();
+    if since_2000.is_nan() {
+        return Err(datetime::out_of_range());
+    }
+    let since_1970 = (since_2000 as i128).saturating_add((YEAR_2000 * SECOND).into());
+    datetime::checked(since_1970).map(Value::Timestamptz)
 }
 
 /// Returns the zone in which the fields of a value are seen.

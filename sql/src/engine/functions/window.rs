@@ -89,6 +89,42 @@ pub(crate) struct Partition<'a> {
     pub(crate) inputs: &'a [Vec<Value<'a>>],
 }
 
+/// An aggregate of the rows of the latest frame.
+#[derive(Default)]
+struct RunningAggregate {
+    accumulator: Accumulator,
+    frame: Option<Range<usize>>,
+}
+
+impl RunningAggregate {
+    fn advance(
+        &mut self,
+        frame: Range<usize>,
+        aggregate: &Aggregate,
+        argument_count: usize,
+        partition: &Partition<'_>,
+    ) -> Result<()> {
+        // Continue if the frame has only grown at its end. Otherwise start again.
+        let next = match self.frame.replace(frame.clone()) {
+            Some(previous) if previous.start == frame.start && previous.end <= frame.end => {
+                previous.end
+            }
+            _ => {
+                self.accumulator = Accumulator::default();
+                frame.start
+            }
+        };
+        for inputs in &partition.inputs[next..frame.end] {
+            let passes_filter = inputs[0].is_true();
+            if passes_filter {
+                self.accumulator
+                    .add(aggregate, &inputs[1..=argument_count])?;
+            }
+        }
+        Ok(())
+    }
+}
+
 impl WindowCall {
     /// Returns the result for each row of a partition. That can take long, since a moving frame is
     /// aggregated again for each row.
@@ -99,8 +135,7 @@ impl WindowCall {
         check_canceled: &dyn Fn() -> Result<()>,
     ) -> Result<Vec<Value<'static>>> {
         let mut results = Vec::with_capacity(partition.keys.len());
-        let mut accumulator = Accumulator::default();
-        let mut accumulated = None::<Range<usize>>;
+        let mut running = RunningAggregate::default();
         let mut bytes = 0;
 
         let peer_groups = partition
@@ -115,29 +150,12 @@ impl WindowCall {
                     WindowFunction::Ranking(ranking) => {
                         self.rank(*ranking, partition, row, group, &peers, frame)?
                     }
-                    WindowFunction::Aggregate(_) if accumulated.as_ref() == Some(&frame) => {
+                    WindowFunction::Aggregate(_) if running.frame.as_ref() == Some(&frame) => {
                         Value::clone(&results[row - 1])
                     }
                     WindowFunction::Aggregate(aggregate) => {
-                        // Continue if the frame has only grown at its end. Otherwise start again.
-                        let next = match accumulated.replace(frame.clone()) {
-                            Some(previous)
-                                if previous.start == frame.start && previous.end <= frame.end =>
-                            {
-                                previous.end
-                            }
-                            _ => {
-                                accumulator = Accumulator::default();
-                                frame.start
-                            }
-                        };
-                        for inputs in partition.inputs[next..frame.end]
-                            .iter()
-                            .filter(|inputs| inputs[0].is_true())
-                        {
-                            accumulator.add(aggregate, &inputs[1..=self.argument_count])?;
-                        }
-                        accumulator.result(aggregate, zone)?
+                        running.advance(frame, aggregate, self.argument_count, partition)?;
+                        running.accumulator.result(aggregate, zone)?
                     }
                 };
                 bytes += result.size() - size_of::<Value<'_>>();

@@ -61,17 +61,7 @@ pub(crate) fn read(array: &dyn Array, row: usize, ty: Type) -> Value<'_> {
         return Value::Null;
     }
     match array.data_type() {
-        DataType::Utf8 => {
-            let text = array.as_string::<i32>().value(row);
-            match ty {
-                Type::Numeric => {
-                    Value::Numeric(Numeric::parse(text).expect("the array has printed numbers"))
-                }
-                Type::Json => Value::Json(text.into()),
-                Type::Jsonb => Value::Jsonb(text.into()),
-                _ => Value::text(text),
-            }
-        }
+        DataType::Utf8 => read_string(array.as_string::<i32>().value(row), ty),
         DataType::Boolean => Value::Bool(array.as_boolean().value(row)),
         DataType::Int16 => Value::Int(array.as_primitive::<Int16Type>().value(row).into()),
         DataType::Int32 => Value::Int(array.as_primitive::<Int32Type>().value(row).into()),
@@ -92,26 +82,39 @@ pub(crate) fn read(array: &dyn Array, row: usize, ty: Type) -> Value<'_> {
             }
         }
         DataType::Interval(_) => {
-            let interval = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
-            Value::Interval(Interval {
-                months: interval.months.into(),
-                days: interval.days.into(),
-                micros: interval.nanoseconds / 1000,
-            })
+            from_interval(array.as_primitive::<IntervalMonthDayNanoType>().value(row))
         }
-        DataType::List(_) => {
-            let element_type = if let Type::Array(element) = ty {
-                *element
-            } else {
-                Type::Unknown
-            };
-            let elements = array.as_list::<i32>().value(row);
-            let values =
-                (0..elements.len()).map(|index| read(&elements, index, element_type).into_owned());
-            Value::Array(values.collect())
-        }
+        DataType::List(_) => read_list(&array.as_list::<i32>().value(row), ty),
         other => unreachable!("no SQL type is represented as {other}"),
     }
+}
+
+fn read_string(text: &str, ty: Type) -> Value<'_> {
+    match ty {
+        Type::Numeric => {
+            Value::Numeric(Numeric::parse(text).expect("the array has printed numbers"))
+        }
+        Type::Json => Value::Json(text.into()),
+        Type::Jsonb => Value::Jsonb(text.into()),
+        _ => Value::text(text),
+    }
+}
+
+fn from_interval(interval: IntervalMonthDayNano) -> Value<'static> {
+    Value::Interval(Interval {
+        months: interval.months.into(),
+        days: interval.days.into(),
+        micros: interval.nanoseconds / 1000,
+    })
+}
+
+fn read_list(elements: &dyn Array, ty: Type) -> Value<'static> {
+    let element_type = match ty {
+        Type::Array(element) => *element,
+        _ => Type::Unknown,
+    };
+    let values = (0..elements.len()).map(|index| read(elements, index, element_type).into_owned());
+    Value::Array(values.collect())
 }
 
 /// Appends the text format of one value of a result. Returns false, and appends nothing, for NULL.

@@ -131,57 +131,64 @@ pub(crate) fn invalid_input(ty: Type, text: &str) -> Error {
 
 /// Parses the text format of a type.
 pub(crate) fn parse(text: &str, ty: Type, zone: Zone) -> Result<Value<'static>> {
-    use std::num::IntErrorKind::{NegOverflow, PosOverflow};
-
     let invalid = || invalid_input(ty, text);
     Ok(match ty {
         Type::Text | Type::Unknown | Type::Any => Value::text(text.to_owned()),
         Type::Bool => Value::Bool(parse_bool(text).ok_or_else(invalid)?),
-        Type::Int2 | Type::Int4 | Type::Int8 => match text.trim_ascii().parse() {
-            Ok(number) => integer(Some(number), ty)?,
-            Err(error) if matches!(error.kind(), PosOverflow | NegOverflow) => integer(None, ty)?,
-            Err(_) => return Err(invalid()),
-        },
+        Type::Int2 | Type::Int4 | Type::Int8 => parse_integer(text, ty)?,
         Type::Numeric => Value::Numeric(Numeric::parse(text)?),
         Type::Float4 | Type::Float8 => float::parse(text, ty)?,
         Type::Bytea => Value::Bytes(parse_bytes(text).ok_or_else(invalid)?.into()),
-        Type::Uuid if text.starts_with("urn:") => return Err(invalid()),
-        Type::Uuid => Value::text(
-            uuid::Uuid::try_parse(text)
-                .map_err(|_| invalid())?
-                .to_string(),
-        ),
+        Type::Uuid => Value::text(parse_uuid(text).ok_or_else(invalid)?),
         Type::Json | Type::Jsonb if !json::is_valid(text) => return Err(invalid()),
         Type::Json => Value::Json(text.to_owned().into()),
         Type::Jsonb => json::normalize(text)?,
         Type::Time => Value::Time(datetime::parse_time(text)?),
-        // The day of `24:00` is the one that is written, although the timestamp is on the next one.
-        Type::Date => {
-            datetime::parse(text, ty)?;
-            let date = text
-                .trim_ascii()
-                .split([' ', 'T', 't'])
-                .next()
-                .unwrap_or_default();
-            from_local(datetime::parse(date, ty)?.0, ty, zone)?
-        }
+        Type::Date => parse_date(text, zone)?,
         Type::Timestamp | Type::Timestamptz => {
             let (local, written_zone) = datetime::parse(text, ty)?;
             from_local(local, ty, written_zone.unwrap_or(zone))?
         }
         Type::Interval => Value::Interval(Interval::parse(text)?),
         Type::Array(element_type) => {
-            let mut elements = Vec::new();
-            for element in split_array(text).ok_or_else(invalid)? {
-                elements.push(match element {
-                    Some(text) => parse(&text, *element_type, zone)?,
-                    None => Value::Null,
-                });
-            }
-            Value::Array(elements.into())
+            parse_elements(split_array(text).ok_or_else(invalid)?, *element_type, zone)?
         }
         Type::AnyArray => return Err(invalid()),
     })
+}
+
+fn parse_integer(text: &str, ty: Type) -> Result<Value<'static>> {
+    use std::num::IntErrorKind::{NegOverflow, PosOverflow};
+
+    match text.trim_ascii().parse() {
+        Ok(number) => integer(Some(number), ty),
+        Err(error) if matches!(error.kind(), PosOverflow | NegOverflow) => integer(None, ty),
+        Err(_) => Err(invalid_input(ty, text)),
+    }
+}
+
+/// Returns the canonical form. Unlike the library, PostgreSQL does not accept a URN.
+fn parse_uuid(text: &str) -> Option<String> {
+    if text.starts_with("urn:") {
+        return None;
+    }
+    Some(uuid::Uuid::try_parse(text).ok()?.to_string())
+}
+
+/// Checks a time after the date, but ignores it: the day of `24:00` is the one that is written.
+fn parse_date(text: &str, zone: Zone) -> Result<Value<'static>> {
+    datetime::parse(text, Type::Date)?;
+    let date = text.trim_ascii().split([' ', 'T', 't']).next();
+    let (midnight, _) = datetime::parse(date.unwrap_or_default(), Type::Date)?;
+    from_local(midnight, Type::Date, zone)
+}
+
+fn parse_elements(texts: Vec<Option<String>>, ty: Type, zone: Zone) -> Result<Value<'static>> {
+    let elements = texts.into_iter().map(|text| match text {
+        Some(text) => parse(&text, ty, zone),
+        None => Ok(Value::Null),
+    });
+    elements.collect::<Result<_>>().map(Value::Array)
 }
 
 pub(crate) fn parse_bool(text: &str) -> Option<bool> {
@@ -214,44 +221,45 @@ fn parse_bytes(text: &str) -> Option<Vec<u8>> {
 
 /// Splits `{a,"b c",NULL}` into its elements.
 fn split_array(text: &str) -> Option<Vec<Option<String>>> {
-    let mut rest = text
-        .trim_ascii()
-        .strip_prefix('{')?
-        .strip_suffix('}')?
-        .trim_ascii();
+    let inner = text.trim_ascii().strip_prefix('{')?.strip_suffix('}')?;
+    let mut rest = inner.trim_ascii();
     let mut elements = Vec::new();
-    if rest.is_empty() {
-        return Some(elements);
+    while !rest.is_empty() {
+        if !elements.is_empty() {
+            rest = rest.strip_prefix(',')?.trim_ascii_start();
+        }
+        let (element, after) = match rest.strip_prefix('"') {
+            Some(quoted) => split_quoted(quoted)?,
+            None => split_unquoted(rest)?,
+        };
+        elements.push(element);
+        rest = after.trim_ascii_start();
     }
+    Some(elements)
+}
+
+/// Returns the element before the closing quote, and the text after that.
+fn split_quoted(text: &str) -> Option<(Option<String>, &str)> {
+    let mut element = String::new();
+    let mut characters = text.chars();
     loop {
-        if let Some(quoted) = rest.strip_prefix('"') {
-            let mut element = String::new();
-            let mut characters = quoted.chars();
-            loop {
-                match characters.next()? {
-                    '"' => break,
-                    '\\' => element.push(characters.next()?),
-                    other => element.push(other),
-                }
-            }
-            elements.push(Some(element));
-            rest = characters.as_str().trim_ascii_start();
-        } else {
-            let (element, after) = rest.split_at(rest.find(',').unwrap_or(rest.len()));
-            let element = element.trim_ascii();
-            if element.is_empty() || element.contains(['{', '}', '"', '\\']) {
-                return None;
-            }
-            elements.push(if element.eq_ignore_ascii_case("null") {
-                None
-            } else {
-                Some(element.to_owned())
-            });
-            rest = after;
+        match characters.next()? {
+            '"' => return Some((Some(element), characters.as_str())),
+            '\\' => element.push(characters.next()?),
+            other => element.push(other),
         }
-        if rest.is_empty() {
-            return Some(elements);
-        }
-        rest = rest.strip_prefix(',')?.trim_ascii_start();
     }
+}
+
+/// Returns the element before the next comma, which may be NULL, and the text from that comma on.
+fn split_unquoted(text: &str) -> Option<(Option<String>, &str)> {
+    let (element, after) = text.split_at(text.find(',').unwrap_or(text.len()));
+    let element = element.trim_ascii();
+    if element.is_empty() || element.contains(['{', '}', '"', '\\']) {
+        return None;
+    }
+    if element.eq_ignore_ascii_case("null") {
+        return Some((None, after));
+    }
+    Some((Some(element.to_owned()), after))
 }

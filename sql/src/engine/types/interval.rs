@@ -141,41 +141,49 @@ impl Interval {
         let mut units = Vec::new();
 
         loop {
-            let digits = rest.strip_prefix(['+', '-']).unwrap_or(rest);
-            let sign = if rest.starts_with('-') { -1 } else { 1 };
-            let (number, after) = split_while(digits, |next| matches!(next, '0'..='9' | '.' | ':'));
-            let (name, after) =
-                split_while(after.trim_ascii_start(), |next| next.is_ascii_alphabetic());
-
-            let (part, used) = if number.contains(':') && name.is_empty() {
-                let clock = Interval::new(0, 0, datetime::parse_clock(number)?).ok()?;
-                (
-                    clock,
-                    [HOUR, MINUTE, SECOND, 1000, 1].map(Unit::Micros).to_vec(),
-                )
-            } else if name.is_empty() && units.is_empty() && after.is_empty() {
-                (Interval::of(number, Unit::Micros(SECOND))?, Vec::new())
-            } else {
-                let unit = unit(name)?;
-                (Interval::of(number, unit)?, vec![unit])
-            };
+            let (part, used) = Interval::take_field(&mut rest, units.is_empty())?;
             if used.iter().any(|unit| units.contains(unit)) {
                 return None;
             }
             units.extend(used);
-            total = total
-                .add(if sign < 0 { part.negate().ok()? } else { part })
-                .ok()?;
-
-            rest = after.trim_ascii_start();
+            total = total.add(part).ok()?;
             if rest.is_empty() {
-                return if is_past {
-                    total.negate().ok()
-                } else {
-                    Some(total)
-                };
+                break;
             }
         }
+        if is_past {
+            total.negate().ok()
+        } else {
+            Some(total)
+        }
+    }
+
+    /// Consumes a field such as `-2 days` or `10:30`. Also returns its units, which no other field may have.
+    fn take_field(rest: &mut &str, is_first: bool) -> Option<(Self, Vec<Unit>)> {
+        let is_negative = rest.starts_with('-');
+        let unsigned = rest.strip_prefix(['+', '-']).unwrap_or(rest);
+        let (number, after) = split_while(unsigned, |next| matches!(next, '0'..='9' | '.' | ':'));
+        let (name, after) =
+            split_while(after.trim_ascii_start(), |next| next.is_ascii_alphabetic());
+        *rest = after.trim_ascii_start();
+
+        let (part, units) = if number.contains(':') && name.is_empty() {
+            let clock = Interval::new(0, 0, datetime::parse_clock(number)?).ok()?;
+            let units = [HOUR, MINUTE, SECOND, 1000, 1].map(Unit::Micros);
+            (clock, units.to_vec())
+        } else if name.is_empty() && is_first && after.is_empty() {
+            // A number on its own counts seconds.
+            (Interval::of(number, Unit::Micros(SECOND))?, Vec::new())
+        } else {
+            let unit = unit(name)?;
+            (Interval::of(number, unit)?, vec![unit])
+        };
+        let signed = if is_negative {
+            part.negate().ok()?
+        } else {
+            part
+        };
+        Some((signed, units))
     }
 
     /// Returns a number of units. A fraction moves to the smaller fields.
