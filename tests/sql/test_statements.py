@@ -165,6 +165,12 @@ def test_past_states_and_events_equal_those_of_a_shorter_log(db, postgres):
         assert rows(db, f"SELECT count(*) FROM events FOR TIMESTAMP AS OF {position} AS e") == count
 
 
+def test_set_local_applies_to_the_other_statements_of_its_message(single_sql):
+    # psql would print a warning, which fails this call.
+    output = single_sql.psql("SET LOCAL annals.as_of = '2000-01'; SELECT count(*) FROM events", "SHOW annals.as_of")
+    assert output == "SET\n0\n\n"
+
+
 def test_a_timestamp_of_an_event_includes_that_event(client, db):
     position = append(client, "tick-1", {})
     [(created,)] = rows(db, "SELECT created FROM events WHERE position = %s", [position])

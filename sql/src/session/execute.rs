@@ -137,7 +137,8 @@ impl Session {
             Command::Release(name) => self.release(name).map(|()| "RELEASE"),
             Command::RollbackTo(name) => self.roll_back_to(name).map(|()| "ROLLBACK"),
             Command::Set { name, value, scope } => {
-                if *scope == Scope::Local && self.status() == TransactionStatus::Idle {
+                let is_in_block = self.is_in_batch || self.status() != TransactionStatus::Idle;
+                if *scope == Scope::Local && !is_in_block {
                     let message =
                         "SET LOCAL and SET TRANSACTION can only be used in transaction blocks";
                     self.warn(&Warning {

@@ -47,6 +47,8 @@ struct Session {
     variables: Rc<Variables>,
     /// The values that the client knows from `ParameterStatus`.
     reported: HashMap<&'static str, String>,
+    /// True while a statement runs whose `Query` message has several. They form a block for `SET LOCAL`.
+    is_in_batch: bool,
     /// The explicit or implicit transaction in progress.
     transaction: Option<Transaction>,
     statements: HashMap<String, Rc<Prepared>>,
@@ -74,6 +76,7 @@ async fn serve(mut socket: UnixStream, handoff: Handoff, control: Arc<Control>) 
     output.cancel_key(std::process::id(), handoff.cancel_secret);
 
     let mut session = Session {
+        is_in_batch: false,
         socket,
         input: Input::default(),
         output,
@@ -200,11 +203,14 @@ impl Session {
         if commands.is_empty() {
             self.output.signal(Signal::EmptyQuery);
         }
+        let is_batch = commands.len() > 1;
         for command in commands {
             let started = Instant::now();
+            self.is_in_batch = is_batch;
             let result = self
                 .guarded(async |session| session.execute_simple(command).await)
                 .await;
+            self.is_in_batch = false;
             self.count_statement(started, result)?;
         }
         Ok(())
