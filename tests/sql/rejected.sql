@@ -1,6 +1,5 @@
 -- PostgreSQL answers these, and annals-sql rejects them: one for each row of docs/reference/sql-differences.md.
-SELECT * FROM streams s, LATERAL (SELECT * FROM events e WHERE e.stream = s.stream LIMIT 1) latest;
-SELECT (SELECT max(position) FROM events e WHERE e.stream = s.stream GROUP BY e.stream) FROM streams s;
+SELECT * FROM streams s FULL JOIN streams t ON s.stream = t.stream AND EXISTS (SELECT 1 WHERE s.events < t.events);
 SELECT e FROM events e;
 SELECT position FROM events ORDER BY revision FETCH FIRST 1 ROW WITH TIES;
 SELECT 1.5::real;

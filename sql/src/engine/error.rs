@@ -64,7 +64,7 @@ pub(crate) mod code {
 }
 
 /// The reason why a statement failed.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct Error {
     /// The SQLSTATE.
@@ -104,6 +104,11 @@ impl Error {
     /// Reports a defect of this program.
     pub(crate) fn internal(what: impl fmt::Display) -> Self {
         Error::new(code::INTERNAL, format!("internal error: {what}"))
+    }
+
+    /// True if a value or a number of rows is the cause: the classes 21 and 22.
+    pub(crate) fn is_caused_by_data(&self) -> bool {
+        matches!(&self.code[..2], "21" | "22")
     }
 
     pub(crate) fn division_by_zero() -> Self {

@@ -2,13 +2,13 @@
 
 use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
+use super::attach::has_correlated;
 use super::expr::{Special, forbid};
 use super::scope::{self, Scope};
-use super::subquery::forbid_correlated;
 use super::{Binder, Field, builtin_name, name_of, path_of, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::{Body, Function};
-use crate::engine::plan::{Comparison, Expr, JoinKind, Node, Op, Plan, StepKind};
+use crate::engine::plan::{ColumnId, Comparison, Expr, JoinKind, Node, Op, Plan, StepKind};
 use crate::engine::tables::{Definition, Scan};
 use crate::engine::types::Type;
 
@@ -127,7 +127,6 @@ impl Binder<'_> {
                 let condition = self.within(scope.clone(), |binder| {
                     binder.condition(condition, "JOIN conditions")
                 })?;
-                forbid_correlated(&condition)?;
                 conditions = condition.conjuncts();
                 Vec::new()
             }
@@ -173,12 +172,71 @@ impl Binder<'_> {
         );
         scope.fields = merged;
 
-        let is_lateral = !right.plan.free_columns().is_disjoint(&left.plan.outputs());
-        let plan = match is_lateral {
-            true => lateral(left.plan, right.plan, kind, conditions)?,
-            false => left.plan.with(right.plan, Node::Join { kind, conditions }),
-        };
+        let plan = self.join_plans(left.plan, right.plan, kind, conditions)?;
         Ok(Source { plan, scope })
+    }
+
+    fn join_plans(
+        &mut self,
+        left: Plan,
+        right: Plan,
+        kind: JoinKind,
+        mut conditions: Vec<Expr>,
+    ) -> Result<Plan> {
+        if !right.free_columns().is_disjoint(&left.outputs()) {
+            return self.lateral(left, right, kind, conditions);
+        }
+        if !conditions.iter().any(has_correlated) {
+            return Ok(left.with(right, Node::Join { kind, conditions }));
+        }
+
+        // A subquery in the condition of an outer join decides which rows are padded. So the padded
+        // side is filtered once for each row of the other.
+        match kind {
+            JoinKind::Inner => {
+                let filter = Node::Filter(std::mem::take(&mut conditions));
+                self.then(left.with(right, Node::Join { kind, conditions }), filter)
+            }
+            JoinKind::Left if !right.is_volatile() => self.lateral(left, right, kind, conditions),
+            JoinKind::Right if !left.is_volatile() => {
+                self.lateral(right, left, JoinKind::Left, conditions)
+            }
+            _ => Err(Error::unsupported(
+                "a correlated subquery in the condition of this outer join",
+            )),
+        }
+    }
+
+    /// Joins each row of the left side with the rows that the right side returns for it.
+    fn lateral(
+        &mut self,
+        left: Plan,
+        mut right: Plan,
+        kind: JoinKind,
+        mut conditions: Vec<Expr>,
+    ) -> Result<Plan> {
+        match kind {
+            JoinKind::Inner => {}
+            JoinKind::Left => {
+                right = self.then(right, Node::Filter(std::mem::take(&mut conditions)))?;
+            }
+            JoinKind::Right | JoinKind::Full => {
+                let message =
+                    "the combining JOIN type must be INNER or LEFT for a LATERAL reference";
+                return Err(Error::new(code::INVALID_COLUMN_REFERENCE, message));
+            }
+        }
+
+        // A function needs no plan of its own for each row.
+        let is_function_call = right.is_function_call();
+        let joined = match &mut right.node {
+            Node::Expand { keeps_empty, .. } if is_function_call => {
+                *keeps_empty = kind == JoinKind::Left;
+                left.then(right.node)
+            }
+            _ => self.repeat_for_each(left, right, kind),
+        };
+        self.then(joined, Node::Filter(conditions))
     }
 
     fn factor(&mut self, factor: &TableFactor, earlier: &Scope) -> Result<Source> {
@@ -248,12 +306,16 @@ impl Binder<'_> {
                 self.table_function("unnest", arguments, *with_ordinality, alias.as_ref())
             }
             TableFactor::Derived {
-                lateral: false,
+                lateral,
                 subquery,
                 alias,
                 sample: None,
             } => {
-                let relation = self.typed_query(subquery)?;
+                let relation = if *lateral {
+                    self.within(earlier.clone(), |binder| binder.typed_query(subquery))?
+                } else {
+                    self.typed_query(subquery)?
+                };
                 let unnamed = format!("subquery {}", self.relations);
                 source(
                     relation.plan,
@@ -263,10 +325,6 @@ impl Binder<'_> {
                     false,
                 )
             }
-            TableFactor::Derived { lateral: true, .. } => Err(Error::unsupported(
-                "a LATERAL subquery",
-            )
-            .with_hint("Use a subquery in the select list, DISTINCT ON, or a window function.")),
             TableFactor::NestedJoin {
                 table_with_joins,
                 alias,
@@ -305,18 +363,8 @@ impl Binder<'_> {
                 return Err(Error::new(code::INVALID_RECURSION, message));
             };
             let (columns, fields) = self.define_all(&query.columns.clone());
-            if let StepKind::Table { uses } | StepKind::WorkTable { uses } =
-                &mut self.steps[step].kind
-            {
-                *uses += 1;
-            }
-            return source(
-                Plan::leaf(Node::Stored { step, columns }),
-                fields,
-                name,
-                alias,
-                false,
-            );
+            let plan = self.read_step(step, columns)?;
+            return source(plan, fields, name, alias, false);
         }
 
         let table = self.definition(&path)?;
@@ -339,6 +387,44 @@ impl Binder<'_> {
             alias,
             false,
         )
+    }
+
+    /// Returns a plan for the rows of a `WITH` query.
+    fn read_step(&mut self, step: usize, columns: Vec<ColumnId>) -> Result<Plan> {
+        let query = &mut self.steps[step];
+        let is_first_use = query.kind == StepKind::Table { uses: 0 };
+        if let StepKind::Table { uses } | StepKind::WorkTable { uses } = &mut query.kind {
+            *uses += 1;
+        }
+        if query.plan.free_columns().is_empty() {
+            return Ok(Plan::leaf(Node::Stored { step, columns }));
+        }
+
+        // A query that uses an outer row cannot run ahead of the statement, so each use gets a copy.
+        let copy = query.inlined(columns);
+        if !is_first_use {
+            if copy.is_volatile() || copy.any(&|node| matches!(node, Node::Recursive { .. })) {
+                return Err(Error::unsupported(
+                    "a second use of this correlated WITH query",
+                ));
+            }
+            for plan in copy.walk() {
+                self.count_relation()?;
+                let expressions = plan.node.expressions().into_iter();
+                self.count_operations(expressions.flat_map(Expr::walk).count())?;
+                self.count_use(&plan.node);
+            }
+        }
+        Ok(copy)
+    }
+
+    /// Counts another use of the `WITH` query that an operator reads, so that it is not inlined.
+    pub(super) fn count_use(&mut self, node: &Node) {
+        if let Node::Stored { step, .. } = node
+            && let StepKind::Table { uses } = &mut self.steps[*step].kind
+        {
+            *uses += 1;
+        }
     }
 
     fn definition(&mut self, path: &[String]) -> Result<std::sync::Arc<Definition>> {
@@ -386,7 +472,6 @@ impl Binder<'_> {
     ) -> Result<Source> {
         for argument in &arguments {
             forbid(argument, Special::ALL, "functions in FROM")?;
-            forbid_correlated(argument)?;
         }
         let call = self.call(name, arguments)?;
         let mut columns = match call.op {
@@ -414,34 +499,12 @@ impl Binder<'_> {
             keeps_empty: false,
         };
         source(
-            Plan::unit().then(node),
+            self.then(Plan::unit(), node)?,
             fields,
             name,
             alias,
             columns.len() == 1,
         )
-    }
-}
-
-/// Joins a function that uses the columns of the left side.
-fn lateral(left: Plan, right: Plan, kind: JoinKind, conditions: Vec<Expr>) -> Result<Plan> {
-    let is_supported = right.is_function_call()
-        && (kind == JoinKind::Inner || (kind == JoinKind::Left && conditions.is_empty()));
-    match right.node {
-        Node::Expand {
-            calls, ordinality, ..
-        } if is_supported => {
-            let expanded = left.then(Node::Expand {
-                calls,
-                ordinality,
-                keeps_empty: kind == JoinKind::Left,
-            });
-            Ok(expanded.then(Node::Filter(conditions)))
-        }
-        _ => Err(
-            Error::unsupported("this join with a function that uses the other side")
-                .with_hint("Use CROSS JOIN, or LEFT JOIN with ON true."),
-        ),
     }
 }
 

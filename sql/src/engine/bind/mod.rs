@@ -4,6 +4,7 @@
 //! of many databases, so each node of its tree is taken apart completely: a clause that is ignored
 //! would be a wrong answer. No plan can write, or read anything but the tables of [`super::tables`].
 
+mod attach;
 mod call;
 mod coerce;
 mod expr;

@@ -146,7 +146,7 @@ impl Binder<'_> {
         let mut number = |expr: Option<&ast::Expr>, default: Expr, place: &str| match expr {
             Some(expr) => {
                 let number =
-                    self.within(Scope::default(), |binder| binder.constant(expr, place))?;
+                    self.within(Scope::default(), |binder| binder.row_count(expr, place))?;
                 if number.ty.is_number() {
                     self.cast(number, Type::Int8)
                 } else {
@@ -478,6 +478,7 @@ fn is_linear(plan: &Plan, work_table: usize) -> bool {
             kind: JoinKind::Left,
             ..
         }
+        | Node::Lateral { keeps_empty: true }
         | Node::GroupJoin { .. } => &plan.inputs[1..],
         Node::Join {
             kind: JoinKind::Right,

@@ -1,9 +1,9 @@
 //! Subqueries in expressions.
 //!
 //! Each becomes an aggregate over its rows. One that does not use the outer row is a step, which
-//! runs once before the main query, so that its result can be pushed down like a constant. One that
-//! does is supported if only its `WHERE` clause, its results, or a function that is its only table
-//! use that row. It becomes a [`Node::GroupJoin`].
+//! runs once before the main query, so that its result can be pushed down like a constant. If only
+//! its `WHERE` clause, its results, or a function that is its only table use that row, it becomes a
+//! [`Node::GroupJoin`], which reads its tables once. Any other becomes a [`Node::Lateral`].
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 use sqlparser::ast;
 
+use super::attach::has_correlated;
+use super::expr::{Special, forbid};
 use super::{Binder, Relation};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::aggregate::Fold;
@@ -44,9 +46,68 @@ struct Parts {
     value: Expr,
 }
 
-fn unsupported_correlation() -> Error {
-    Error::unsupported("this correlated subquery")
-        .with_hint("Only the WHERE clause and the select list of a subquery can use the enclosing query. Use a join.")
+impl Parts {
+    /// Leaves a subquery in one piece. It then runs for each outer row.
+    fn whole(inner: Plan, value: Expr) -> Parts {
+        Parts {
+            inner,
+            conditions: Vec::new(),
+            aggregates: None,
+            order: Vec::new(),
+            is_limited: false,
+            value,
+        }
+    }
+
+    /// Takes apart a subquery of whose rows only the first `count` matter, if possible.
+    fn of_first_rows(plan: Plan, value: Expr, count: i64) -> Parts {
+        take_apart(&plan, &value)
+            .unwrap_or_else(|| Parts::whole(plan.limited(Expr::int(count)), value))
+    }
+
+    /// Takes apart a subquery that has neither aggregates nor a limit, if possible.
+    fn of_all_rows(plan: Plan, value: Expr) -> Parts {
+        match take_apart(&plan, &value) {
+            Some(parts) if !parts.is_limited && parts.aggregates.is_none() => parts,
+            _ => Parts::whole(plan, value),
+        }
+    }
+
+    /// Removes `ORDER BY ... LIMIT 1` and the select list from the top of the inner plan.
+    fn take_results(&mut self) {
+        if let Node::Limit { count, .. } = &self.inner.node
+            && count.as_constant() == Some(&Value::Int(1))
+            && self.inner.node.rows_needed() == Some(1)
+        {
+            self.is_limited = true;
+            self.inner.remove_operator();
+        }
+        if let Node::Sort(keys) = &mut self.inner.node {
+            self.order = std::mem::take(keys);
+            self.inner.remove_operator();
+        }
+        if let Node::Compute(definitions) = &self.inner.node {
+            for (key, _) in &mut self.order {
+                key.substitute(definitions);
+            }
+            self.value.substitute(definitions);
+            self.inner.remove_operator();
+        }
+    }
+
+    /// Removes aggregates without `GROUP BY`, and the `WHERE` clause.
+    fn take_aggregates_and_conditions(&mut self) {
+        if let Node::Aggregate { keys, aggregates } = &mut self.inner.node
+            && keys.is_empty()
+        {
+            self.aggregates = Some(std::mem::take(aggregates));
+            self.inner.remove_operator();
+        }
+        if let Node::Filter(conditions) = &mut self.inner.node {
+            self.conditions = conditions.drain(..).flat_map(Expr::conjuncts).collect();
+            self.inner.remove_operator();
+        }
+    }
 }
 
 fn only_column(relation: &Relation) -> Result<Expr> {
@@ -59,65 +120,26 @@ fn only_column(relation: &Relation) -> Result<Expr> {
     }
 }
 
-fn limited(plan: Plan, rows: i64) -> Plan {
-    plan.then(Node::Limit {
-        offset: Expr::null(Type::Int8),
-        count: Expr::int(rows),
-    })
-}
+/// Takes apart `SELECT value FROM inner WHERE conditions ORDER BY order LIMIT 1`. Returns `None`
+/// unless `inner` is the same for all outer rows, or a function call.
+fn take_apart(plan: &Plan, value: &Expr) -> Option<Parts> {
+    if plan.is_volatile() {
+        return None;
+    }
+    let mut parts = Parts::whole(plan.clone(), value.clone());
+    parts.take_results();
+    parts.take_aggregates_and_conditions();
 
-/// Takes apart `SELECT value FROM inner WHERE conditions ORDER BY order LIMIT 1`.
-fn take_apart(mut plan: Plan, mut value: Expr) -> Result<Parts> {
-    let is_limited = matches!(&plan.node, Node::Limit { count, .. } if count.as_constant() == Some(&Value::Int(1)))
-        && plan.node.rows_needed() == Some(1);
-    if is_limited {
-        plan = plan.into_input();
-    }
-    let mut order = Vec::new();
-    if let Node::Sort(keys) = &mut plan.node {
-        order = std::mem::take(keys);
-        plan = plan.into_input();
-    }
-    if let Node::Compute(definitions) = &plan.node {
-        for expr in order.iter_mut().map(|(key, _)| key).chain([&mut value]) {
-            expr.substitute(definitions);
-        }
-        plan = plan.into_input();
-    }
-    let mut aggregates = None;
-    if let Node::Aggregate {
-        keys,
-        aggregates: own,
-    } = &mut plan.node
-        && keys.is_empty()
-    {
-        aggregates = Some(std::mem::take(own));
-        plan = plan.into_input();
-    }
-    let mut conditions = Vec::new();
-    if let Node::Filter(own) = &mut plan.node {
-        conditions = std::mem::take(own)
-            .into_iter()
-            .flat_map(Expr::conjuncts)
-            .collect();
-        plan = plan.into_input();
-    }
-
-    if plan.free_columns().is_empty() {
-        let inner_columns = plan.outputs();
+    if parts.inner.free_columns().is_empty() {
+        // The conditions that do not use the outer row stay with the tables.
+        let inner_columns = parts.inner.outputs();
         let is_local = |condition: &mut Expr| condition.columns().is_subset(&inner_columns);
-        plan = plan.then(Node::Filter(conditions.extract_if(.., is_local).collect()));
-    } else if !plan.is_function_call() {
-        return Err(unsupported_correlation());
+        let local = parts.conditions.extract_if(.., is_local).collect();
+        parts.inner = parts.inner.then(Node::Filter(local));
+    } else if !parts.inner.is_function_call() {
+        return None;
     }
-    Ok(Parts {
-        inner: plan,
-        conditions,
-        aggregates,
-        order,
-        is_limited,
-        value,
-    })
+    Some(parts)
 }
 
 impl Binder<'_> {
@@ -130,12 +152,12 @@ impl Binder<'_> {
         let outer = relation.plan.free_columns();
         if outer.is_empty() {
             return self.step(
-                limited(relation.plan, 2),
+                relation.plan.limited(Expr::int(2)),
                 value.folded("only", Fold::Only, Vec::new(), ty),
             );
         }
 
-        let mut parts = take_apart(relation.plan, value)?;
+        let mut parts = Parts::of_first_rows(relation.plan, value, 2);
         let result = match parts.aggregates {
             Some(_) => parts.value.clone(),
             None if parts.is_limited => {
@@ -162,9 +184,9 @@ impl Binder<'_> {
         let count = Expr::bool(true).folded("count", Fold::Count, Vec::new(), Type::Int8);
         let outer = plan.free_columns();
         let count = if outer.is_empty() {
-            self.step(limited(plan, 1), count)?
+            self.step(plan.limited(Expr::int(1)), count)?
         } else {
-            let mut parts = take_apart(plan, Expr::bool(true))?;
+            let mut parts = Parts::of_first_rows(plan, Expr::bool(true), 1);
             if parts.aggregates.is_some() {
                 return Ok(Expr::bool(true));
             }
@@ -199,10 +221,7 @@ impl Binder<'_> {
             .args
             .try_into()
             .expect("a comparison has two operands");
-        let mut parts = take_apart(relation.plan, element)?;
-        if parts.is_limited || parts.aggregates.is_some() {
-            return Err(unsupported_correlation());
-        }
+        let mut parts = Parts::of_all_rows(relation.plan, element);
 
         // One comparison that is true decides ANY, and one that is false decides ALL. Otherwise one
         // that is NULL makes the result NULL.
@@ -246,9 +265,7 @@ impl Binder<'_> {
             let message = "the row and the subquery have different numbers of columns";
             return Err(Error::new(code::SYNTAX_ERROR, message));
         }
-        if !relation.plan.free_columns().is_empty() {
-            return Err(unsupported_correlation());
-        }
+        let outer = relation.plan.free_columns();
 
         // Join the distinct rows of the subquery on all fields.
         let relation = self.distinct(relation)?;
@@ -260,17 +277,11 @@ impl Binder<'_> {
             arguments.push((id, std::mem::replace(&mut is_equal.args[0], column)));
             conditions.push(is_equal);
         }
-        let mut parts = Parts {
-            inner: relation.plan,
-            conditions,
-            aggregates: None,
-            order: Vec::new(),
-            is_limited: false,
-            value: Expr::bool(true),
-        };
+        let mut parts = Parts::whole(relation.plan, Expr::bool(true));
+        parts.conditions = conditions;
         let count = Expr::bool(true).folded("count", Fold::Count, Vec::new(), Type::Int8);
         let count = self.add_aggregate(&mut parts, count);
-        let matches = self.correlated(parts, count, &ColumnSet::new(), arguments);
+        let matches = self.correlated(parts, count, &outer, arguments);
         Ok(matches.compare(Comparison::Greater, Expr::int(0)))
     }
 
@@ -286,10 +297,7 @@ impl Binder<'_> {
             self.step(relation.plan, values)?
         } else {
             let value = only_column(&relation)?;
-            let mut parts = take_apart(relation.plan, value)?;
-            if parts.is_limited || parts.aggregates.is_some() {
-                return Err(unsupported_correlation());
-            }
+            let mut parts = Parts::of_all_rows(relation.plan, value);
             let values =
                 parts
                     .value
@@ -335,92 +343,41 @@ impl Binder<'_> {
     fn correlated(
         &mut self,
         parts: Parts,
-        mut result: Expr,
+        result: Expr,
         outer: &ColumnSet,
-        mut arguments: Vec<(ColumnId, Expr)>,
+        arguments: Vec<(ColumnId, Expr)>,
     ) -> Expr {
-        let mut renamed = Vec::new();
+        let (arguments, mut values): (Vec<_>, Vec<_>) = arguments.into_iter().unzip();
+        let mut subquery = Correlated {
+            arguments,
+            inner: parts.inner,
+            conditions: parts.conditions,
+            aggregates: parts.aggregates.unwrap_or_default(),
+            result,
+        };
         for id in outer {
             let (name, ty) = self.columns[*id].clone();
-            let (argument, column) = self.define(&name, ty);
-            arguments.push((argument, Expr::column(*id, ty)));
-            renamed.push((*id, column));
+            let (argument, _) = self.define(&name, ty);
+            subquery.add_argument(*id, argument);
+            values.push(Expr::column(*id, ty));
         }
-
-        let Parts {
-            mut inner,
-            mut conditions,
-            aggregates,
-            ..
-        } = parts;
-        let mut aggregates = aggregates.unwrap_or_default();
-        let aggregate_calls = aggregates.iter_mut().map(|(_, call)| call);
-        for expr in conditions
-            .iter_mut()
-            .chain(aggregate_calls)
-            .chain(inner.node.expressions_mut())
-            .chain([&mut result])
-        {
-            expr.substitute(&renamed);
-        }
-        let ty = result.ty;
-        let (arguments, values) = arguments.into_iter().unzip();
-        Expr::new(
-            Op::Correlated(Arc::new(Correlated {
-                arguments,
-                inner,
-                conditions,
-                aggregates,
-                result,
-            })),
-            values,
-            ty,
-        )
+        let ty = subquery.result.ty;
+        Expr::new(Op::Correlated(Arc::new(subquery)), values, ty)
     }
 
-    /// Makes a plan the input of an operator, and moves the correlated subqueries of the operator's
-    /// expressions between the two.
-    pub(super) fn then(&mut self, mut plan: Plan, mut node: Node) -> Result<Plan> {
-        for expr in node.expressions_mut() {
-            plan = self.attach(plan, expr)?;
+    /// Binds the number of `LIMIT` or `OFFSET`, which may use the columns of an outer query.
+    pub(super) fn row_count(&mut self, expr: &ast::Expr, place: &str) -> Result<Expr> {
+        let count = self.expr(expr)?;
+        forbid(&count, Special::ALL, place)?;
+        forbid_correlated(&count)?;
+        if count.is_volatile() {
+            return Err(Error::unsupported(format!("random() in {place}")));
         }
-        Ok(plan.then(node))
+        Ok(count)
     }
 
-    fn attach(&mut self, mut plan: Plan, expr: &mut Expr) -> Result<Plan> {
-        for argument in &mut expr.args {
-            plan = self.attach(plan, argument)?;
-        }
-        let Op::Correlated(subquery) = expr.op.clone() else {
-            return Ok(plan);
-        };
-        let arguments = subquery
-            .arguments
-            .iter()
-            .copied()
-            .zip(std::mem::take(&mut expr.args))
-            .collect();
-        *expr = subquery.result.clone();
-
-        // An operand that was copied is attached only once.
-        if !plan.outputs().contains(&subquery.arguments[0]) {
-            self.count_relation()?;
-            let node = Node::GroupJoin {
-                conditions: subquery.conditions.clone(),
-                aggregates: subquery.aggregates.clone(),
-            };
-            plan = plan
-                .then(Node::Compute(arguments))
-                .with(subquery.inner.clone(), node);
-        }
-        Ok(plan)
-    }
-
-    /// Checks that a plan can be a step: its rows must be the same throughout the statement.
+    /// Checks that a plan can be a step: it must not read the rows of an iteration.
     pub(super) fn check_runs_once(&self, plan: &Plan) -> Result<()> {
-        if !plan.free_columns().is_empty() {
-            return Err(unsupported_correlation());
-        }
         let reads_iteration = |node: &Node| {
             let Node::Stored { step, .. } = node else {
                 return false;
@@ -443,11 +400,8 @@ impl Binder<'_> {
 
 /// Rejects correlated subqueries in a place where they cannot be attached.
 pub(crate) fn forbid_correlated(expr: &Expr) -> Result<()> {
-    if expr
-        .walk()
-        .any(|inner| matches!(inner.op, Op::Correlated(_)))
-    {
-        return Err(unsupported_correlation());
+    if has_correlated(expr) {
+        return Err(Error::unsupported("a correlated subquery in this place"));
     }
     Ok(())
 }

@@ -46,6 +46,7 @@ impl Expr {
                 arrays::read(&row.arrays[place], row.index, self.ty)
             }
             Op::Constant(value) => value.view(),
+            Op::Fail(error) => return Err(Error::clone(error)),
             Op::Call(function) => {
                 let Body::Scalar(body) = function.body else {
                     return Err(Error::internal(

@@ -44,6 +44,8 @@ impl Explainer<'_> {
             Node::Join { kind, conditions } => {
                 format!("{kind:?} join: {}", self.list(conditions, " AND "))
             }
+            Node::Lateral { keeps_empty: true } => "Left join, once for each row".to_owned(),
+            Node::Lateral { keeps_empty: false } => "Inner join, once for each row".to_owned(),
             Node::GroupJoin { conditions, .. } => {
                 format!("Correlated subquery: {}", self.list(conditions, " AND "))
             }
@@ -111,6 +113,7 @@ impl Explainer<'_> {
             }
             Op::Parameter(index) => format!("${}", index + 1),
             Op::Step(index) => format!("step {}", index + 1),
+            Op::Fail(error) => format!("error {}", error.code),
             Op::Call(function) if function.is_operator() && expr.args.len() == 2 => {
                 infix(function.name)
             }

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::{ColumnId, ColumnSet, Direction, Plan};
+use crate::engine::error::Error;
 use crate::engine::functions::Function;
 use crate::engine::functions::aggregate::{Aggregate, Fold};
 use crate::engine::functions::window::WindowCall;
@@ -25,6 +26,8 @@ pub(crate) enum Op {
     Parameter(usize),
     /// The result of a step. The optimizer replaces it by its value.
     Step(usize),
+    /// Stands for a step that has failed. The statement fails only if this is evaluated.
+    Fail(Arc<Error>),
     Call(&'static Function),
     Cast(Modifier),
     Compare(Comparison),
@@ -100,11 +103,25 @@ pub(crate) struct WindowUse {
 pub(crate) struct Correlated {
     /// The columns by which the other fields refer to the arguments.
     pub(crate) arguments: Vec<ColumnId>,
-    /// The part that does not depend on the outer row, or a function call.
+    /// If it uses the arguments and is no function call, it runs for each outer row.
     pub(crate) inner: Plan,
     pub(crate) conditions: Vec<Expr>,
     pub(crate) aggregates: Vec<(ColumnId, Expr)>,
     pub(crate) result: Expr,
+}
+
+impl Correlated {
+    /// Makes the subquery use a new argument instead of a column of the outer query.
+    pub(crate) fn add_argument(&mut self, outer: ColumnId, argument: ColumnId) {
+        let column = Op::Column(argument);
+        self.arguments.push(argument);
+        self.inner.replace_column(outer, &column);
+        self.result.replace_column(outer, &column);
+        let calls = self.aggregates.iter_mut().map(|(_, call)| call);
+        for expr in calls.chain(&mut self.conditions) {
+            expr.replace_column(outer, &column);
+        }
+    }
 }
 
 impl PartialEq for Correlated {
@@ -284,6 +301,17 @@ impl Expr {
         }
         for argument in &mut self.args {
             argument.substitute(definitions);
+        }
+    }
+
+    /// Replaces a column by another column or a constant. Each use keeps its type, which may be a
+    /// wider integer.
+    pub(crate) fn replace_column(&mut self, id: ColumnId, replacement: &Op) {
+        if self.as_column() == Some(id) {
+            self.op = replacement.clone();
+        }
+        for argument in &mut self.args {
+            argument.replace_column(id, replacement);
         }
     }
 

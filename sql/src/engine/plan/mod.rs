@@ -43,6 +43,21 @@ pub(crate) struct Step {
     pub(crate) outputs: Vec<ColumnId>,
 }
 
+impl Step {
+    /// Returns a copy of the plan whose results are in these columns.
+    pub(crate) fn inlined(&self, columns: Vec<ColumnId>) -> Plan {
+        // A union of one input only renames its columns.
+        let sources = vec![self.outputs.clone()];
+        self.plan.clone().then(Node::Union { columns, sources })
+    }
+
+    /// True if it runs before the main query. The other `WITH` queries are inlined or unused.
+    pub(crate) fn runs_ahead(&self) -> bool {
+        matches!(self.kind, StepKind::Value | StepKind::Table { uses: 2.. })
+            && self.plan.free_columns().is_empty()
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StepKind {
     /// A subquery that returns one value, for [`Op::Step`].
@@ -83,8 +98,16 @@ pub(crate) enum Node {
     /// Adds to each row of the first input aggregates over the rows of the second that match it.
     /// Only if the second input is a function call may it use the columns of the first.
     GroupJoin {
+        /// A column of the first input that is true or NULL. A row with NULL matches nothing.
+        guard: Option<Expr>,
         conditions: Vec<Expr>,
         aggregates: Vec<(ColumnId, Expr)>,
+    },
+    /// Joins each row of the first input with the rows that the second returns for it. The second
+    /// uses the columns of the first, and is optimized only when their values are known.
+    Lateral {
+        /// True if a row without such rows stays, with NULL.
+        keeps_empty: bool,
     },
     /// Without keys it returns exactly one row.
     Aggregate {
@@ -201,6 +224,66 @@ impl Plan {
         }
     }
 
+    /// Keeps the first `count` rows.
+    pub(crate) fn limited(self, count: Expr) -> Plan {
+        let offset = Expr::null(Type::Int8);
+        self.then(Node::Limit { offset, count })
+    }
+
+    /// Replaces the plan by its first input.
+    pub(crate) fn remove_operator(&mut self) {
+        *self = self.inputs.swap_remove(0);
+    }
+
+    /// Returns the inputs of a join.
+    pub(crate) fn sides(&self) -> (&Plan, &Plan) {
+        (&self.inputs[0], &self.inputs[1])
+    }
+
+    /// Returns this plan and all below it.
+    pub(crate) fn walk(&self) -> impl Iterator<Item = &Plan> {
+        let mut pending = vec![self];
+        std::iter::from_fn(move || {
+            let next = pending.pop()?;
+            pending.extend(&next.inputs);
+            Some(next)
+        })
+    }
+
+    pub(crate) fn is_volatile(&self) -> bool {
+        self.any(&|node| node.expressions().into_iter().any(Expr::is_volatile))
+    }
+
+    /// Replaces a column of an outer query by another column or a constant.
+    pub(crate) fn replace_column(&mut self, id: ColumnId, replacement: &Op) {
+        for expr in self.node.expressions_mut() {
+            expr.replace_column(id, replacement);
+        }
+        for input in &mut self.inputs {
+            input.replace_column(id, replacement);
+        }
+    }
+
+    /// True if the operator returns one row for each row of its first input, in the same order.
+    pub(crate) fn keeps_row_count(&self) -> bool {
+        match self.node {
+            Node::Compute(_) => true,
+            Node::Lateral { keeps_empty } => keeps_empty && self.inputs[1].has_at_most_one_row(),
+            _ => false,
+        }
+    }
+
+    fn has_at_most_one_row(&self) -> bool {
+        match &self.node {
+            Node::Aggregate { keys, .. } => keys.is_empty(),
+            Node::Limit { .. } if self.node.rows_needed() == Some(1) => true,
+            Node::Limit { .. } | Node::Compute(_) | Node::Filter(_) => {
+                self.inputs[0].has_at_most_one_row()
+            }
+            _ => false,
+        }
+    }
+
     /// Returns the first input.
     pub(crate) fn into_input(mut self) -> Plan {
         self.inputs.swap_remove(0)
@@ -225,11 +308,9 @@ impl Plan {
     pub(crate) fn free_columns(&self) -> ColumnSet {
         let mut used = ColumnSet::new();
         let mut defined = ColumnSet::new();
-        let mut pending = vec![self];
-        while let Some(plan) = pending.pop() {
+        for plan in self.walk() {
             used.extend(plan.node.expressions().into_iter().flat_map(Expr::columns));
             defined.extend(plan.node.defined());
-            pending.extend(&plan.inputs);
         }
         &used - &defined
     }
@@ -258,10 +339,12 @@ macro_rules! expressions {
                 columns.$iter().map(|(_, expr)| expr).collect()
             }
             Node::GroupJoin {
+                guard,
                 conditions,
                 aggregates,
-            } => conditions
+            } => guard
                 .$iter()
+                .chain(conditions)
                 .chain(aggregates.$iter().map(|(_, expr)| expr))
                 .collect(),
             Node::Aggregate { keys, aggregates } => keys
@@ -272,7 +355,10 @@ macro_rules! expressions {
             Node::Expand { calls, .. } => calls.$iter().map(|(_, expr)| expr).collect(),
             Node::Sort(keys) => keys.$iter().map(|(expr, _)| expr).collect(),
             Node::Limit { offset, count } => vec![offset, count],
-            Node::Stored { .. } | Node::Union { .. } | Node::Recursive { .. } => Vec::new(),
+            Node::Stored { .. }
+            | Node::Lateral { .. }
+            | Node::Union { .. }
+            | Node::Recursive { .. } => Vec::new(),
         }
     };
 }
@@ -311,7 +397,11 @@ impl Node {
                 .chain(ordinality)
                 .copied()
                 .collect(),
-            Node::Filter(_) | Node::Join { .. } | Node::Sort(_) | Node::Limit { .. } => Vec::new(),
+            Node::Filter(_)
+            | Node::Join { .. }
+            | Node::Lateral { .. }
+            | Node::Sort(_)
+            | Node::Limit { .. } => Vec::new(),
         }
     }
 }

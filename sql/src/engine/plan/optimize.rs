@@ -18,11 +18,21 @@ pub(crate) struct Optimizer<'a> {
     pub(crate) context: &'a Context,
     pub(crate) parameters: &'a [Value<'static>],
     pub(crate) steps: &'a [Step],
-    /// The results of the steps that have run and returned a value.
-    pub(crate) results: &'a [Option<Value<'static>>],
+    /// The constant or the failure that replaces each step that has run for a value.
+    pub(crate) results: &'a [Option<Op>],
 }
 
-impl Optimizer<'_> {
+impl<'a> Optimizer<'a> {
+    /// Returns an optimizer for a part of a plan whose parameters and steps are already replaced.
+    pub(crate) fn for_resolved(context: &'a Context) -> Self {
+        Optimizer {
+            context,
+            parameters: &[],
+            steps: &[],
+            results: &[],
+        }
+    }
+
     pub(crate) fn optimize(&self, mut plan: Plan) -> Plan {
         self.resolve(&mut plan);
         let mut plan = self.push_conditions(plan, Vec::new());
@@ -36,18 +46,10 @@ impl Optimizer<'_> {
     /// Inlines the `WITH` queries that are used once, and computes constants.
     fn resolve(&self, plan: &mut Plan) {
         if let Node::Stored { step, columns } = &plan.node
-            && self.steps[*step].kind == (StepKind::Table { uses: 1 })
+            && let Some(step) = self.steps.get(*step)
+            && step.kind == (StepKind::Table { uses: 1 })
         {
-            // A union of one input only renames its columns.
-            let Step {
-                plan: query,
-                outputs,
-                ..
-            } = self.steps[*step].clone();
-            *plan = query.then(Node::Union {
-                columns: columns.clone(),
-                sources: vec![outputs],
-            });
+            *plan = step.inlined(columns.clone());
         }
         for expr in plan.node.expressions_mut() {
             self.fold(expr);
@@ -63,7 +65,12 @@ impl Optimizer<'_> {
         }
         let value = match &expr.op {
             Op::Parameter(index) => Some(self.parameters[*index].clone()),
-            Op::Step(index) => self.results.get(*index).cloned().flatten(),
+            Op::Step(index) => {
+                if let Some(Some(result)) = self.results.get(*index) {
+                    expr.op = result.clone();
+                }
+                return;
+            }
             Op::Column(_) | Op::Constant(_) | Op::Aggregate(_) | Op::Window(_) => None,
             Op::Call(function)
                 if function.is_volatile || !matches!(function.body, Body::Scalar(_)) =>
@@ -125,6 +132,12 @@ impl Optimizer<'_> {
                     );
                 }
             }
+            Node::Lateral { .. } => {
+                let outer = plan.inputs.remove(0);
+                let movable = take_within(&mut conditions, &outer.outputs());
+                plan.inputs.insert(0, self.push_conditions(outer, movable));
+                return filtered(plan, conditions);
+            }
             Node::Sort(_) | Node::Expand { .. } | Node::GroupJoin { .. } => {
                 pushed[0] = take_within(&mut conditions, &plan.inputs[0].outputs());
             }
@@ -157,17 +170,28 @@ impl Optimizer<'_> {
         plan.inputs = inputs
             .map(|(input, pushed)| self.push_conditions(input, pushed))
             .collect();
+        filtered(plan, conditions)
+    }
+}
 
-        // Conditions that cannot fail come first, because they may protect the others.
-        conditions.sort_by_key(|condition| condition.walk().any(may_fail));
-        plan.then(Node::Filter(conditions))
+fn filtered(plan: Plan, mut conditions: Vec<Expr>) -> Plan {
+    // Conditions that cannot fail come first, because they may protect the others.
+    conditions.sort_by_key(|condition| condition.walk().any(may_fail));
+    plan.then(Node::Filter(conditions))
+}
+
+/// Returns the inputs that are optimized now. The second one of a lateral join is optimized later.
+fn settled_inputs(plan: &mut Plan) -> &mut [Plan] {
+    match plan.node {
+        Node::Lateral { .. } => &mut plan.inputs[..1],
+        _ => &mut plan.inputs,
     }
 }
 
 fn may_fail(expr: &Expr) -> bool {
     match expr.op {
         Op::Call(function) => !matches!(function.name, "~~" | "~~*" | "!~~" | "!~~*"),
-        Op::Cast(_) => true,
+        Op::Cast(_) | Op::Fail(_) => true,
         _ => false,
     }
 }
@@ -217,12 +241,13 @@ fn rename(mut expr: Expr, old: &[ColumnId], new: &[ColumnId]) -> Expr {
 
 /// Keeps expressions from being evaluated, and perhaps failing, for rows that a limit drops.
 fn limit_before_computing(plan: &mut Plan) {
-    if let (Node::Limit { .. }, [input]) = (&plan.node, &mut plan.inputs[..])
-        && matches!(input.node, Node::Compute(_))
-    {
-        std::mem::swap(&mut plan.node, &mut input.node);
+    if matches!(plan.node, Node::Limit { .. }) && plan.inputs[0].keeps_row_count() {
+        let limit = plan.node.clone();
+        plan.remove_operator();
+        let input = plan.inputs.remove(0);
+        plan.inputs.insert(0, input.then(limit));
     }
-    for input in &mut plan.inputs {
+    for input in settled_inputs(plan) {
         limit_before_computing(input);
     }
 }
@@ -242,7 +267,7 @@ fn push_orders_and_limits(plan: &mut Plan) {
     } else if limit.is_some() {
         offer(target, Vec::new(), limit);
     }
-    for input in &mut plan.inputs {
+    for input in settled_inputs(plan) {
         push_orders_and_limits(input);
     }
 }

@@ -19,7 +19,9 @@ use futures::{StreamExt, TryStreamExt};
 use super::flow::{Flow, Layout};
 use super::{Runner, and_used};
 use crate::engine::error::Result;
-use crate::engine::plan::{ColumnId, ColumnSet, Comparison, Expr, JoinKind, Node, Op, Plan};
+use crate::engine::plan::{
+    ColumnId, ColumnSet, Comparison, Direction, Expr, JoinKind, Node, Op, Plan,
+};
 use crate::engine::types::Type;
 
 /// Guesses the number of rows of a plan. There are no statistics.
@@ -168,10 +170,18 @@ impl Runner {
         ))
     }
 
+    /// Reads all rows before it returns the first. They keep their order, and may spill to files.
+    pub(super) fn buffer(self: &Arc<Self>, input: Flow) -> Result<Flow> {
+        let number = self.temporary();
+        let order = [(Expr::column(number, Type::Int8), Direction::default())];
+        self.sort(numbered(input, number), &order, None)
+    }
+
     /// Numbers the outer rows, joins their matches, and groups by that number again.
     pub(super) fn group_join(
         self: &Arc<Self>,
         plan: &Plan,
+        guard: Option<&Expr>,
         conditions: &[Expr],
         mut aggregates: Vec<(ColumnId, Expr)>,
         needed: &ColumnSet,
@@ -182,6 +192,7 @@ impl Runner {
         if aggregates.is_empty() {
             return self.start(outer, needed);
         }
+        let conditions: &[Expr] = &Vec::from_iter(guard.into_iter().chain(conditions).cloned());
         let mut used = and_used(
             needed,
             conditions

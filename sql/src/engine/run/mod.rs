@@ -9,6 +9,7 @@ mod aggregate;
 mod expand;
 mod flow;
 mod join;
+mod lateral;
 mod program;
 mod stored;
 mod window;
@@ -164,9 +165,14 @@ impl Runner {
             }
             Node::Join { kind, conditions } => self.join_plans(plan, *kind, conditions, needed),
             Node::GroupJoin {
+                guard,
                 conditions,
                 aggregates,
-            } => self.group_join(plan, conditions, only_needed(aggregates, needed), needed),
+            } => {
+                let aggregates = only_needed(aggregates, needed);
+                self.group_join(plan, guard.as_ref(), conditions, aggregates, needed)
+            }
+            Node::Lateral { keeps_empty } => self.lateral(plan, *keeps_empty, needed),
             Node::Aggregate { keys, aggregates } => {
                 let aggregates = only_needed(aggregates, needed);
                 let input = input(and_used(

@@ -13,8 +13,9 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::Runner;
+use super::flow::Flow;
 use crate::engine::error::{Error, Result};
-use crate::engine::plan::{Explainer, Optimizer, Plan, Program, StepKind};
+use crate::engine::plan::{Explainer, Op, Optimizer, Plan, Program, StepKind};
 use crate::engine::tables::Snapshot;
 use crate::engine::types::{Type, Value, arrays};
 
@@ -60,7 +61,7 @@ impl Statement {
             stored: Mutex::default(),
             is_canceled,
         });
-        let optimize = |plan: &Plan, results: &[Option<Value<'static>>]| {
+        let optimize = |plan: &Plan, results: &[Option<Op>]| {
             Optimizer {
                 context: runner.context(),
                 parameters: &parameters,
@@ -74,20 +75,14 @@ impl Statement {
         let mut results = vec![None; program.steps.len()];
         let mut plans = Vec::new();
         for (index, step) in program.steps.iter().enumerate() {
-            if !matches!(step.kind, StepKind::Value | StepKind::Table { uses: 2.. }) {
+            if !step.runs_ahead() {
                 continue;
             }
             let plan = optimize(&step.plan, &results);
             if mode != Mode::Explain {
-                let mut flow = runner.start_columns(&plan, &step.outputs)?;
+                let flow = runner.start_columns(&plan, &step.outputs)?;
                 if step.kind == StepKind::Value {
-                    let batch = flow
-                        .batches
-                        .try_next()
-                        .await?
-                        .ok_or_else(|| Error::internal("an aggregate returned no row"))?;
-                    results[index] =
-                        Some(arrays::read(batch.column(0), 0, flow.layout.types[0]).into_owned());
+                    results[index] = Some(step_result(flow).await?);
                 } else {
                     runner.store(index, flow.batches).await?;
                 }
@@ -133,6 +128,20 @@ impl Statement {
             )])?)
             .await;
         Ok(())
+    }
+}
+
+/// Returns what replaces a subquery. Its failure is deferred, because it may be in a branch that is
+/// never taken.
+async fn step_result(mut flow: Flow) -> Result<Op> {
+    match flow.batches.try_next().await {
+        Ok(Some(batch)) => {
+            let value = arrays::read(batch.column(0), 0, flow.layout.types[0]);
+            Ok(Op::Constant(value.into_owned()))
+        }
+        Ok(None) => Err(Error::internal("an aggregate returned no row")),
+        Err(error) if error.is_caused_by_data() => Ok(Op::Fail(Arc::new(error))),
+        Err(error) => Err(error),
     }
 }
 

@@ -18,6 +18,8 @@ use crate::engine::types::arrays;
 pub(super) struct Stored {
     batches: Vec<RecordBatch>,
     memory: MemoryReservation,
+    /// The error that follows the batches. It fails only a statement that reads so far.
+    failure: Option<Error>,
 }
 
 impl Stored {
@@ -36,14 +38,19 @@ impl Runner {
         Stored {
             batches: Vec::new(),
             memory: self.reservation("WITH"),
+            failure: None,
         }
     }
 
     /// Keeps the rows of a step.
     pub(super) async fn store(&self, step: usize, mut batches: Batches) -> Result<()> {
         let mut stored = self.empty_store();
-        while let Some(batch) = batches.try_next().await? {
-            stored.push(batch)?;
+        while stored.failure.is_none() {
+            match batches.next().await {
+                Some(Err(error)) if error.is_caused_by_data() => stored.failure = Some(error),
+                Some(batch) => stored.push(batch?)?,
+                None => break,
+            }
         }
         self.stored.lock().insert(step, Arc::new(stored));
         Ok(())
@@ -56,10 +63,11 @@ impl Runner {
             .get(&step)
             .cloned()
             .ok_or_else(|| Error::internal("a WITH query has not run"))?;
+        let failure = stored.failure.clone().map(Err);
         let batches = (0..stored.batches.len()).map(move |index| Ok(stored.batches[index].clone()));
         Ok(Flow {
             layout,
-            batches: stream::iter(batches).boxed(),
+            batches: stream::iter(batches.chain(failure)).boxed(),
         })
     }
 
