@@ -174,11 +174,7 @@ impl Binder<'_> {
                 expr,
                 subquery,
                 negated,
-            } => {
-                let value = self.expr(expr)?;
-                self.quantified_subquery(value, Comparison::Equal, false, subquery)?
-                    .negated_if(*negated)
-            }
+            } => self.in_subquery(expr, subquery)?.negated_if(*negated),
             E::Exists { subquery, negated } => self.exists(subquery)?.negated_if(*negated),
             E::AnyOp {
                 left,

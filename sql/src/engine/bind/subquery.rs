@@ -222,21 +222,23 @@ impl Binder<'_> {
             .try_into()
             .expect("a comparison has two operands");
         let mut parts = Parts::of_all_rows(relation.plan, element);
-
-        // One comparison that is true decides ANY, and one that is false decides ALL. Otherwise one
-        // that is NULL makes the result NULL.
         let (id, column) = self.define("value", value.ty);
         let holds = column.compare(comparison, parts.value.clone());
+        let result = self.quantify(&mut parts, holds, is_all);
+        Ok(self.correlated(parts, result, &outer, vec![(id, value)]))
+    }
+
+    /// Returns whether a test holds for any row of a subquery, or for all.
+    fn quantify(&mut self, parts: &mut Parts, holds: Expr, is_all: bool) -> Expr {
         let any = |test: Expr| {
-            test.folded(
-                "bool_or",
-                Fold::Extreme(Ordering::Greater),
-                Vec::new(),
-                Type::Bool,
-            )
+            let greatest = Fold::Extreme(Ordering::Greater);
+            test.folded("bool_or", greatest, Vec::new(), Type::Bool)
         };
-        let is_decided = self.add_aggregate(&mut parts, any(holds.clone().negated_if(is_all)));
-        let is_unknown = self.add_aggregate(&mut parts, any(Expr::test(Op::IsNull, vec![holds])));
+
+        // One test that is true decides ANY, and one that is false decides ALL. Otherwise one that
+        // is NULL makes the result NULL.
+        let is_decided = self.add_aggregate(parts, any(holds.clone().negated_if(is_all)));
+        let is_unknown = self.add_aggregate(parts, any(Expr::test(Op::IsNull, vec![holds])));
         let branches = vec![
             is_decided,
             Expr::bool(!is_all),
@@ -244,45 +246,61 @@ impl Binder<'_> {
             Expr::null(Type::Bool),
             Expr::bool(is_all),
         ];
-        Ok(self.correlated(
-            parts,
-            Expr::test(Op::Case, branches),
-            &outer,
-            vec![(id, value)],
-        ))
+        Expr::test(Op::Case, branches)
     }
 
-    /// Binds `(a, b) IN (SELECT ...)`. The result is false where it should be NULL, so it is only
-    /// for the conditions of `WHERE`.
+    /// Binds `value IN (SELECT ...)`. The value may be a row.
+    pub(super) fn in_subquery(&mut self, value: &ast::Expr, query: &ast::Query) -> Result<Expr> {
+        let ast::Expr::Tuple(row) = value else {
+            let value = self.expr(value)?;
+            return self.quantified_subquery(value, Comparison::Equal, false, query);
+        };
+        let (mut parts, arguments) = self.match_row(row, query)?;
+        let outer = parts.inner.free_columns();
+        let is_equal = Expr::test(Op::And, std::mem::take(&mut parts.conditions));
+        let result = self.quantify(&mut parts, is_equal, false);
+        Ok(self.correlated(parts, result, &outer, arguments))
+    }
+
+    /// Binds `(a, b) IN (SELECT ...)` as a hash join. The result is false where it should be NULL,
+    /// so it is only for the conditions of `WHERE`.
     pub(super) fn row_in_subquery(
         &mut self,
         row: &[ast::Expr],
         query: &ast::Query,
     ) -> Result<Expr> {
+        let (mut parts, arguments) = self.match_row(row, query)?;
+        let outer = parts.inner.free_columns();
+        let count = Expr::bool(true).folded("count", Fold::Count, Vec::new(), Type::Int8);
+        let count = self.add_aggregate(&mut parts, count);
+        let matches = self.correlated(parts, count, &outer, arguments);
+        Ok(matches.compare(Comparison::Greater, Expr::int(0)))
+    }
+
+    /// Returns the distinct rows of a subquery with the conditions that they equal a row, and that
+    /// row's values as arguments.
+    fn match_row(
+        &mut self,
+        row: &[ast::Expr],
+        query: &ast::Query,
+    ) -> Result<(Parts, Vec<(ColumnId, Expr)>)> {
         let values = self.exprs(row)?;
         let relation = self.typed_query(query)?;
         if relation.fields.len() != values.len() {
             let message = "the row and the subquery have different numbers of columns";
             return Err(Error::new(code::SYNTAX_ERROR, message));
         }
-        let outer = relation.plan.free_columns();
 
-        // Join the distinct rows of the subquery on all fields.
         let relation = self.distinct(relation)?;
+        let mut parts = Parts::whole(relation.plan, Expr::bool(true));
         let mut arguments = Vec::new();
-        let mut conditions = Vec::new();
         for (value, field) in values.into_iter().zip(relation.fields) {
             let mut is_equal = self.compare(value, Comparison::Equal, field.expr)?;
             let (id, column) = self.define("value", is_equal.args[0].ty);
             arguments.push((id, std::mem::replace(&mut is_equal.args[0], column)));
-            conditions.push(is_equal);
+            parts.conditions.push(is_equal);
         }
-        let mut parts = Parts::whole(relation.plan, Expr::bool(true));
-        parts.conditions = conditions;
-        let count = Expr::bool(true).folded("count", Fold::Count, Vec::new(), Type::Int8);
-        let count = self.add_aggregate(&mut parts, count);
-        let matches = self.correlated(parts, count, &outer, arguments);
-        Ok(matches.compare(Comparison::Greater, Expr::int(0)))
+        Ok((parts, arguments))
     }
 
     /// Returns the values of a query as an array.
