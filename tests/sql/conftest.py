@@ -81,5 +81,5 @@ def postgres():
     name = f"test_{uuid.uuid4().hex}"
     with psycopg.connect(url, autocommit=True) as maintenance:
         maintenance.execute(f"CREATE DATABASE {name}")
-    with psycopg.connect(url, dbname=name, autocommit=True, options="-c TimeZone=UTC") as connection:
+    with psycopg.connect(url, dbname=name, autocommit=True, options="-c TimeZone=UTC -c jit=off") as connection:
         yield connection

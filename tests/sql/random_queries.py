@@ -57,14 +57,35 @@ class Queries:
         source, own = self.source(self.chance.choice([0, 0, 1]))
         correlation = f"{own[0]} {self.chance.choice(['=', '=', '<'])} {self.number(columns)}"
         condition = self.chance.choice([correlation, correlation, self.condition(own + columns, False)])
+        if self.chance.random() < 0.2:
+            source, own = self.correlated_source(columns)
+            condition = "true"
         return f"FROM {source} WHERE {condition}", own[1]
+
+    def correlated_source(self, columns):
+        """Returns a subquery for FROM that uses the columns in several clauses, and its own columns."""
+        source, own = self.source(0)
+        outer = self.number(columns)
+        rest = f"FROM {source} WHERE {self.condition(own + columns)}"
+        query = self.chance.choice(
+            [
+                f"SELECT {own[0]}, {outer} {rest} ORDER BY 1 DESC LIMIT {self.chance.choice([1, 2, outer])}",
+                f"SELECT {own[0]}, count(*) + {outer} {rest} GROUP BY 1",
+                f"SELECT {own[0]}, {own[1]} {rest} UNION SELECT {outer}, 1",
+                f"SELECT {own[0]}, generate_series(1, {outer}) {rest}",
+            ]
+        )
+        alias = next(self.aliases)
+        return f"({query}) {alias}(a, b)", [f"{alias}.a", f"{alias}.b"]
 
     def value(self, columns):
         if self.chance.random() < 0.8:
             return self.number(columns)
         rest, own = self.subquery(columns)
         aggregate = self.chance.choice(["count", "max"])
-        return self.chance.choice([f"(SELECT {aggregate}({own}) {rest})", f"(SELECT {own} {rest} ORDER BY 1 LIMIT 1)"])
+        value = self.chance.choice([f"(SELECT {aggregate}({own}) {rest})", f"(SELECT {own} {rest} ORDER BY 1 LIMIT 1)"])
+        branch = f"CASE WHEN {self.condition(columns, False)} THEN {value} ELSE 0 END"
+        return self.chance.choice([value, value, branch, f"coalesce({self.number(columns)}, {value})"])
 
     def condition(self, columns, has_subqueries=True):
         one = self.number(columns)
@@ -78,21 +99,32 @@ class Queries:
             tests += [f"{one} >= ALL (SELECT {own} {rest})", f"({one}, {other}) IN (SELECT a, b FROM shared)"]
         return self.chance.choice(tests)
 
+    def joined(self, depth):
+        """Returns a join of up to three sources, and its columns."""
+        chance = self.chance
+        source, columns = self.source(depth)
+        for _ in range(chance.choice([0, 0, 0, 1, 1, 2])):
+            if chance.random() < 0.2:
+                right, added = self.correlated_source(columns)
+                join = f"{chance.choice(['INNER', 'LEFT'])} JOIN LATERAL"
+            else:
+                right, added = self.source(chance.choice([0, depth]))
+                join = f"{chance.choice(['INNER', 'INNER', 'LEFT', 'RIGHT', 'FULL'])} JOIN"
+            equality = f"{self.number(columns)} = {self.number(added)}"
+            columns += added
+            further = self.condition(columns, join != "FULL JOIN" and chance.random() < 0.3)
+            both = f"{equality} AND {further}"
+            either = f"{both} OR {self.condition(columns, False)} AND {equality}"
+            source += f" {join} {right} ON {chance.choice([equality, both, further, either])}"
+        return source, columns
+
     def query(self, depth):
         chance = self.chance
         if depth > 0 and chance.random() < 0.15:
             operator = f"{chance.choice(['UNION', 'INTERSECT', 'EXCEPT'])} {chance.choice(['', 'ALL'])}"
             return f"({self.query(depth - 1)}) {operator} ({self.query(depth - 1)})"
 
-        # Join up to three sources.
-        source, columns = self.source(depth)
-        for _ in range(chance.choice([0, 0, 1, 1, 2])):
-            right, added = self.source(chance.choice([0, depth]))
-            equality = f"{self.number(columns)} = {self.number(added)}"
-            columns += added
-            further = self.condition(columns, False)
-            kind = chance.choice(["INNER", "LEFT", "RIGHT", "FULL"])
-            source += f" {kind} JOIN {right} ON {chance.choice([equality, f'{equality} AND {further}', further])}"
+        source, columns = self.joined(depth)
         rest = f"FROM {source} WHERE {chance.choice(['true', self.condition(columns)])}"
 
         one = self.value(columns)

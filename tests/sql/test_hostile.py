@@ -123,7 +123,9 @@ EXPENSIVE = {
     ),
     "endless series": (ENDLESS, {"57014"}),
     "cross join": (
-        "SELECT sum(a.revision + b.revision + c.revision) FROM events a, events b, events c",
+        """SELECT sum(x.one + x.other + y.one)
+             FROM (SELECT a.revision AS one, b.revision AS other FROM events a, events b OFFSET 0) x,
+                  (SELECT a.revision AS one FROM events a, events b OFFSET 0) y""",
         {"53200", "57014"},
     ),
     "catalog join": (

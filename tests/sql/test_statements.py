@@ -1,6 +1,7 @@
 """What PostgreSQL cannot be asked about: pushdown, the past, projections that lag, and unusual data."""
 
 import json
+import re
 from datetime import date, datetime, timedelta
 
 import oracle
@@ -88,6 +89,68 @@ def test_the_node_sends_only_the_rows_of_the_result(db, statement, source):
     assert f"rows received: {count}\n" in plan(db, statement)
     db.execute("SET annals.pushdown = off")
     assert f"rows received: {count}\n" not in plan(db, statement)
+
+
+def rows_received(db, statement):
+    """Returns the number of rows that the nodes sent for all scans of a statement."""
+    return sum(int(count) for count in re.findall(r"rows received: (\d+)", plan(db, statement)))
+
+
+TWO_ORDERS = "(VALUES ('order-5'), ('order-9'), (NULL)) v(k)"
+
+
+@pytest.mark.parametrize(
+    ("source", "column"),
+    [
+        (f"{TWO_ORDERS} JOIN events e ON e.stream = k", "stream"),
+        (f"events e, {TWO_ORDERS} WHERE k = e.stream", "stream"),
+        (f"{TWO_ORDERS} LEFT JOIN events e ON e.stream = k WHERE k IS NOT NULL", "stream"),
+        ("generate_series(30, 2500) g JOIN events e ON e.stream = 'order-' || g", "stream"),
+        ("(VALUES ('Noted')) v(k) JOIN events e ON e.type = k", "type"),
+        ("(VALUES ('c1'), ('c2')) v(k) JOIN events e ON e.correlation_id = k", "correlation_id"),
+        ("(VALUES ('order:2'), ('order:3')) v(k) JOIN events e ON k = ANY (e.tags)", "tags"),
+        ("(VALUES ('order:2')) v(k) JOIN events e ON e.tags @> ARRAY[k]", "tags"),
+        ("(VALUES ('A1'), ('B2')) v(k) JOIN flights f ON f.gate = k", "gate"),
+        ("flights f JOIN (VALUES ('flight-1'), ('flight-2')) v(k) ON f.partition = k", "partition"),
+    ],
+)
+def test_a_join_reads_only_the_rows_with_its_keys(db, source, column):
+    statement = f"SELECT * FROM {source}"
+    count = len(rows(db, statement))
+    assert rows_received(db, statement) == count > 0
+    assert f"join keys: {column} from" in plan(db, statement)
+
+    db.execute("SET annals.pushdown = off")
+    assert len(rows(db, statement)) == count < rows_received(db, statement)
+    assert "join keys" not in plan(db, statement)
+
+
+def test_states_joined_with_their_events_read_only_those_streams(db):
+    [(states,)] = rows(db, "SELECT count(*) FROM flights WHERE gate = 'A1'")
+    [(events,)] = rows(db, "SELECT count(*) FROM flights JOIN events ON stream = partition WHERE gate = 'A1'")
+    for statement in [
+        "SELECT * FROM flights JOIN events ON stream = partition",
+        "SELECT * FROM events JOIN flights ON stream = partition",
+        "SELECT (SELECT max(revision) FROM events WHERE stream = partition) FROM flights",
+    ]:
+        assert rows_received(db, f"{statement} WHERE gate = 'A1'") == states + events, statement
+
+    latest = "SELECT * FROM events WHERE stream = partition ORDER BY position DESC LIMIT 1"
+    assert rows_received(db, f"SELECT * FROM flights, LATERAL ({latest}) e WHERE gate = 'A1'") == 2 * states
+
+
+def test_a_lateral_subquery_runs_once_for_each_value(db):
+    first = "SELECT * FROM events WHERE stream = 'order-' || g % 3 LIMIT 1"
+    statement = f"SELECT * FROM (SELECT g % 3 AS g FROM generate_series(1, 99) g) t, LATERAL ({first}) e"
+    assert rows_received(db, statement) == 3
+
+
+def test_a_lateral_join_can_be_canceled(db):
+    db.execute("SET statement_timeout = 200")
+    statement = "SELECT count(*) FROM generate_series(1, 100000000) g, LATERAL (SELECT g WHERE g < 0) e"
+    assert sqlstate(db, statement) == "57014"
+    db.execute("RESET statement_timeout")
+    assert rows(db, "SELECT 1") == [(1,)]
 
 
 def test_parameters_get_their_types_from_their_places(db):

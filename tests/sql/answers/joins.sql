@@ -1,6 +1,6 @@
 -- LATERAL
-SELECT f.partition, e.* FROM flights f, LATERAL (SELECT revision, data FROM events WHERE stream = f.partition ORDER BY position DESC LIMIT 1) e;
-SELECT s.stream, e.revision FROM streams s LEFT JOIN LATERAL (SELECT * FROM events WHERE stream = s.stream ORDER BY revision LIMIT 2 OFFSET 3) e ON e.type <> 'OrderShipped';
+SELECT f.partition, e.* FROM flights f, LATERAL (SELECT revision, data FROM events WHERE stream = f.partition ORDER BY position DESC LIMIT 1) e WHERE gate = 'A1';
+SELECT s.stream, e.revision FROM streams s LEFT JOIN LATERAL (SELECT * FROM events WHERE stream = s.stream ORDER BY revision LIMIT 2 OFFSET 3) e ON e.type <> 'OrderShipped' WHERE s.stream LIKE 'order-1%';
 SELECT * FROM (VALUES (1), (2), (NULL), (2)) t(a) CROSS JOIN LATERAL (SELECT a + 1 AS b, a) u JOIN LATERAL (SELECT b * t.a AS c) v ON c > 2;
 SELECT * FROM (VALUES (1), (0), (3)) t(a), LATERAL (SELECT * FROM generate_series(1, 9) g ORDER BY g DESC LIMIT a OFFSET a - a) u;
 SELECT * FROM (VALUES (1), (2)) t(a), LATERAL (SELECT a UNION SELECT 2 UNION ALL VALUES (a), (NULL::int)) u;
@@ -15,7 +15,7 @@ WITH once AS (SELECT random() AS r) SELECT count(DISTINCT r) FROM generate_serie
 WITH RECURSIVE r(n) AS (SELECT 1 UNION ALL SELECT m FROM r, LATERAL (SELECT n + 1 AS m WHERE n < 4) u) SELECT * FROM r;
 
 -- Correlated subqueries of any form
-SELECT stream, (SELECT max(position) FROM events e WHERE e.stream = s.stream GROUP BY e.stream HAVING count(*) > 3) FROM streams s;
+SELECT stream, (SELECT max(position) FROM events e WHERE e.stream = s.stream GROUP BY e.stream HAVING count(*) > 3) FROM streams s WHERE stream LIKE 'order-1%';
 SELECT a, ARRAY(SELECT DISTINCT g % a FROM generate_series(1, 9) g ORDER BY 1 DESC LIMIT 3) FROM (VALUES (2), (5)) t(a);
 SELECT a, a IN (SELECT max(g) FROM generate_series(1, 2) g WHERE g <= a), a > ALL (SELECT g FROM generate_series(1, a) g ORDER BY g LIMIT 2) FROM (VALUES (1), (3), (NULL)) t(a);
 SELECT a FROM (VALUES (1), (2), (3)) t(a) WHERE EXISTS (SELECT a INTERSECT SELECT 2) OR NOT EXISTS (SELECT FROM generate_series(1, a) OFFSET 1);
@@ -24,6 +24,7 @@ SELECT a, (SELECT sum(r) FROM (SELECT rank() OVER (PARTITION BY a ORDER BY g / a
 SELECT a FROM (VALUES (1), (2), (3)) t(a) ORDER BY (SELECT -a UNION SELECT -2 ORDER BY 1 LIMIT 1), a;
 SELECT a, (SELECT a * 2 UNION SELECT a + a) FROM (VALUES (1), (1), (3)) t(a) GROUP BY a;
 SELECT a FROM (VALUES (1), (2)) t(a) WHERE (a, 2) IN (SELECT g, a FROM generate_series(1, a) g);
+SELECT a, (a, b) IN (VALUES (1, 1), (2, NULL)), (a, b) NOT IN (SELECT g, a FROM generate_series(1, a) g) FROM (VALUES (1, 1), (2, 3), (3, NULL), (NULL, 5)) t(a, b);
 SELECT a, (WITH w AS (SELECT a + 1 AS b) SELECT x.b * y.b FROM w x, w y) FROM (VALUES (1), (2)) t(a);
 SELECT a, (WITH RECURSIVE r(n) AS (SELECT a UNION ALL SELECT n + 1 FROM r WHERE n < 2 * a) SELECT sum(n) FROM r) FROM (VALUES (1), (3)) t(a);
 SELECT * FROM (VALUES (1), (2)) t(a) JOIN (VALUES (1), (2), (3)) u(b) ON b = (SELECT max(g) + 1 FROM generate_series(1, a) g);
@@ -38,3 +39,30 @@ SELECT a, CASE WHEN a <> 'x' THEN (SELECT count(*) FROM json_array_elements(a::j
 SELECT sum((SELECT 6 / a)) FILTER (WHERE a > 0) FROM (VALUES (0), (2)) t(a);
 SELECT a, CASE WHEN a > 0 THEN (SELECT 6 / a) BETWEEN 1 AND 3 END FROM (VALUES (0), (2)) t(a);
 WITH w AS (SELECT 1 / (g - 1) AS b FROM generate_series(1, 2) g) SELECT CASE WHEN a = 0 THEN (SELECT max(b) FROM w) + (SELECT min(b) FROM w) END FROM (VALUES (1), (2)) t(a);
+
+-- The rows of a subquery keep their order.
+SELECT k, (SELECT count(*) FROM (VALUES (1)) u(j) WHERE j = k) FROM (SELECT * FROM (VALUES (1), (2), (3)) v(k) ORDER BY k DESC) t LIMIT 1;
+
+-- Keys for the scan of the other side
+SELECT k, position FROM (VALUES ('order-5'), ('order-5'), (NULL), ('none'), ('$all'), ('deleted-1'), ('capped-1'), (repeat('x', 600))) v(k) LEFT JOIN events ON stream = k;
+SELECT k, position FROM (VALUES ('order-5'), ('')) v(k) FULL JOIN events ON stream = k;
+SELECT k, position FROM (VALUES ('$>'), ('Noted'), ('')) v(k) JOIN events ON type = k;
+SELECT k, position FROM (VALUES (NULL::text)) v(k) LEFT JOIN events ON correlation_id = k;
+SELECT k, position FROM (VALUES ('user:ann'), ('order:2'), ('order:3'), (NULL), (''), ('none')) v(k) LEFT JOIN events ON k = ANY (tags);
+SELECT g, position FROM generate_series(1, 2500) g JOIN events ON stream = 'order-' || g;
+SELECT g, position FROM generate_series(1, 12000) g JOIN events ON stream = 'order-' || g;
+SELECT g, position FROM generate_series(1, 400) g JOIN events ON stream = CASE WHEN g < 9 THEN 'order-' || g ELSE repeat('x', 900) || g END;
+SELECT g, partition FROM generate_series(1, 2500) g JOIN flights ON partition = 'flight-' || g;
+SELECT k, partition FROM (VALUES ('A1'), ('B2'), (NULL)) v(k) LEFT JOIN flights ON gate = k;
+SELECT k, partition FROM (VALUES (5), (10)) v(k) JOIN flights ON delay = k AND status = 'Delayed';
+SELECT k, events FROM (VALUES ('plain')) v(k) JOIN streams ON stream = k;
+SELECT e.position, e.type FROM streams s JOIN events e ON e.position = s.last_position WHERE s.category = 'links';
+SELECT partition, e.position FROM flights LEFT JOIN (SELECT DISTINCT ON (stream) * FROM events ORDER BY stream, position DESC) e ON stream = partition WHERE gate = 'A1';
+SELECT partition, n FROM flights JOIN (SELECT stream, count(*) n FROM events GROUP BY 1) e ON stream = partition WHERE gate = 'A1';
+SELECT k, position FROM (VALUES ('order-5'), ('plain')) v(k) JOIN (SELECT * FROM events ORDER BY position LIMIT 200) e ON stream = k;
+SELECT k, CASE WHEN k = 'none' THEN (SELECT count(*) FROM events WHERE revision = length(k) AND (data->>'total')::int > 0) END FROM (VALUES ('plain')) v(k);
+
+-- The order of joins
+SELECT count(*) FROM events a, events b, events c, events d, events e, flights f WHERE a.id = e.id AND b.id = e.id AND c.id = e.id AND d.id = e.id AND e.stream = f.partition;
+SELECT count(*) FROM generate_series(1, 5000) a, generate_series(1, 5000) b WHERE (a = b AND a < 5) OR (a = b AND b > 4990);
+SELECT count(*) FROM events e, (VALUES (1), (7)) v(n) WHERE (type = 'OrderPlaced' AND (data->>'total')::numeric::int = n) OR (type = 'None' AND (data->>'total')::numeric::int = n);

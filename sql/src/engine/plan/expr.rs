@@ -66,6 +66,16 @@ pub(crate) enum Op {
     Grouping,
 }
 
+impl Op {
+    pub(super) fn may_fail(&self) -> bool {
+        match self {
+            Op::Call(function) => !matches!(function.name, "~~" | "~~*" | "!~~" | "!~~*"),
+            Op::Cast(_) | Op::Fail(_) => true,
+            _ => false,
+        }
+    }
+}
+
 /// What a cast does after the conversion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Modifier {
@@ -288,6 +298,21 @@ impl Expr {
     pub(crate) fn is_volatile(&self) -> bool {
         self.walk()
             .any(|expr| matches!(expr.op, Op::Call(function) if function.is_volatile))
+    }
+
+    /// True if some values of its columns could make the expression fail.
+    pub(super) fn may_fail(&self) -> bool {
+        self.walk().any(|expr| expr.op.may_fail())
+    }
+
+    /// Replaces each of the `old` columns by the one at the same place in `new`.
+    pub(super) fn rename(&mut self, old: &[ColumnId], new: &[ColumnId]) {
+        if let Some(place) = old.iter().position(|id| self.as_column() == Some(*id)) {
+            self.op = Op::Column(new[place]);
+        }
+        for argument in &mut self.args {
+            argument.rename(old, new);
+        }
     }
 
     /// Replaces columns by their definitions.

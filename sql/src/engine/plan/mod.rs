@@ -4,10 +4,14 @@
 //! that defines it. So an expression means the same wherever its columns are available, and can be
 //! moved without renaming.
 
+mod estimate;
 mod evaluate;
 mod explain;
 mod expr;
+mod joins;
+mod keys;
 mod optimize;
+mod pushdown;
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -15,6 +19,7 @@ use std::collections::BTreeSet;
 pub(crate) use self::evaluate::Row;
 pub(crate) use self::explain::Explainer;
 pub(crate) use self::expr::{Comparison, Correlated, Expr, Modifier, Op, WindowUse};
+pub(crate) use self::keys::KeyTransfer;
 pub(crate) use self::optimize::Optimizer;
 use super::tables::Scan;
 use super::types::{Type, Value};
@@ -240,6 +245,14 @@ impl Plan {
         (&self.inputs[0], &self.inputs[1])
     }
 
+    /// Returns the inputs that are optimized with the plan: all but the second of a lateral join.
+    fn settled_inputs(&mut self) -> &mut [Plan] {
+        match self.node {
+            Node::Lateral { .. } => &mut self.inputs[..1],
+            _ => &mut self.inputs,
+        }
+    }
+
     /// Returns this plan and all below it.
     pub(crate) fn walk(&self) -> impl Iterator<Item = &Plan> {
         let mut pending = vec![self];
@@ -405,3 +418,6 @@ impl Node {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

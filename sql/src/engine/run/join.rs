@@ -24,20 +24,6 @@ use crate::engine::plan::{
 };
 use crate::engine::types::Type;
 
-/// Guesses the number of rows of a plan. There are no statistics.
-fn guess_rows(plan: &Plan) -> u64 {
-    let largest_input = plan.inputs.iter().map(guess_rows).max().unwrap_or(1000);
-    match &plan.node {
-        Node::Scan(scan) => scan.guess_rows(),
-        Node::Values { rows, .. } => rows.len() as u64,
-        Node::Aggregate { keys, .. } if keys.is_empty() => 1,
-        Node::Aggregate { .. } => largest_input / 30,
-        Node::Filter(_) => largest_input / 2,
-        Node::Expand { .. } => largest_input.saturating_mul(4),
-        node => node.rows_needed().unwrap_or(largest_input),
-    }
-}
-
 /// Returns the two sides of `left = right`, if each uses the columns of one input.
 fn equality(condition: &Expr, left: &Layout, right: &Layout) -> Option<(Expr, Expr)> {
     let is_of = |expr: &Expr, layout: &Layout| {
@@ -64,9 +50,7 @@ impl Runner {
         conditions: &[Expr],
         needed: &ColumnSet,
     ) -> Result<Flow> {
-        let needed = and_used(needed, conditions);
-        let left = self.start(&plan.inputs[0], &needed)?;
-        let right = self.start(&plan.inputs[1], &needed)?;
+        let [left, right] = self.start_sides(plan, &and_used(needed, conditions))?;
         self.join(left, right, kind, conditions, plan)
     }
 
@@ -80,7 +64,7 @@ impl Runner {
         plan: &Plan,
     ) -> Result<Flow> {
         // DataFusion keeps its left input in memory.
-        let swaps = guess_rows(&plan.inputs[0]) > guess_rows(&plan.inputs[1]);
+        let swaps = plan.kept_side() == 1;
         let (kept, streamed) = if swaps { (right, left) } else { (left, right) };
         let join_type = match (kind, swaps) {
             (JoinKind::Inner, _) => JoinType::Inner,
@@ -173,11 +157,16 @@ impl Runner {
     /// Reads all rows before it returns the first. They keep their order, and may spill to files.
     pub(super) fn buffer(self: &Arc<Self>, input: Flow) -> Result<Flow> {
         let number = self.temporary();
-        let order = [(Expr::column(number, Type::Int8), Direction::default())];
-        self.sort(numbered(input, number), &order, None)
+        self.sort_by_number(numbered(input, number), number)
     }
 
-    /// Numbers the outer rows, joins their matches, and groups by that number again.
+    fn sort_by_number(self: &Arc<Self>, input: Flow, number: ColumnId) -> Result<Flow> {
+        let order = [(Expr::column(number, Type::Int8), Direction::default())];
+        self.sort(input, &order, None)
+    }
+
+    /// Numbers the outer rows, joins their matches, and groups by that number again. The rows keep
+    /// their order, which may be that of a subquery with `ORDER BY`.
     pub(super) fn group_join(
         self: &Arc<Self>,
         plan: &Plan,
@@ -186,53 +175,69 @@ impl Runner {
         mut aggregates: Vec<(ColumnId, Expr)>,
         needed: &ColumnSet,
     ) -> Result<Flow> {
-        let [outer, inner] = &plan.inputs[..] else {
-            unreachable!("a join has two inputs")
-        };
         if aggregates.is_empty() {
-            return self.start(outer, needed);
+            return self.start(&plan.inputs[0], needed);
         }
-        let conditions: &[Expr] = &Vec::from_iter(guard.into_iter().chain(conditions).cloned());
-        let mut used = and_used(
-            needed,
-            conditions
-                .iter()
-                .chain(aggregates.iter().map(|(_, call)| call)),
-        );
+        let conditions = Vec::from_iter(guard.into_iter().chain(conditions).cloned());
+        let calls = aggregates.iter().map(|(_, call)| call);
         let number = self.temporary();
+        let mut used = and_used(needed, conditions.iter().chain(calls));
         used.insert(number);
-        let outer_flow = numbered(self.start(outer, &(&used | &inner.free_columns()))?, number);
-        let keys = outer_flow
-            .layout
-            .iter()
-            .filter(|(id, _)| *id == number || needed.contains(id));
-        let keys: Vec<_> = keys.map(|(id, ty)| Expr::column(id, ty)).collect();
 
-        // An outer row without matches stays, with NULL in the marker.
-        let mut is_match = Vec::new();
-        let joined = match &inner.node {
-            Node::Expand {
-                calls, ordinality, ..
-            } if inner.is_function_call() => {
-                let marker = ordinality.unwrap_or_else(|| self.temporary());
-                is_match.push(
-                    Expr::test(Op::IsNull, vec![Expr::column(marker, Type::Int8)]).negated_if(true),
-                );
-                is_match.extend_from_slice(conditions);
-                self.expand(outer_flow, calls.clone(), Some(marker), true, &used)
-            }
-            _ => {
-                let (marked, marker) =
-                    self.materialize(self.start(inner, &used)?, [Expr::bool(true)]);
-                is_match.push(Expr::test(Op::IsNull, marker).negated_if(true));
-                self.join(outer_flow, marked, JoinKind::Left, conditions, plan)?
-            }
+        // An outer row without matches stays, but its aggregates ignore it.
+        let (joined, is_match) = if plan.inputs[1].is_function_call() {
+            self.match_calls(plan, conditions, &used, number)?
+        } else {
+            self.match_rows(plan, &conditions, &used, number)?
         };
-        let is_match = Expr::test(Op::And, is_match);
         for (_, aggregate) in &mut aggregates {
             aggregate.args[0] = aggregate.args[0].clone().only_if(&is_match);
         }
-        self.aggregate(joined, &keys, aggregates)
+
+        let outer_columns = self.layout(&Vec::from_iter(needed & &plan.inputs[0].outputs()));
+        let keys = outer_columns.iter().chain([(number, Type::Int8)]);
+        let keys: Vec<_> = keys.map(|(id, ty)| Expr::column(id, ty)).collect();
+        let grouped = self.aggregate(joined, &keys, aggregates)?;
+        self.sort_by_number(grouped, number)
+    }
+
+    /// Pairs the numbered outer rows with their matches. Also returns the test for a real match.
+    fn match_rows(
+        self: &Arc<Self>,
+        plan: &Plan,
+        conditions: &[Expr],
+        used: &ColumnSet,
+        number: ColumnId,
+    ) -> Result<(Flow, Expr)> {
+        let [outer, inner] = self.start_sides(plan, used)?;
+        let outer = numbered(outer, number);
+        let (marked, marker) = self.materialize(inner, [Expr::bool(true)]);
+        let joined = self.join(outer, marked, JoinKind::Left, conditions, plan)?;
+        Ok((joined, Expr::test(Op::IsNull, marker).negated_if(true)))
+    }
+
+    /// Like [`Runner::match_rows`], for a subquery whose only table is a function.
+    fn match_calls(
+        self: &Arc<Self>,
+        plan: &Plan,
+        mut conditions: Vec<Expr>,
+        used: &ColumnSet,
+        number: ColumnId,
+    ) -> Result<(Flow, Expr)> {
+        let (outer, inner) = plan.sides();
+        let Node::Expand {
+            calls, ordinality, ..
+        } = &inner.node
+        else {
+            unreachable!("the subquery is a function call")
+        };
+        let outer = numbered(self.start(outer, &(used | &inner.free_columns()))?, number);
+        let marker = ordinality.unwrap_or_else(|| self.temporary());
+        let joined = self.expand(outer, calls.clone(), Some(marker), true, used);
+
+        let is_padding = Expr::test(Op::IsNull, vec![Expr::column(marker, Type::Int8)]);
+        conditions.insert(0, is_padding.negated_if(true));
+        Ok((joined, Expr::test(Op::And, conditions)))
     }
 }
 

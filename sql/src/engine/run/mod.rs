@@ -9,6 +9,7 @@ mod aggregate;
 mod expand;
 mod flow;
 mod join;
+mod keys;
 mod lateral;
 mod program;
 mod stored;

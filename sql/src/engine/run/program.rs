@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 use super::Runner;
 use super::flow::Flow;
 use crate::engine::error::{Error, Result};
-use crate::engine::plan::{Explainer, Op, Optimizer, Plan, Program, StepKind};
-use crate::engine::tables::Snapshot;
+use crate::engine::plan::{Explainer, KeyTransfer, Node, Op, Optimizer, Plan, Program, StepKind};
+use crate::engine::tables::{Scan, Snapshot};
 use crate::engine::types::{Type, Value, arrays};
 
 /// What a statement returns.
@@ -173,33 +173,74 @@ async fn explain(
     let mut lines = Vec::new();
     for (step, plan) in plans {
         lines.extend(step.map(|step| format!("Step {}", step + 1)));
+        let keys = Vec::from_iter(plan.walk().filter_map(|join| runner.key_transfer(join)));
         for (depth, line, scan) in explainer.lines(plan) {
             let indent = "  ".repeat(depth + usize::from(step.is_some()));
             lines.push(format!("{indent}{line}"));
             let Some(scan) = scan else { continue };
 
-            let mut details = Vec::new();
-            for (label, conditions) in [
-                ("node checks", &scan.exact),
-                ("node narrows by", &scan.inexact),
-            ] {
-                if !conditions.is_empty() {
-                    details.push(format!("{label}: {}", explainer.list(conditions, " AND ")));
-                }
-            }
-            // A point in time that depends on a step is not known unless the step has run.
-            if scan
-                .as_of
-                .as_ref()
-                .is_none_or(|as_of| as_of.as_constant().is_some())
-            {
-                details.extend(scan.explain(&runner.snapshot).await?);
-            }
+            let mut details = if is_repeated(plan, scan) {
+                vec!["reads: what each row of the join needs".to_owned()]
+            } else {
+                describe_scan(runner, &explainer, scan, &keys).await?
+            };
             if mode == Mode::ExplainAnalyze {
                 details.push(format!("rows received: {}", scan.received()));
             }
             lines.extend(details.iter().map(|detail| format!("{indent}  {detail}")));
         }
+    }
+    Ok(lines)
+}
+
+/// True if a lateral join plans a scan again for each row.
+fn is_repeated(plan: &Plan, scan: &Scan) -> bool {
+    let is_scan = |node: &Node| matches!(node, Node::Scan(other) if std::ptr::eq(&**other, scan));
+    let mut laterals = plan
+        .walk()
+        .filter(|plan| matches!(plan.node, Node::Lateral { .. }));
+    laterals.any(|lateral| lateral.inputs[1].any(&is_scan))
+}
+
+/// Describes the conditions that a scan passes to the node.
+fn pushed_conditions(explainer: &Explainer<'_>, scan: &Scan, keys: &[KeyTransfer]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (label, conditions) in [
+        ("node checks", &scan.exact),
+        ("node narrows by", &scan.inexact),
+    ] {
+        if !conditions.is_empty() {
+            lines.push(format!("{label}: {}", explainer.list(conditions, " AND ")));
+        }
+    }
+    for transfer in keys {
+        if let Some(column) = scan.column_name(transfer.column) {
+            let source = explainer.list([&transfer.source], "");
+            lines.push(format!("join keys: {column} from {source}"));
+        }
+    }
+    lines
+}
+
+/// Describes what a scan asks for, and how the node would find it.
+async fn describe_scan(
+    runner: &Runner,
+    explainer: &Explainer<'_>,
+    scan: &Scan,
+    keys: &[KeyTransfer],
+) -> Result<Vec<String>> {
+    let mut lines = pushed_conditions(explainer, scan, keys);
+
+    // A point in time that depends on a step is not known unless the step has run.
+    if scan.as_of.iter().any(|it| it.as_constant().is_none()) {
+        return Ok(lines);
+    }
+    let has_keys = keys.iter().any(|key| scan.columns.contains(&key.column));
+    for line in scan.explain(&runner.snapshot).await? {
+        lines.push(match line.strip_prefix("reads:") {
+            Some(source) if has_keys => format!("reads without keys:{source}"),
+            _ => line,
+        });
     }
     Ok(lines)
 }

@@ -45,6 +45,8 @@ const LISTED: [Field; 5] = [
 const CONTENT: [Field; 3] = [Field::Data, Field::Metadata, Field::CreatedBy];
 /// The node's limit for the names of all lists.
 const NAMES_MAX: usize = 1000;
+/// The node's limit for the bytes of all names is 256 KiB.
+const NAME_BYTES_MAX: usize = 200_000;
 /// The node's limit for tags.
 const TAGS_MAX: usize = 16;
 
@@ -254,7 +256,9 @@ impl EventScan {
         let has_one_start = self.positions.min == 0 || self.times.min == 0;
         let has_one_end = self.positions.max == i64::MAX || self.times.max == i64::MAX;
         let has_few_names = names + self.tags.len() <= NAMES_MAX && self.tags.len() <= TAGS_MAX;
-        has_few_names && has_one_start && has_one_end
+        let all_names = self.names.iter().flatten().flatten().chain(&self.tags);
+        let has_short_names = all_names.map(String::len).sum::<usize>() <= NAME_BYTES_MAX;
+        has_few_names && has_short_names && has_one_start && has_one_end
     }
 
     /// Takes an order if that of the log satisfies it. Along the log, positions increase, times
@@ -360,7 +364,9 @@ impl EventScan {
         if has_content || !query.created_by.is_empty() {
             let rows =
                 HeldRows::events(&query, scanning.after(), scanning.until(), snapshot.latest);
-            snapshot.reads.add(rows);
+            snapshot
+                .reads
+                .add_events(rows, self.is_system, snapshot.latest);
         }
         let state = (scanning, indexes, Arc::clone(&snapshot.warnings));
         let pages = stream::try_unfold(state, |(mut scanning, indexes, warnings)| async move {

@@ -7,16 +7,31 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use annals_client::Client;
-use annals_client::scan::{Held, HeldRows};
+use annals_client::scan::{Held, HeldRows, ScanQuery};
 use parking_lot::Mutex;
 
 use crate::engine::error::{Error, Result, code};
+
+/// Each read costs a request in each check, and a lateral join may make one for each row.
+const EXACT_READS_MAX: usize = 32;
 
 /// The reads of a statement that can have returned content. The list only grows.
 #[derive(Debug, Default)]
 pub(crate) struct Reads(Mutex<Vec<HeldRows>>);
 
 impl Reads {
+    /// Adds a read of events. After many reads, it counts as one of the whole log.
+    pub(super) fn add_events(&self, rows: HeldRows, system: bool, latest: u64) {
+        if self.0.lock().len() < EXACT_READS_MAX {
+            return self.add(rows);
+        }
+        let all = ScanQuery {
+            system,
+            ..ScanQuery::default()
+        };
+        self.add(HeldRows::events(&all, 0, latest, latest));
+    }
+
     pub(super) fn add(&self, rows: HeldRows) {
         let mut all = self.0.lock();
         if !all.contains(&rows) {

@@ -5,6 +5,7 @@
 
 mod events;
 mod held;
+mod keys;
 mod predicate;
 mod snapshot;
 mod states;

@@ -1,0 +1,269 @@
+//! Passes the keys of one side of a join to a scan of the other side.
+//!
+//! A join reads one side completely before it starts the other. If it drops the rows of that other
+//! side which have no match, a scan there needs only the rows with the keys that were seen. The join
+//! still checks all its conditions, so a scan may return more, up to all its rows.
+
+use std::sync::Arc;
+
+use super::{ColumnId, Comparison, Expr, JoinKind, Node, Op, Plan};
+use crate::engine::tables::Scan;
+use crate::engine::types::{Type, Value, Zone};
+
+/// The keys of one request: half of a scan's limits, because its own conditions count too.
+const REQUEST_KEYS_MAX: usize = 500;
+const REQUEST_BYTES_MAX: usize = 100 << 10;
+/// Each tag needs a request of its own.
+const TAGS_MAX: usize = 200;
+
+const EQUALS_ANY: Op = Op::Quantified {
+    comparison: Comparison::Equal,
+    is_all: false,
+};
+
+/// A condition that holds only if a column equals a value, or is an array that contains it.
+pub(super) struct KeyCondition<'a> {
+    pub(super) column: ColumnId,
+    value: &'a Expr,
+    is_element: bool,
+}
+
+impl<'a> KeyCondition<'a> {
+    /// Returns the ways to read a condition as one on a key. `a = b` has two.
+    pub(super) fn readings(condition: &'a Expr) -> Vec<KeyCondition<'a>> {
+        let (operands, is_element) = match (&condition.op, &condition.args[..]) {
+            (Op::Compare(Comparison::Equal), [one, other]) => {
+                (vec![(one, other), (other, one)], false)
+            }
+            _ => (Vec::from_iter(array_and_element(condition)), true),
+        };
+        let reading = |(column, value): (&'a Expr, &'a Expr)| {
+            Some(KeyCondition {
+                column: column.as_column()?,
+                value,
+                is_element,
+            })
+        };
+        operands.into_iter().filter_map(reading).collect()
+    }
+}
+
+/// Recognizes `element = ANY (array)` and `array @> ARRAY[element, ...]`.
+fn array_and_element(condition: &Expr) -> Option<(&Expr, &Expr)> {
+    match (&condition.op, &condition.args[..]) {
+        (op, [element, array]) if *op == EQUALS_ANY => Some((array, element)),
+        (Op::Call(function), [array, list]) if function.name == "@>" && list.op == Op::Array => {
+            Some((array, list.args.first()?))
+        }
+        _ => None,
+    }
+}
+
+/// How a join restricts a scan of the side that it reads second.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyTransfer {
+    /// The key of a row of the side that is read first.
+    pub(crate) source: Expr,
+    /// The column of the scan.
+    pub(crate) column: ColumnId,
+    /// The indexes of the inputs that lead from the second side to the scan.
+    path: Vec<usize>,
+    is_tag: bool,
+    rows_per_key: u64,
+}
+
+impl Plan {
+    /// For a join, returns the most selective keys that it can pass.
+    pub(crate) fn key_transfer(&self) -> Option<KeyTransfer> {
+        let (Node::Join { conditions, .. } | Node::GroupJoin { conditions, .. }) = &self.node
+        else {
+            return None;
+        };
+        let kept = self.kept_side();
+        let streamed = &self.inputs[1 - kept];
+        if !self.drops_unmatched(streamed) {
+            return None;
+        }
+
+        let available = self.inputs[kept].outputs();
+        let is_known = |key: &KeyCondition<'_>| {
+            !key.value.is_volatile() && key.value.columns().is_subset(&available)
+        };
+        let keys = conditions.iter().flat_map(KeyCondition::readings);
+        keys.filter(is_known)
+            .filter_map(|key| streamed.transfer_to_scan(&key))
+            .min_by_key(|transfer| transfer.rows_per_key)
+    }
+
+    /// True if those rows of an input of this join that have no match do not affect its result.
+    pub(super) fn drops_unmatched(&self, input: &Plan) -> bool {
+        let is_first = std::ptr::eq(input, &self.inputs[0]);
+        match self.node {
+            Node::Join { kind, .. } => match kind {
+                JoinKind::Inner => true,
+                JoinKind::Left => !is_first,
+                JoinKind::Right => is_first,
+                JoinKind::Full => false,
+            },
+            _ => !is_first,
+        }
+    }
+
+    /// Follows the column of a key down to its scan.
+    fn transfer_to_scan(&self, key: &KeyCondition<'_>) -> Option<KeyTransfer> {
+        let mut plan = self;
+        let mut column = key.column;
+        let mut path = Vec::new();
+        while !plan.inputs.is_empty() {
+            let (input, source) = plan.origin(column)?;
+            path.push(input);
+            plan = &plan.inputs[input];
+            column = source;
+        }
+        let Node::Scan(scan) = &plan.node else {
+            return None;
+        };
+        Some(KeyTransfer {
+            source: key.value.clone(),
+            column,
+            path,
+            is_tag: key.is_element,
+            rows_per_key: scan.rows_per_key(column)?,
+        })
+    }
+
+    /// Returns the input and its column that a column comes from, if removing that input's rows with
+    /// some value removes only results with that value, and changes no others.
+    fn origin(&self, column: ColumnId) -> Option<(usize, ColumnId)> {
+        let definition_in = |definitions: &[(ColumnId, Expr)]| {
+            let found = definitions.iter().find(|(id, _)| *id == column);
+            found.map(|(_, definition)| definition.as_column())
+        };
+        let source = match &self.node {
+            Node::Filter(_)
+            | Node::Sort(_)
+            | Node::Expand { .. }
+            | Node::GroupJoin { .. }
+            | Node::Lateral { .. } => column,
+            Node::Compute(definitions) => definition_in(definitions).unwrap_or(Some(column))?,
+            Node::Aggregate { keys, .. } => definition_in(keys)??,
+            Node::Window(calls) if calls.iter().all(|(_, call)| is_partition(call, column)) => {
+                column
+            }
+            Node::Union { columns, sources } if sources.len() == 1 => {
+                sources[0][columns.iter().position(|id| *id == column)?]
+            }
+            Node::Join { kind, .. } => return Some((self.unpadded_side(*kind, column)?, column)),
+            _ => return None,
+        };
+        Some((0, source))
+    }
+
+    /// Returns the input of a join that has a column, unless the join may pad that input with NULL.
+    fn unpadded_side(&self, kind: JoinKind, column: ColumnId) -> Option<usize> {
+        let side = usize::from(self.inputs[1].outputs().contains(&column));
+        match (kind, side) {
+            (JoinKind::Inner, _) | (JoinKind::Left, 0) | (JoinKind::Right, 1) => Some(side),
+            _ => None,
+        }
+    }
+}
+
+/// True if a window function is partitioned by a column.
+fn is_partition(call: &Expr, column: ColumnId) -> bool {
+    let Op::Window(window) = &call.op else {
+        return false;
+    };
+    let partition = &call.args[..window.partition_count];
+    partition.iter().any(|key| key.as_column() == Some(column))
+}
+
+impl KeyTransfer {
+    /// Restricts the second side of the join to distinct keys that are not NULL, as far as its scan can.
+    pub(crate) fn restrict(&self, side: &mut Plan, keys: &[Value<'static>], zone: Zone) {
+        let mut leaf = side;
+        for input in &self.path {
+            leaf = &mut leaf.inputs[*input];
+        }
+        let Node::Scan(scan) = &mut leaf.node else {
+            unreachable!("the path leads to a scan")
+        };
+        if !scan.reads_events() || self.source.ty != Type::Text {
+            scan.push_condition(&self.is_any_of(keys), zone);
+            return;
+        }
+
+        // Read the events with several requests, of which no two return the same event.
+        let columns = scan.columns.clone();
+        let requests = if self.is_tag {
+            self.requests_by_tag(scan, keys, zone)
+        } else {
+            self.requests_by_names(scan, keys, zone)
+        };
+        match requests {
+            None => {}
+            Some(mut inputs) if inputs.len() == 1 => *leaf = inputs.remove(0),
+            Some(inputs) => {
+                let sources = vec![columns.clone(); inputs.len()];
+                let node = Node::Union { columns, sources };
+                *leaf = Plan { node, inputs };
+            }
+        }
+    }
+
+    fn requests_by_names(
+        &self,
+        scan: &Scan,
+        names: &[Value<'static>],
+        zone: Zone,
+    ) -> Option<Vec<Plan>> {
+        let longest = names.iter().map(|name| name.str().len()).max()?;
+        let count = (REQUEST_BYTES_MAX / longest.max(1)).clamp(1, REQUEST_KEYS_MAX);
+        let request = |names| narrowed(scan, &self.is_any_of(names), zone);
+        names.chunks(count).map(request).collect()
+    }
+
+    /// Each request leaves out the events that have the tag of an earlier one.
+    fn requests_by_tag(
+        &self,
+        scan: &Scan,
+        tags: &[Value<'static>],
+        zone: Zone,
+    ) -> Option<Vec<Plan>> {
+        if tags.len() > TAGS_MAX {
+            return None;
+        }
+        let mut requests = Vec::new();
+        let mut lacks_earlier = Vec::new();
+        for tag in tags {
+            let has_tag = self.has_tag(tag);
+            let request = narrowed(scan, &has_tag, zone)?;
+            requests.push(request.then(Node::Filter(lacks_earlier.clone())));
+            lacks_earlier.push(has_tag.negated_if(true));
+        }
+        Some(requests)
+    }
+
+    fn is_any_of(&self, values: &[Value<'static>]) -> Expr {
+        let ty = self.source.ty;
+        let keys = Arc::new(values.iter().map(Value::key).collect());
+        let array_type = ty.array().unwrap_or(Type::Unknown);
+        let array = Expr::constant(Value::Array(values.into()), array_type);
+        Expr::test(Op::In(keys), vec![Expr::column(self.column, ty), array])
+    }
+
+    fn has_tag(&self, tag: &Value<'static>) -> Expr {
+        let tag = Expr::constant(tag.clone(), Type::Text);
+        let tags = Expr::column(self.column, Type::Array(&Type::Text));
+        Expr::test(EQUALS_ANY, vec![tag, tags])
+    }
+}
+
+/// Returns a copy of a scan with a further condition, if the node evaluates all of it.
+fn narrowed(scan: &Scan, condition: &Expr, zone: Zone) -> Option<Plan> {
+    let mut scan = Box::new(scan.clone());
+    if !scan.push_condition(condition, zone) {
+        return None;
+    }
+    Some(Plan::leaf(Node::Scan(scan)))
+}
