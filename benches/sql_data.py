@@ -232,6 +232,31 @@ class Changes(States):
             append_states(cluster, self.states(range(self.size // 2), version))
 
 
+class Histories(States):
+    """`size` events, of which each flight has ten in a stream of its own, and the projection of their states."""
+
+    VERSIONS = 10
+
+    def __init__(self, directory, binary, size):
+        self.flights = max(1, size // self.VERSIONS)
+        super().__init__(directory, binary, self.flights * self.VERSIONS)
+
+    def fill(self, cluster, postgres):
+        def stream_of(_, state):
+            return f"board-{state['flight']}"
+
+        versions = [list(self.states(range(self.flights), version)) for version in range(self.VERSIONS)]
+        append_states(cluster, (state for states in versions for state in states), stream_of)
+        postgres.execute("CREATE TABLE events (stream text, revision bigint, type text, data json)")
+        for revision, states in enumerate(versions):
+            postgres.copy("events", ([stream_of(0, state), revision, "Changed", compact(state)] for state in states))
+        create_projection(cluster, self.NAME, self.size, with_indexes=True)
+
+        postgres.execute("CREATE TABLE flights (partition text, status text, delay bigint, gate text, state json)")
+        postgres.copy("flights", map(table_row, versions[-1]))
+        postgres.execute("CREATE INDEX ON flights (status, delay)", "CREATE UNIQUE INDEX ON events (stream, revision)")
+
+
 def compact(document):
     return json.dumps(document, separators=(",", ":"))
 
@@ -247,13 +272,13 @@ INDEXES = 'indexes: [["status", "delay"], ["gate"]]'
 FOLD = 'fromCategory("board").partitionBy((event) => event.data.flight).when({ Changed: (_, event) => event.data });'
 
 
-def append_states(cluster, states):
-    """Appends one event for each state. They share a few streams, which makes the import quick."""
+def append_states(cluster, states, stream_of=lambda number, _: f"board-{number // 10_000}"):
+    """Appends one event for each state. By default they share a few streams, which makes the import quick."""
     file = cluster.directory / "states.ndjson"
     prefix = uuid.uuid4().hex[:20]
     with file.open("w") as output:
         for number, state in enumerate(states):
-            head = f'"stream":"board-{number // 10_000}","type":"Changed","id":"{prefix}{number:012x}"'
+            head = f'"stream":"{stream_of(number, state)}","type":"Changed","id":"{prefix}{number:012x}"'
             output.write(f'{{{head},"data":{compact(state)}}}\n')
     cluster.annals("log", "import", "--append", "--no-verify", "--file", file)
     file.unlink()
