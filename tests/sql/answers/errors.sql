@@ -84,3 +84,5 @@ SELECT * FROM json_to_record('{"a": "abc"}') t(a varchar(2));
 SELECT * FROM json_to_record('{}') t;
 SELECT * FROM json_to_record('{}') t(a int, a int);
 SELECT * FROM json_to_record('{}'::jsonb) t(a int);
+SELECT * FROM (VALUES (1)) t(a) RIGHT JOIN LATERAL (SELECT a) u ON true;
+SELECT (SELECT a UNION SELECT 2) FROM (VALUES (1)) t(a);
