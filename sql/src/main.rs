@@ -9,7 +9,6 @@
 
 #![forbid(unsafe_code)]
 
-mod catalog;
 mod control;
 mod engine;
 mod listener;

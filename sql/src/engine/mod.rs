@@ -8,6 +8,7 @@
 //! All tables of a statement are read as of one position, with the permissions of the session.
 
 mod bind;
+pub(crate) mod catalog;
 mod error;
 mod functions;
 mod parse;

@@ -5,7 +5,7 @@ use bytes::{BufMut as _, BytesMut};
 use postgres_types::Type;
 
 use super::{Format, binary};
-use crate::catalog;
+use crate::engine::catalog;
 use crate::engine::{self, Column, Error, Warning, Zone};
 
 /// The maximum number of columns of a result, as in PostgreSQL.

@@ -17,7 +17,7 @@ use postgres_types::{Kind, Type};
 
 use super::backend::length_field;
 use super::{Reader, text};
-use crate::catalog;
+use crate::engine::catalog;
 use crate::engine::{self, Error, Zone};
 
 /// PostgreSQL counts from 2000-01-01, Arrow from 1970-01-01.

@@ -9,7 +9,7 @@ use super::extended::{
 };
 use super::results::Results;
 use super::{Session, Variables};
-use crate::catalog;
+use crate::engine::catalog;
 use crate::engine::{Column, Error, Statement, Warning};
 use crate::protocol::Format;
 use crate::protocol::backend::{Output, Row, Signal, TransactionStatus};

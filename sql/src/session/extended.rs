@@ -7,7 +7,7 @@ use postgres_types::Type;
 use super::Session;
 use super::command::{self, Command};
 use super::execute::{Pending, show_columns};
-use crate::catalog::{self, Catalog};
+use crate::engine::catalog::{self, Catalog};
 use crate::engine::{self, Column, Error};
 use crate::protocol::backend::{COLUMNS_MAX, Signal};
 use crate::protocol::frontend::{Bind, Target};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::command::Isolation;
 use super::transaction::{DEFAULT_ISOLATION, ISOLATION};
-use crate::catalog;
+use crate::engine::catalog;
 use crate::engine::{Error, Settings, Zone};
 use crate::options::SessionLimits;
 

@@ -4,7 +4,7 @@ use sqlparser::tokenizer::Token;
 
 use super::tokens::Tokens;
 use super::{Command, query, read_only};
-use crate::catalog::quote_identifier;
+use crate::engine::catalog::quote_identifier;
 use crate::engine::{self, Error, Statement};
 use crate::protocol::copy::{CopyFormat, Lines, Quoting};
 

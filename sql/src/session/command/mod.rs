@@ -8,7 +8,7 @@ mod tokens;
 use postgres_types::Type;
 
 use self::tokens::Tokens;
-use crate::catalog;
+use crate::engine::catalog;
 use crate::engine::{self, Error, Statement};
 use crate::protocol::Format;
 use crate::protocol::copy::CopyFormat;
