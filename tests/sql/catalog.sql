@@ -202,6 +202,10 @@ WHERE attrelid = 'departures'::regclass ORDER BY 1, 4
 -- groups by an expression
 SELECT length(relname), count(*) FROM pg_class WHERE relnamespace = 2200 GROUP BY length(relname) ORDER BY length(relname)
 
+-- groups of names
+SELECT upper(relname), relname::varchar, relkind::text, max(relnamespace) FROM pg_class WHERE relnamespace = 2200
+GROUP BY relname, relkind ORDER BY 1
+
 -- names of columns
 SELECT trim(relname), substring(relname, 2, 2), substr(relname, 2), 'a'::char, 'char'::regtype::oid, relname::text::varchar,
   CASE WHEN true THEN 1 END::text, CASE WHEN true THEN 'a' ELSE relname::text END
@@ -215,5 +219,124 @@ SELECT has_table_privilege(1::oid, 'select'), has_column_privilege('events', 99:
 SELECT pg_get_indexdef(oid, 0, true), pg_get_indexdef(oid, 0, false) FROM pg_class WHERE relname = 'departures_pkey' ORDER BY 1
 
 -- regular expressions
-SELECT relname, relname ~ '^(?:\w+)_[a-p]{2}ey$', relname ~* 'DELAY\_' FROM pg_class
+SELECT relname, relname ~ '^(?:\w+)_[a-p]{2}ey$', relname ~* 'DELAY\_', relname ~ '[a&&b]', substring(relname, '_.'),
+  'É' ILIKE 'é', 'é' ~ '\w' FROM pg_class
 WHERE relnamespace = 'projections'::regnamespace ORDER BY 1
+
+-- psqlODBC: SQLTables
+select relname, nspname, relkind from pg_catalog.pg_class c, pg_catalog.pg_namespace n
+where relkind in ('r', 'v', 'm', 'f', 'p') and nspname not in ('pg_catalog', 'information_schema', 'pg_toast', 'pg_temp_1')
+  and n.oid operator(pg_catalog.=) relnamespace order by nspname, relname
+
+-- psqlODBC: SQLColumns
+select n.nspname, c.relname, a.attname, a.atttypid, t.typname, a.attnum, a.attlen, a.atttypmod, a.attnotnull, c.relhasrules,
+  c.relkind, c.oid > 0, pg_get_expr(d.adbin, d.adrelid), case t.typtype when 'd' then t.typbasetype else 0 end, t.typtypmod, 0,
+  attidentity, c.relhassubclass
+from (((pg_catalog.pg_class c inner join pg_catalog.pg_namespace n
+    on n.oid = c.relnamespace and c.relname like E'departures' and n.nspname like E'public')
+  inner join pg_catalog.pg_attribute a
+    on (not a.attisdropped) and a.attnum operator(pg_catalog.>) 0 and a.attrelid operator(pg_catalog.=) c.oid)
+  inner join pg_catalog.pg_type t on t.oid operator(pg_catalog.=) a.atttypid)
+left outer join pg_attrdef d on a.atthasdef and d.adrelid operator(pg_catalog.=) a.attrelid and d.adnum operator(pg_catalog.=) a.attnum
+order by n.nspname, c.relname, attnum
+
+-- psqlODBC: SQLPrimaryKeys
+select ta.attname, ia.attnum, ic.relname, n.nspname, tc.relname
+from pg_catalog.pg_attribute ta, pg_catalog.pg_attribute ia, pg_catalog.pg_class tc, pg_catalog.pg_index i,
+  pg_catalog.pg_namespace n, pg_catalog.pg_class ic
+where tc.relname = E'departures' AND n.nspname = E'public' AND tc.oid = i.indrelid AND n.oid = tc.relnamespace
+  AND i.indisprimary = 't' AND ia.attrelid = i.indexrelid AND ta.attrelid = i.indrelid AND ta.attnum = i.indkey[ia.attnum-1]
+  AND (NOT ta.attisdropped) AND (NOT ia.attisdropped) AND ic.oid = i.indexrelid
+order by ia.attnum
+
+-- psqlODBC: SQLStatistics
+select c.relname, i.indkey, i.indisunique, i.indisclustered, a.amname, c.relhasrules, n.nspname, 0, i.indoption
+from pg_catalog.pg_index i, pg_catalog.pg_class c, pg_catalog.pg_class d, pg_catalog.pg_am a, pg_catalog.pg_namespace n
+where d.relname = 'departures' and n.nspname = 'public' and n.oid = d.relnamespace and d.oid = i.indrelid
+  and i.indexrelid = c.oid and c.relam = a.oid
+order by i.indisprimary desc, i.indisunique, n.nspname, c.relname
+
+-- psqlODBC: large objects
+select oid, typbasetype from pg_type where typname = 'lo'
+
+-- DuckDB: version
+SELECT version() LIKE 'PostgreSQL 15.%', (SELECT COUNT(*) FROM pg_settings WHERE name LIKE 'rds%')
+
+-- DuckDB: columns and keys
+SELECT pg_namespace.oid AS namespace_id, relname, relpages * 0 AS relpages, attname, pg_type.typname type_name,
+  atttypmod type_modifier, attnum, pg_attribute.attnotnull AS notnull, NULL constraint_id, NULL constraint_type,
+  NULL constraint_key, type_ns.nspname AS type_schema, col_desc.description AS column_comment
+FROM pg_class JOIN pg_namespace ON relnamespace = pg_namespace.oid JOIN pg_attribute ON pg_class.oid=pg_attribute.attrelid
+JOIN pg_type ON atttypid=pg_type.oid JOIN pg_namespace type_ns ON pg_type.typnamespace = type_ns.oid
+LEFT JOIN pg_description col_desc ON col_desc.objoid=pg_class.oid AND col_desc.objsubid=pg_attribute.attnum
+WHERE attnum > 0 AND relkind IN ('r', 'v', 'm', 'f', 'p') AND pg_namespace.nspname='public'
+UNION ALL
+SELECT pg_namespace.oid AS namespace_id, relname, NULL relpages, NULL attname, NULL type_name, NULL type_modifier, NULL attnum,
+  NULL AS notnull, pg_constraint.contypid AS constraint_id, contype AS constraint_type, conkey AS constraint_key,
+  NULL AS type_schema, NULL AS column_comment
+FROM pg_class JOIN pg_namespace ON relnamespace = pg_namespace.oid JOIN pg_constraint ON (pg_class.oid=pg_constraint.conrelid)
+WHERE relkind IN ('r', 'v', 'm', 'f', 'p') AND contype IN ('p', 'u') AND pg_namespace.nspname='public'
+ORDER BY namespace_id, relname, attnum, constraint_id
+
+-- DuckDB: dimensions of arrays
+SELECT attname, attndims FROM pg_attribute WHERE attrelid = 'events'::regclass AND attnum > 0 ORDER BY attnum
+
+-- DuckDB: enums
+SELECT n.oid, enumtypid, typname, enumlabel FROM pg_enum e JOIN pg_type t ON e.enumtypid = t.oid
+JOIN pg_namespace AS n ON (typnamespace=n.oid) ORDER BY n.oid, enumtypid, enumsortorder
+
+-- DuckDB: composite types
+SELECT n.oid, t.typrelid AS id, t.typname as type, pg_attribute.attname, sub_type.typname
+FROM pg_type t JOIN pg_catalog.pg_namespace n ON n.oid = t.typnamespace JOIN pg_class ON pg_class.oid = t.typrelid
+JOIN pg_attribute ON attrelid=t.typrelid JOIN pg_type sub_type ON (pg_attribute.atttypid=sub_type.oid)
+WHERE pg_class.relkind = 'c' AND t.typtype='c' ORDER BY n.oid, t.oid, attrelid, attnum
+
+-- DuckDB: indexes
+SELECT pg_namespace.oid, tablename, indexname FROM pg_indexes JOIN pg_namespace ON (schemaname=nspname)
+WHERE nspname = 'public' ORDER BY pg_namespace.oid, indexname
+
+-- the catalog joined with data
+SELECT e.type, c.relname, count(*) FROM events e JOIN pg_catalog.pg_class c ON c.relname > e.stream
+WHERE pg_catalog.pg_table_is_visible(c.oid) AND c.relname LIKE 'str%' AND NOT EXISTS (SELECT FROM departures)
+GROUP BY 1, 2 ORDER BY 1, 2
+
+-- windows, DISTINCT ON and full joins
+SELECT DISTINCT ON (relkind) relkind, pg_catalog.pg_class.relname, rank() OVER (ORDER BY relname DESC), indnatts
+FROM pg_class FULL JOIN pg_index ON indexrelid = oid WHERE relnamespace = 2200 ORDER BY relkind, relname
+
+-- vectors start at 0
+SELECT indkey, indkey[0], indkey[2], indkey[1:], indkey[:0], (indkey::int2[])[0], indkey::int4[]::text, indkey::text,
+  array_lower(indkey, 1), array_upper(indkey::int2[], 1), array_length(indkey, 1), array_to_string(indkey, '+'),
+  array_position(indkey, 3::int2), 3 = ANY (indkey), indkey = '2 3', indoption[0] & 1::int2, indoption[0] | 2, indcollation[0]
+FROM pg_index WHERE indrelid = 'departures'::regclass ORDER BY indnatts
+
+-- elements with their numbers
+SELECT (expanded.key).x, (expanded.key).n, number, key::text, element.*
+FROM (SELECT information_schema._pg_expandarray(indkey) AS key, (information_schema._pg_expandarray(indkey)).n AS number
+  FROM pg_index WHERE indrelid = 'departures'::regclass) expanded,
+  information_schema._pg_expandarray('{7}'::int2[]) element
+ORDER BY 1
+
+-- names of objects are compared as numbers and written as names
+SELECT t, t::oid, t::text, t::int, concat(t, '!'), format('%s %I', t, t), to_json(t), to_json(t::oid), ARRAY[t, 25]::text,
+  array_to_string(ARRAY[t], ''), '' || t, coalesce(t, 0::oid), CASE WHEN true THEN t ELSE 0::oid END, t = 23, pg_typeof(t)
+FROM unnest('{int4, "timestamp with time zone", bool, 1009}'::regtype[]) t ORDER BY 2
+
+-- names of objects from text
+SELECT name::regclass::text, to_regclass(name)::text, 'array_in'::regproc, 'public'::regnamespace, 0::regclass, 1::regclass,
+  to_regnamespace('nothing'), to_regrole('nothing'), 'events'::regclass IN ('streams', 'events')
+FROM (VALUES ('public.events'), ('PROJECTIONS."departures"'), ('pg_catalog.pg_class')) names (name) ORDER BY 1
+
+-- types of strings
+SELECT repeat('é', 40)::name, 'abc'::"char", ''::"char", 'abc'::varchar(2), true::varchar, 'a'::name = 'a'::varchar,
+  'r'::"char" IN ('row', 'x'), '12'::name::int, nullif('a'::name, 'b'), pg_typeof(current_user), pg_typeof(NULL),
+  current_schemas(true), ARRAY['a'] || NULL::text[] || ARRAY['b'], 16777217::float4, array_to_string(ARRAY[true], ',')
+
+-- what the caller may do
+SELECT has_table_privilege('events', 'select'), has_table_privilege(current_user, 'events'::regclass, 'SELECT'),
+  has_column_privilege('events', 'stream', 'select'), has_schema_privilege(2200, 'usage'),
+  has_database_privilege(current_database(), 'connect'), pg_is_in_recovery(), getdatabaseencoding(),
+  obj_description('events'::regclass, 'pg_type')
+
+-- variables
+SELECT current_setting('application_name'), set_config('application_name', 'a', true), set_config('TimeZone', 'UTC', false)

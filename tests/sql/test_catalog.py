@@ -4,7 +4,9 @@ from pathlib import Path
 
 import psycopg
 import pytest
+import sqlalchemy
 from kurrentdbclient import NewEvent, StreamState
+from support import Deployment
 
 
 def read_statements(name):
@@ -78,7 +80,7 @@ def ours(single, single_sql, postgres):
 
 def answer(connection, statement):
     cursor = connection.execute(statement)
-    return [column.name for column in cursor.description], cursor.fetchall()
+    return [(column.name, column.type_code) for column in cursor.description], cursor.fetchall()
 
 
 @pytest.mark.parametrize("name", STATEMENTS)
@@ -91,6 +93,41 @@ def test_what_describes_the_server_has_rows_and_the_columns_of_postgresql(name, 
     columns, rows = answer(ours, BROWSING[name])
     assert rows
     assert columns == answer(postgres, BROWSING[name])[0]
+
+
+def test_a_parameter_can_be_the_name_of_a_table(ours, postgres):
+    for connection in ours, postgres:
+        connection.execute("PREPARE declared (regclass) AS SELECT relname FROM pg_class WHERE oid = $1")
+        connection.execute("PREPARE inferred AS SELECT $1::regclass, $2::regtype[]")
+    for statement in "EXECUTE declared ('public.events')", "EXECUTE inferred ('public.events', '{int4}')":
+        assert answer(ours, statement) == answer(postgres, statement)
+
+
+def inspect(connection):
+    """Returns what SQLAlchemy's inspector finds through a connection."""
+    parameters = {**connection.info.get_parameters(), "password": connection.info.password}
+    engine = sqlalchemy.create_engine("postgresql+psycopg://", connect_args=parameters, poolclass=sqlalchemy.NullPool)
+    inspector = sqlalchemy.inspect(engine)
+    of_schema = ["table_names", "view_names", "materialized_view_names", "sequence_names", "enums", "domains"]
+    of_table = ["columns", "pk_constraint", "foreign_keys", "indexes", "unique_constraints", "check_constraints"]
+    found = {"schemas": inspector.get_schema_names(), "exists": inspector.has_table("departures")}
+    found |= {what: sorted(getattr(inspector, f"get_{what}")()) for what in of_schema}
+    found |= {what: repr(getattr(inspector, f"get_{what}")("departures", "projections")) for what in of_table}
+    return found
+
+
+def test_sqlalchemy_finds_what_it_finds_in_postgresql(ours, postgres):
+    assert inspect(ours) == inspect(postgres)
+
+
+def test_odbc_lists_columns_and_keys_among_many_projections():
+    with Deployment(nodes=1, tls=False) as node, node.start_sql() as server, server.connect() as connection:
+        for name in ["departures", *(f"other{number}" for number in range(47))]:
+            node.annals("projection", "create", name, "--file", "-", stdin=SCRIPT)
+        columns = connection.execute(STATEMENTS["psqlODBC: SQLColumns"]).fetchall()
+        assert [row[2] for row in columns] == ["partition", "status", "delay", "state", "as_of"]
+        keys = connection.execute(STATEMENTS["psqlODBC: SQLPrimaryKeys"]).fetchall()
+        assert keys == [("partition", 1, "departures_pkey", "public", "departures")]
 
 
 def test_the_settings_of_metabase_and_dbeaver_are_accepted(single_sql):
@@ -129,22 +166,20 @@ def test_every_table_can_be_read_and_has_the_columns_of_postgresql(ours, postgre
         ("SELECT relname AS a, relkind AS a FROM pg_class ORDER BY a", "42702"),
         ("SELECT has_table_privilege('events', 'usage')", "22023"),
         ("SELECT has_column_privilege('events', 'nothing', 'select')", "42703"),
-        ("SELECT substring(relname, '2') FROM pg_class", "0A000"),
-        ("SELECT 'É' ILIKE 'é' FROM pg_am", "0A000"),
-        (r"SELECT 'é' ~ '\w' FROM pg_am", "0A000"),
-        ("SELECT amname ~ '[a&&b]' FROM pg_am", "0A000"),
         ('SELECT 65::"char" FROM pg_am', "0A000"),
-        ("SELECT 16777217::float4 FROM pg_am", "22003"),
-        ("SELECT array_to_string(ARRAY[true], ',') FROM pg_am", "42883"),
         ("SELECT set_config('application_name', NULL, false)", "0A000"),
+        ("SELECT set_config('application_name', 'a', false), current_setting('application_name')", "0A000"),
+        ("SELECT count(*) FROM (SELECT set_config('application_name', 'a', false)) unused", "0A000"),
+        ("SELECT set_config('TimeZone', 'Nowhere', false)", "22023"),
+        ("SELECT concat(indkey) FROM pg_index", "0A000"),
+        ("SELECT indkey::int2[] = conkey FROM pg_index, pg_constraint", "42883"),
+        ("SELECT 'events'::regclass = 'events'", "22P02"),
+        ("SELECT ' '::char", "0A000"),
+        ("SELECT 1 FROM pg_class AS OF 1", "0A000"),
         ("SELECT to_regtype('varchar(3)')", "0A000"),
         ("SELECT 'nothing'::regclass", "42P01"),
         ("SELECT * FROM pg_catalog.nothing", "42P01"),
         ("SELECT 2147483647 + relnatts FROM pg_class", "22003"),
-        ("SELECT 1 FROM pg_class, events", "0A000"),
-        ("SELECT 1 FROM pg_class FULL JOIN pg_type ON true", "0A000"),
-        ("SELECT DISTINCT ON (relkind) relname FROM pg_class", "0A000"),
-        ("SELECT rank() OVER () FROM pg_class", "0A000"),
         ("SELECT pg_read_file('/etc/passwd')", "42883"),
         ("SELECT * INTO copied FROM pg_class", "25006"),
     ],

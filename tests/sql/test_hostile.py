@@ -130,7 +130,7 @@ EXPENSIVE = {
     ),
     "catalog join": (
         "SELECT count(*) FROM pg_attribute a, pg_attribute b, pg_attribute c",
-        {"53200", "54000", "57014"},
+        {"53200", "57014"},
     ),
 }
 

@@ -36,9 +36,11 @@ pub(crate) mod code {
     pub(crate) const UNTRANSLATABLE_CHARACTER: &str = "22P05";
     pub(crate) const READ_ONLY: &str = "25006";
     pub(crate) const INVALID_PASSWORD: &str = "28P01";
+    pub(crate) const UNDEFINED_SCHEMA: &str = "3F000";
     pub(crate) const SERIALIZATION_FAILURE: &str = "40001";
     pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
     pub(crate) const SYNTAX_ERROR: &str = "42601";
+    pub(crate) const INVALID_NAME: &str = "42602";
     pub(crate) const DUPLICATE_COLUMN: &str = "42701";
     pub(crate) const AMBIGUOUS_COLUMN: &str = "42702";
     pub(crate) const UNDEFINED_COLUMN: &str = "42703";

@@ -36,6 +36,7 @@ use tokio::sync::{OnceCell, mpsc};
 use tokio::task::JoinHandle;
 
 use self::bind::Binder;
+use self::catalog::{Catalog, SessionState};
 pub(crate) use self::error::{Error, Warning};
 use self::error::{Result, code};
 use self::functions::Context;
@@ -43,7 +44,7 @@ pub(crate) use self::parse::parse_one;
 use self::plan::Program;
 use self::run::Mode;
 pub(crate) use self::settings::Settings;
-use self::tables::{Connections, Definition, ErasureWatch, Generations, Reads, Snapshot, Warnings};
+use self::tables::{Connections, ErasureWatch, Generations, Reads, Snapshot, Warnings};
 pub(crate) use self::types::Zone;
 pub(crate) use self::types::arrays::{sendable, write_text};
 use self::types::{Type, Value, cast};
@@ -113,43 +114,6 @@ pub(crate) struct Column {
     pub(crate) ty: WireType,
 }
 
-/// A table, as the catalog shows it.
-#[derive(Clone, Debug)]
-pub(crate) struct Table {
-    /// `public` or `projections`. A projection is in both, unless its name is taken.
-    pub(crate) schema: &'static str,
-    pub(crate) name: String,
-    pub(crate) columns: Vec<Column>,
-    pub(crate) not_null: Vec<String>,
-    pub(crate) primary_key: Vec<String>,
-    pub(crate) indexes: Vec<Vec<String>>,
-    pub(crate) comment: String,
-}
-
-impl Table {
-    fn new(schema: &'static str, table: &Definition) -> Table {
-        let names = table.columns.iter().map(|(name, _)| name.clone());
-        Table {
-            schema,
-            name: table.name.clone(),
-            columns: table
-                .columns
-                .iter()
-                .map(|(name, ty)| Column {
-                    name: name.clone(),
-                    ty: ty.to_wire(),
-                })
-                .collect(),
-            not_null: names
-                .filter(|name| !table.nullable.contains(name))
-                .collect(),
-            primary_key: vec![table.primary_key().to_owned()],
-            indexes: table.indexes.clone(),
-            comment: table.comment.to_owned(),
-        }
-    }
-}
-
 /// A statement whose parameters and columns are known. Each execution binds it again, because
 /// permissions, projections and the time zone may have changed.
 #[derive(Clone, Debug)]
@@ -167,6 +131,7 @@ struct Bound {
     parameters: Vec<Type>,
     columns: Vec<Column>,
     uses_log: bool,
+    catalog: Arc<Catalog>,
     /// The position, if it had to be fixed to find the projections.
     position: Option<u64>,
 }
@@ -203,23 +168,6 @@ impl Engine {
             ),
             threads: limits.threads.max(1),
         })
-    }
-
-    /// Returns the tables that the session may read.
-    pub(crate) async fn tables(&self) -> Result<Vec<Table>> {
-        let connection = self.connections.lease();
-        let projections = tables::fetch_projections(&connection, 0).await?;
-        let builtin = Definition::BUILTIN
-            .into_iter()
-            .filter_map(Definition::builtin);
-        let mut tables: Vec<_> = builtin.map(|table| Table::new("public", &table)).collect();
-        for projection in &projections {
-            if !Definition::BUILTIN.contains(&projection.name.as_str()) {
-                tables.push(Table::new("public", projection));
-            }
-            tables.push(Table::new("projections", projection));
-        }
-        Ok(tables)
     }
 
     /// Checks a query or an `EXPLAIN`, and infers the types of the parameters that are not declared.
@@ -275,9 +223,17 @@ impl Engine {
         statement: Statement,
         settings: &Settings,
         transaction: &Transaction,
+        session: Arc<dyn SessionState>,
     ) -> Result<Rows> {
-        self.start(&statement, Vec::new(), Vec::new(), settings, transaction)
-            .await
+        self.start(
+            &statement,
+            Vec::new(),
+            Vec::new(),
+            settings,
+            transaction,
+            session,
+        )
+        .await
     }
 
     /// Starts a prepared statement. The parameters are in the text format of their types.
@@ -287,6 +243,7 @@ impl Engine {
         parameters: Vec<Option<String>>,
         settings: &Settings,
         transaction: &Transaction,
+        session: Arc<dyn SessionState>,
     ) -> Result<Rows> {
         if parameters.len() != prepared.types.len() {
             let message = format!(
@@ -299,7 +256,7 @@ impl Engine {
         let mut values = Vec::new();
         for (text, ty) in parameters.iter().zip(&prepared.types) {
             values.push(match text {
-                Some(text) => cast::parse(text, *ty, settings.time_zone)?,
+                Some(text) => cast::parse(text, ty.before_lookup(), settings.time_zone)?,
                 None => Value::Null,
             });
         }
@@ -310,6 +267,7 @@ impl Engine {
                 values,
                 settings,
                 transaction,
+                session,
             )
             .await?;
         if rows.columns != prepared.columns {
@@ -328,6 +286,7 @@ impl Engine {
         parameters: Vec<Value<'static>>,
         settings: &Settings,
         transaction: &Transaction,
+        session: Arc<dyn SessionState>,
     ) -> Result<Rows> {
         let connection = self.connections.lease();
         let bound = bind(statement, types, &connection, settings, transaction).await?;
@@ -352,6 +311,8 @@ impl Engine {
             settings: settings.clone(),
             now: transaction.started,
             position: None,
+            catalog: bound.catalog,
+            session: Some(session),
         };
         let mut snapshot = Snapshot {
             connection,
@@ -455,7 +416,7 @@ fn classify(statement: &Statement) -> Result<(&ast::Query, Mode)> {
     }
 }
 
-/// Binds a statement. The projections are fetched only if it names a table that is not built in.
+/// Binds a statement. The projections are fetched only if it names one, or asks the catalog about tables.
 async fn bind(
     statement: &Statement,
     parameters: Vec<Type>,
@@ -464,18 +425,19 @@ async fn bind(
     transaction: &Transaction,
 ) -> Result<Bound> {
     let (query, mode) = classify(statement)?;
-    let mut binder = Binder::new(settings, None, parameters.clone());
-    let mut program = binder.bind(query);
+    let mut projections = None;
     let mut position = None;
-    let projections;
-    if binder.needs_projections {
-        let fixed = transaction.position(connection, settings).await?;
-        position = Some(fixed);
-        projections = tables::fetch_projections(connection, fixed).await?;
-        binder = Binder::new(settings, Some(&projections), parameters);
-        program = binder.bind(query);
-    }
-    let program = program?;
+    let (program, binder) = loop {
+        let mut binder = Binder::new(settings, projections.as_deref(), parameters.clone());
+        let program = binder.bind(query);
+        if binder.needs_projections && position.is_none() {
+            position = Some(transaction.position(connection, settings).await?);
+        } else if !binder.needs_table_list || projections.is_some() {
+            break (program?, binder);
+        }
+        // The catalog alone needs no position. It lists what the node knows now.
+        projections = Some(tables::fetch_projections(connection, position.unwrap_or(0)).await?);
+    };
 
     let column = |(name, id): &(String, usize)| Column {
         name: name.clone(),
@@ -494,6 +456,7 @@ async fn bind(
         parameters: binder.parameters,
         columns,
         uses_log: binder.uses_log,
+        catalog: binder.catalog,
         position,
     })
 }
@@ -501,7 +464,7 @@ async fn bind(
 /// The result of a running statement. Dropping it cancels the statement.
 ///
 /// Its arrays have the Arrow type that corresponds to each column's type, except that `numeric`,
-/// `uuid`, `json` and `jsonb` are strings in their text format.
+/// `uuid`, `json`, `jsonb` and the types of the catalog are strings in their text format.
 pub(crate) struct Rows {
     pub(crate) columns: Vec<Column>,
     /// It must be checked before rows are sent.

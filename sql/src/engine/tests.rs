@@ -19,6 +19,8 @@ pub(super) fn context(zone: &str) -> Context {
         settings,
         now: 0,
         position: None,
+        catalog: Arc::new(Catalog::new("admin", &[])),
+        session: None,
     }
 }
 

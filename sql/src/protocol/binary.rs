@@ -15,9 +15,9 @@ use bytes::{BufMut as _, BytesMut};
 use datafusion_common::ScalarValue;
 use postgres_types::{Kind, Type};
 
+use super::array_text::{format_array, parse_array};
 use super::backend::length_field;
 use super::{Reader, text};
-use crate::engine::catalog;
 use crate::engine::{self, Error, Zone};
 
 /// PostgreSQL counts from 2000-01-01, Arrow from 1970-01-01.
@@ -154,8 +154,7 @@ fn put_from_text(text: &str, ty: &Type, out: &mut BytesMut) -> Result<(), Error>
         Type::UUID => out.put_slice(parse::<uuid::Uuid>(text, ty)?.as_bytes()),
         Type::NUMERIC => put_numeric(text, out).ok_or_else(|| out_of_range(ty))?,
         _ => {
-            let (Kind::Array(element), Some(items)) = (ty.kind(), catalog::parse_array(text))
-            else {
+            let (Kind::Array(element), Some(items)) = (ty.kind(), parse_array(text)) else {
                 return Err(no_binary_format(ty));
             };
             put_array_header(items.len(), items.contains(&None), element, out)?;
@@ -233,7 +232,7 @@ fn read_value(reader: &mut Reader<'_>, ty: &Type) -> Result<String, Error> {
         Type::INT2 => ScalarValue::from(i16::from_be_bytes(reader.array()?)),
         Type::INT4 => ScalarValue::from(reader.i32()?),
         Type::INT8 => ScalarValue::from(reader.i64()?),
-        Type::OID => ScalarValue::from(i64::from(reader.u32()?)),
+        Type::OID | Type::REGCLASS | Type::REGTYPE => ScalarValue::from(i64::from(reader.u32()?)),
         Type::FLOAT4 => ScalarValue::from(f32::from_be_bytes(reader.array()?)),
         Type::FLOAT8 => ScalarValue::from(f64::from_be_bytes(reader.array()?)),
         Type::BYTEA => ScalarValue::Binary(Some(reader.bytes(rest)?.to_vec())),
@@ -311,7 +310,7 @@ fn read_array(reader: &mut Reader<'_>, element: &Type) -> Result<String, Error> 
             .map(|bytes| parameter_text(bytes, element));
         items.push(item.transpose()?);
     }
-    Ok(catalog::format_array(&items))
+    Ok(format_array(&items))
 }
 
 fn read_numeric(reader: &mut Reader<'_>) -> Result<String, Error> {

@@ -2,6 +2,7 @@
 //!
 //! Nothing here does I/O. Decoders check each length before they use it, and reject invalid UTF-8.
 
+mod array_text;
 pub(crate) mod backend;
 pub(crate) mod binary;
 pub(crate) mod copy;

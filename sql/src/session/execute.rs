@@ -9,7 +9,6 @@ use super::extended::{
 };
 use super::results::Results;
 use super::{Session, Variables};
-use crate::engine::catalog;
 use crate::engine::{Column, Error, Statement, Warning};
 use crate::protocol::Format;
 use crate::protocol::backend::{Output, Row, Signal, TransactionStatus};
@@ -220,47 +219,32 @@ impl Session {
             .await
     }
 
-    /// Starts the query of a statement, on the catalog or in the engine.
+    /// Starts the query of a statement.
     async fn run_query(
         &mut self,
         query: &Statement,
         statement: &Prepared,
         mut parameters: Vec<Option<String>>,
     ) -> Result<Results, Error> {
-        let results = if statement.plan.is_none() && catalog::answers(query) {
-            let answer = self
-                .catalog()
-                .await?
-                .execute(query, &statement.parameters, parameters)?;
-            for assignment in answer.assignments {
-                let scope = if assignment.is_local {
-                    Scope::Local
-                } else {
-                    Scope::Session
-                };
-                self.set(&assignment.name, Some(&assignment.value), scope)?;
+        self.transaction().has_queried = true;
+        let transaction = &self.transaction.as_ref().expect("started above").engine;
+        let settings = &self.variables.settings;
+        let state = self.statement_state();
+        let rows = match &statement.plan {
+            Some(plan) => {
+                // A client may declare parameters that the query does not use.
+                parameters.truncate(plan.parameters.len());
+                self.engine
+                    .execute(plan, parameters, settings, transaction, state.clone())
+                    .await?
             }
-            Results::from_text(answer.columns, &answer.rows)?
-        } else {
-            self.transaction().has_queried = true;
-            let transaction = &self.transaction.as_ref().expect("started above").engine;
-            let settings = &self.variables.settings;
-            let rows = match &statement.plan {
-                Some(plan) => {
-                    // A client may declare parameters that the query does not use.
-                    parameters.truncate(plan.parameters.len());
-                    self.engine
-                        .execute(plan, parameters, settings, transaction)
-                        .await?
-                }
-                None => {
-                    self.engine
-                        .query(query.clone(), settings, transaction)
-                        .await?
-                }
-            };
-            Results::from_engine(rows)
+            None => {
+                self.engine
+                    .query(query.clone(), settings, transaction, state.clone())
+                    .await?
+            }
         };
+        let results = Results::from_engine(rows, state);
         check_width(&results.columns)?;
         if let Some(described) = &statement.query_columns {
             check_same_types(described, &results.columns)?;

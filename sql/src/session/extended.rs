@@ -7,7 +7,6 @@ use postgres_types::Type;
 use super::Session;
 use super::command::{self, Command};
 use super::execute::{Pending, show_columns};
-use crate::engine::catalog::{self, Catalog};
 use crate::engine::{self, Column, Error};
 use crate::protocol::backend::{COLUMNS_MAX, Signal};
 use crate::protocol::frontend::{Bind, Target};
@@ -19,7 +18,7 @@ const PORTALS_MAX: usize = 64;
 /// A statement whose parameters and columns are known.
 pub(super) struct Prepared {
     pub(super) command: Command,
-    /// The plan of the command's query, if it is for the engine and was planned in advance.
+    /// The plan of the command's query, if it was planned in advance.
     pub(super) plan: Option<engine::Prepared>,
     pub(super) parameters: Vec<Type>,
     /// The columns that the client expects. `None` if the command has no query or was not planned.
@@ -90,10 +89,6 @@ impl Session {
 
         let (plan, inferred, query_columns) = match command.query() {
             None => (None, Vec::new(), None),
-            Some(query) if catalog::answers(query) => {
-                let description = self.catalog().await?.describe(query, declared)?;
-                (None, description.parameters, Some(description.columns))
-            }
             Some(query) => {
                 let plan = self
                     .engine
@@ -288,18 +283,6 @@ impl Session {
             Command::Show(name) => Some(show_columns(name.as_deref(), &self.variables)?),
             _ => None,
         })
-    }
-
-    /// Returns the catalog of the tables that the caller may read now.
-    pub(super) async fn catalog(&self) -> Result<Catalog, Error> {
-        let tables = self.engine.tables().await?;
-        let cursors = self
-            .portals
-            .keys()
-            .filter(|name| !name.is_empty())
-            .cloned()
-            .collect();
-        Ok(Catalog::new(&tables, &self.variables, cursors))
     }
 }
 

@@ -10,6 +10,7 @@ mod execute;
 mod extended;
 pub(crate) mod process;
 mod results;
+mod state;
 mod transaction;
 mod variables;
 
@@ -27,7 +28,7 @@ use tokio::net::UnixStream;
 use self::extended::{Portal, Prepared};
 use self::process::Control;
 use self::transaction::Transaction;
-pub(crate) use self::variables::Variables;
+use self::variables::Variables;
 use crate::control::{Handoff, Outcome, Report};
 use crate::engine::{Engine, Error, Limits, Warning};
 use crate::options;

@@ -13,6 +13,7 @@ use arrow::datatypes::{DataType, Field, Schema};
 
 use super::execute::Pending;
 use super::extended::{Portal, PortalState};
+use super::state::StatementState;
 use super::{BUFFER_BYTES, Session};
 use crate::engine::{Column, Error, Rows};
 use crate::protocol::backend::{Output, Row};
@@ -30,16 +31,19 @@ pub(super) struct Results {
     batch: Option<RecordBatch>,
     /// The source of further batches. `None` once it has ended successfully.
     rows: Option<Box<Rows>>,
+    /// What the statement changes in the session. `None` if the rows are not from the engine.
+    state: Option<Arc<StatementState>>,
     /// The reason why the rows were discarded while the session was idle.
     failure: Option<Box<Error>>,
 }
 
 impl Results {
-    pub(super) fn from_engine(rows: Rows) -> Results {
+    pub(super) fn from_engine(rows: Rows, state: Arc<StatementState>) -> Results {
         Results {
             columns: rows.columns.clone(),
             batch: None,
             rows: Some(Box::new(rows)),
+            state: Some(state),
             failure: None,
         }
     }
@@ -68,6 +72,7 @@ impl Results {
             columns,
             batch: Some(batch),
             rows: None,
+            state: None,
             failure: None,
         })
     }
@@ -187,6 +192,9 @@ impl Session {
         };
         for warning in rows.take_warnings() {
             self.warn(&warning);
+        }
+        if let Some(state) = &results.state {
+            self.apply_assignments(state)?;
         }
         // The message of a data exception may quote a value.
         if let Err(error) = &next

@@ -3,7 +3,7 @@
 //! A value that would change PostgreSQL's answers is either implemented or rejected. A variable is
 //! accepted and ignored only if it affects nothing but PostgreSQL's performance or writes.
 
-use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::command::Isolation;
@@ -127,7 +127,7 @@ pub(crate) struct Variables {
     /// The values, by their names in lower case, in the form that the engine reads.
     pub(crate) settings: Settings,
     /// The values after the startup message, to which `RESET` returns.
-    initial: Rc<Settings>,
+    initial: Arc<Settings>,
     limits: SessionLimits,
 }
 
@@ -140,7 +140,7 @@ impl Variables {
     ) -> Result<Self, Error> {
         let mut variables = Variables {
             settings: Settings::default(),
-            initial: Rc::default(),
+            initial: Arc::default(),
             limits: limits.clone(),
         };
         variables.settings.user = user.to_owned();
@@ -168,7 +168,7 @@ impl Variables {
                 variables.set(&name, Some(&value))?;
             }
         }
-        variables.initial = Rc::new(variables.settings.clone());
+        variables.initial = Arc::new(variables.settings.clone());
         Ok(variables)
     }
 

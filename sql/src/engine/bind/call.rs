@@ -10,9 +10,11 @@ use super::expr::{Special, forbid};
 use super::{Binder, builtin_name, literal, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::aggregate::{Aggregate, Fold};
+use crate::engine::functions::catalog::EXPAND_TO_RECORDS;
 use crate::engine::functions::{self, Body, Function};
 use crate::engine::plan::{Comparison, Direction, Expr, Op};
 use crate::engine::types::Type;
+use crate::engine::types::system::NAME;
 
 /// The functions whose argument can be a whole row.
 const ROW_TO_JSON: [&str; 5] = [
@@ -54,6 +56,9 @@ impl Binder<'_> {
                 .collect::<Vec<_>>()
         };
         let function = functions::resolve(name, &types(&arguments))?;
+        if function.reads_tables {
+            self.list_tables()?;
+        }
         let mut converted = Vec::new();
         for (index, argument) in arguments.into_iter().enumerate() {
             converted.push(match function.parameter(index) {
@@ -65,7 +70,9 @@ impl Binder<'_> {
                         format!("an argument of {name} needs a type cast"),
                     ));
                 }
-                Type::Any | Type::AnyArray => self.typed(argument)?,
+                Type::Any | Type::AnyArray => {
+                    self.polymorphic_argument(function, index, argument)?
+                }
                 parameter => self.cast(argument, parameter)?,
             });
         }
@@ -139,11 +146,9 @@ impl Binder<'_> {
             "localtimestamp" => ("now", Type::Timestamp),
             "current_date" => ("now", Type::Date),
             "localtime" => ("now", Type::Time),
-            "user" | "current_user" | "current_role" | "session_user" => {
-                ("current_user", Type::Text)
-            }
-            "current_catalog" => ("current_database", Type::Text),
-            "current_schema" => ("current_schema", Type::Text),
+            "user" | "current_user" | "current_role" | "session_user" => ("current_user", NAME),
+            "current_catalog" => ("current_database", NAME),
+            "current_schema" => ("current_schema", NAME),
             _ => return Ok(None),
         };
         let call = self.call(function, Vec::new())?;
@@ -212,6 +217,9 @@ impl Binder<'_> {
                     .with_hint("Its argument must be the name or alias of a table."));
             }
             name = "to_json".to_owned();
+        }
+        if name == "_pg_expandarray" {
+            name = EXPAND_TO_RECORDS.to_owned();
         }
         let is_plain = !has_suffix && list.duplicate_treatment.is_none() && list.clauses.is_empty();
         if is_plain
@@ -383,7 +391,7 @@ impl Binder<'_> {
                 let is_equal = self.compare(value.clone(), Comparison::Equal, other.clone())?;
                 let compared = &is_equal.args[0];
                 let keeps_type = compared.ty.is_integer()
-                    || value.ty == Type::Float4
+                    || matches!(value.ty, Type::Float4 | NAME)
                     || matches!(compared.ty, Type::Timestamp | Type::Timestamptz);
                 let result = self.copy(if keeps_type && value.ty != Type::Unknown {
                     value

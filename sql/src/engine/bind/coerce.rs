@@ -1,20 +1,26 @@
 //! Implicit and explicit conversions between types.
 
-use super::{Binder, literal};
+use postgres_types::Type as WireType;
+
+use super::Binder;
+use super::catalog::parameter;
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions;
 use crate::engine::plan::{Comparison, Expr, Modifier, Op};
+use crate::engine::types::system::{NAME, OID, REGTYPE, VARCHAR};
 use crate::engine::types::{Type, Value, cast};
 
 /// Returns the type to which all of these convert implicitly, or two types that have none.
 fn widest(types: impl IntoIterator<Item = Type>) -> Result<Type, (Type, Type)> {
     let mut widest = Type::Unknown;
     for ty in types {
-        if widest.widens_to(ty) {
-            widest = ty;
-        } else if !ty.widens_to(widest) {
-            return Err((widest, ty));
-        }
+        widest = match (widest, ty) {
+            _ if ty.widens_to(widest) && widest != Type::Unknown => widest,
+            _ if widest.widens_to(ty) => ty,
+            _ if widest.is_string() && ty.is_string() => Type::Text,
+            _ if widest.is_oid() && ty.is_oid() => OID,
+            _ => return Err((widest, ty)),
+        };
     }
     Ok(if widest == Type::Unknown {
         Type::Text
@@ -42,6 +48,8 @@ pub(crate) fn comparison_type(
     match widest(types.iter().copied()) {
         // PostgreSQL does not round the other operand, so `0.1::real = 0.1` is false.
         Ok(Type::Float4) if mixes_real(&types) => Ok(Type::Float8),
+        // A literal must not be cut to the length of a name.
+        Ok(NAME | VARCHAR) => Ok(Type::Text),
         Ok(ty) if ty.is_comparable() => Ok(ty),
         Ok(ty) => Err(functions::undefined(comparison.symbol(), &[ty, ty])),
         Err((left, right)) => Err(functions::undefined(comparison.symbol(), &[left, right])),
@@ -50,7 +58,11 @@ pub(crate) fn comparison_type(
 
 /// Binds `pg_typeof`.
 pub(super) fn type_name(value: Expr) -> Result<Expr> {
-    let name = literal::text(value.ty.to_string());
+    let wire = match value.ty {
+        Type::Unknown => WireType::UNKNOWN,
+        known => known.to_wire(),
+    };
+    let name = Expr::constant(Value::Int(wire.oid().into()), REGTYPE);
     match (&value.op, value.ty) {
         (Op::Constant(_), _) => Ok(name),
         (_, Type::Unknown) => Err(Error::unsupported(
@@ -62,7 +74,7 @@ pub(super) fn type_name(value: Expr) -> Result<Expr> {
             Ok(Expr::new(
                 Op::Case,
                 vec![is_null, name.clone(), name],
-                Type::Text,
+                REGTYPE,
             ))
         }
     }
@@ -74,17 +86,31 @@ fn mixes_real(types: &[Type]) -> bool {
     types.contains(&Type::Float4) && types.iter().any(is_other)
 }
 
+/// Returns the type whose operators compare a type. `regclass` and its like have none of their own.
+fn operator_type(ty: Type) -> Type {
+    if ty.is_oid() { OID } else { ty }
+}
+
+/// True if a cast changes no value, because the target has the same representation and is no narrower.
+fn keeps_values(source: Type, target: Type) -> bool {
+    match target {
+        Type::Text | VARCHAR => source.is_string(),
+        _ => source.is_integer() && target.is_integer() && source.widens_to(target),
+    }
+}
+
 impl Binder<'_> {
     /// Converts an expression, as an explicit cast does.
     pub(super) fn cast(&mut self, mut expr: Expr, target: Type) -> Result<Expr> {
-        // The representation of an integer is the same for all widths.
-        let is_widened = expr.ty.is_integer() && target.is_integer() && expr.ty.widens_to(target);
+        self.use_type(target)?;
+        let is_widened = keeps_values(expr.ty, target);
         match &expr.op {
             _ if expr.ty == target => return Ok(expr),
             Op::Column(_) | Op::Constant(_) if is_widened => {}
             Op::Constant(Value::Null) if expr.ty == Type::Unknown => {}
             Op::Constant(text) if expr.ty == Type::Unknown => {
-                expr.op = Op::Constant(cast::parse(text.str(), target, self.settings.time_zone)?);
+                let zone = self.settings.time_zone;
+                expr.op = Op::Constant(self.catalog.parse(text.str(), target, zone)?);
             }
             Op::Parameter(index) if expr.ty == Type::Unknown => {
                 let inferred = &mut self.parameters[*index];
@@ -94,9 +120,16 @@ impl Binder<'_> {
                     return Err(Error::new(code::AMBIGUOUS_PARAMETER, message));
                 }
                 *inferred = target;
+                return Ok(parameter(*index, target));
             }
             _ if cast::exists(expr.ty, target) => {
                 return Ok(Expr::new(Op::Cast(Modifier::None), vec![expr], target));
+            }
+            _ if expr.ty.is_system() || target.is_system() => {
+                return Err(Error::unsupported(format!(
+                    "the cast from {} to {target}",
+                    expr.ty
+                )));
             }
             _ => {
                 let error = Error::new(
@@ -185,7 +218,7 @@ impl Binder<'_> {
         comparison: Comparison,
         right: Expr,
     ) -> Result<Expr> {
-        let ty = comparison_type(comparison, [left.ty, right.ty])?;
+        let ty = operator_type(comparison_type(comparison, [left.ty, right.ty])?);
         Ok(Expr::test(
             Op::Compare(comparison),
             self.cast_all(vec![left, right], ty)?,

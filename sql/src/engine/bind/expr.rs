@@ -2,6 +2,7 @@
 
 use sqlparser::ast::{self, CeilFloorKind, DateTimeField};
 
+use super::catalog::one_based;
 use super::literal::{self, data_type};
 use super::{Binder, builtin_name, unsupported};
 use crate::engine::error::{Error, Result, code};
@@ -410,7 +411,10 @@ impl Binder<'_> {
                 .unwrap_or(Expr::null(Type::Unknown)),
         );
 
+        // If several types would do, PostgreSQL takes that of the default.
+        results.rotate_right(1);
         let (mut results, ty) = self.unify("CASE", results)?;
+        results.rotate_left(1);
         let default = results.pop();
         let pairs = conditions
             .into_iter()
@@ -426,6 +430,9 @@ impl Binder<'_> {
         use ast::AccessExpr::{Dot, Subscript};
         use ast::Expr::Identifier;
         let (array, subscript) = match (root, accesses) {
+            (ast::Expr::Nested(record), [Dot(Identifier(name))]) => {
+                return self.record_field(record, name);
+            }
             (_, [Subscript(subscript)]) => (self.expr(root)?, subscript),
             (Identifier(table), [Dot(Identifier(column)), Subscript(subscript)]) => {
                 (self.column(&[table.clone(), column.clone()])?, subscript)
@@ -436,6 +443,8 @@ impl Binder<'_> {
                 ));
             }
         };
+        let written = array.ty;
+        let array = one_based(array);
         let Type::Array(element) = array.ty else {
             return Err(
                 Error::unsupported(format!("a subscript of type {}", array.ty))
@@ -445,7 +454,7 @@ impl Binder<'_> {
 
         match subscript {
             ast::Subscript::Index { index } => {
-                let index = self.index(Some(index), 0)?;
+                let index = self.index(written, Some(index), 0)?;
                 Ok(Expr::new(Op::Subscript, vec![array, index], *element))
             }
             ast::Subscript::Slice {
@@ -453,8 +462,8 @@ impl Binder<'_> {
                 upper_bound,
                 stride: None,
             } => {
-                let first = self.index(lower_bound.as_ref(), 1)?;
-                let last = self.index(upper_bound.as_ref(), i32::MAX.into())?;
+                let first = self.index(written, lower_bound.as_ref(), 1)?;
+                let last = self.index(written, upper_bound.as_ref(), i32::MAX.into())?;
                 Ok(Expr::new(
                     Op::Slice,
                     vec![array, first, last],
@@ -466,11 +475,12 @@ impl Binder<'_> {
     }
 
     /// Binds an index of an array, which a slice may omit.
-    fn index(&mut self, index: Option<&ast::Expr>, default: i64) -> Result<Expr> {
+    fn index(&mut self, array: Type, index: Option<&ast::Expr>, default: i64) -> Result<Expr> {
         let Some(index) = index else {
             return Ok(Expr::int(default));
         };
         let index = self.expr(index)?;
-        self.coerce(index, Type::Int8, "a subscript")
+        let index = self.coerce(index, Type::Int8, "a subscript")?;
+        self.one_based_index(array, index)
     }
 }

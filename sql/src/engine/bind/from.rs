@@ -376,7 +376,7 @@ impl Binder<'_> {
             }
             None => None,
         };
-        self.uses_log = true;
+        self.uses_log |= !table.is_of_catalog();
         let (columns, fields) = self.define_all(&table.columns);
         let name = table.name.clone();
         let scan = Scan::new(table, columns, as_of, self.settings)?;
@@ -428,6 +428,9 @@ impl Binder<'_> {
     }
 
     fn definition(&mut self, path: &[String]) -> Result<std::sync::Arc<Definition>> {
+        if let Some(table) = self.catalog_table(path)? {
+            return Ok(table);
+        }
         let undefined = || {
             Error::new(
                 code::UNDEFINED_TABLE,
@@ -445,15 +448,10 @@ impl Binder<'_> {
         match (schema, Definition::builtin(name)) {
             ("public", Some(table)) => return Ok(table),
             ("public" | "projections", _) => {}
-            ("pg_catalog" | "information_schema", _) => {
-                return Err(Error::unsupported(
-                    "using the catalog together with other tables",
-                ));
-            }
             _ => return Err(undefined()),
         }
 
-        self.needs_projections = self.projections.is_none();
+        self.needs_projections = true;
         let projections = self.projections.unwrap_or_default();
         projections.iter().find(|table| table.name == *name).cloned().ok_or_else(|| {
             undefined().with_hint(match projections.iter().find(|table| table.name.eq_ignore_ascii_case(name)) {

@@ -2,6 +2,7 @@
 
 use sqlparser::ast::{self, DataType, ExactNumberInfo, TimezoneInfo};
 
+use super::catalog::{cast_result, parameter};
 use super::subquery::{SubqueryId, SubqueryNames};
 use super::{Binder, builtin_name, name_of, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
@@ -74,11 +75,8 @@ impl Binder<'_> {
                 }
                 self.parameters
                     .resize(self.parameters.len().max(number), Type::Unknown);
-                Ok(Expr::new(
-                    Op::Parameter(number - 1),
-                    Vec::new(),
-                    self.parameters[number - 1],
-                ))
+                self.use_type(self.parameters[number - 1])?;
+                Ok(parameter(number - 1, self.parameters[number - 1]))
             }
             other => Err(unsupported(other)),
         }
@@ -116,6 +114,7 @@ impl Binder<'_> {
 
     pub(super) fn explicit_cast(&mut self, expr: Expr, target: &DataType) -> Result<Expr> {
         let (ty, modifier, _) = data_type(target)?;
+        let ty = cast_result(expr.ty, ty);
         let converted = self.cast(expr, ty)?;
         Ok(if modifier == Modifier::None {
             converted
@@ -163,6 +162,7 @@ pub(crate) fn data_type(written: &DataType) -> Result<(Type, Modifier, String)> 
             };
             "numeric".to_owned()
         }
+        DataType::Char(None) | DataType::Character(None) => "bpchar".to_owned(),
         DataType::Boolean => "bool".to_owned(),
         DataType::SmallInt(None) => "int2".to_owned(),
         DataType::Int(None) | DataType::Integer(None) => "int4".to_owned(),

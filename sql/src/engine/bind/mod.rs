@@ -6,6 +6,7 @@
 
 mod attach;
 mod call;
+mod catalog;
 mod coerce;
 mod expr;
 mod from;
@@ -26,6 +27,7 @@ use sqlparser::ast;
 use self::scope::Scope;
 use self::subquery::SubqueryNames;
 use super::Settings;
+use super::catalog::Catalog;
 use super::error::{Error, Result, code, excerpt};
 use super::parse::too_complex;
 use super::plan::{ColumnId, Expr, Plan, Program, Step};
@@ -75,12 +77,15 @@ struct NamedQuery {
 
 pub(crate) struct Binder<'a> {
     settings: &'a Settings,
-    /// `None` if they have not been fetched.
+    /// `None` if they have not been fetched. Binding then fails if it needs them.
     projections: Option<&'a [Arc<Definition>]>,
     /// The type of each parameter. `Unknown` until it is declared or inferred.
     pub(crate) parameters: Vec<Type>,
-    /// True if binding has failed because `projections` is `None`.
+    /// True if the statement names a table that can only be a projection.
     pub(crate) needs_projections: bool,
+    /// True if the statement asks the catalog about tables.
+    pub(crate) needs_table_list: bool,
+    pub(crate) catalog: Arc<Catalog>,
     /// True if the statement reads a table or asks for its position.
     pub(crate) uses_log: bool,
 
@@ -106,6 +111,8 @@ impl<'a> Binder<'a> {
             projections,
             parameters,
             needs_projections: false,
+            needs_table_list: false,
+            catalog: Arc::new(Catalog::without_tables(&settings.user)),
             uses_log: false,
             columns: Vec::new(),
             steps: Vec::new(),
@@ -122,12 +129,14 @@ impl<'a> Binder<'a> {
         let relation = self.typed_query(query)?;
         let names = relation.fields.iter().map(|field| field.name.clone());
         let outputs = names.zip(relation.columns()).collect();
-        Ok(Program {
+        let program = Program {
             columns: std::mem::take(&mut self.columns),
             steps: std::mem::take(&mut self.steps),
             query: relation.plan,
             outputs,
-        })
+        };
+        catalog::check_set_config(&program)?;
+        Ok(program)
     }
 
     /// Allocates a column.
@@ -228,10 +237,15 @@ fn path_of(name: &ast::ObjectName) -> Result<Vec<String>> {
     name.0.iter().map(part).collect()
 }
 
-/// Returns the name of a function, a type or a collation, without `pg_catalog`.
+/// Returns the name of a function, a type or a collation, without its schema.
 fn builtin_name(name: &ast::ObjectName) -> Result<String> {
     let path = path_of(name)?.join(".");
-    Ok(path.strip_prefix("pg_catalog.").unwrap_or(&path).to_owned())
+    let schema = if path.ends_with("._pg_expandarray") {
+        "information_schema."
+    } else {
+        "pg_catalog."
+    };
+    Ok(path.strip_prefix(schema).unwrap_or(&path).to_owned())
 }
 
 fn syntax_error(near: impl std::fmt::Display) -> Error {

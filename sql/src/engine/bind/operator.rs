@@ -2,6 +2,7 @@
 
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
+use super::catalog::one_based;
 use super::coerce::comparison_type;
 use super::{Binder, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
@@ -54,9 +55,13 @@ impl Binder<'_> {
 
         let mut operands = self.exprs([left, right])?;
         // `||` converts one operand to text if the other one is text.
-        let is_text = |operand: &Expr| matches!(operand.ty, Type::Text | Type::Unknown);
-        let has_own_operator =
-            |operand: &Expr| matches!(operand.ty, Type::Array(_) | Type::Bytea | Type::Jsonb);
+        let is_text = |operand: &Expr| operand.ty.widens_to(Type::Text);
+        let has_own_operator = |operand: &Expr| {
+            matches!(
+                operand.ty.representation(),
+                Type::Array(_) | Type::Bytea | Type::Jsonb
+            )
+        };
         if symbol == "||" && operands.iter().any(is_text) && !operands.iter().any(has_own_operator)
         {
             operands = self.cast_all(operands, Type::Text)?;
@@ -226,6 +231,7 @@ impl Binder<'_> {
         is_all: bool,
         array: Expr,
     ) -> Result<Expr> {
+        let array = one_based(array);
         let element = match array.ty {
             Type::Array(element) => *element,
             Type::Unknown => Type::Unknown,

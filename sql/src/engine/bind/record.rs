@@ -9,6 +9,7 @@ use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::record::Column;
 use crate::engine::functions::{self, Function};
 use crate::engine::plan::{Expr, Modifier, Node, Op, Plan};
+use crate::engine::types::system::VARCHAR;
 use crate::engine::types::{Type, Value};
 
 /// An item of a column definition list.
@@ -114,6 +115,9 @@ fn definitions(alias: &ast::TableAlias) -> Result<Vec<Definition>> {
         }
         let written = column.data_type.as_ref().ok_or_else(missing_definitions)?;
         let (ty, modifier, _) = literal::data_type(written)?;
+        if ty.is_system() && ty.innermost() != VARCHAR {
+            return Err(Error::unsupported(format!("a field of type {ty}")));
+        }
         definitions.push(Definition { name, ty, modifier });
     }
     Ok(definitions)

@@ -3,6 +3,7 @@
 use sqlparser::ast;
 
 use super::{Binder, Field, name_of};
+use crate::engine::catalog::SCHEMAS;
 use crate::engine::error::{Error, Result, code};
 use crate::engine::plan::Expr;
 
@@ -93,7 +94,7 @@ impl Binder<'_> {
         let mut tables = self.scopes.iter().rev().flat_map(|scope| &scope.tables);
         let found = match path {
             [name] => tables.find(|table| table.name == *name),
-            [.., schema, name] if schema == "public" || schema == "projections" => {
+            [.., schema, name] if SCHEMAS.iter().any(|(_, known)| known == schema) => {
                 tables.find(|table| table.name == *name)
             }
             _ => None,

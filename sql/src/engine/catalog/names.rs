@@ -1,30 +1,13 @@
 //! Identifiers: their case, their quotes, and the keywords that need quotes.
 
-use sqlparser::ast::{Ident, ObjectName};
-
 /// Returns PostgreSQL's keywords with their categories. `U` means unreserved.
-pub(super) fn keywords() -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(crate) fn keywords() -> impl Iterator<Item = (&'static str, &'static str)> {
     let paragraphs = include_str!("keywords.txt").split("\n\n").skip(1);
     paragraphs.flat_map(|paragraph| {
         let mut words = paragraph.split_ascii_whitespace();
         let category = words.next().unwrap_or_default();
         words.map(move |word| (word, category))
     })
-}
-
-/// Returns the name that an identifier stands for.
-pub(super) fn normalize(identifier: &Ident) -> String {
-    match identifier.quote_style {
-        Some(_) => identifier.value.clone(),
-        None => identifier.value.to_ascii_lowercase(),
-    }
-}
-
-pub(super) fn parts(name: &ObjectName) -> Vec<String> {
-    let parts = name.0.iter();
-    parts
-        .map(|part| part.as_ident().map_or_else(|| part.to_string(), normalize))
-        .collect()
 }
 
 /// Quotes a name if it needs quotes, as `quote_ident` does.

@@ -1,11 +1,10 @@
-//! PostgreSQL's types: their names, their rows in `pg_type`, and which of them can be compared.
+//! PostgreSQL's types: their names, and their rows in `pg_type`.
 
 use std::sync::LazyLock;
 
 use postgres_types::{Kind, Type};
 
-use super::{Result, unsupported};
-use crate::engine::Error;
+use crate::engine::error::{Error, Result};
 
 /// A row of `pg_type`.
 pub(super) struct TypeInfo {
@@ -141,12 +140,12 @@ pub(super) fn display_name(ty: &Type) -> String {
     }
 }
 
-pub(super) fn array_of(element: &Type) -> Result<Type> {
+fn array_of(element: &Type) -> Result<Type> {
     let array = TYPES
         .iter()
         .find(|info| info.ty == *element)
         .and_then(|info| info.array.clone());
-    array.ok_or_else(|| unsupported(format!("an array of {element}")))
+    array.ok_or_else(|| Error::unsupported(format!("an array of {element}")))
 }
 
 pub(super) fn element_of(ty: &Type) -> Option<&Type> {
@@ -157,69 +156,6 @@ pub(super) fn element_of(ty: &Type) -> Option<&Type> {
 }
 
 /// Returns true for the arrays whose first index is 0, and that are written without braces.
-pub(super) fn is_vector(ty: &Type) -> bool {
+fn is_vector(ty: &Type) -> bool {
     matches!(*ty, Type::INT2_VECTOR | Type::OID_VECTOR)
-}
-
-pub(super) fn is_integer(ty: &Type) -> bool {
-    matches!(*ty, Type::INT2 | Type::INT4 | Type::INT8)
-}
-
-/// Returns true for `oid`, and for the types that display an OID as the name of its object.
-pub(super) fn is_oid(ty: &Type) -> bool {
-    matches!(
-        *ty,
-        Type::OID
-            | Type::REGCLASS
-            | Type::REGTYPE
-            | Type::REGNAMESPACE
-            | Type::REGPROC
-            | Type::REGROLE
-    )
-}
-
-/// Returns true if the values are [`Value::Int`](super::value::Value::Int). The few columns of the
-/// type `real` hold whole numbers.
-pub(super) fn is_number(ty: &Type) -> bool {
-    is_integer(ty) || is_oid(ty) || matches!(*ty, Type::XID | Type::FLOAT4)
-}
-
-pub(super) fn is_string(ty: &Type) -> bool {
-    matches!(
-        *ty,
-        Type::TEXT | Type::VARCHAR | Type::NAME | Type::CHAR | Type::PG_NODE_TREE | Type::UNKNOWN
-    )
-}
-
-/// Returns the type to which values of all these types are converted when they meet.
-pub(super) fn common_type<'a>(types: impl IntoIterator<Item = &'a Type>) -> Result<Type> {
-    let mut common = Type::UNKNOWN;
-    for ty in types {
-        common = match (element_of(&common), element_of(ty)) {
-            _ if common == Type::UNKNOWN => ty.clone(),
-            _ if *ty == Type::UNKNOWN || *ty == common => continue,
-            _ if is_string(&common) && is_string(ty) => Type::TEXT,
-            _ if is_integer(&common) && is_integer(ty) => {
-                std::cmp::max_by_key(common.clone(), ty.clone(), type_length)
-            }
-            _ if is_number(&common) && is_number(ty) && (is_oid(&common) || is_oid(ty)) => {
-                Type::OID
-            }
-            _ if is_number(&common) && is_number(ty) => Type::INT8,
-            (Some(left), Some(right)) => array_of(&common_type([left, right])?)?,
-            _ => {
-                let message = format!(
-                    "types {} and {} cannot be matched",
-                    display_name(&common),
-                    display_name(ty)
-                );
-                return Err(Error::new("42804", message));
-            }
-        };
-    }
-    Ok(if common == Type::UNKNOWN {
-        Type::TEXT
-    } else {
-        common
-    })
 }

@@ -12,6 +12,7 @@ use crate::engine::plan::Direction;
 use crate::engine::types::Type::{
     self, Any, AnyArray, Bool, Float4, Float8, Int2, Int4, Int8, Json, Jsonb, Text,
 };
+use crate::engine::types::system::OID;
 use crate::engine::types::{Numeric, Value, Zone, cast, float};
 
 /// The algorithm of an aggregate function.
@@ -129,7 +130,7 @@ fn register_extremes(r: &mut Registry) {
     for ty in numbers
         .into_iter()
         .chain(times)
-        .chain([Type::Interval, Text])
+        .chain([Type::Interval, Text, OID])
     {
         r.aggregate("min", &[ty], ty, least);
         r.aggregate("max", &[ty], ty, greatest);

@@ -3,11 +3,12 @@
 use std::collections::HashSet;
 
 use super::Registry;
-use crate::engine::types::Type::{self, Bool, Int4, Int8, Text};
+use crate::engine::types::Type::{self, Bool, Int2, Int4, Int8, Text};
 use crate::engine::types::Value;
+use crate::engine::types::system::OID;
 
 pub(super) fn register(r: &mut Registry) {
-    for element in [&Text, &Int4, &Int8] {
+    for element in [&Text, &Int2, &Int4, &Int8, &OID] {
         let array = Type::Array(element);
         r.scalar("@>", &[array, array], Bool, |a| {
             Ok(Value::Bool(found_in(&a[1], &a[0]).all(|is_found| is_found)))

@@ -9,11 +9,13 @@
 
 pub(crate) mod aggregate;
 mod array;
+pub(crate) mod catalog;
 mod format;
 mod format_number;
 mod json;
 mod math;
 pub(crate) mod pattern;
+mod privileges;
 mod read_time;
 pub(crate) mod record;
 mod session;
@@ -22,11 +24,12 @@ mod time;
 pub(crate) mod window;
 
 use std::fmt;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use self::aggregate::Fold;
 use self::window::Ranking;
 use super::Settings;
+use super::catalog::{Catalog, SessionState};
 use super::error::{Error, Result, code};
 use super::types::{Type, Value, Zone};
 
@@ -45,6 +48,7 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
     session::register(&mut registry);
     aggregate::register(&mut registry);
     window::register(&mut registry);
+    catalog::register(&mut registry);
     registry
 });
 
@@ -56,11 +60,20 @@ pub(crate) struct Context {
     pub(crate) now: i64,
     /// The result of `annals_position()`, if the statement uses the log.
     pub(crate) position: Option<u64>,
+    pub(crate) catalog: Arc<Catalog>,
+    /// `None` in tests that have no session.
+    pub(crate) session: Option<Arc<dyn SessionState>>,
 }
 
 impl Context {
     pub(crate) fn zone(&self) -> Zone {
         self.settings.time_zone
+    }
+
+    /// Returns the session that runs the statement.
+    pub(crate) fn session(&self) -> Result<&dyn SessionState> {
+        let session = self.session.as_deref();
+        session.ok_or_else(|| Error::internal("the statement has no session"))
     }
 }
 
@@ -112,6 +125,8 @@ pub(crate) struct Function {
     pub(crate) is_strict: bool,
     /// True if two calls with the same arguments may differ.
     pub(crate) is_volatile: bool,
+    /// True if it needs a catalog that lists the tables.
+    pub(crate) reads_tables: bool,
     pub(crate) body: Body,
     /// Gives the same result as the body without a copy, if the first argument is in a batch.
     pub(crate) borrowing: Option<Borrowing>,
@@ -151,6 +166,14 @@ impl Function {
         self.is_variadic || matches!(self.body, Body::Aggregate(Fold::Count | Fold::JsonObject))
     }
 
+    /// True if it only counts its arguments or passes them on, and so never needs their text.
+    pub(crate) fn ignores_text(&self) -> bool {
+        matches!(
+            self.result,
+            Type::Any | Type::AnyArray | Type::Int4 | Type::Int8
+        )
+    }
+
     pub(crate) fn is_operator(&self) -> bool {
         is_operator(self.name)
     }
@@ -167,6 +190,11 @@ impl Function {
 
     fn variadic(&mut self) -> &mut Self {
         self.is_variadic = true;
+        self
+    }
+
+    fn reading_tables(&mut self) -> &mut Self {
+        self.reads_tables = true;
         self
     }
 
@@ -193,6 +221,7 @@ impl Registry {
             is_variadic: false,
             is_strict: true,
             is_volatile: false,
+            reads_tables: false,
             body,
             borrowing: None,
         });
@@ -388,8 +417,13 @@ mod tests {
             "session_user",
             "version",
         ];
+        // The functions of the catalog come last. `catalog.sql` compares them.
+        let mut of_catalog = Registry(Vec::new());
+        catalog::register(&mut of_catalog);
+        let general = &REGISTRY.0[..REGISTRY.0.len() - of_catalog.0.len()];
+
         let mut missing = Vec::new();
-        for function in &REGISTRY.0 {
+        for function in general {
             let name = function.name;
             if matches!(function.body, Body::Rejected(_)) {
                 continue;

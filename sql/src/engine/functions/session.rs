@@ -4,6 +4,7 @@ use super::{Arguments, Registry};
 use crate::engine::Settings;
 use crate::engine::error::{Error, Result};
 use crate::engine::types::Type::{Bool, Int4, Int8, Text};
+use crate::engine::types::system::NAME;
 use crate::engine::types::{Value, cast};
 
 pub(super) fn register(r: &mut Registry) {
@@ -15,14 +16,14 @@ pub(super) fn register(r: &mut Registry) {
         cast::integer(position.try_into().ok(), Int8)
     });
     for name in ["current_user", "session_user"] {
-        r.scalar(name, &[], Text, |a| {
+        r.scalar(name, &[], NAME, |a| {
             Ok(Value::text(a.context.settings.user.clone()))
         });
     }
-    r.scalar("current_database", &[], Text, |a| {
+    r.scalar("current_database", &[], NAME, |a| {
         Ok(Value::text(a.context.settings.database.clone()))
     });
-    r.scalar("current_schema", &[], Text, |_| Ok(Value::text("public")));
+    r.scalar("current_schema", &[], NAME, |_| Ok(Value::text("public")));
     r.scalar("version", &[], Text, |a| setting("version", a));
     r.scalar("pg_backend_pid", &[], Int4, |a| {
         cast::apply(setting("pg_backend_pid", a)?, Int4, a.context.zone())

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use md5::{Digest as _, Md5};
 
 use super::{Arguments, Registry, invalid_parameter};
+use crate::engine::catalog::quote_identifier;
 use crate::engine::error::{Error, Result, code};
 use crate::engine::types::Type::{self, Any, AnyArray, Bool, Bytea, Int4, Text};
 use crate::engine::types::Value;
@@ -337,7 +338,7 @@ fn initcap(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     text(converted)
 }
 
-/// `format` with the specifiers `%s` and `%%`.
+/// `format` with the specifiers `%s`, `%I` and `%%`.
 fn format(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     if arguments[0].is_null() {
         return Ok(Value::Null);
@@ -352,15 +353,31 @@ fn format(arguments: &Arguments<'_>) -> Result<Value<'static>> {
         }
         match characters.next() {
             Some('%') => formatted.push('%'),
-            Some('s') => {
+            Some(specifier @ ('s' | 'I')) => {
                 let value = values
                     .next()
                     .ok_or_else(|| invalid_parameter("too few arguments for format()"))?;
-                value.write_text(arguments.context.zone(), &mut formatted)?;
+                formatted.push_str(&format_value(value, specifier, arguments)?);
                 Value::check_size(formatted.len())?;
             }
-            _ => return Err(Error::unsupported("a format specifier other than %s")),
+            _ => {
+                return Err(Error::unsupported(
+                    "a format specifier other than %s and %I",
+                ));
+            }
         }
     }
     text(formatted)
+}
+
+fn format_value(value: &Value<'_>, specifier: char, arguments: &Arguments<'_>) -> Result<String> {
+    let written = value.to_text(arguments.context.zone())?;
+    match specifier {
+        's' => Ok(written),
+        _ if value.is_null() => Err(Error::new(
+            code::NULL_NOT_ALLOWED,
+            "NULL is not an identifier",
+        )),
+        _ => Ok(quote_identifier(&written)),
+    }
 }

@@ -76,10 +76,7 @@ impl Expr {
                     _ => call(&self.evaluate_arguments(row)?)?,
                 }
             }
-            Op::Cast(modifier) => modify(
-                cast::apply(argument(0)?, self.ty, row.context.zone())?,
-                *modifier,
-            )?,
+            Op::Cast(modifier) => modify(self.convert(argument(0)?, row.context)?, *modifier)?,
             Op::Compare(comparison) => match (argument(0)?, argument(1)?) {
                 (Value::Null, _) | (_, Value::Null) => Value::Null,
                 (left, right) => Value::Bool(comparison.holds(left.compare(&right))),
@@ -177,6 +174,15 @@ impl Expr {
                 return Err(Error::internal("an expression was not planned"));
             }
         })
+    }
+
+    /// Converts the value of a cast's operand.
+    fn convert<'a>(&self, value: Value<'a>, context: &Context) -> Result<Value<'a>> {
+        let source = self.args[0].ty;
+        if source.is_system() || self.ty.is_system() {
+            return context.catalog.cast(value, source, self.ty, context.zone());
+        }
+        cast::apply(value, self.ty, context.zone())
     }
 
     pub(crate) fn evaluate_arguments<'a>(&'a self, row: &Row<'a>) -> Result<Vec<Value<'a>>> {

@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Instant;
 
-use arrow::array::RecordBatch;
+use arrow::array::{ArrayRef, RecordBatch};
 use arrow::compute::cast;
-use arrow::datatypes::{Field, Schema};
 use datafusion_execution::TaskContext;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
@@ -15,6 +14,7 @@ use tokio::sync::mpsc;
 use super::Runner;
 use super::flow::Flow;
 use crate::engine::error::{Error, Result};
+use crate::engine::functions::Context;
 use crate::engine::plan::{Explainer, KeyTransfer, Node, Op, Optimizer, Plan, Program, StepKind};
 use crate::engine::tables::{Scan, Snapshot};
 use crate::engine::types::{Type, Value, arrays};
@@ -99,7 +99,7 @@ impl Statement {
                 rows += batch.num_rows();
                 if mode == Mode::Rows
                     && output
-                        .send(to_result(&batch, &flow.layout.types)?)
+                        .send(to_result(&batch, &flow.layout.types, runner.context())?)
                         .await
                         .is_err()
                 {
@@ -145,18 +145,26 @@ async fn step_result(mut flow: Flow) -> Result<Op> {
     }
 }
 
-/// Narrows the integers of a batch to the widths of their types.
-fn to_result(batch: &RecordBatch, types: &[Type]) -> Result<RecordBatch> {
-    if types.iter().all(|ty| ty.to_result_arrow() == ty.to_arrow()) {
+/// Converts a batch to the Arrow types of a result.
+fn to_result(batch: &RecordBatch, types: &[Type], context: &Context) -> Result<RecordBatch> {
+    if types.is_empty() {
         return Ok(batch.clone());
     }
-    let mut fields = Vec::new();
-    let mut arrays = Vec::new();
+    let mut columns = Vec::new();
     for (index, (array, ty)) in batch.columns().iter().zip(types).enumerate() {
-        fields.push(Field::new(format!("c{index}"), ty.to_result_arrow(), true));
-        arrays.push(cast(array, &ty.to_result_arrow())?);
+        columns.push((format!("c{index}"), result_column(array, *ty, context)?));
     }
-    Ok(RecordBatch::try_new(Arc::new(Schema::new(fields)), arrays)?)
+    Ok(RecordBatch::try_from_iter(columns)?)
+}
+
+/// Narrows integers to the width of their type, and writes the values of the catalog's types as text.
+fn result_column(array: &ArrayRef, ty: Type, context: &Context) -> Result<ArrayRef> {
+    if !ty.has_own_text() {
+        return Ok(cast(array, &ty.to_result_arrow())?);
+    }
+    let values = (0..array.len()).map(|row| arrays::read(array, row, ty));
+    let texts = values.map(|value| context.catalog.cast(value, ty, Type::Text, context.zone()));
+    arrays::collect(Type::Text, texts)
 }
 
 /// Describes the plans of the steps and of the query.

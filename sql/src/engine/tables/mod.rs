@@ -27,7 +27,9 @@ pub(crate) use self::snapshot::{
 use self::states::StateScan;
 use self::streams::StreamScan;
 use super::Settings;
+use super::catalog::Class;
 use super::error::{Error, Result};
+use super::functions::Context;
 use super::plan::{ColumnId, Direction, Expr, Row};
 use super::settings::{end_of_microsecond, invalid_point_in_time, parse_point_in_time};
 use super::types::{Type, Value, Zone};
@@ -42,6 +44,8 @@ enum Kind {
     SystemEvents,
     Streams,
     Projection,
+    /// A table of the catalog, with its OID.
+    Catalog(i64),
 }
 
 /// The name and the columns of a table.
@@ -69,6 +73,23 @@ impl Definition {
         Some(Arc::new(definition))
     }
 
+    /// Returns the definition of one of the catalog's own tables.
+    pub(crate) fn of_catalog(class: &Class) -> Arc<Definition> {
+        Arc::new(Definition {
+            name: class.name.clone(),
+            kind: Kind::Catalog(class.oid),
+            columns: class.columns.clone(),
+            nullable: Vec::new(),
+            indexes: Vec::new(),
+            comment: "",
+        })
+    }
+
+    /// True if the table is read without a node or a position.
+    pub(crate) fn is_of_catalog(&self) -> bool {
+        matches!(self.kind, Kind::Catalog(_))
+    }
+
     /// Returns the column that identifies a row.
     pub(crate) fn primary_key(&self) -> &str {
         &self.columns[0].0
@@ -89,6 +110,8 @@ enum Request {
     Events(EventScan),
     States(StateScan),
     Streams(StreamScan),
+    /// All rows of the catalog's table with this OID.
+    Catalog(i64),
 }
 
 /// One use of a table.
@@ -125,6 +148,10 @@ impl Scan {
                 );
             }
             Kind::Streams => Request::Streams(StreamScan::default()),
+            Kind::Catalog(_) if as_of.is_some() => {
+                return Err(Error::unsupported("AS OF on a table of the catalog"));
+            }
+            Kind::Catalog(oid) => Request::Catalog(oid),
         };
         Ok(Scan {
             table,
@@ -154,6 +181,7 @@ impl Scan {
             Request::Events(scan) => scan.push(&predicate),
             Request::States(scan) => scan.push(&predicate),
             Request::Streams(scan) => scan.push(&predicate),
+            Request::Catalog(_) => Pushed::Nothing,
         };
         let is_exact = pushed == Pushed::Exact && predicate.is_equivalent;
         if is_exact {
@@ -189,10 +217,10 @@ impl Scan {
 
     /// Guesses the number of rows, to choose the side of a join that is kept in memory.
     pub(crate) fn guess_rows(&self) -> u64 {
-        let all = if matches!(self.request, Request::Events(_)) {
-            1_000_000
-        } else {
-            50_000
+        let all = match self.request {
+            Request::Events(_) => 1_000_000,
+            Request::Catalog(_) => 1000,
+            _ => 50_000,
         };
         all >> (2 * self.exact.len()).min(16)
     }
@@ -210,6 +238,7 @@ impl Scan {
                 Request::Events(request) => request.read(&snapshot, position, indexes).await,
                 Request::States(request) => request.read(snapshot, position, indexes).await,
                 Request::Streams(request) => Ok(request.read(&snapshot, indexes)),
+                Request::Catalog(oid) => Ok(read_catalog(&snapshot.context, oid, &indexes)),
             }
         });
         let received = Arc::clone(&self.received);
@@ -224,6 +253,7 @@ impl Scan {
             Request::Events(request) => request.explain(snapshot, position).await,
             Request::States(request) => request.explain(snapshot, position).await,
             Request::Streams(_) => Ok(vec!["reads: the list of streams".to_owned()]),
+            Request::Catalog(_) => Ok(vec!["reads: the catalog".to_owned()]),
         }
     }
 
@@ -245,6 +275,15 @@ impl Scan {
         };
         snapshot.resolve(point).await
     }
+}
+
+fn read_catalog(context: &Context, oid: i64, indexes: &[usize]) -> Pages {
+    let page = context.session().map(|session| {
+        let (rows, columns) = context.catalog.contents(oid, session);
+        let requested = indexes.iter().map(|index| Arc::clone(&columns[*index]));
+        (rows, requested.collect())
+    });
+    stream::iter([page]).boxed()
 }
 
 /// Converts a position, a revision or a count. The log cannot reach 2^63.

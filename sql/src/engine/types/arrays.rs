@@ -40,6 +40,7 @@ impl Type {
             Type::Timestamptz => DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())),
             Type::Interval => DataType::Interval(IntervalUnit::MonthDayNano),
             Type::Array(element) => DataType::new_list(element.to_arrow(), true),
+            Type::System(system) => system.representation().to_arrow(),
             _ => DataType::Utf8,
         }
     }
@@ -183,6 +184,7 @@ pub(crate) fn build(ty: Type, values: &[Value<'_>]) -> ArrayRef {
         Type::Interval => Arc::new(convert::<IntervalMonthDayNanoArray, _>(values, to_interval)),
         Type::Bytea => Arc::new(convert::<BinaryArray, _>(values, Value::bytes)),
         Type::Array(element_type) => build_lists(*element_type, values),
+        Type::System(system) => build(system.representation(), values),
         _ => build_strings(values),
     }
 }

@@ -2,12 +2,15 @@
 
 use super::datetime::{self, DAY};
 use super::json::{self, Kind};
-use super::{Interval, Numeric, Type, Value, Zone, float};
+use super::{Interval, Numeric, Type, Value, Zone, float, system};
 use crate::engine::error::{Error, Result, code, excerpt};
 
 /// True if an explicit cast between these types is supported.
 pub(crate) fn exists(source: Type, target: Type) -> bool {
     match (source, target) {
+        (Type::System(_), _) | (_, Type::System(_)) => {
+            source == target || system::casts(source, target)
+        }
         (Type::Text, _) | (_, Type::Text) => true,
         (Type::Array(source), Type::Array(target)) => exists(*source, *target),
         (Type::Bool, Type::Int4)
@@ -117,6 +120,7 @@ pub(crate) fn integer(number: Option<i64>, ty: Type) -> Result<Value<'static>> {
     match (number, ty) {
         (Some(number), Type::Int2) if i16::try_from(number).is_ok() => Ok(Value::Int(number)),
         (Some(number), Type::Int4) if i32::try_from(number).is_ok() => Ok(Value::Int(number)),
+        (Some(number), _) if ty.is_oid() && u32::try_from(number).is_ok() => Ok(Value::Int(number)),
         (Some(number), Type::Int8) => Ok(Value::Int(number)),
         _ => Err(Error::new(code::OUT_OF_RANGE, format!("{ty} out of range"))),
     }
@@ -153,6 +157,7 @@ pub(crate) fn parse(text: &str, ty: Type, zone: Zone) -> Result<Value<'static>> 
         Type::Array(element_type) => {
             parse_elements(split_array(text).ok_or_else(invalid)?, *element_type, zone)?
         }
+        Type::System(system) => system.parse(text)?,
         Type::AnyArray => return Err(invalid()),
     })
 }

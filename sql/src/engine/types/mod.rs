@@ -7,6 +7,7 @@ pub(crate) mod float;
 mod interval;
 pub(crate) mod json;
 mod numeric;
+pub(crate) mod system;
 mod text;
 mod value;
 mod zone;
@@ -17,6 +18,7 @@ use postgres_types::Type as WireType;
 
 pub(crate) use self::interval::Interval;
 pub(crate) use self::numeric::{Numeric, Rounding};
+pub(crate) use self::system::System;
 pub(crate) use self::value::Value;
 pub(crate) use self::zone::Zone;
 
@@ -42,6 +44,8 @@ pub(crate) enum Type {
     Timestamp,
     Timestamptz,
     Interval,
+    /// A type of the catalog.
+    System(System),
     /// An array of one dimension.
     Array(&'static Type),
     /// Only for parameters of functions: any type.
@@ -79,10 +83,14 @@ static ELEMENTS: [(Type, WireType, WireType); 17] = [
     (Type::Interval, WireType::INTERVAL, WireType::INTERVAL_ARRAY),
 ];
 
+fn elements() -> impl Iterator<Item = &'static (Type, WireType, WireType)> {
+    ELEMENTS.iter().chain(&system::ELEMENTS)
+}
+
 impl Type {
     /// Returns the type of arrays of this type. There are no arrays of arrays.
     pub(crate) fn array(self) -> super::error::Result<Type> {
-        match ELEMENTS.iter().find(|(element, ..)| *element == self) {
+        match elements().find(|(element, ..)| *element == self) {
             Some((element, ..)) => Ok(Type::Array(element)),
             None => Err(super::Error::unsupported(format!("an array of {self}"))),
         }
@@ -90,45 +98,45 @@ impl Type {
 
     /// Returns the type as clients know it.
     pub(crate) fn to_wire(self) -> WireType {
-        for (element, alone, array) in &ELEMENTS {
-            if self == *element {
-                return alone.clone();
-            }
-            if self == Type::Array(element) {
-                return array.clone();
-            }
-        }
-        WireType::TEXT
+        let known = match self {
+            Type::System(System::FromZero(element)) => Type::Array(element),
+            Type::System(System::Entry(_)) => return WireType::RECORD,
+            _ => self,
+        };
+        let found = Type::all().find(|(ty, _)| *ty == known);
+        found.map_or(WireType::TEXT, |(_, wire)| wire.clone())
+    }
+
+    /// The inverse of [`Type::to_wire`].
+    pub(crate) fn with_wire(wire: &WireType) -> Option<Type> {
+        Type::all()
+            .find(|(_, known)| *known == wire)
+            .map(|(ty, _)| ty)
     }
 
     /// Returns the type for a parameter that a client has declared.
     pub(crate) fn from_wire(wire: &WireType) -> Option<Type> {
         match *wire {
-            WireType::UNKNOWN => return Some(Type::Unknown),
-            WireType::VARCHAR | WireType::NAME => return Some(Type::Text),
-            WireType::VARCHAR_ARRAY | WireType::NAME_ARRAY => {
-                return Some(Type::Array(&Type::Text));
-            }
-            _ => {}
+            WireType::UNKNOWN => Some(Type::Unknown),
+            WireType::VARCHAR | WireType::NAME => Some(Type::Text),
+            WireType::VARCHAR_ARRAY | WireType::NAME_ARRAY => Some(Type::Array(&Type::Text)),
+            _ => Type::with_wire(wire),
         }
-        for (element, alone, array) in &ELEMENTS {
-            if wire == alone {
-                return Some(*element);
-            }
-            if wire == array {
-                return Some(Type::Array(element));
-            }
-        }
-        None
     }
 
     /// Returns the type with a name in PostgreSQL's catalog, such as `int4`.
     pub(crate) fn from_name(name: &str) -> Option<Type> {
-        let name = if name == "varchar" { "text" } else { name };
-        ELEMENTS
-            .iter()
-            .find(|(_, wire, _)| wire.name() == name)
-            .map(|(ty, ..)| *ty)
+        Type::all()
+            .find(|(_, wire)| wire.name() == name)
+            .map(|(ty, _)| ty)
+    }
+
+    /// Returns every type that has a name of its own on the wire.
+    fn all() -> impl Iterator<Item = (Type, &'static WireType)> {
+        let alone = elements().map(|(ty, wire, _)| (*ty, wire));
+        let arrays = elements().map(|(ty, _, wire)| (Type::Array(ty), wire));
+        let others = system::NON_ELEMENTS.iter().map(|(ty, wire)| (*ty, wire));
+        alone.chain(arrays).chain(others)
     }
 
     pub(crate) fn is_integer(self) -> bool {
@@ -149,14 +157,17 @@ impl Type {
 
     /// True if values can be compared, sorted and grouped.
     pub(crate) fn is_comparable(self) -> bool {
-        !matches!(self, Type::Json | Type::Array(Type::Json))
+        match self {
+            Type::System(system) => system.is_comparable(),
+            _ => self.innermost() != Type::Json,
+        }
     }
 
     /// True if Arrow would compare values differently than PostgreSQL: `1.0` equals `1.00`, and
     /// `1 day` equals `24 hours`. Operators then compare [`Value::key`].
     pub(crate) fn needs_key(self) -> bool {
         matches!(
-            self,
+            self.representation(),
             Type::Numeric
                 | Type::Float4
                 | Type::Float8
@@ -183,6 +194,7 @@ impl Type {
             (Type::Unknown, _) | (_, Type::Any) | (Type::Array(_), Type::AnyArray) => true,
             (Type::Array(source), Type::Array(target)) => source.widens_to(*target),
             _ if self == target => true,
+            (Type::System(_), _) | (_, Type::System(_)) => system::widens(self, target),
             _ => CHAINS.iter().any(|chain| {
                 chain
                     .iter()
@@ -214,6 +226,7 @@ impl fmt::Display for Type {
             Type::Timestamp => "timestamp without time zone",
             Type::Timestamptz => "timestamp with time zone",
             Type::Interval => "interval",
+            Type::System(system) => return system.fmt(f),
             Type::Array(element) => return write!(f, "{element}[]"),
             Type::Any => "any",
             Type::AnyArray => "anyarray",
