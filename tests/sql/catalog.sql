@@ -295,6 +295,15 @@ WHERE pg_class.relkind = 'c' AND t.typtype='c' ORDER BY n.oid, t.oid, attrelid, 
 SELECT pg_namespace.oid, tablename, indexname FROM pg_indexes JOIN pg_namespace ON (schemaname=nspname)
 WHERE nspname = 'public' ORDER BY pg_namespace.oid, indexname
 
+-- Django: columns of indexes
+SELECT c.relname, array_agg(attr.attname ORDER BY arridx), array_agg(CASE (option & 1) WHEN 1 THEN 'DESC' ELSE 'ASC' END ORDER BY arridx)
+FROM (SELECT * FROM pg_index i, unnest(i.indkey, i.indoption) WITH ORDINALITY koi(key, option, arridx)) idx
+LEFT JOIN pg_class c ON idx.indexrelid = c.oid LEFT JOIN pg_attribute attr ON attr.attrelid = idx.indrelid AND attr.attnum = idx.key
+WHERE idx.indrelid = 'departures'::regclass GROUP BY 1 ORDER BY 1
+
+-- arrays of different lengths side by side
+SELECT * FROM unnest(ARRAY[1], NULL::text[], ARRAY['a', 'b']) WITH ORDINALITY AS u (number) ORDER BY ordinality
+
 -- the catalog joined with data
 SELECT e.type, c.relname, count(*) FROM events e JOIN pg_catalog.pg_class c ON c.relname > e.stream
 WHERE pg_catalog.pg_table_is_visible(c.oid) AND c.relname LIKE 'str%' AND NOT EXISTS (SELECT FROM departures)

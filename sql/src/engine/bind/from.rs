@@ -474,6 +474,9 @@ impl Binder<'_> {
         if let Some(function) = record::find(name) {
             return self.record_function(function, arguments, has_ordinality, alias);
         }
+        if name == "unnest" && arguments.len() > 1 {
+            return self.unnest_several(arguments, has_ordinality, alias);
+        }
         let call = self.call(name, arguments)?;
         let mut columns = match call.op {
             Op::Call(Function {
@@ -505,6 +508,39 @@ impl Binder<'_> {
             name,
             alias,
             columns.len() == 1,
+        )
+    }
+
+    /// Binds `unnest(a, b)`, which has a column for each array and as many rows as the longest.
+    fn unnest_several(
+        &mut self,
+        arrays: Vec<Expr>,
+        has_ordinality: bool,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<Source> {
+        let mut calls = Vec::new();
+        let mut columns = Vec::new();
+        for array in arrays {
+            let call = self.call("unnest", vec![array])?;
+            columns.push(("unnest".to_owned(), call.ty));
+            calls.push(call);
+        }
+        if has_ordinality {
+            columns.push(("ordinality".to_owned(), Type::Int8));
+        }
+
+        let (ids, fields) = self.define_all(&columns);
+        let node = Node::Expand {
+            ordinality: ids.get(calls.len()).copied(),
+            calls: ids.iter().map(|id| vec![*id]).zip(calls).collect(),
+            keeps_empty: false,
+        };
+        source(
+            self.then(Plan::unit(), node)?,
+            fields,
+            "unnest",
+            alias,
+            false,
         )
     }
 }
