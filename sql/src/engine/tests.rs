@@ -395,3 +395,24 @@ fn a_write_inside_a_statement_is_rejected() {
         assert_eq!(error.code, code::READ_ONLY, "{sql}: {error}");
     }
 }
+
+#[test]
+fn only_a_question_about_tables_needs_their_list() {
+    let cases = [
+        ("SELECT 'int4'::regtype, format_type(23, NULL)", false),
+        ("SELECT set_config('jit', 'off', false)", false),
+        ("SELECT stream::name FROM events", false),
+        ("SELECT 1 FROM pg_class", true),
+        ("SELECT 1::regclass", true),
+        ("SELECT pg_table_is_visible(1)", true),
+    ];
+    let settings = Settings::default();
+    for (sql, is_needed) in cases {
+        let statement = parse_one(sql).expect(sql);
+        let (query, _) = classify(&statement).expect(sql);
+        let mut binder = Binder::new(&settings, None, Vec::new());
+        assert_eq!(binder.bind(query).is_err(), is_needed, "{sql}");
+        assert_eq!(binder.needs_table_list, is_needed, "{sql}");
+        assert!(!binder.needs_projections, "{sql}");
+    }
+}
