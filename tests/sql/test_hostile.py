@@ -123,12 +123,14 @@ EXPENSIVE = {
     ),
     "endless series": (ENDLESS, {"57014"}),
     "cross join": (
-        "SELECT sum(a.revision + b.revision + c.revision) FROM events a, events b, events c",
+        """SELECT sum(x.one + x.other + y.one)
+             FROM (SELECT a.revision AS one, b.revision AS other FROM events a, events b OFFSET 0) x,
+                  (SELECT a.revision AS one FROM events a, events b OFFSET 0) y""",
         {"53200", "57014"},
     ),
     "catalog join": (
         "SELECT count(*) FROM pg_attribute a, pg_attribute b, pg_attribute c",
-        {"53200", "54000", "57014"},
+        {"53200", "57014"},
     ),
 }
 

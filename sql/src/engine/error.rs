@@ -16,6 +16,7 @@ pub(crate) mod code {
     pub(crate) const PROTOCOL_VIOLATION: &str = "08P01";
     pub(crate) const NOT_SUPPORTED: &str = "0A000";
     pub(crate) const CARDINALITY_VIOLATION: &str = "21000";
+    pub(crate) const STRING_TOO_LONG: &str = "22001";
     pub(crate) const OUT_OF_RANGE: &str = "22003";
     pub(crate) const NULL_NOT_ALLOWED: &str = "22004";
     pub(crate) const INVALID_DATETIME_FORMAT: &str = "22007";
@@ -35,9 +36,12 @@ pub(crate) mod code {
     pub(crate) const UNTRANSLATABLE_CHARACTER: &str = "22P05";
     pub(crate) const READ_ONLY: &str = "25006";
     pub(crate) const INVALID_PASSWORD: &str = "28P01";
+    pub(crate) const UNDEFINED_SCHEMA: &str = "3F000";
     pub(crate) const SERIALIZATION_FAILURE: &str = "40001";
     pub(crate) const INSUFFICIENT_PRIVILEGE: &str = "42501";
     pub(crate) const SYNTAX_ERROR: &str = "42601";
+    pub(crate) const INVALID_NAME: &str = "42602";
+    pub(crate) const DUPLICATE_COLUMN: &str = "42701";
     pub(crate) const AMBIGUOUS_COLUMN: &str = "42702";
     pub(crate) const UNDEFINED_COLUMN: &str = "42703";
     pub(crate) const UNDEFINED_OBJECT: &str = "42704";
@@ -64,7 +68,7 @@ pub(crate) mod code {
 }
 
 /// The reason why a statement failed.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub(crate) struct Error {
     /// The SQLSTATE.
@@ -104,6 +108,11 @@ impl Error {
     /// Reports a defect of this program.
     pub(crate) fn internal(what: impl fmt::Display) -> Self {
         Error::new(code::INTERNAL, format!("internal error: {what}"))
+    }
+
+    /// True if a value or a number of rows is the cause: the classes 21 and 22.
+    pub(crate) fn is_caused_by_data(&self) -> bool {
+        matches!(&self.code[..2], "21" | "22")
     }
 
     pub(crate) fn division_by_zero() -> Self {

@@ -19,6 +19,8 @@ pub(super) fn context(zone: &str) -> Context {
         settings,
         now: 0,
         position: None,
+        catalog: Arc::new(Catalog::new("admin", &[])),
+        session: None,
     }
 }
 
@@ -360,8 +362,10 @@ fn a_condition_protects_the_expressions_after_it() {
 #[test]
 fn what_the_engine_does_not_implement_is_rejected_instead_of_ignored() {
     for sql in [
-        "SELECT 1.5::real",
+        "SELECT '10:00'::timetz",
         "SELECT ln(2.0)",
+        "SELECT 'a' LIKE 'a' ESCAPE '/'::text",
+        "SELECT 'a' LIKE 'a' ESCAPE NULL || '/'",
         "SELECT e FROM events e",
         "SELECT 1 FROM events ORDER BY revision FETCH FIRST 1 ROW WITH TIES",
         "EXPLAIN (FORMAT json) SELECT 1",
@@ -369,6 +373,15 @@ fn what_the_engine_does_not_implement_is_rejected_instead_of_ignored() {
         let error = program(sql, &Settings::default()).expect_err(sql);
         assert_eq!(error.code, code::NOT_SUPPORTED, "{sql}: {error}");
     }
+}
+
+#[test]
+fn each_spelling_of_as_of_is_the_same_clause() -> Result<()> {
+    let parse = |clause: &str| parse_one(&format!("SELECT 1 FROM events {clause} '2h' AS e"));
+    for clause in ["FOR SYSTEM_TIME AS OF", "for timestamp as of"] {
+        assert_eq!(parse(clause)?, parse("AS OF")?, "{clause}");
+    }
+    Ok(())
 }
 
 #[test]
@@ -380,5 +393,26 @@ fn a_write_inside_a_statement_is_rejected() {
     ] {
         let error = program(sql, &Settings::default()).expect_err(sql);
         assert_eq!(error.code, code::READ_ONLY, "{sql}: {error}");
+    }
+}
+
+#[test]
+fn only_a_question_about_tables_needs_their_list() {
+    let cases = [
+        ("SELECT 'int4'::regtype, format_type(23, NULL)", false),
+        ("SELECT set_config('jit', 'off', false)", false),
+        ("SELECT stream::name FROM events", false),
+        ("SELECT 1 FROM pg_class", true),
+        ("SELECT 1::regclass", true),
+        ("SELECT pg_table_is_visible(1)", true),
+    ];
+    let settings = Settings::default();
+    for (sql, is_needed) in cases {
+        let statement = parse_one(sql).expect(sql);
+        let (query, _) = classify(&statement).expect(sql);
+        let mut binder = Binder::new(&settings, None, Vec::new());
+        assert_eq!(binder.bind(query).is_err(), is_needed, "{sql}");
+        assert_eq!(binder.needs_table_list, is_needed, "{sql}");
+        assert!(!binder.needs_projections, "{sql}");
     }
 }

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
-use super::coerce::comparison_type;
+use super::coerce::{comparison_type, type_name};
 use super::expr::{Special, forbid};
 use super::{Binder, builtin_name, literal, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::aggregate::{Aggregate, Fold};
+use crate::engine::functions::catalog::EXPAND_TO_RECORDS;
 use crate::engine::functions::{self, Body, Function};
 use crate::engine::plan::{Comparison, Direction, Expr, Op};
 use crate::engine::types::Type;
+use crate::engine::types::system::NAME;
 
 /// The functions whose argument can be a whole row.
 const ROW_TO_JSON: [&str; 5] = [
@@ -54,6 +56,9 @@ impl Binder<'_> {
                 .collect::<Vec<_>>()
         };
         let function = functions::resolve(name, &types(&arguments))?;
+        if function.reads_tables {
+            self.list_tables()?;
+        }
         let mut converted = Vec::new();
         for (index, argument) in arguments.into_iter().enumerate() {
             converted.push(match function.parameter(index) {
@@ -65,7 +70,9 @@ impl Binder<'_> {
                         format!("an argument of {name} needs a type cast"),
                     ));
                 }
-                Type::Any | Type::AnyArray => self.typed(argument)?,
+                Type::Any | Type::AnyArray => {
+                    self.polymorphic_argument(function, index, argument)?
+                }
                 parameter => self.cast(argument, parameter)?,
             });
         }
@@ -139,11 +146,9 @@ impl Binder<'_> {
             "localtimestamp" => ("now", Type::Timestamp),
             "current_date" => ("now", Type::Date),
             "localtime" => ("now", Type::Time),
-            "user" | "current_user" | "current_role" | "session_user" => {
-                ("current_user", Type::Text)
-            }
-            "current_catalog" => ("current_database", Type::Text),
-            "current_schema" => ("current_schema", Type::Text),
+            "user" | "current_user" | "current_role" | "session_user" => ("current_user", NAME),
+            "current_catalog" => ("current_database", NAME),
+            "current_schema" => ("current_schema", NAME),
             _ => return Ok(None),
         };
         let call = self.call(function, Vec::new())?;
@@ -213,11 +218,17 @@ impl Binder<'_> {
             }
             name = "to_json".to_owned();
         }
+        if name == "_pg_expandarray" {
+            name = EXPAND_TO_RECORDS.to_owned();
+        }
         let is_plain = !has_suffix && list.duplicate_treatment.is_none() && list.clauses.is_empty();
         if is_plain
             && ["coalesce", "greatest", "least", "nullif", "grouping"].contains(&name.as_str())
         {
             return self.conditional(&name, arguments);
+        }
+        if let ("pg_typeof", [value], true) = (name.as_str(), &arguments[..], is_plain) {
+            return type_name(value.clone());
         }
         if let ("date", [value], true) = (name.as_str(), &arguments[..], is_plain) {
             return self.cast(value.clone(), Type::Date);
@@ -363,22 +374,24 @@ impl Binder<'_> {
                 Expr::new(Op::Coalesce, arguments, ty)
             }
             ("greatest" | "least", [_, ..]) => {
-                let ty = comparison_type(
+                comparison_type(
                     Comparison::Less,
                     arguments.iter().map(|argument| argument.ty),
                 )?;
+                let (arguments, ty) = self.unify(name, arguments)?;
                 let wanted = if name == "least" {
                     Ordering::Less
                 } else {
                     Ordering::Greater
                 };
-                Expr::new(Op::Extreme(wanted), self.cast_all(arguments, ty)?, ty)
+                Expr::new(Op::Extreme(wanted), arguments, ty)
             }
             ("nullif", [value, other]) => {
                 // The value is converted only if PostgreSQL has no `=` for the two types as they are.
                 let is_equal = self.compare(value.clone(), Comparison::Equal, other.clone())?;
                 let compared = &is_equal.args[0];
                 let keeps_type = compared.ty.is_integer()
+                    || matches!(value.ty, Type::Float4 | NAME)
                     || matches!(compared.ty, Type::Timestamp | Type::Timestamptz);
                 let result = self.copy(if keeps_type && value.ty != Type::Unknown {
                     value

@@ -2,6 +2,7 @@
 
 use sqlparser::ast::{self, DataType, ExactNumberInfo, TimezoneInfo};
 
+use super::catalog::{cast_result, parameter};
 use super::subquery::{SubqueryId, SubqueryNames};
 use super::{Binder, builtin_name, name_of, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
@@ -74,11 +75,8 @@ impl Binder<'_> {
                 }
                 self.parameters
                     .resize(self.parameters.len().max(number), Type::Unknown);
-                Ok(Expr::new(
-                    Op::Parameter(number - 1),
-                    Vec::new(),
-                    self.parameters[number - 1],
-                ))
+                self.use_type(self.parameters[number - 1])?;
+                Ok(parameter(number - 1, self.parameters[number - 1]))
             }
             other => Err(unsupported(other)),
         }
@@ -116,6 +114,7 @@ impl Binder<'_> {
 
     pub(super) fn explicit_cast(&mut self, expr: Expr, target: &DataType) -> Result<Expr> {
         let (ty, modifier, _) = data_type(target)?;
+        let ty = cast_result(expr.ty, ty);
         let converted = self.cast(expr, ty)?;
         Ok(if modifier == Modifier::None {
             converted
@@ -163,11 +162,16 @@ pub(crate) fn data_type(written: &DataType) -> Result<(Type, Modifier, String)> 
             };
             "numeric".to_owned()
         }
+        DataType::Char(None) | DataType::Character(None) => "bpchar".to_owned(),
         DataType::Boolean => "bool".to_owned(),
         DataType::SmallInt(None) => "int2".to_owned(),
         DataType::Int(None) | DataType::Integer(None) => "int4".to_owned(),
         DataType::BigInt(None) => "int8".to_owned(),
-        DataType::DoublePrecision | DataType::Float(ExactNumberInfo::None) => "float8".to_owned(),
+        DataType::Real | DataType::Float(ExactNumberInfo::Precision(1..=24)) => "float4".to_owned(),
+        DataType::DoublePrecision
+        | DataType::Float(ExactNumberInfo::None | ExactNumberInfo::Precision(25..=53)) => {
+            "float8".to_owned()
+        }
         DataType::Time(None, TimezoneInfo::WithoutTimeZone) => "time".to_owned(),
         DataType::Timestamp(None, TimezoneInfo::WithoutTimeZone) => "timestamp".to_owned(),
         DataType::Timestamp(None, TimezoneInfo::WithTimeZone) => "timestamptz".to_owned(),
@@ -181,9 +185,6 @@ pub(crate) fn data_type(written: &DataType) -> Result<(Type, Modifier, String)> 
     };
     match Type::from_name(&name) {
         Some(ty) => Ok((ty, modifier, name)),
-        None if name == "real" || name == "float4" => {
-            Err(Error::unsupported("the type real").with_hint("Use double precision or numeric."))
-        }
         None => Err(Error::unsupported(format!("the type {name}"))),
     }
 }

@@ -2,9 +2,9 @@
 
 use super::{Arguments, Registry, RowSet, Scalar, invalid_parameter};
 use crate::engine::error::{Error, Result, code};
-use crate::engine::types::Type::{Float8, Int2, Int4, Int8, Numeric};
+use crate::engine::types::Type::{Float4, Float8, Int2, Int4, Int8, Numeric};
 use crate::engine::types::cast::integer;
-use crate::engine::types::{self, Rounding, Value};
+use crate::engine::types::{self, Rounding, Value, float};
 
 const USE_FLOAT: &str = "Cast the argument to double precision.";
 
@@ -12,8 +12,12 @@ const RADIANS_PER_DEGREE: f64 = std::f64::consts::PI / 180.0;
 
 pub(super) fn register(registry: &mut Registry) {
     register_integers(registry);
-    register_numerics(registry);
-    register_floats(registry);
+    register_numeric_operators(registry);
+    register_numeric_functions(registry);
+    register_reals(registry);
+    register_float_operators(registry);
+    register_float_functions(registry);
+    register_angles(registry);
 }
 
 fn register_integers(r: &mut Registry) {
@@ -53,7 +57,7 @@ fn register_integers(r: &mut Registry) {
     }
 }
 
-fn register_numerics(r: &mut Registry) {
+fn register_numeric_operators(r: &mut Registry) {
     let binary: [(&str, Scalar); 10] = [
         ("+", |a| numeric(a[0].numeric().add(a[1].numeric()))),
         ("-", |a| numeric(a[0].numeric().subtract(a[1].numeric()))),
@@ -74,7 +78,9 @@ fn register_numerics(r: &mut Registry) {
     for (name, body) in binary {
         r.scalar(name, &[Numeric, Numeric], Numeric, body);
     }
+}
 
+fn register_numeric_functions(r: &mut Registry) {
     let unary: [(&str, Scalar); 8] = [
         ("+", |a| Ok(a[0].to_static())),
         ("-", |a| Ok(Value::Numeric(a[0].numeric().negate()))),
@@ -109,20 +115,44 @@ fn register_numerics(r: &mut Registry) {
     }
 }
 
-fn register_floats(r: &mut Registry) {
-    let binary: [(&str, Scalar); 7] = [
+/// Only these operations return a `real`, and only if all operands are. A double has enough bits that
+/// rounding its result again gives the nearest `real`.
+fn register_reals(r: &mut Registry) {
+    let binary: [(&str, Scalar); 4] = [
+        ("+", |a| float::narrow(a[0].float() + a[1].float())),
+        ("-", |a| float::narrow(a[0].float() - a[1].float())),
+        ("*", |a| float::narrow(a[0].float() * a[1].float())),
+        ("/", |a| float::narrow(divide_floats(a)?.float())),
+    ];
+    for (name, body) in binary {
+        r.scalar(name, &[Float4, Float4], Float4, body);
+    }
+    r.scalar("+", &[Float4], Float4, |a| Ok(a[0].to_static()));
+    r.scalar("-", &[Float4], Float4, |a| float::narrow(-a[0].float()));
+    r.scalar("abs", &[Float4], Float4, |a| {
+        float::narrow(a[0].float().abs())
+    });
+}
+
+fn register_float_operators(r: &mut Registry) {
+    let binary: [(&str, Scalar); 4] = [
         ("+", |a| finite(a, a[0].float() + a[1].float())),
         ("-", |a| finite(a, a[0].float() - a[1].float())),
         ("*", |a| nonzero(a, a[0].float() * a[1].float())),
         ("/", divide_floats),
-        ("^", power),
-        ("power", power),
-        ("pow", power),
     ];
     for (name, body) in binary {
-        r.scalar(name, &[Float8, Float8], Float8, body);
+        // The mixed overloads make `real + integer` a double, as in PostgreSQL.
+        for parameters in [[Float8, Float8], [Float4, Float8], [Float8, Float4]] {
+            r.scalar(name, &parameters, Float8, body);
+        }
     }
+    for name in ["^", "power", "pow"] {
+        r.scalar(name, &[Float8, Float8], Float8, power);
+    }
+}
 
+fn register_float_functions(r: &mut Registry) {
     let unary: [(&str, Scalar); 14] = [
         ("+", |a| Ok(a[0].to_static())),
         ("-", |a| Ok(Value::Float(-a[0].float()))),
@@ -148,22 +178,6 @@ fn register_floats(r: &mut Registry) {
     for (name, body) in unary {
         r.scalar(name, &[Float8], Float8, body);
     }
-    let trigonometric: [(&str, Scalar); 8] = [
-        ("sin", |a| real(a, a[0].float().sin())),
-        ("cos", |a| real(a, a[0].float().cos())),
-        ("tan", |a| real(a, a[0].float().tan())),
-        ("asin", |a| real(a, a[0].float().asin())),
-        ("acos", |a| real(a, a[0].float().acos())),
-        ("atan", |a| real(a, a[0].float().atan())),
-        ("radians", |a| nonzero(a, a[0].float() * RADIANS_PER_DEGREE)),
-        ("degrees", |a| nonzero(a, a[0].float() / RADIANS_PER_DEGREE)),
-    ];
-    for (name, body) in trigonometric {
-        r.scalar(name, &[Float8], Float8, body);
-    }
-    r.scalar("atan2", &[Float8, Float8], Float8, |a| {
-        Ok(Value::Float(a[0].float().atan2(a[1].float())))
-    });
     r.scalar(
         "width_bucket",
         &[Float8, Float8, Float8, Int4],
@@ -175,6 +189,25 @@ fn register_floats(r: &mut Registry) {
     });
     r.scalar("random", &[], Float8, |_| Ok(Value::Float(rand::random())))
         .is_volatile = true;
+}
+
+fn register_angles(r: &mut Registry) {
+    let trigonometric: [(&str, Scalar); 8] = [
+        ("sin", |a| in_domain(a, a[0].float().sin())),
+        ("cos", |a| in_domain(a, a[0].float().cos())),
+        ("tan", |a| in_domain(a, a[0].float().tan())),
+        ("asin", |a| in_domain(a, a[0].float().asin())),
+        ("acos", |a| in_domain(a, a[0].float().acos())),
+        ("atan", |a| in_domain(a, a[0].float().atan())),
+        ("radians", |a| nonzero(a, a[0].float() * RADIANS_PER_DEGREE)),
+        ("degrees", |a| nonzero(a, a[0].float() / RADIANS_PER_DEGREE)),
+    ];
+    for (name, body) in trigonometric {
+        r.scalar(name, &[Float8], Float8, body);
+    }
+    r.scalar("atan2", &[Float8, Float8], Float8, |a| {
+        Ok(Value::Float(a[0].float().atan2(a[1].float())))
+    });
 }
 
 fn divisor(arguments: &Arguments<'_>) -> Result<i64> {
@@ -219,10 +252,7 @@ pub(crate) fn finite(arguments: &[Value<'_>], result: f64) -> Result<Value<'stat
             .iter()
             .all(|argument| argument.float().is_finite())
     {
-        return Err(Error::new(
-            code::OUT_OF_RANGE,
-            "value out of range: overflow",
-        ));
+        return Err(float::overflow());
     }
     Ok(Value::Float(result))
 }
@@ -234,10 +264,7 @@ fn nonzero(arguments: &[Value<'_>], result: f64) -> Result<Value<'static>> {
             .iter()
             .all(|argument| argument.float().is_finite() && argument.float() != 0.0)
     {
-        return Err(Error::new(
-            code::OUT_OF_RANGE,
-            "value out of range: underflow",
-        ));
+        return Err(float::underflow());
     }
     finite(arguments, result)
 }
@@ -290,7 +317,7 @@ fn logarithm(arguments: &Arguments<'_>, logarithm: fn(f64) -> f64) -> Result<Val
 }
 
 /// Rejects the result for an argument outside of a function's domain.
-fn real(arguments: &Arguments<'_>, result: f64) -> Result<Value<'static>> {
+fn in_domain(arguments: &Arguments<'_>, result: f64) -> Result<Value<'static>> {
     if result.is_nan() && !arguments[0].float().is_nan() {
         return Err(Error::new(code::OUT_OF_RANGE, "input is out of range"));
     }

@@ -9,23 +9,27 @@
 
 pub(crate) mod aggregate;
 mod array;
+pub(crate) mod catalog;
 mod format;
 mod format_number;
 mod json;
 mod math;
 pub(crate) mod pattern;
+mod privileges;
 mod read_time;
+pub(crate) mod record;
 mod session;
 mod text;
 mod time;
 pub(crate) mod window;
 
 use std::fmt;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use self::aggregate::Fold;
 use self::window::Ranking;
 use super::Settings;
+use super::catalog::{Catalog, SessionState};
 use super::error::{Error, Result, code};
 use super::types::{Type, Value, Zone};
 
@@ -40,9 +44,11 @@ static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
     read_time::register(&mut registry);
     array::register(&mut registry);
     json::register(&mut registry);
+    record::register(&mut registry);
     session::register(&mut registry);
     aggregate::register(&mut registry);
     window::register(&mut registry);
+    catalog::register(&mut registry);
     registry
 });
 
@@ -54,11 +60,20 @@ pub(crate) struct Context {
     pub(crate) now: i64,
     /// The result of `annals_position()`, if the statement uses the log.
     pub(crate) position: Option<u64>,
+    pub(crate) catalog: Arc<Catalog>,
+    /// `None` in tests that have no session.
+    pub(crate) session: Option<Arc<dyn SessionState>>,
 }
 
 impl Context {
     pub(crate) fn zone(&self) -> Zone {
         self.settings.time_zone
+    }
+
+    /// Returns the session that runs the statement.
+    pub(crate) fn session(&self) -> Result<&dyn SessionState> {
+        let session = self.session.as_deref();
+        session.ok_or_else(|| Error::internal("the statement has no session"))
     }
 }
 
@@ -79,6 +94,8 @@ impl<'a> std::ops::Deref for Arguments<'a> {
 }
 
 pub(crate) type Scalar = fn(&Arguments<'_>) -> Result<Value<'static>>;
+/// Takes a JSON value, a key and the type of the result, which may borrow from the JSON value.
+pub(crate) type Borrowing = for<'a> fn(&'a str, &str, Type) -> Result<Value<'a>>;
 /// The rows of a set-returning function.
 pub(crate) type RowSet = Box<dyn Iterator<Item = Vec<Value<'static>>> + Send>;
 pub(crate) type SetReturning = fn(&Arguments<'_>) -> Result<RowSet>;
@@ -108,7 +125,11 @@ pub(crate) struct Function {
     pub(crate) is_strict: bool,
     /// True if two calls with the same arguments may differ.
     pub(crate) is_volatile: bool,
+    /// True if it needs a catalog that lists the tables.
+    pub(crate) reads_tables: bool,
     pub(crate) body: Body,
+    /// Gives the same result as the body without a copy, if the first argument is in a batch.
+    pub(crate) borrowing: Option<Borrowing>,
 }
 
 impl PartialEq for Function {
@@ -145,6 +166,14 @@ impl Function {
         self.is_variadic || matches!(self.body, Body::Aggregate(Fold::Count | Fold::JsonObject))
     }
 
+    /// True if it only counts its arguments or passes them on, and so never needs their text.
+    pub(crate) fn ignores_text(&self) -> bool {
+        matches!(
+            self.result,
+            Type::Any | Type::AnyArray | Type::Int4 | Type::Int8
+        )
+    }
+
     pub(crate) fn is_operator(&self) -> bool {
         is_operator(self.name)
     }
@@ -161,6 +190,11 @@ impl Function {
 
     fn variadic(&mut self) -> &mut Self {
         self.is_variadic = true;
+        self
+    }
+
+    fn reading_tables(&mut self) -> &mut Self {
+        self.reads_tables = true;
         self
     }
 
@@ -187,7 +221,9 @@ impl Registry {
             is_variadic: false,
             is_strict: true,
             is_volatile: false,
+            reads_tables: false,
             body,
+            borrowing: None,
         });
         self.0.last_mut().expect("one was added")
     }
@@ -223,44 +259,67 @@ pub(crate) fn resolve(name: &str, arguments: &[Type]) -> Result<&'static Functio
         .iter()
         .filter(|function| function.name == name && function.accepts(arguments))
         .collect();
-    let positions = || arguments.iter().copied().enumerate();
-    let known = || positions().filter(|(_, ty)| *ty != Type::Unknown);
 
-    // An untyped operand of a binary operator has the type of the other one, if that is possible.
-    if let (true, [Type::Unknown, other] | [other, Type::Unknown]) = (is_operator(name), arguments)
-    {
-        keep_best(&mut candidates, |function| {
-            usize::from(function.parameters == [*other, *other])
-        });
+    // Each step keeps the best of the candidates that are left.
+    if is_operator(name) {
+        prefer_equal_operands(&mut candidates, arguments);
     }
+    prefer_fewest_conversions(&mut candidates, arguments);
+    prefer_categories(&mut candidates, arguments);
+    prefer_type_of_others(&mut candidates, arguments);
 
-    // Prefer exact matches, then conversions to the preferred type of a category.
-    keep_best(&mut candidates, |function| {
-        known()
-            .filter(|(index, ty)| function.parameter(*index) == *ty)
+    let function = match candidates[..] {
+        [] => return Err(undefined(name, arguments)),
+        [function] => function,
+        _ => return Err(ambiguous(name, arguments)),
+    };
+    match function.body {
+        Body::Rejected(hint) => Err(Error::unsupported(describe(name, arguments)).with_hint(hint)),
+        _ => Ok(function),
+    }
+}
+
+/// An untyped operand of a binary operator has the type of the other one, if that is possible.
+fn prefer_equal_operands(candidates: &mut Vec<&'static Function>, arguments: &[Type]) {
+    if let [Type::Unknown, other] | [other, Type::Unknown] = *arguments {
+        keep_best(candidates, |function| function.parameters == [other, other]);
+    }
+}
+
+/// Prefers exact matches, then conversions to the preferred type of a category.
+fn prefer_fewest_conversions(candidates: &mut Vec<&'static Function>, arguments: &[Type]) {
+    let count = |function: &Function, fits: fn(Type, Type) -> bool| {
+        let typed = arguments
+            .iter()
+            .enumerate()
+            .filter(|(_, ty)| **ty != Type::Unknown);
+        typed
+            .filter(|(index, ty)| fits(**ty, function.parameter(*index)))
             .count()
+    };
+    keep_best(candidates, |function| {
+        count(function, |ty, parameter| ty == parameter)
     });
-    keep_best(&mut candidates, |function| {
-        let is_good = |(index, ty): &(usize, Type)| {
-            let parameter = function.parameter(*index);
-            parameter == *ty || parameter.is_preferred()
-        };
-        known().filter(is_good).count()
+    keep_best(candidates, |function| {
+        count(function, |ty, parameter| {
+            ty == parameter || parameter.is_preferred()
+        })
     });
+}
 
-    // An untyped argument is text if possible. Otherwise all candidates must agree on its category.
-    let mut untyped: Vec<_> = (0..arguments.len())
-        .filter(|index| arguments[*index] == Type::Unknown)
-        .collect();
+/// An untyped argument is text if possible. Otherwise all candidates must agree on its category, and
+/// it gets the preferred type of that.
+fn prefer_categories(candidates: &mut Vec<&'static Function>, arguments: &[Type]) {
+    let untyped = (0..arguments.len()).filter(|index| arguments[*index] == Type::Unknown);
     if !untyped
-        .iter()
-        .all(|index| has_one_category(&candidates, *index))
+        .clone()
+        .all(|index| has_one_category(candidates, index))
     {
-        untyped.clear();
+        return;
     }
     for index in untyped {
-        keep_best(&mut candidates, |function| {
-            usize::from(function.parameter(index) == Type::Text)
+        keep_best(candidates, |function| {
+            function.parameter(index) == Type::Text
         });
         let mut types = candidates.iter().map(|function| function.parameter(index));
         if let Some(preferred) = types.clone().find(|ty| ty.is_preferred())
@@ -269,29 +328,16 @@ pub(crate) fn resolve(name: &str, arguments: &[Type]) -> Result<&'static Functio
             candidates.retain(|function| function.parameter(index) == preferred);
         }
     }
+}
 
-    // Finally, untyped arguments have the type that all others have.
-    if let Some((_, first)) = known().next()
-        && known().all(|(_, ty)| ty == first)
+/// If all typed arguments have one type, the untyped ones have it too.
+fn prefer_type_of_others(candidates: &mut Vec<&'static Function>, arguments: &[Type]) {
+    let mut typed = arguments.iter().filter(|ty| **ty != Type::Unknown);
+    if let Some(first) = typed.next()
+        && typed.all(|ty| ty == first)
     {
-        keep_best(&mut candidates, |function| {
-            usize::from(function.accepts(&vec![first; arguments.len()]))
-        });
-    }
-
-    match candidates[..] {
-        [] => Err(undefined(name, arguments)),
-        [function] => match function.body {
-            Body::Rejected(hint) => {
-                Err(Error::unsupported(describe(name, arguments)).with_hint(hint))
-            }
-            _ => Ok(function),
-        },
-        _ => Err(Error::new(
-            code::AMBIGUOUS_FUNCTION,
-            format!("{} is not unique", describe(name, arguments)),
-        )
-        .with_hint("Add explicit type casts.")),
+        let assumed = vec![*first; arguments.len()];
+        keep_best(candidates, |function| function.accepts(&assumed));
     }
 }
 
@@ -307,7 +353,7 @@ fn has_one_category(candidates: &[&'static Function], index: usize) -> bool {
     categories.contains(&Type::Text) || categories.windows(2).all(|pair| pair[0] == pair[1])
 }
 
-fn keep_best(candidates: &mut Vec<&'static Function>, score: impl Fn(&Function) -> usize) {
+fn keep_best<S: Ord>(candidates: &mut Vec<&'static Function>, score: impl Fn(&Function) -> S) {
     let best = candidates.iter().map(|function| score(function)).max();
     candidates.retain(|function| Some(score(function)) == best);
 }
@@ -321,6 +367,11 @@ fn describe(name: &str, arguments: &[Type]) -> String {
             format!("function {name}({})", types.join(", "))
         }
     }
+}
+
+fn ambiguous(name: &str, arguments: &[Type]) -> Error {
+    let message = format!("{} is not unique", describe(name, arguments));
+    Error::new(code::AMBIGUOUS_FUNCTION, message).with_hint("Add explicit type casts.")
 }
 
 pub(crate) fn undefined(name: &str, arguments: &[Type]) -> Error {
@@ -366,8 +417,13 @@ mod tests {
             "session_user",
             "version",
         ];
+        // The functions of the catalog come last. `catalog.sql` compares them.
+        let mut of_catalog = Registry(Vec::new());
+        catalog::register(&mut of_catalog);
+        let general = &REGISTRY.0[..REGISTRY.0.len() - of_catalog.0.len()];
+
         let mut missing = Vec::new();
-        for function in &REGISTRY.0 {
+        for function in general {
             let name = function.name;
             if matches!(function.body, Body::Rejected(_)) {
                 continue;

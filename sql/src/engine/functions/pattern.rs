@@ -15,7 +15,7 @@ use std::str::Chars;
 use regex_automata::meta::Regex;
 use regex_automata::{Anchored, Input, MatchKind};
 
-use super::{Arguments, Registry};
+use super::{Arguments, Registry, RowSet};
 use crate::engine::error::{Error, Result, code, excerpt};
 use crate::engine::types::Type::{self, Bool, Text};
 use crate::engine::types::Value;
@@ -25,7 +25,13 @@ const CACHED_MAX: usize = 16;
 /// The characters of `\s` in the collation `C`.
 const SPACE: &str = r"\t-\r ";
 
-pub(super) fn register(r: &mut Registry) {
+pub(super) fn register(registry: &mut Registry) {
+    register_like(registry);
+    register_tests(registry);
+    register_extraction(registry);
+}
+
+fn register_like(r: &mut Registry) {
     r.scalar("~~", &[Text, Text], Bool, |a| {
         like(a[0].str(), a[1].str(), false).map(Value::Bool)
     });
@@ -39,10 +45,14 @@ pub(super) fn register(r: &mut Registry) {
         Ok(Value::Bool(!like(a[0].str(), a[1].str(), true)?))
     });
     r.scalar("like_escape", &[Text, Text], Text, like_escape);
+}
 
-    r.scalar("~", &[Text, Text], Bool, |a| {
-        is_match(a, false).map(Value::Bool)
-    });
+fn register_tests(r: &mut Registry) {
+    for name in ["~", "regexp_like"] {
+        r.scalar(name, &[Text, Text], Bool, |a| {
+            is_match(a, false).map(Value::Bool)
+        });
+    }
     r.scalar("~*", &[Text, Text], Bool, |a| {
         is_match(a, true).map(Value::Bool)
     });
@@ -52,27 +62,24 @@ pub(super) fn register(r: &mut Registry) {
     r.scalar("!~*", &[Text, Text], Bool, |a| {
         Ok(Value::Bool(!is_match(a, true)?))
     });
+}
+
+fn register_extraction(r: &mut Registry) {
     r.scalar("substring", &[Text, Text], Text, |a| {
         match first_match(a)? {
             Value::Null => Ok(Value::Null),
             groups => Ok(groups.elements()[0].clone()),
         }
     });
-    r.scalar(
-        "regexp_match",
-        &[Text, Text],
-        Type::Array(&Text),
-        first_match,
-    );
-    r.scalar(
-        "regexp_match",
-        &[Text, Text, Text],
-        Type::Array(&Text),
-        first_match,
-    );
-    r.scalar("regexp_like", &[Text, Text], Bool, |a| {
-        is_match(a, false).map(Value::Bool)
-    });
+    for parameters in [&[Text, Text][..], &[Text, Text, Text]] {
+        r.scalar("regexp_match", parameters, Type::Array(&Text), first_match);
+        r.set(
+            "regexp_matches",
+            parameters,
+            Type::Array(&Text),
+            all_matches,
+        );
+    }
     r.scalar(
         "regexp_split_to_array",
         &[Text, Text],
@@ -206,62 +213,17 @@ impl Pattern {
     }
 
     fn compile(source: &str, ignores_case: bool) -> Option<Pattern> {
-        let mut out = String::from("(?s)");
-        let mut is_lazy = false;
-        let mut has_choices = false;
-        let mut can_repeat = false;
-        let mut characters = source.chars().peekable();
-
-        while let Some(character) = characters.next() {
-            let follows_atom = std::mem::replace(&mut can_repeat, true);
-            match character {
-                '*' | '+' | '?' | '{' => {
-                    if !follows_atom {
-                        return None;
-                    }
-                    has_choices |= out.ends_with(')');
-                    out.push(character);
-                    if character == '{' {
-                        translate_bounds(&mut characters, &mut out)?;
-                    }
-                    is_lazy |= characters.next_if_eq(&'?').is_some();
-                    can_repeat = false;
-                }
-                '(' | '|' | '^' | '$' => {
-                    out.push(character);
-                    has_choices |= character == '|';
-                    if character == '(' && characters.next_if_eq(&'?').is_some() {
-                        characters.next_if_eq(&':')?;
-                        out.push_str("?:");
-                    }
-                    can_repeat = false;
-                }
-                ')' | '.' => out.push(character),
-                '[' => translate_class(&mut characters, ignores_case, &mut out)?,
-                '\\' if characters.next_if_eq(&'y').is_some() => {
-                    out.push_str(r"(?-u:\b)");
-                    can_repeat = false;
-                }
-                _ => {
-                    out.push('[');
-                    if let Some(literal) = translate_member(character, &mut characters, &mut out)? {
-                        write_range(literal, literal, ignores_case, &mut out);
-                    }
-                    out.push(']');
-                }
-            }
-        }
-
+        let translation = Translation::of(source, ignores_case)?;
         let longest = Regex::builder()
             .configure(Regex::config().match_kind(MatchKind::All))
-            .build(&out);
+            .build(&translation.out);
         Some(Pattern {
             source: source.to_owned(),
             ignores_case,
-            first: Regex::new(&out).ok()?,
+            first: Regex::new(&translation.out).ok()?,
             longest: longest.ok()?,
-            is_lazy,
-            has_choices,
+            is_lazy: translation.is_lazy,
+            has_choices: translation.has_choices,
         })
     }
 
@@ -281,6 +243,57 @@ impl Pattern {
                 .anchored(Anchored::Yes),
         );
         Ok(longest.map(|end| first.start()..end.offset()))
+    }
+
+    /// Returns an array of the groups of a match, or of the match if the pattern has none.
+    fn groups(&self, text: &str, found: &Range<usize>) -> Result<Value<'static>> {
+        let count = self.first.captures_len();
+        let mut groups = Vec::new();
+        for group in usize::from(count > 1)..count {
+            let matched = self.group(text, found, group)?;
+            groups.push(matched.map_or(Value::Null, |matched| Value::text(matched.to_owned())));
+        }
+        Ok(Value::Array(groups.into()))
+    }
+
+    /// Returns the next match at or after an offset, and moves the offset past it.
+    fn find_next(&self, text: &str, offset: &mut usize) -> Result<Option<Range<usize>>> {
+        if *offset > text.len() {
+            return Ok(None);
+        }
+        let Some(found) = self.find(text, *offset)? else {
+            return Ok(None);
+        };
+        // After an empty match the search continues at the next character.
+        *offset = found.end;
+        if found.is_empty() {
+            *offset += text[found.end..].chars().next().map_or(1, char::len_utf8);
+        }
+        Ok(Some(found))
+    }
+
+    /// Appends a replacement, in which `\1` stands for a group and `\&` for the match.
+    fn expand(
+        &self,
+        replacement: &str,
+        text: &str,
+        found: &Range<usize>,
+        out: &mut String,
+    ) -> Result<()> {
+        let mut characters = replacement.chars().peekable();
+        while let Some(character) = characters.next() {
+            let escaped = characters
+                .next_if(|next| character == '\\' && matches!(next, '1'..='9' | '&' | '\\'));
+            match escaped {
+                None | Some('\\') => out.push(character),
+                Some(group) => {
+                    let group = group.to_digit(10).unwrap_or(0) as usize;
+                    out.push_str(self.group(text, found, group)?.unwrap_or_default());
+                }
+            }
+            Value::check_size(out.len())?;
+        }
+        Ok(())
     }
 
     /// Returns the text of a group within a match. Group 0 is the match.
@@ -308,6 +321,87 @@ impl Pattern {
             ));
         }
         Ok(captures.get_group(group).map(|span| &text[span.range()]))
+    }
+}
+
+/// A regular expression in the syntax of the library. The flags are those of [`Pattern`].
+#[derive(Default)]
+struct Translation {
+    out: String,
+    is_lazy: bool,
+    has_choices: bool,
+}
+
+impl Translation {
+    /// Returns `None` for an expression that is invalid or unsupported.
+    fn of(source: &str, ignores_case: bool) -> Option<Translation> {
+        // In PostgreSQL, `.` also matches a line break.
+        let mut translation = Translation {
+            out: "(?s)".to_owned(),
+            ..Translation::default()
+        };
+        let mut characters = source.chars().peekable();
+        let mut follows_atom = false;
+        while let Some(character) = characters.next() {
+            let mut is_atom = false;
+            match character {
+                '*' | '+' | '?' | '{' if !follows_atom => return None,
+                '*' | '+' | '?' | '{' => translation.quantifier(character, &mut characters)?,
+                '(' | '|' | '^' | '$' => translation.structure(character, &mut characters)?,
+                '\\' if characters.next_if_eq(&'y').is_some() => {
+                    translation.out.push_str(r"(?-u:\b)")
+                }
+                _ => {
+                    translation.atom(character, &mut characters, ignores_case)?;
+                    is_atom = true;
+                }
+            }
+            follows_atom = is_atom;
+        }
+        Some(translation)
+    }
+
+    fn quantifier(&mut self, first: char, rest: &mut Peekable<Chars<'_>>) -> Option<()> {
+        self.has_choices |= self.out.ends_with(')');
+        self.out.push(first);
+        if first == '{' {
+            translate_bounds(rest, &mut self.out)?;
+        }
+        self.is_lazy |= rest.next_if_eq(&'?').is_some();
+        Some(())
+    }
+
+    /// Translates an anchor, or the start of a group or of an alternative.
+    fn structure(&mut self, first: char, rest: &mut Peekable<Chars<'_>>) -> Option<()> {
+        self.out.push(first);
+        self.has_choices |= first == '|';
+        if first == '(' && rest.next_if_eq(&'?').is_some() {
+            rest.next_if_eq(&':')?;
+            self.out.push_str("?:");
+        }
+        Some(())
+    }
+
+    /// Translates something that a quantifier can follow.
+    fn atom(
+        &mut self,
+        first: char,
+        rest: &mut Peekable<Chars<'_>>,
+        ignores_case: bool,
+    ) -> Option<()> {
+        match first {
+            ')' | '.' => self.out.push(first),
+            '[' => translate_class(rest, ignores_case, &mut self.out)?,
+            // A single character becomes a class, which can hold both of its cases.
+            _ => {
+                self.out.push('[');
+                if let Some(literal) = translate_member(first, rest, &mut self.out)? {
+                    write_range(literal, literal, ignores_case, &mut self.out);
+                }
+                self.out.push(']');
+            }
+        }
+        Some(())
     }
 }
 
@@ -344,22 +438,8 @@ fn translate_class(
         }
         is_first = false;
 
-        if character == '['
-            && characters
-                .peek()
-                .is_some_and(|next| matches!(next, ':' | '.' | '='))
-        {
-            let name: String = characters
-                .by_ref()
-                .take_while(|next| *next != ']')
-                .collect();
-            let name = match name.as_str() {
-                ":upper:" | ":lower:" if ignores_case => ":alpha:",
-                ":alnum:" | ":alpha:" | ":digit:" | ":lower:" | ":punct:" | ":space:"
-                | ":upper:" | ":xdigit:" => &name,
-                _ => return None,
-            };
-            let _ = write!(out, "[{name}]");
+        if character == '[' && matches!(characters.peek(), Some(':' | '.' | '=')) {
+            translate_named_class(characters, ignores_case, out)?;
         } else if let Some(start) = translate_member(character, characters, out)? {
             let mut ahead = characters.clone();
             let end = match (ahead.next(), ahead.next()) {
@@ -370,6 +450,22 @@ fn translate_class(
             write_range(start, end, ignores_case, out);
         }
     }
+}
+
+/// Translates the rest of a class such as `[:digit:]`.
+fn translate_named_class(
+    characters: &mut Peekable<Chars<'_>>,
+    ignores_case: bool,
+    out: &mut String,
+) -> Option<()> {
+    let name: String = characters.take_while(|next| *next != ']').collect();
+    let name = match name.as_str() {
+        ":upper:" | ":lower:" if ignores_case => ":alpha:",
+        ":alnum:" | ":alpha:" | ":digit:" | ":lower:" | ":punct:" | ":space:" | ":upper:"
+        | ":xdigit:" => &name,
+        _ => return None,
+    };
+    write!(out, "[{name}]").ok()
 }
 
 /// Reads a character or an escape. Writes a class such as `\d`, or returns the literal character.
@@ -431,23 +527,36 @@ fn flags<'a>(flags: Option<&'a Value<'_>>, supported: &str) -> Result<&'a str> {
     }
 }
 
-/// Returns an array of the groups of the first match, or of the match if the pattern has none.
+/// Returns the groups of the first match.
 fn first_match(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     let text = arguments[0].str();
-    let pattern = Pattern::get(
-        arguments[1].str(),
-        flags(arguments.get(2), "i")?.contains('i'),
-    )?;
-    let Some(found) = pattern.find(text, 0)? else {
-        return Ok(Value::Null);
-    };
-    let count = pattern.first.captures_len();
-    let mut groups = Vec::new();
-    for group in usize::from(count > 1)..count {
-        let matched = pattern.group(text, &found, group)?;
-        groups.push(matched.map_or(Value::Null, |matched| Value::text(matched.to_owned())));
+    let flags = flags(arguments.get(2), "i")?;
+    let pattern = Pattern::get(arguments[1].str(), flags.contains('i'))?;
+    match pattern.find(text, 0)? {
+        Some(found) => pattern.groups(text, &found),
+        None => Ok(Value::Null),
     }
-    Ok(Value::Array(groups.into()))
+}
+
+/// Returns a row with the groups of the first match, or with the flag `g` one for each match.
+fn all_matches(arguments: &Arguments<'_>) -> Result<RowSet> {
+    let text = arguments[0].str();
+    let flags = flags(arguments.get(2), "gi")?;
+    let pattern = Pattern::get(arguments[1].str(), flags.contains('i'))?;
+
+    let mut matches = Vec::new();
+    let mut bytes = 0;
+    let mut offset = 0;
+    while let Some(found) = pattern.find_next(text, &mut offset)? {
+        let groups = pattern.groups(text, &found)?;
+        bytes += groups.size();
+        Value::check_size(bytes)?;
+        matches.push(groups);
+        if !flags.contains('g') {
+            break;
+        }
+    }
+    Ok(Box::new(matches.into_iter().map(|groups| vec![groups])))
 }
 
 fn replace(arguments: &Arguments<'_>) -> Result<Value<'static>> {
@@ -458,35 +567,13 @@ fn replace(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     let mut out = String::new();
     let mut copied = 0;
     let mut offset = 0;
-    while offset <= text.len() {
-        let Some(found) = pattern.find(text, offset)? else {
-            break;
-        };
+    while let Some(found) = pattern.find_next(text, &mut offset)? {
         out.push_str(&text[copied..found.start]);
-        let mut replacement = arguments[2].str().chars().peekable();
-        while let Some(character) = replacement.next() {
-            let escaped = replacement
-                .next_if(|next| character == '\\' && matches!(next, '1'..='9' | '&' | '\\'));
-            match escaped {
-                None | Some('\\') => out.push(character),
-                Some(group) => {
-                    let group = group.to_digit(10).unwrap_or(0) as usize;
-                    out.push_str(pattern.group(text, &found, group)?.unwrap_or_default());
-                }
-            }
-            Value::check_size(out.len())?;
-        }
+        pattern.expand(arguments[2].str(), text, &found, &mut out)?;
         copied = found.end;
         if !flags.contains('g') {
             break;
         }
-        // After an empty match the search continues at the next character.
-        let skipped = if found.is_empty() {
-            text[found.end..].chars().next().map_or(1, char::len_utf8)
-        } else {
-            0
-        };
-        offset = found.end + skipped;
     }
     out.push_str(&text[copied..]);
     Ok(Value::text(out))
@@ -499,7 +586,7 @@ fn split(arguments: &Arguments<'_>) -> Result<Vec<Value<'static>>> {
     let mut parts = Vec::new();
     let mut part_start = 0;
     let mut offset = 0;
-    while let Some(found) = pattern.find(text, offset)? {
+    while let Some(found) = pattern.find_next(text, &mut offset)? {
         if found.start == text.len() {
             break;
         }
@@ -508,11 +595,6 @@ fn split(arguments: &Arguments<'_>) -> Result<Vec<Value<'static>>> {
             parts.push(Value::text(text[part_start..found.start].to_owned()));
             part_start = found.end;
         }
-        offset = if found.is_empty() {
-            text.ceil_char_boundary(found.end + 1)
-        } else {
-            found.end
-        };
     }
     parts.push(Value::text(text[part_start..].to_owned()));
     Ok(parts)

@@ -1,19 +1,32 @@
 //! Functions of strings, bytes and arrays. As in the collation `C`, only ASCII letters have a case.
 
+use std::fmt::Write as _;
+
+use md5::{Digest as _, Md5};
+
 use super::{Arguments, Registry, invalid_parameter};
+use crate::engine::catalog::quote_identifier;
 use crate::engine::error::{Error, Result, code};
 use crate::engine::types::Type::{self, Any, AnyArray, Bool, Bytea, Int4, Text};
 use crate::engine::types::Value;
 
 pub(super) fn register(registry: &mut Registry) {
-    register_strings(registry);
+    register_concatenation(registry);
+    register_characters(registry);
+    register_searching(registry);
+    register_substrings(registry);
+    register_padding(registry);
+    register_replacement(registry);
     register_bytes(registry);
     register_arrays(registry);
 }
 
-fn register_strings(r: &mut Registry) {
+fn register_concatenation(r: &mut Registry) {
     r.scalar("||", &[Text, Text], Text, |a| join(a, "", a));
     r.scalar("concat", &[Any], Text, |a| join(a, "", a))
+        .variadic()
+        .accepting_nulls();
+    r.scalar("format", &[Text, Any], Text, format)
         .variadic()
         .accepting_nulls();
     r.scalar("concat_ws", &[Text, Any], Text, |a| match &a[0] {
@@ -22,7 +35,9 @@ fn register_strings(r: &mut Registry) {
     })
     .variadic()
     .accepting_nulls();
+}
 
+fn register_characters(r: &mut Registry) {
     for name in ["length", "char_length", "character_length"] {
         r.scalar(name, &[Text], Int4, |a| count(a[0].str().chars().count()));
     }
@@ -32,6 +47,7 @@ fn register_strings(r: &mut Registry) {
     r.scalar("upper", &[Text], Text, |a| {
         text(a[0].str().to_ascii_uppercase())
     });
+    r.scalar("initcap", &[Text], Text, initcap);
     r.scalar("reverse", &[Text], Text, |a| {
         text(a[0].str().chars().rev().collect::<String>())
     });
@@ -47,16 +63,22 @@ fn register_strings(r: &mut Registry) {
             )),
         }
     });
+}
+
+fn register_searching(r: &mut Registry) {
     for name in ["starts_with", "^@"] {
         r.scalar(name, &[Text, Text], Bool, |a| {
             Ok(Value::Bool(a[0].str().starts_with(a[1].str())))
         });
     }
+    r.scalar("split_part", &[Text, Text, Int4], Text, split_part);
     r.scalar("strpos", &[Text, Text], Int4, |a| {
         let offset = a[0].str().find(a[1].str());
         count(offset.map_or(0, |offset| a[0].str()[..offset].chars().count() + 1))
     });
+}
 
+fn register_substrings(r: &mut Registry) {
     for parameters in [&[Text][..], &[Text, Text]] {
         r.scalar("btrim", parameters, Text, |a| {
             text(a[0].str().trim_matches(|next| is_trimmed(a, next)))
@@ -77,30 +99,11 @@ fn register_strings(r: &mut Registry) {
         &[Text, Text, Text],
         "Use a POSIX regular expression.",
     );
-    r.scalar("left", &[Text, Int4], Text, |a| {
-        let length = a[0].str().chars().count() as i64;
-        characters(
-            a[0].str(),
-            0,
-            if a[1].int() < 0 {
-                length + a[1].int()
-            } else {
-                a[1].int()
-            },
-        )
-    });
-    r.scalar("right", &[Text, Int4], Text, |a| {
-        let length = a[0].str().chars().count() as i64;
-        characters(
-            a[0].str(),
-            if a[1].int() < 0 {
-                -a[1].int()
-            } else {
-                length - a[1].int()
-            },
-            length,
-        )
-    });
+    r.scalar("left", &[Text, Int4], Text, left);
+    r.scalar("right", &[Text, Int4], Text, right);
+}
+
+fn register_padding(r: &mut Registry) {
     for parameters in [&[Text, Int4][..], &[Text, Int4, Text]] {
         r.scalar("lpad", parameters, Text, |a| {
             pad(a).map(|(kept, padding)| Value::text(padding + &kept))
@@ -114,6 +117,9 @@ fn register_strings(r: &mut Registry) {
         Value::check_size(a[0].str().len() * times)?;
         text(a[0].str().repeat(times))
     });
+}
+
+fn register_replacement(r: &mut Registry) {
     r.scalar("replace", &[Text, Text, Text], Text, replace);
     r.scalar("translate", &[Text, Text, Text], Text, |a| {
         let translate = |character| match a[1].str().chars().position(|from| from == character) {
@@ -122,11 +128,6 @@ fn register_strings(r: &mut Registry) {
         };
         text(a[0].str().chars().filter_map(translate).collect::<String>())
     });
-    r.scalar("initcap", &[Text], Text, initcap);
-    r.scalar("format", &[Text, Any], Text, format)
-        .variadic()
-        .accepting_nulls();
-    r.scalar("split_part", &[Text, Text, Int4], Text, split_part);
 }
 
 fn register_bytes(r: &mut Registry) {
@@ -134,13 +135,16 @@ fn register_bytes(r: &mut Registry) {
     r.scalar("length", &[Bytea], Int4, |a| count(a[0].bytes().len()));
     for ty in [Text, Bytea] {
         r.scalar("octet_length", &[ty], Int4, |a| count(a[0].bytes().len()));
+        r.scalar("md5", &[ty], Text, |a| {
+            text(hex(&Md5::digest(a[0].bytes())))
+        });
     }
     r.scalar("encode", &[Bytea, Text], Text, |a| {
         if !a[1].str().eq_ignore_ascii_case("hex") {
             return Err(Error::unsupported("an encoding other than hex"));
         }
         Value::check_size(2 * a[0].bytes().len())?;
-        text(&a[0].to_text(a.context.zone())?["\\x".len()..])
+        text(hex(a[0].bytes()))
     });
     r.scalar("convert_from", &[Bytea, Text], Text, |a| {
         if !["utf8", "utf-8"].contains(&a[1].str().to_ascii_lowercase().as_str()) {
@@ -190,6 +194,14 @@ fn text(text: impl Into<String>) -> Result<Value<'static>> {
     Ok(Value::text(text.into()))
 }
 
+fn hex(bytes: &[u8]) -> String {
+    let mut digits = String::with_capacity(2 * bytes.len());
+    for byte in bytes {
+        let _ = write!(digits, "{byte:02x}");
+    }
+    digits
+}
+
 fn count(count: usize) -> Result<Value<'static>> {
     Ok(Value::Int(count as i64))
 }
@@ -217,6 +229,26 @@ fn is_trimmed(arguments: &Arguments<'_>, character: char) -> bool {
 fn characters(string: &str, start: i64, end: i64) -> Result<Value<'static>> {
     let before_end = string.chars().take(end.max(0) as usize);
     text(before_end.skip(start.max(0) as usize).collect::<String>())
+}
+
+/// A negative count returns all but that many characters at the end.
+fn left(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let string = arguments[0].str();
+    let end = match arguments[1].int() {
+        count @ 0.. => count,
+        dropped => string.chars().count() as i64 + dropped,
+    };
+    characters(string, 0, end)
+}
+
+/// A negative count returns all but that many characters at the start.
+fn right(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let string = arguments[0].str();
+    let start = match arguments[1].int() {
+        count @ 0.. => string.chars().count() as i64 - count,
+        dropped => -dropped,
+    };
+    characters(string, start, i64::MAX)
 }
 
 fn substring(arguments: &Arguments<'_>) -> Result<Value<'static>> {
@@ -306,7 +338,7 @@ fn initcap(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     text(converted)
 }
 
-/// `format` with the specifiers `%s` and `%%`.
+/// `format` with the specifiers `%s`, `%I` and `%%`.
 fn format(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     if arguments[0].is_null() {
         return Ok(Value::Null);
@@ -321,15 +353,31 @@ fn format(arguments: &Arguments<'_>) -> Result<Value<'static>> {
         }
         match characters.next() {
             Some('%') => formatted.push('%'),
-            Some('s') => {
+            Some(specifier @ ('s' | 'I')) => {
                 let value = values
                     .next()
                     .ok_or_else(|| invalid_parameter("too few arguments for format()"))?;
-                value.write_text(arguments.context.zone(), &mut formatted)?;
+                formatted.push_str(&format_value(value, specifier, arguments)?);
                 Value::check_size(formatted.len())?;
             }
-            _ => return Err(Error::unsupported("a format specifier other than %s")),
+            _ => {
+                return Err(Error::unsupported(
+                    "a format specifier other than %s and %I",
+                ));
+            }
         }
     }
     text(formatted)
+}
+
+fn format_value(value: &Value<'_>, specifier: char, arguments: &Arguments<'_>) -> Result<String> {
+    let written = value.to_text(arguments.context.zone())?;
+    match specifier {
+        's' => Ok(written),
+        _ if value.is_null() => Err(Error::new(
+            code::NULL_NOT_ALLOWED,
+            "NULL is not an identifier",
+        )),
+        _ => Ok(quote_identifier(&written)),
+    }
 }

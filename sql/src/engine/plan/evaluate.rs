@@ -4,6 +4,8 @@
 //! Events of different types have different JSON, so statements rely on that:
 //! `type = 'Paid' AND (data->>'amount')::int > 0` must not fail on events of another type.
 
+use std::borrow::Cow;
+
 use arrow::array::ArrayRef;
 
 use super::{ColumnId, Expr, Modifier, Op};
@@ -46,6 +48,7 @@ impl Expr {
                 arrays::read(&row.arrays[place], row.index, self.ty)
             }
             Op::Constant(value) => value.view(),
+            Op::Fail(error) => return Err(Error::clone(error)),
             Op::Call(function) => {
                 let Body::Scalar(body) = function.body else {
                     return Err(Error::internal(
@@ -64,14 +67,16 @@ impl Expr {
                 };
                 match self.args.len() {
                     1 => call(&[argument(0)?])?,
-                    2 => call(&[argument(0)?, argument(1)?])?,
+                    2 => match (function.borrowing, [argument(0)?, argument(1)?]) {
+                        (Some(body), [Value::Json(Cow::Borrowed(json)), Value::Text(key)]) => {
+                            body(json, &key, self.ty)?
+                        }
+                        (_, values) => call(&values)?,
+                    },
                     _ => call(&self.evaluate_arguments(row)?)?,
                 }
             }
-            Op::Cast(modifier) => modify(
-                cast::apply(argument(0)?, self.ty, row.context.zone())?,
-                *modifier,
-            )?,
+            Op::Cast(modifier) => modify(self.convert(argument(0)?, row.context)?, *modifier)?,
             Op::Compare(comparison) => match (argument(0)?, argument(1)?) {
                 (Value::Null, _) | (_, Value::Null) => Value::Null,
                 (left, right) => Value::Bool(comparison.holds(left.compare(&right))),
@@ -169,6 +174,15 @@ impl Expr {
                 return Err(Error::internal("an expression was not planned"));
             }
         })
+    }
+
+    /// Converts the value of a cast's operand.
+    fn convert<'a>(&self, value: Value<'a>, context: &Context) -> Result<Value<'a>> {
+        let source = self.args[0].ty;
+        if source.is_system() || self.ty.is_system() {
+            return context.catalog.cast(value, source, self.ty, context.zone());
+        }
+        cast::apply(value, self.ty, context.zone())
     }
 
     pub(crate) fn evaluate_arguments<'a>(&'a self, row: &Row<'a>) -> Result<Vec<Value<'a>>> {

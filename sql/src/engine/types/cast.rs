@@ -2,12 +2,15 @@
 
 use super::datetime::{self, DAY};
 use super::json::{self, Kind};
-use super::{Interval, Numeric, Type, Value, Zone};
+use super::{Interval, Numeric, Type, Value, Zone, float, system};
 use crate::engine::error::{Error, Result, code, excerpt};
 
 /// True if an explicit cast between these types is supported.
 pub(crate) fn exists(source: Type, target: Type) -> bool {
     match (source, target) {
+        (Type::System(_), _) | (_, Type::System(_)) => {
+            source == target || system::casts(source, target)
+        }
         (Type::Text, _) | (_, Type::Text) => true,
         (Type::Array(source), Type::Array(target)) => exists(*source, *target),
         (Type::Bool, Type::Int4)
@@ -33,33 +36,13 @@ pub(crate) fn apply(value: Value<'_>, target: Type, zone: Zone) -> Result<Value<
 
         (Value::Bool(flag), Type::Int4) => Value::Int(flag.into()),
         (Value::Int(number), Type::Bool) => Value::Bool(number != 0),
-        (Value::Int(number), Type::Numeric) => Value::Numeric(number.into()),
-        (Value::Int(number), Type::Float8) => Value::Float(number as f64),
-        (Value::Int(number), _) => integer(Some(number), target)?,
-        (Value::Numeric(number), Type::Float8) => parse_float(&number.to_string())?,
-        (Value::Numeric(number), _) if target.is_integer() => integer(number.to_int(), target)?,
-        (Value::Float(number), Type::Numeric) => Value::Numeric(Numeric::from_float(number)?),
-        (Value::Float(number), _) if target.is_integer() => {
-            let rounded = if number.is_nan() {
-                i128::MAX
-            } else {
-                number.round_ties_even() as i128
-            };
-            integer(rounded.try_into().ok(), target)?
+        (number @ (Value::Int(_) | Value::Numeric(_) | Value::Real(_) | Value::Float(_)), _) => {
+            convert_number(number, target)?
         }
 
         (Value::Json(text), Type::Jsonb) => json::normalize(&text)?,
         (Value::Jsonb(text), Type::Json) => Value::Json(text),
-        (Value::Jsonb(text), _) if target != Type::Jsonb => match (Kind::of(&text), target) {
-            (Kind::Boolean, Type::Bool) => Value::Bool(text == "true"),
-            (Kind::Number, _) if target.is_number() => {
-                apply(Value::Numeric(Numeric::parse(&text)?), target, zone)?
-            }
-            (kind, _) => {
-                let message = format!("cannot cast jsonb {} to type {target}", kind.name());
-                return Err(Error::new(code::INVALID_PARAMETER, message));
-            }
-        },
+        (Value::Jsonb(text), _) if target != Type::Jsonb => from_jsonb(&text, target)?,
 
         (Value::Date(days), _) => from_local(days * DAY, target, zone)?,
         (Value::Timestamp(micros), _) => from_local(micros, target, zone)?,
@@ -75,6 +58,50 @@ pub(crate) fn apply(value: Value<'_>, target: Type, zone: Zone) -> Result<Value<
         }
         (unchanged, _) => unchanged,
     })
+}
+
+/// Converts between the types of numbers. Each conversion rounds only once.
+fn convert_number(number: Value<'_>, target: Type) -> Result<Value<'_>> {
+    match (&number, target) {
+        (Value::Int(whole), Type::Numeric) => Ok(Value::Numeric((*whole).into())),
+        (Value::Int(whole), Type::Float4) => Ok(Value::Real(*whole as f32)),
+        (Value::Int(whole), Type::Float8) => Ok(Value::Float(*whole as f64)),
+        (Value::Int(whole), _) => integer(Some(*whole), target),
+
+        (Value::Numeric(_), Type::Numeric) => Ok(number),
+        (Value::Numeric(exact), Type::Float4 | Type::Float8) => {
+            float::parse(&exact.to_string(), target)
+        }
+        (Value::Numeric(exact), _) => integer(exact.to_int(), target),
+
+        (Value::Real(_), Type::Numeric) => {
+            Numeric::from_float(number.float(), float::REAL_DIGITS).map(Value::Numeric)
+        }
+        (_, Type::Numeric) => {
+            Numeric::from_float(number.float(), float::DOUBLE_DIGITS).map(Value::Numeric)
+        }
+        (_, Type::Float4) => float::narrow(number.float()),
+        (_, Type::Float8) => Ok(Value::Float(number.float())),
+        _ if number.float().is_nan() => integer(None, target),
+        _ => {
+            let rounded = number.float().round_ties_even() as i128;
+            integer(rounded.try_into().ok(), target)
+        }
+    }
+}
+
+/// Converts a `jsonb` scalar to a boolean or a number.
+fn from_jsonb(jsonb: &str, target: Type) -> Result<Value<'static>> {
+    match Kind::of(jsonb) {
+        Kind::Boolean if target == Type::Bool => Ok(Value::Bool(jsonb == "true")),
+        Kind::Number if target.is_number() => {
+            convert_number(Value::Numeric(Numeric::parse(jsonb)?), target)
+        }
+        kind => {
+            let message = format!("cannot cast jsonb {} to type {target}", kind.name());
+            Err(Error::new(code::INVALID_PARAMETER, message))
+        }
+    }
 }
 
 /// Converts a wall-clock time to a date or time type.
@@ -93,6 +120,7 @@ pub(crate) fn integer(number: Option<i64>, ty: Type) -> Result<Value<'static>> {
     match (number, ty) {
         (Some(number), Type::Int2) if i16::try_from(number).is_ok() => Ok(Value::Int(number)),
         (Some(number), Type::Int4) if i32::try_from(number).is_ok() => Ok(Value::Int(number)),
+        (Some(number), _) if ty.is_oid() && u32::try_from(number).is_ok() => Ok(Value::Int(number)),
         (Some(number), Type::Int8) => Ok(Value::Int(number)),
         _ => Err(Error::new(code::OUT_OF_RANGE, format!("{ty} out of range"))),
     }
@@ -107,57 +135,65 @@ pub(crate) fn invalid_input(ty: Type, text: &str) -> Error {
 
 /// Parses the text format of a type.
 pub(crate) fn parse(text: &str, ty: Type, zone: Zone) -> Result<Value<'static>> {
-    use std::num::IntErrorKind::{NegOverflow, PosOverflow};
-
     let invalid = || invalid_input(ty, text);
     Ok(match ty {
         Type::Text | Type::Unknown | Type::Any => Value::text(text.to_owned()),
         Type::Bool => Value::Bool(parse_bool(text).ok_or_else(invalid)?),
-        Type::Int2 | Type::Int4 | Type::Int8 => match text.trim_ascii().parse() {
-            Ok(number) => integer(Some(number), ty)?,
-            Err(error) if matches!(error.kind(), PosOverflow | NegOverflow) => integer(None, ty)?,
-            Err(_) => return Err(invalid()),
-        },
+        Type::Int2 | Type::Int4 | Type::Int8 => parse_integer(text, ty)?,
         Type::Numeric => Value::Numeric(Numeric::parse(text)?),
-        Type::Float8 => parse_float(text)?,
+        Type::Float4 | Type::Float8 => float::parse(text, ty)?,
         Type::Bytea => Value::Bytes(parse_bytes(text).ok_or_else(invalid)?.into()),
-        Type::Uuid if text.starts_with("urn:") => return Err(invalid()),
-        Type::Uuid => Value::text(
-            uuid::Uuid::try_parse(text)
-                .map_err(|_| invalid())?
-                .to_string(),
-        ),
+        Type::Uuid => Value::text(parse_uuid(text).ok_or_else(invalid)?),
         Type::Json | Type::Jsonb if !json::is_valid(text) => return Err(invalid()),
         Type::Json => Value::Json(text.to_owned().into()),
         Type::Jsonb => json::normalize(text)?,
         Type::Time => Value::Time(datetime::parse_time(text)?),
-        // The day of `24:00` is the one that is written, although the timestamp is on the next one.
-        Type::Date => {
-            datetime::parse(text, ty)?;
-            let date = text
-                .trim_ascii()
-                .split([' ', 'T', 't'])
-                .next()
-                .unwrap_or_default();
-            from_local(datetime::parse(date, ty)?.0, ty, zone)?
-        }
+        Type::Date => parse_date(text, zone)?,
         Type::Timestamp | Type::Timestamptz => {
             let (local, written_zone) = datetime::parse(text, ty)?;
             from_local(local, ty, written_zone.unwrap_or(zone))?
         }
         Type::Interval => Value::Interval(Interval::parse(text)?),
         Type::Array(element_type) => {
-            let mut elements = Vec::new();
-            for element in split_array(text).ok_or_else(invalid)? {
-                elements.push(match element {
-                    Some(text) => parse(&text, *element_type, zone)?,
-                    None => Value::Null,
-                });
-            }
-            Value::Array(elements.into())
+            parse_elements(split_array(text).ok_or_else(invalid)?, *element_type, zone)?
         }
+        Type::System(system) => system.parse(text)?,
         Type::AnyArray => return Err(invalid()),
     })
+}
+
+fn parse_integer(text: &str, ty: Type) -> Result<Value<'static>> {
+    use std::num::IntErrorKind::{NegOverflow, PosOverflow};
+
+    match text.trim_ascii().parse() {
+        Ok(number) => integer(Some(number), ty),
+        Err(error) if matches!(error.kind(), PosOverflow | NegOverflow) => integer(None, ty),
+        Err(_) => Err(invalid_input(ty, text)),
+    }
+}
+
+/// Returns the canonical form. Unlike the library, PostgreSQL does not accept a URN.
+fn parse_uuid(text: &str) -> Option<String> {
+    if text.starts_with("urn:") {
+        return None;
+    }
+    Some(uuid::Uuid::try_parse(text).ok()?.to_string())
+}
+
+/// Checks a time after the date, but ignores it: the day of `24:00` is the one that is written.
+fn parse_date(text: &str, zone: Zone) -> Result<Value<'static>> {
+    datetime::parse(text, Type::Date)?;
+    let date = text.trim_ascii().split([' ', 'T', 't']).next();
+    let (midnight, _) = datetime::parse(date.unwrap_or_default(), Type::Date)?;
+    from_local(midnight, Type::Date, zone)
+}
+
+fn parse_elements(texts: Vec<Option<String>>, ty: Type, zone: Zone) -> Result<Value<'static>> {
+    let elements = texts.into_iter().map(|text| match text {
+        Some(text) => parse(&text, ty, zone),
+        None => Ok(Value::Null),
+    });
+    elements.collect::<Result<_>>().map(Value::Array)
 }
 
 pub(crate) fn parse_bool(text: &str) -> Option<bool> {
@@ -170,23 +206,6 @@ pub(crate) fn parse_bool(text: &str) -> Option<bool> {
         start if "false".starts_with(start) || "no".starts_with(start) => Some(false),
         _ => None,
     }
-}
-
-fn parse_float(text: &str) -> Result<Value<'static>> {
-    let number: f64 = text
-        .trim_ascii()
-        .parse()
-        .map_err(|_| invalid_input(Type::Float8, text))?;
-    let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
-    let has_digits = mantissa.contains(|digit| matches!(digit, '1'..='9'));
-    if has_digits && (number == 0.0 || number.is_infinite()) {
-        let message = format!(
-            "\"{}\" is out of range for type double precision",
-            excerpt(text)
-        );
-        return Err(Error::new(code::OUT_OF_RANGE, message));
-    }
-    Ok(Value::Float(number))
 }
 
 /// Parses the hex format, or text without backslashes.
@@ -207,44 +226,45 @@ fn parse_bytes(text: &str) -> Option<Vec<u8>> {
 
 /// Splits `{a,"b c",NULL}` into its elements.
 fn split_array(text: &str) -> Option<Vec<Option<String>>> {
-    let mut rest = text
-        .trim_ascii()
-        .strip_prefix('{')?
-        .strip_suffix('}')?
-        .trim_ascii();
+    let inner = text.trim_ascii().strip_prefix('{')?.strip_suffix('}')?;
+    let mut rest = inner.trim_ascii();
     let mut elements = Vec::new();
-    if rest.is_empty() {
-        return Some(elements);
+    while !rest.is_empty() {
+        if !elements.is_empty() {
+            rest = rest.strip_prefix(',')?.trim_ascii_start();
+        }
+        let (element, after) = match rest.strip_prefix('"') {
+            Some(quoted) => split_quoted(quoted)?,
+            None => split_unquoted(rest)?,
+        };
+        elements.push(element);
+        rest = after.trim_ascii_start();
     }
+    Some(elements)
+}
+
+/// Returns the element before the closing quote, and the text after that.
+fn split_quoted(text: &str) -> Option<(Option<String>, &str)> {
+    let mut element = String::new();
+    let mut characters = text.chars();
     loop {
-        if let Some(quoted) = rest.strip_prefix('"') {
-            let mut element = String::new();
-            let mut characters = quoted.chars();
-            loop {
-                match characters.next()? {
-                    '"' => break,
-                    '\\' => element.push(characters.next()?),
-                    other => element.push(other),
-                }
-            }
-            elements.push(Some(element));
-            rest = characters.as_str().trim_ascii_start();
-        } else {
-            let (element, after) = rest.split_at(rest.find(',').unwrap_or(rest.len()));
-            let element = element.trim_ascii();
-            if element.is_empty() || element.contains(['{', '}', '"', '\\']) {
-                return None;
-            }
-            elements.push(if element.eq_ignore_ascii_case("null") {
-                None
-            } else {
-                Some(element.to_owned())
-            });
-            rest = after;
+        match characters.next()? {
+            '"' => return Some((Some(element), characters.as_str())),
+            '\\' => element.push(characters.next()?),
+            other => element.push(other),
         }
-        if rest.is_empty() {
-            return Some(elements);
-        }
-        rest = rest.strip_prefix(',')?.trim_ascii_start();
     }
+}
+
+/// Returns the element before the next comma, which may be NULL, and the text from that comma on.
+fn split_unquoted(text: &str) -> Option<(Option<String>, &str)> {
+    let (element, after) = text.split_at(text.find(',').unwrap_or(text.len()));
+    let element = element.trim_ascii();
+    if element.is_empty() || element.contains(['{', '}', '"', '\\']) {
+        return None;
+    }
+    if element.eq_ignore_ascii_case("null") {
+        return Some((None, after));
+    }
+    Some((Some(element.to_owned()), after))
 }

@@ -3,9 +3,11 @@
 pub(crate) mod arrays;
 pub(crate) mod cast;
 pub(crate) mod datetime;
+pub(crate) mod float;
 mod interval;
 pub(crate) mod json;
 mod numeric;
+pub(crate) mod system;
 mod text;
 mod value;
 mod zone;
@@ -16,6 +18,7 @@ use postgres_types::Type as WireType;
 
 pub(crate) use self::interval::Interval;
 pub(crate) use self::numeric::{Numeric, Rounding};
+pub(crate) use self::system::System;
 pub(crate) use self::value::Value;
 pub(crate) use self::zone::Zone;
 
@@ -29,6 +32,7 @@ pub(crate) enum Type {
     Int4,
     Int8,
     Numeric,
+    Float4,
     Float8,
     Text,
     Bytea,
@@ -40,6 +44,8 @@ pub(crate) enum Type {
     Timestamp,
     Timestamptz,
     Interval,
+    /// A type of the catalog.
+    System(System),
     /// An array of one dimension.
     Array(&'static Type),
     /// Only for parameters of functions: any type.
@@ -49,12 +55,13 @@ pub(crate) enum Type {
 }
 
 /// Each type that can be an element, with its names on the wire: alone, and in an array.
-static ELEMENTS: [(Type, WireType, WireType); 16] = [
+static ELEMENTS: [(Type, WireType, WireType); 17] = [
     (Type::Bool, WireType::BOOL, WireType::BOOL_ARRAY),
     (Type::Int2, WireType::INT2, WireType::INT2_ARRAY),
     (Type::Int4, WireType::INT4, WireType::INT4_ARRAY),
     (Type::Int8, WireType::INT8, WireType::INT8_ARRAY),
     (Type::Numeric, WireType::NUMERIC, WireType::NUMERIC_ARRAY),
+    (Type::Float4, WireType::FLOAT4, WireType::FLOAT4_ARRAY),
     (Type::Float8, WireType::FLOAT8, WireType::FLOAT8_ARRAY),
     (Type::Text, WireType::TEXT, WireType::TEXT_ARRAY),
     (Type::Bytea, WireType::BYTEA, WireType::BYTEA_ARRAY),
@@ -76,10 +83,14 @@ static ELEMENTS: [(Type, WireType, WireType); 16] = [
     (Type::Interval, WireType::INTERVAL, WireType::INTERVAL_ARRAY),
 ];
 
+fn elements() -> impl Iterator<Item = &'static (Type, WireType, WireType)> {
+    ELEMENTS.iter().chain(&system::ELEMENTS)
+}
+
 impl Type {
     /// Returns the type of arrays of this type. There are no arrays of arrays.
     pub(crate) fn array(self) -> super::error::Result<Type> {
-        match ELEMENTS.iter().find(|(element, ..)| *element == self) {
+        match elements().find(|(element, ..)| *element == self) {
             Some((element, ..)) => Ok(Type::Array(element)),
             None => Err(super::Error::unsupported(format!("an array of {self}"))),
         }
@@ -87,45 +98,45 @@ impl Type {
 
     /// Returns the type as clients know it.
     pub(crate) fn to_wire(self) -> WireType {
-        for (element, alone, array) in &ELEMENTS {
-            if self == *element {
-                return alone.clone();
-            }
-            if self == Type::Array(element) {
-                return array.clone();
-            }
-        }
-        WireType::TEXT
+        let known = match self {
+            Type::System(System::FromZero(element)) => Type::Array(element),
+            Type::System(System::Entry(_)) => return WireType::RECORD,
+            _ => self,
+        };
+        let found = Type::all().find(|(ty, _)| *ty == known);
+        found.map_or(WireType::TEXT, |(_, wire)| wire.clone())
+    }
+
+    /// The inverse of [`Type::to_wire`].
+    pub(crate) fn with_wire(wire: &WireType) -> Option<Type> {
+        Type::all()
+            .find(|(_, known)| *known == wire)
+            .map(|(ty, _)| ty)
     }
 
     /// Returns the type for a parameter that a client has declared.
     pub(crate) fn from_wire(wire: &WireType) -> Option<Type> {
         match *wire {
-            WireType::UNKNOWN => return Some(Type::Unknown),
-            WireType::VARCHAR | WireType::NAME => return Some(Type::Text),
-            WireType::VARCHAR_ARRAY | WireType::NAME_ARRAY => {
-                return Some(Type::Array(&Type::Text));
-            }
-            _ => {}
+            WireType::UNKNOWN => Some(Type::Unknown),
+            WireType::VARCHAR | WireType::NAME => Some(Type::Text),
+            WireType::VARCHAR_ARRAY | WireType::NAME_ARRAY => Some(Type::Array(&Type::Text)),
+            _ => Type::with_wire(wire),
         }
-        for (element, alone, array) in &ELEMENTS {
-            if wire == alone {
-                return Some(*element);
-            }
-            if wire == array {
-                return Some(Type::Array(element));
-            }
-        }
-        None
     }
 
     /// Returns the type with a name in PostgreSQL's catalog, such as `int4`.
     pub(crate) fn from_name(name: &str) -> Option<Type> {
-        let name = if name == "varchar" { "text" } else { name };
-        ELEMENTS
-            .iter()
-            .find(|(_, wire, _)| wire.name() == name)
-            .map(|(ty, ..)| *ty)
+        Type::all()
+            .find(|(_, wire)| wire.name() == name)
+            .map(|(ty, _)| ty)
+    }
+
+    /// Returns every type that has a name of its own on the wire.
+    fn all() -> impl Iterator<Item = (Type, &'static WireType)> {
+        let alone = elements().map(|(ty, wire, _)| (*ty, wire));
+        let arrays = elements().map(|(ty, _, wire)| (Type::Array(ty), wire));
+        let others = system::NON_ELEMENTS.iter().map(|(ty, wire)| (*ty, wire));
+        alone.chain(arrays).chain(others)
     }
 
     pub(crate) fn is_integer(self) -> bool {
@@ -133,7 +144,7 @@ impl Type {
     }
 
     pub(crate) fn is_number(self) -> bool {
-        self.is_integer() || matches!(self, Type::Numeric | Type::Float8)
+        self.is_integer() || matches!(self, Type::Numeric | Type::Float4 | Type::Float8)
     }
 
     /// True for the type of a category that wins among overloads.
@@ -146,15 +157,23 @@ impl Type {
 
     /// True if values can be compared, sorted and grouped.
     pub(crate) fn is_comparable(self) -> bool {
-        !matches!(self, Type::Json | Type::Array(Type::Json))
+        match self {
+            Type::System(system) => system.is_comparable(),
+            _ => self.innermost() != Type::Json,
+        }
     }
 
     /// True if Arrow would compare values differently than PostgreSQL: `1.0` equals `1.00`, and
     /// `1 day` equals `24 hours`. Operators then compare [`Value::key`].
     pub(crate) fn needs_key(self) -> bool {
         matches!(
-            self,
-            Type::Numeric | Type::Float8 | Type::Interval | Type::Jsonb | Type::Array(_)
+            self.representation(),
+            Type::Numeric
+                | Type::Float4
+                | Type::Float8
+                | Type::Interval
+                | Type::Jsonb
+                | Type::Array(_)
         )
     }
 
@@ -166,6 +185,7 @@ impl Type {
                 Type::Int4,
                 Type::Int8,
                 Type::Numeric,
+                Type::Float4,
                 Type::Float8,
             ],
             &[Type::Date, Type::Timestamp, Type::Timestamptz],
@@ -174,6 +194,7 @@ impl Type {
             (Type::Unknown, _) | (_, Type::Any) | (Type::Array(_), Type::AnyArray) => true,
             (Type::Array(source), Type::Array(target)) => source.widens_to(*target),
             _ if self == target => true,
+            (Type::System(_), _) | (_, Type::System(_)) => system::widens(self, target),
             _ => CHAINS.iter().any(|chain| {
                 chain
                     .iter()
@@ -193,6 +214,7 @@ impl fmt::Display for Type {
             Type::Int4 => "integer",
             Type::Int8 => "bigint",
             Type::Numeric => "numeric",
+            Type::Float4 => "real",
             Type::Float8 => "double precision",
             Type::Text => "text",
             Type::Bytea => "bytea",
@@ -204,6 +226,7 @@ impl fmt::Display for Type {
             Type::Timestamp => "timestamp without time zone",
             Type::Timestamptz => "timestamp with time zone",
             Type::Interval => "interval",
+            Type::System(system) => return system.fmt(f),
             Type::Array(element) => return write!(f, "{element}[]"),
             Type::Any => "any",
             Type::AnyArray => "anyarray",
