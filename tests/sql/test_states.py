@@ -76,12 +76,14 @@ def test_a_statement_sees_one_snapshot_of_a_busy_projection(single, single_sql, 
             append(client, "busy-1", "Add")
 
     read = "SELECT total FROM busy WHERE partition = 'busy-1'"
+    union = " UNION ALL ".join([read] * 20)
+    lateral = f"SELECT total FROM generate_series(1, 20) n, LATERAL ({read} LIMIT n) state"
     with ThreadPoolExecutor(1) as pool, single_sql.connect() as db:
         writing = pool.submit(write)
         try:
-            for _ in range(10):
-                totals = db.execute(" UNION ALL ".join([read] * 20)).fetchall()
-                assert totals == totals[:1] * 20
+            for statement in [union, lateral] * 10:
+                totals = db.execute(statement).fetchall()
+                assert totals == totals[:1] * 20, statement
         finally:
             is_done.set()
         writing.result()

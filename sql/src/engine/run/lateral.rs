@@ -28,6 +28,15 @@ fn has_scan(plan: &Plan) -> bool {
     plan.any(&|node| matches!(node, Node::Scan(_)))
 }
 
+/// Makes all runs of a plan see the same states of each projection.
+fn expect_repeated_reads(plan: &Plan) {
+    for part in plan.walk() {
+        if let Node::Scan(scan) = &part.node {
+            scan.expect_repeated_reads();
+        }
+    }
+}
+
 impl Runner {
     pub(super) fn lateral(
         self: &Arc<Self>,
@@ -40,6 +49,8 @@ impl Runner {
         if added.is_empty() && plan.keeps_row_count() {
             return self.start(outer_plan, needed);
         }
+
+        expect_repeated_reads(inner_plan);
 
         // A statement reads one scan at a time, so the outer scan must end before the first run.
         let arguments = inner_plan.free_columns();
