@@ -19,7 +19,7 @@ fn results_and_parameters_have_the_bytes_of_postgresql() {
     let second_of_2000 =
         ScalarValue::TimestampMicrosecond(Some(946_684_801_000_000), Some("UTC".into()));
     let interval = ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano::new(1, 2, 3_000)));
-    let cases: [(Type, ScalarValue, &str, &str); 11] = [
+    let cases: [(Type, ScalarValue, &str, &str); 12] = [
         (Type::INT2, (-2i16).into(), "fffe", "-2"),
         (Type::INT8, 258i64.into(), "0000000000000102", "258"),
         (Type::FLOAT4, 0.1f32.into(), "3dcccccd", "0.1"),
