@@ -3,9 +3,12 @@
 //! The size and the depth of a syntax tree are limited before it is built, because code that walks
 //! or drops the tree is recursive.
 
+pub(super) mod keywords;
+mod lexical;
+
 use std::any::TypeId;
 
-use sqlparser::ast::{Expr, Statement, UnaryOperator};
+use sqlparser::ast::{Expr, Statement, TrimWhereField, UnaryOperator};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::{Keyword, RESERVED_FOR_COLUMN_ALIAS, RESERVED_FOR_TABLE_ALIAS};
 use sqlparser::parser::{Parser, ParserError};
@@ -26,9 +29,11 @@ pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
     let tokens = Tokenizer::new(&dialect, sql)
         .tokenize_with_location()
         .map_err(ParserError::from)?;
+    lexical::check(sql, &tokens)?;
     let tokens = rewrite(tokens);
     check_size(&tokens)?;
     check_as_of(&tokens)?;
+    check_only(&tokens)?;
 
     let mut parser = Parser::new(&dialect)
         .with_recursion_limit(RECURSION_MAX)
@@ -61,22 +66,15 @@ impl From<ParserError> for Error {
 
 /// Rejects `AS OF` after an alias, for which the parser would name words that the user did not write.
 fn check_as_of(tokens: &[TokenWithSpan]) -> Result<()> {
-    let keyword_of = |token: &TokenWithSpan| match &token.token {
-        Token::Word(word) => Some(word.keyword),
-        _ => None,
-    };
-    for words in tokens.windows(4) {
-        let keywords: Vec<_> = words.iter().map(keyword_of).collect();
-        let [
-            Some(before_name),
-            Some(_),
-            Some(Keyword::FOR),
-            Some(Keyword::SYSTEM_TIME),
-        ] = keywords[..]
-        else {
-            continue;
-        };
-        if !matches!(before_name, Keyword::FROM | Keyword::JOIN | Keyword::TABLE) {
+    for window in tokens.windows(4) {
+        let [before_name, _, first, second] =
+            [0, 1, 2, 3].map(|index| keyword_of(&window[index].token));
+        let is_as_of = first == Keyword::FOR && second == Keyword::SYSTEM_TIME;
+        let follows_two_words = window[..2]
+            .iter()
+            .all(|word| matches!(word.token, Token::Word(_)));
+        let follows_table = matches!(before_name, Keyword::FROM | Keyword::JOIN | Keyword::TABLE);
+        if is_as_of && follows_two_words && !follows_table {
             let message = "syntax error: AS OF must directly follow the name of a table";
             return Err(Error::new(code::SYNTAX_ERROR, message)
                 .with_hint("Put the alias last: FROM events AS OF 100 e."));
@@ -85,79 +83,116 @@ fn check_as_of(tokens: &[TokenWithSpan]) -> Result<()> {
     Ok(())
 }
 
-fn check_size(tokens: &[TokenWithSpan]) -> Result<()> {
-    if tokens.len() > TOKENS_MAX {
-        return Err(too_complex(format!("it has more than {TOKENS_MAX} tokens"))
-            .with_hint("Pass a long list as an array: x = ANY($1)."));
-    }
-    let mut brackets = 0_usize;
-    let mut operators = 0;
-    for token in tokens {
-        match &token.token {
-            Token::LParen | Token::LBracket => brackets += 1,
-            Token::RParen => brackets = brackets.saturating_sub(1),
-            // `int[][][]` nests without nested brackets.
-            Token::RBracket => {
-                brackets = brackets.saturating_sub(1);
-                operators += 1;
-            }
-            Token::Comma
-            | Token::Number(..)
-            | Token::SingleQuotedString(_)
-            | Token::Placeholder(_) => {}
-            Token::Word(word) if word.keyword == Keyword::NoKeyword => {}
-            _ => operators += 1,
-        }
-        if brackets > BRACKETS_MAX {
-            return Err(too_complex(format!(
-                "it has more than {BRACKETS_MAX} levels of brackets"
-            )));
-        }
-        if operators > OPERATORS_MAX {
-            return Err(too_complex(format!(
-                "it has more than {OPERATORS_MAX} operators and keywords"
-            )));
+/// Rejects `FROM ONLY events`, which the parser would take for a table and its alias.
+fn check_only(tokens: &[TokenWithSpan]) -> Result<()> {
+    for pair in tokens.windows(2) {
+        let previous = &pair[0].token;
+        let is_expected = *previous == Token::Period
+            || matches!(
+                keyword_of(previous),
+                Keyword::ROW | Keyword::ROWS | Keyword::AS
+            );
+        if keyword_of(&pair[1].token) == Keyword::ONLY && !is_expected {
+            return Err(Error::unsupported("ONLY in this place"));
         }
     }
     Ok(())
 }
 
+fn keyword_of(token: &Token) -> Keyword {
+    match token {
+        Token::Word(word) => word.keyword,
+        _ => Keyword::NoKeyword,
+    }
+}
+
+/// Returns the text of a word without quotes, or an empty string for another token.
+fn bare_word(token: &Token) -> &str {
+    match token {
+        Token::Word(word) if word.quote_style.is_none() => &word.value,
+        _ => "",
+    }
+}
+
+fn check_size(tokens: &[TokenWithSpan]) -> Result<()> {
+    if tokens.len() > TOKENS_MAX {
+        return Err(too_complex(format!("it has more than {TOKENS_MAX} tokens"))
+            .with_hint("Pass a long list as an array: x = ANY($1)."));
+    }
+    if bracket_depth(tokens) > BRACKETS_MAX {
+        return Err(too_complex(format!(
+            "it has more than {BRACKETS_MAX} levels of brackets"
+        )));
+    }
+    let operators = tokens.iter().filter(|token| may_add_level(&token.token));
+    if operators.count() > OPERATORS_MAX {
+        return Err(too_complex(format!(
+            "it has more than {OPERATORS_MAX} operators and keywords"
+        )));
+    }
+    Ok(())
+}
+
+fn bracket_depth(tokens: &[TokenWithSpan]) -> usize {
+    let mut depth = 0_usize;
+    let mut deepest = 0;
+    for token in tokens {
+        match token.token {
+            Token::LParen | Token::LBracket => depth += 1,
+            Token::RParen | Token::RBracket => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+        deepest = deepest.max(depth);
+    }
+    deepest
+}
+
+/// True for operators and keywords, and for `]`: `int[][][]` nests without nested brackets.
+fn may_add_level(token: &Token) -> bool {
+    match token {
+        Token::LParen | Token::RParen | Token::LBracket | Token::Comma => false,
+        Token::Number(_, _) | Token::SingleQuotedString(_) | Token::Placeholder(_) => false,
+        Token::Word(word) => word.keyword != Keyword::NoKeyword,
+        _ => true,
+    }
+}
+
 /// Removes white space, and spells out the short forms that the parser would take for aliases.
 fn rewrite(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    let is_word = |index: usize, expected: &str| match tokens.get(index).map(|token| &token.token) {
-        Some(Token::Word(word)) => {
-            word.quote_style.is_none() && word.value.eq_ignore_ascii_case(expected)
-        }
-        _ => false,
-    };
+    let token_at = |index: usize| tokens.get(index).map_or(&Token::EOF, |token| &token.token);
 
     let mut rewritten = Vec::with_capacity(tokens.len());
-    for (index, token) in tokens.iter().enumerate() {
-        let keyword = |word| TokenWithSpan::new(Token::make_keyword(word), token.span);
-        let previous = index.wrapping_sub(1);
-        if is_word(index, "ISNULL") && !is_word(previous, "AS") {
-            rewritten.extend(["IS", "NULL"].map(keyword));
-            continue;
-        }
-        if let Token::CustomBinaryOperator(symbol) = &token.token
-            && let Some(parts) = split_sign(symbol)
-        {
-            rewritten.extend(parts.map(|part| TokenWithSpan::new(part, token.span)));
-            continue;
-        }
-        let is_short_as_of = is_word(index, "AS")
-            && is_word(index + 1, "OF")
-            && !is_word(previous, "SYSTEM_TIME")
-            && tokens
-                .get(index + 2)
-                .is_some_and(|next| starts_value(&next.token));
-        if is_short_as_of {
-            rewritten.extend(["FOR", "SYSTEM_TIME"].map(keyword));
-        }
-        rewritten.push(token.clone());
+    for (index, TokenWithSpan { token, span }) in tokens.iter().enumerate() {
+        let previous = token_at(index.wrapping_sub(1));
+        let spelled = spell_out(previous, token, [token_at(index + 1), token_at(index + 2)]);
+        rewritten.extend(
+            spelled
+                .into_iter()
+                .map(|token| TokenWithSpan::new(token, *span)),
+        );
     }
     rewritten
+}
+
+/// Returns the tokens that the parser gets in place of one.
+fn spell_out(previous: &Token, token: &Token, following: [&Token; 2]) -> Vec<Token> {
+    let is_word = |token: &Token, word: &str| bare_word(token).eq_ignore_ascii_case(word);
+    let is_name = is_word(previous, "AS") || *previous == Token::Period;
+    if is_word(token, "ISNULL") && !is_name {
+        return ["IS", "NULL"].map(Token::make_keyword).into();
+    }
+    let is_as_of =
+        is_word(token, "AS") && is_word(following[0], "OF") && starts_value(following[1]);
+    if is_as_of && !is_word(previous, "SYSTEM_TIME") {
+        return ["FOR", "SYSTEM_TIME", "AS"].map(Token::make_keyword).into();
+    }
+    if let Token::CustomBinaryOperator(symbol) = token
+        && let Some(parts) = split_sign(symbol)
+    {
+        return parts.into();
+    }
+    vec![token.clone()]
 }
 
 /// Splits `>=-` or `->>-`, where the tokenizer takes the sign of a number for a part of the operator.
@@ -184,7 +219,7 @@ fn split_sign(symbol: &str) -> Option<[Token; 2]> {
 /// Distinguishes `AS OF value` from an alias named `of`.
 fn starts_value(token: &Token) -> bool {
     match token {
-        Token::Comma | Token::RParen | Token::SemiColon => false,
+        Token::Comma | Token::RParen | Token::SemiColon | Token::EOF => false,
         Token::Word(word) => {
             !RESERVED_FOR_COLUMN_ALIAS.contains(&word.keyword)
                 && !RESERVED_FOR_TABLE_ALIAS.contains(&word.keyword)
@@ -230,13 +265,28 @@ impl Dialect for Grammar {
         fn supports_listen_notify() -> bool;
         fn supports_nested_comments() -> bool;
         fn supports_notnull_operator() -> bool;
-        fn supports_numeric_literal_underscores() -> bool;
         fn supports_string_escape_constant() -> bool;
         fn supports_unicode_string_literal() -> bool;
     }
 
     fn supports_table_versioning(&self) -> bool {
         true
+    }
+
+    /// In `'{1}'::int ARRAY`, the last word is no alias.
+    fn is_select_item_alias(&self, explicit: bool, keyword: &Keyword, parser: &mut Parser) -> bool {
+        let needs_as = keywords::needs_as(bare_word(&parser.get_current_token().token));
+        explicit || (!needs_as && self.0.is_select_item_alias(explicit, keyword, parser))
+    }
+
+    fn is_table_factor_alias(
+        &self,
+        explicit: bool,
+        keyword: &Keyword,
+        parser: &mut Parser,
+    ) -> bool {
+        let is_reserved = keywords::is_reserved(bare_word(&parser.get_current_token().token));
+        !is_reserved && self.0.is_table_factor_alias(explicit, keyword, parser)
     }
 
     /// Pattern operators bind more tightly than comparisons: `a ~ b || c` is `(a ~ b) || c`.
@@ -256,41 +306,130 @@ impl Dialect for Grammar {
         Some(Ok(self.prec_value(Precedence::PgOther)))
     }
 
-    /// A sign binds more tightly than `^`: `-2 ^ 2` is 4.
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-        let op = match parser.peek_token_ref().token {
-            Token::Minus => UnaryOperator::Minus,
-            Token::Plus => UnaryOperator::Plus,
+        let [first, second, third] = parser.peek_tokens_ref().map(|token| &token.token);
+        // A sign binds more tightly than `^`: `-2 ^ 2` is 4.
+        let sign_precedence = self.prec_value(Precedence::AtTz);
+        Some(match (first, keyword_of(first)) {
+            (Token::Minus, _) => parse_unary(parser, UnaryOperator::Minus, sign_precedence),
+            (Token::Plus, _) => parse_unary(parser, UnaryOperator::Plus, sign_precedence),
+            // The parser would make `NOT EXISTS` bind more tightly than any other `NOT`.
+            (_, Keyword::NOT) if keyword_of(second) == Keyword::EXISTS => parse_unary(
+                parser,
+                UnaryOperator::Not,
+                self.prec_value(Precedence::UnaryNot),
+            ),
+            // The parser would drop the precision of `INTERVAL (0) '1.5 seconds'`, or a unit there.
+            (_, Keyword::INTERVAL)
+                if *second == Token::LParen || keywords::is_interval_unit(bare_word(second)) =>
+            {
+                parser.expected_ref("a string", parser.peek_nth_token_ref(1))
+            }
+            (_, Keyword::TRIM) => match keyword_of(third) {
+                Keyword::LEADING if *second == Token::LParen => {
+                    parse_trim(parser, TrimWhereField::Leading)
+                }
+                Keyword::TRAILING if *second == Token::LParen => {
+                    parse_trim(parser, TrimWhereField::Trailing)
+                }
+                _ => return None,
+            },
             _ => return None,
-        };
-        parser.advance_token();
-        let operand = parser.parse_subexpr(self.prec_value(Precedence::AtTz));
-        Some(operand.map(|operand| Expr::UnaryOp {
-            op,
-            expr: Box::new(operand),
-        }))
+        })
     }
 
-    /// The right operand of `IS DISTINCT FROM` ends before `AND` and `OR`.
     fn parse_infix(
         &self,
         parser: &mut Parser,
         left: &Expr,
         precedence: u8,
     ) -> Option<Result<Expr, ParserError>> {
-        let build = if parser.parse_keywords(&[Keyword::IS, Keyword::DISTINCT, Keyword::FROM]) {
-            Expr::IsDistinctFrom
-        } else if parser.parse_keywords(&[
-            Keyword::IS,
-            Keyword::NOT,
-            Keyword::DISTINCT,
-            Keyword::FROM,
-        ]) {
-            Expr::IsNotDistinctFrom
-        } else {
-            return None;
-        };
-        let right = parser.parse_subexpr(precedence);
-        Some(right.map(|right| build(Box::new(left.clone()), Box::new(right))))
+        let is_not_null = parser
+            .peek_tokens_ref()
+            .map(|token| keyword_of(&token.token))
+            == [Keyword::NOT, Keyword::NULL];
+        if is_not_null || !self.may_follow(left, precedence) {
+            return Some(parser.expected_ref("the end of the expression", parser.peek_token_ref()));
+        }
+        parse_is_distinct(parser, left, precedence)
     }
+}
+
+impl Grammar {
+    /// True if an operator of this precedence may take `left` as its operand, without brackets.
+    ///
+    /// PostgreSQL does not chain these tests. An operator that binds more tightly than `LIKE` is only
+    /// left over after `ESCAPE`, where the parser reads a literal instead of an expression.
+    fn may_follow(&self, left: &Expr, precedence: u8) -> bool {
+        let limit = match left {
+            Expr::IsDistinctFrom(_, _) | Expr::IsNotDistinctFrom(_, _) => Precedence::Is,
+            Expr::Between {
+                expr: _,
+                negated: _,
+                low: _,
+                high: _,
+            } => Precedence::Between,
+            Expr::Like {
+                negated: _,
+                any: _,
+                expr: _,
+                pattern: _,
+                escape_char: _,
+            }
+            | Expr::ILike {
+                negated: _,
+                any: _,
+                expr: _,
+                pattern: _,
+                escape_char: _,
+            } => Precedence::Like,
+            _ => return true,
+        };
+        precedence < self.prec_value(limit)
+    }
+}
+
+fn parse_unary(
+    parser: &mut Parser,
+    op: UnaryOperator,
+    precedence: u8,
+) -> Result<Expr, ParserError> {
+    parser.advance_token();
+    let expr = Box::new(parser.parse_subexpr(precedence)?);
+    Ok(Expr::UnaryOp { op, expr })
+}
+
+/// Parses `trim(LEADING ...)`. The parser forgets the side if the arguments have a comma.
+fn parse_trim(parser: &mut Parser, side: TrimWhereField) -> Result<Expr, ParserError> {
+    parser.advance_token();
+    let mut call = parser.parse_trim_expr()?;
+    if let Expr::Trim {
+        trim_where,
+        trim_what: _,
+        expr: _,
+        trim_characters: _,
+    } = &mut call
+    {
+        *trim_where = Some(side);
+    }
+    Ok(call)
+}
+
+/// Parses `IS DISTINCT FROM`, if it is next. Its right operand ends before `AND` and `OR`.
+fn parse_is_distinct(
+    parser: &mut Parser,
+    left: &Expr,
+    precedence: u8,
+) -> Option<Result<Expr, ParserError>> {
+    use Keyword::{DISTINCT, FROM, IS, NOT};
+
+    let build = if parser.parse_keywords(&[IS, DISTINCT, FROM]) {
+        Expr::IsDistinctFrom
+    } else if parser.parse_keywords(&[IS, NOT, DISTINCT, FROM]) {
+        Expr::IsNotDistinctFrom
+    } else {
+        return None;
+    };
+    let right = parser.parse_subexpr(precedence);
+    Some(right.map(|right| build(Box::new(left.clone()), Box::new(right))))
 }
