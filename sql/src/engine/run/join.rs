@@ -19,7 +19,9 @@ use futures::{StreamExt, TryStreamExt};
 use super::flow::{Flow, Layout};
 use super::{Runner, and_used};
 use crate::engine::error::Result;
-use crate::engine::plan::{ColumnId, ColumnSet, Comparison, Expr, JoinKind, Node, Op, Plan};
+use crate::engine::plan::{
+    ColumnId, ColumnSet, Comparison, Direction, Expr, JoinKind, Node, Op, Plan,
+};
 use crate::engine::types::Type;
 
 /// Guesses the number of rows of a plan. There are no statistics.
@@ -221,12 +223,16 @@ impl Runner {
         for (_, aggregate) in &mut aggregates {
             aggregate.args[0] = aggregate.args[0].clone().only_if(&is_match);
         }
-        self.aggregate(joined, &keys, aggregates)
+
+        // The join and the grouping have lost the order of the outer rows.
+        let grouped = self.aggregate(joined, &keys, aggregates)?;
+        let order = [(Expr::column(number, Type::Int8), Direction::default())];
+        self.sort_unstable(grouped, &order, None)
     }
 }
 
 /// Adds a column with the number of each row.
-fn numbered(input: Flow, column: ColumnId) -> Flow {
+pub(super) fn numbered(input: Flow, column: ColumnId) -> Flow {
     let layout = Layout::new(input.layout.iter().chain([(column, Type::Int8)]));
     let mut next = 0;
     let pages = input.batches.map_ok(move |batch| {

@@ -224,7 +224,24 @@ impl Runner {
         }
     }
 
+    /// Rows with equal keys keep their order. PostgreSQL does not sort rows that are sorted already,
+    /// so statements rely on the order of a subquery to break ties.
     fn sort(
+        self: &Arc<Self>,
+        input: Flow,
+        keys: &[(Expr, Direction)],
+        top: Option<usize>,
+    ) -> Result<Flow> {
+        if keys.is_empty() {
+            return Ok(input);
+        }
+        let number = self.temporary();
+        let mut keys = keys.to_vec();
+        keys.push((Expr::column(number, Type::Int8), Direction::default()));
+        self.sort_unstable(join::numbered(input, number), &keys, top)
+    }
+
+    fn sort_unstable(
         self: &Arc<Self>,
         input: Flow,
         keys: &[(Expr, Direction)],
