@@ -2,6 +2,7 @@
 SELECT * FROM streams s, LATERAL (SELECT * FROM events e WHERE e.stream = s.stream LIMIT 1) latest;
 SELECT (SELECT max(position) FROM events e WHERE e.stream = s.stream GROUP BY e.stream) FROM streams s;
 SELECT e FROM events e;
+SELECT type FROM events GROUP BY GROUPING SETS (type, type::varchar);
 SELECT position FROM events ORDER BY revision FETCH FIRST 1 ROW WITH TIES;
 SELECT 1.5::real;
 SELECT ln(2.0);

@@ -88,3 +88,14 @@ SELECT count(*) FROM events WHERE tags @> ARRAY['user:ann', NULL];
 SELECT count(*) FROM events WHERE '' = ANY (tags);
 SELECT count(*) FROM events WHERE tags @> string_to_array('a,b,c,d,e,f,g,h,i,j,k,l,m,n,o,p,q', ',');
 SELECT tag, count(*) FROM events, unnest(tags) tag GROUP BY tag;
+
+-- Expressions that are not the same.
+SELECT sum(random()) = sum(random()) FROM generate_series(1, 5);
+SELECT array_agg(r) = array_agg(r ORDER BY r) FROM (SELECT random() q, random() r FROM generate_series(1, 50) ORDER BY 2) t;
+SELECT a, b, grouping(a, b) FROM (SELECT k + 1 a, k + 1 b FROM generate_series(1, 2) k) t GROUP BY ROLLUP (a, b);
+WITH RECURSIVE w AS (SELECT random() r), n(i, r) AS (SELECT 1, 0::float8 UNION ALL SELECT i + 1, w.r FROM n, w WHERE i < 5)
+SELECT count(DISTINCT r) FROM n;
+
+-- Syntax that the parser reads differently.
+SELECT NOT EXISTS (SELECT 1) IS NULL, trim(LEADING 'aba', 'a'), trim(TRAILING 'aba', 'a');
+SELECT 1 FROM generate_series(1, 5) k WINDOW w AS (ORDER BY sum(k));

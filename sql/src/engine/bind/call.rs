@@ -11,7 +11,7 @@ use super::{Binder, builtin_name, literal, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::aggregate::{Aggregate, Fold};
 use crate::engine::functions::{self, Body, Function};
-use crate::engine::plan::{Comparison, Direction, Expr, Op};
+use crate::engine::plan::{ColumnSet, Comparison, Direction, Expr, Op};
 use crate::engine::types::Type;
 
 /// The functions whose argument can be a whole row.
@@ -23,21 +23,176 @@ const ROW_TO_JSON: [&str; 5] = [
     "jsonb_agg",
 ];
 
-/// Returns the direction of an item of `ORDER BY`. By default NULL is the greatest value.
-pub(crate) fn direction(item: &ast::OrderByExpr) -> Result<Direction> {
+/// The constructs that look like functions, but are syntax. With quotes or a schema they do not exist.
+const CONDITIONALS: [&str; 5] = ["coalesce", "greatest", "least", "nullif", "grouping"];
+
+/// Returns the key and the direction of an item of `ORDER BY`. By default NULL is the greatest value.
+pub(crate) fn direction(item: &ast::OrderByExpr) -> Result<(&ast::Expr, Direction)> {
     let ast::OrderByExpr {
-        expr: _,
-        options,
+        expr,
+        options: ast::OrderByOptions { asc, nulls_first },
         with_fill: None,
     } = item
     else {
         return Err(unsupported(item));
     };
-    let descending = options.asc == Some(false);
-    Ok(Direction {
-        descending,
-        nulls_first: options.nulls_first.unwrap_or(descending),
+    let descending = *asc == Some(false);
+    let nulls_first = nulls_first.unwrap_or(descending);
+    Ok((
+        expr,
+        Direction {
+            descending,
+            nulls_first,
+        },
+    ))
+}
+
+/// Returns the function and the type of a keyword such as `current_date`, which has no brackets.
+pub(super) fn session_value(name: &ast::Ident) -> Option<(&'static str, Type)> {
+    Some(match name.value.to_ascii_lowercase().as_str() {
+        _ if name.quote_style.is_some() => return None,
+        "current_timestamp" => ("now", Type::Timestamptz),
+        "localtimestamp" => ("now", Type::Timestamp),
+        "current_date" => ("now", Type::Date),
+        "localtime" => ("now", Type::Time),
+        "user" | "current_user" | "current_role" | "session_user" => ("current_user", Type::Text),
+        "current_catalog" => ("current_database", Type::Text),
+        "current_schema" => ("current_schema", Type::Text),
+        _ => return None,
     })
+}
+
+/// The parts of a call that PostgreSQL has.
+pub(super) struct Call<'q> {
+    written: &'q ast::Function,
+    name: String,
+    /// True if the name has neither quotes nor a schema. Only then can it be a keyword.
+    is_bare: bool,
+    form: Form<'q>,
+    quantifier: Option<ast::DuplicateTreatment>,
+    /// The `ORDER BY` after the arguments.
+    order_by: &'q [ast::OrderByExpr],
+    within_group: &'q [ast::OrderByExpr],
+    filter: Option<&'q ast::Expr>,
+    over: Option<&'q ast::WindowType>,
+}
+
+/// What follows the name in a call.
+#[derive(Clone, Copy)]
+enum Form<'q> {
+    /// Nothing, as in `current_date`.
+    Keyword,
+    /// A query, as in `ARRAY(SELECT ...)`.
+    Subquery(&'q ast::Query),
+    Arguments(&'q [FunctionArg]),
+}
+
+impl<'q> Call<'q> {
+    /// Rejects the clauses of other databases.
+    pub(super) fn of(written: &'q ast::Function) -> Result<Self> {
+        let ast::Function {
+            name: path,
+            uses_odbc_syntax: false,
+            parameters: FunctionArguments::None,
+            args,
+            filter,
+            null_treatment: None,
+            over,
+            within_group,
+        } = written
+        else {
+            return Err(unsupported(written));
+        };
+        let (form, quantifier, clauses) = match args {
+            FunctionArguments::None => (Form::Keyword, None, &[][..]),
+            FunctionArguments::Subquery(query) => (Form::Subquery(query), None, &[][..]),
+            FunctionArguments::List(ast::FunctionArgumentList {
+                duplicate_treatment,
+                args,
+                clauses,
+            }) => (Form::Arguments(args), *duplicate_treatment, &clauses[..]),
+        };
+        let order_by = match clauses {
+            [] => &[][..],
+            [ast::FunctionArgumentClause::OrderBy(items)] => items,
+            _ => return Err(unsupported(written)),
+        };
+        let name = builtin_name(path)?;
+        Ok(Call {
+            written,
+            is_bare: path.to_string().eq_ignore_ascii_case(&name),
+            name,
+            form,
+            quantifier,
+            order_by,
+            within_group,
+            filter: filter.as_deref(),
+            over: over.as_ref(),
+        })
+    }
+
+    /// Returns `x` if the call is exactly `keyword(x)`.
+    pub(super) fn operand_of(&self, keyword: &str) -> Option<&'q ast::Expr> {
+        match self.form {
+            Form::Arguments([FunctionArg::Unnamed(FunctionArgExpr::Expr(operand))])
+                if self.is_bare && self.name == keyword && self.is_plain() =>
+            {
+                Some(operand)
+            }
+            _ => None,
+        }
+    }
+
+    /// True if it has none of the clauses of aggregates and window functions.
+    fn is_plain(&self) -> bool {
+        let is_sorted = !self.order_by.is_empty() || !self.within_group.is_empty();
+        !is_sorted && self.quantifier.is_none() && self.filter.is_none() && self.over.is_none()
+    }
+
+    fn is_distinct(&self) -> bool {
+        self.quantifier == Some(ast::DuplicateTreatment::Distinct)
+    }
+}
+
+/// A call whose overload is chosen.
+struct Resolved {
+    name: &'static str,
+    arguments: Vec<Expr>,
+    order: Vec<(Expr, Direction)>,
+    ty: Type,
+}
+
+impl Resolved {
+    /// Returns the call of an aggregate. Its inputs are the arguments, followed by the sort keys.
+    fn into_aggregate(self, fold: Fold, is_distinct: bool, filter: Expr) -> Expr {
+        let Resolved {
+            name,
+            arguments: mut inputs,
+            order,
+            ty,
+        } = self;
+        let (keys, order): (Vec<_>, Vec<_>) = order.into_iter().unzip();
+        inputs.extend(keys);
+        let aggregate = Aggregate {
+            name,
+            fold,
+            is_distinct,
+            order,
+            inputs: types(&inputs),
+            result: ty,
+        };
+        inputs.insert(0, filter);
+        Expr::new(Op::Aggregate(Arc::new(aggregate)), inputs, ty)
+    }
+}
+
+fn types(arguments: &[Expr]) -> Vec<Type> {
+    arguments.iter().map(|argument| argument.ty).collect()
+}
+
+/// True if an expression has one value for all rows.
+fn is_fixed(expr: &Expr) -> bool {
+    expr.columns().is_empty() && !expr.is_volatile()
 }
 
 impl Binder<'_> {
@@ -47,12 +202,6 @@ impl Binder<'_> {
         name: &str,
         arguments: Vec<Expr>,
     ) -> Result<(&'static Function, Vec<Expr>, Type)> {
-        let types = |arguments: &[Expr]| {
-            arguments
-                .iter()
-                .map(|argument| argument.ty)
-                .collect::<Vec<_>>()
-        };
         let function = functions::resolve(name, &types(&arguments))?;
         let mut converted = Vec::new();
         for (index, argument) in arguments.into_iter().enumerate() {
@@ -109,8 +258,7 @@ impl Binder<'_> {
     fn row_key(&mut self, fields: &[ast::Expr]) -> Result<Expr> {
         let mut values = Vec::new();
         for field in fields {
-            let value = self.expr(field)?;
-            values.push(self.comparable(value)?);
+            values.push(self.key(field)?);
         }
         let row = Expr::new(Op::Array, values, Type::AnyArray);
         Ok(Expr::new(Op::Key, vec![row], Type::Bytea))
@@ -133,151 +281,124 @@ impl Binder<'_> {
 
     /// Binds the functions that are called without brackets.
     pub(super) fn keyword_function(&mut self, name: &ast::Ident) -> Result<Option<Expr>> {
-        let (function, ty) = match name.value.to_ascii_lowercase().as_str() {
-            _ if name.quote_style.is_some() => return Ok(None),
-            "current_timestamp" => ("now", Type::Timestamptz),
-            "localtimestamp" => ("now", Type::Timestamp),
-            "current_date" => ("now", Type::Date),
-            "localtime" => ("now", Type::Time),
-            "user" | "current_user" | "current_role" | "session_user" => {
-                ("current_user", Type::Text)
-            }
-            "current_catalog" => ("current_database", Type::Text),
-            "current_schema" => ("current_schema", Type::Text),
-            _ => return Ok(None),
+        let Some((function, ty)) = session_value(name) else {
+            return Ok(None);
         };
         let call = self.call(function, Vec::new())?;
         self.cast(call, ty).map(Some)
     }
 
-    pub(super) fn function(&mut self, call: &ast::Function) -> Result<Expr> {
-        let ast::Function {
-            name: path,
-            uses_odbc_syntax: false,
-            parameters: FunctionArguments::None,
-            args,
-            filter,
-            null_treatment: None,
-            over,
-            within_group,
-        } = call
-        else {
-            return Err(unsupported(call));
-        };
-        let mut name = builtin_name(path)?;
-        // Only with quotes or a schema is `extract` the name of a function.
-        if path.to_string().eq_ignore_ascii_case("extract") {
-            return Err(syntax_error(call));
+    pub(super) fn function(&mut self, written: &ast::Function) -> Result<Expr> {
+        let call = Call::of(written)?;
+        match call.form {
+            // Only with quotes or a schema is `extract` the name of a function.
+            _ if call.is_bare && call.name == "extract" => Err(syntax_error(written)),
+            Form::Arguments(arguments) => self.function_of(&call, arguments),
+            _ if !call.is_plain() => Err(unsupported(written)),
+            Form::Subquery(query) if call.name == "array" => self.array_subquery(query),
+            Form::Subquery(_) => Err(unsupported(written)),
+            Form::Keyword => {
+                let value = self.keyword_function(&ast::Ident::new(call.name))?;
+                value.ok_or_else(|| unsupported(written))
+            }
         }
-        let has_suffix = filter.is_some() || over.is_some() || !within_group.is_empty();
-        let list = match args {
-            FunctionArguments::List(list) => list,
-            FunctionArguments::Subquery(query) if name == "array" && !has_suffix => {
-                return self.array_subquery(query);
-            }
-            FunctionArguments::None if !has_suffix => {
-                return self
-                    .keyword_function(&ast::Ident::new(name))?
-                    .ok_or_else(|| unsupported(call));
-            }
-            _ => return Err(unsupported(call)),
-        };
-        let mut has_row = false;
-        let mut arguments = match &list.args[..] {
-            [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]
-                if name == "count" && list.duplicate_treatment.is_none() =>
-            {
-                vec![Expr::bool(true)]
-            }
-            [FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Tuple(fields)))]
-                if name == "count" =>
-            {
-                vec![self.row_key(fields)?]
-            }
-            [FunctionArg::Unnamed(FunctionArgExpr::Expr(argument))]
-                if ROW_TO_JSON.contains(&name.as_str()) =>
-            {
-                let row = self.row_as_json(argument)?;
-                has_row = row.is_some();
-                vec![match row {
-                    Some(row) => row,
-                    None => self.expr(argument)?,
-                }]
-            }
-            arguments => self.arguments(arguments)?,
-        };
-        if name == "row_to_json" {
-            if !has_row {
-                return Err(unsupported(call)
+    }
+
+    /// Binds a call with a list of arguments.
+    fn function_of(&mut self, call: &Call<'_>, arguments: &[FunctionArg]) -> Result<Expr> {
+        use FunctionArg::Unnamed;
+
+        // A few functions take a whole row.
+        let name = call.name.as_str();
+        if let [Unnamed(FunctionArgExpr::Expr(argument))] = arguments
+            && ROW_TO_JSON.contains(&name)
+            && let Some(row) = self.row_as_json(argument)?
+        {
+            return self.function_of_row(call, row);
+        }
+        let arguments = match (name, arguments) {
+            ("row_to_json", _) => {
+                return Err(unsupported(call.written)
                     .with_hint("Its argument must be the name or alias of a table."));
             }
-            name = "to_json".to_owned();
-        }
-        let is_plain = !has_suffix && list.duplicate_treatment.is_none() && list.clauses.is_empty();
-        if is_plain
-            && ["coalesce", "greatest", "least", "nullif", "grouping"].contains(&name.as_str())
-        {
-            return self.conditional(&name, arguments);
-        }
-        if let ("date", [value], true) = (name.as_str(), &arguments[..], is_plain) {
-            return self.cast(value.clone(), Type::Date);
-        }
-
-        // The sorted value of `WITHIN GROUP` becomes the first argument.
-        let order = match (&list.clauses[..], &within_group[..]) {
-            ([], []) => Vec::new(),
-            ([ast::FunctionArgumentClause::OrderBy(items)], []) => self.sort_keys(items)?,
-            ([], [_])
-                if over.is_none()
-                    && arguments.iter().all(|argument| {
-                        argument.columns().is_empty() && !argument.is_volatile()
-                    }) =>
-            {
-                let order = self.sort_keys(within_group)?;
-                arguments.insert(0, self.copy(&order[0].0)?);
-                order
+            ("count", [Unnamed(FunctionArgExpr::Wildcard)]) if call.quantifier.is_none() => {
+                vec![Expr::bool(true)]
             }
-            _ => return Err(unsupported(call)),
+            ("count", [Unnamed(FunctionArgExpr::Expr(ast::Expr::Tuple(fields)))]) => {
+                vec![self.row_key(fields)?]
+            }
+            _ => self.arguments(arguments)?,
         };
-        if let ("lag" | "lead", [value, _, default]) = (name.as_str(), &mut arguments[..]) {
-            let (unified, _) = self.unify(&name, vec![value.clone(), default.clone()])?;
+
+        // Some names are not in the registry, because their arguments can have any type.
+        match (name, &arguments[..]) {
+            _ if !call.is_plain() => self.registered(call, name, arguments, None),
+            _ if call.is_bare && CONDITIONALS.contains(&name) => self.conditional(name, arguments),
+            ("date", [value]) => self.cast(value.clone(), Type::Date),
+            _ => self.registered(call, name, arguments, None),
+        }
+    }
+
+    /// Binds one of [`ROW_TO_JSON`], whose argument has become a JSON object.
+    fn function_of_row(&mut self, call: &Call<'_>, row: Expr) -> Result<Expr> {
+        match call.name.as_str() {
+            "row_to_json" => self.registered(call, "to_json", vec![row], None),
+            // PostgreSQL puts line breaks between rows, but not between other values.
+            "json_agg" => self.registered(call, "json_agg", vec![row], Some(Fold::JsonRows)),
+            name => self.registered(call, name, vec![row], None),
+        }
+    }
+
+    /// Binds a call of a function in the registry. `own_fold` replaces the fold of an aggregate.
+    fn registered(
+        &mut self,
+        call: &Call<'_>,
+        name: &str,
+        mut arguments: Vec<Expr>,
+        own_fold: Option<Fold>,
+    ) -> Result<Expr> {
+        // Choose the overload.
+        let order = self.call_order(call, &mut arguments)?;
+        if let ("lag" | "lead", [value, _, default]) = (name, &mut arguments[..]) {
+            let (unified, _) = self.unify(name, vec![value.clone(), default.clone()])?;
             [*value, *default] = unified.try_into().expect("two values were unified");
         }
+        let (function, arguments, ty) = self.overload(name, arguments)?;
 
-        let (function, arguments, ty) = self.overload(&name, arguments)?;
-        let filter = match filter {
-            Some(filter) => self.condition(filter, "FILTER")?,
-            None => Expr::bool(true),
-        };
-        let is_distinct = list.duplicate_treatment == Some(ast::DuplicateTreatment::Distinct);
-        match (function.body, over) {
-            (Body::Scalar(_) | Body::Set(..), _) if is_plain => self.call(&name, arguments),
-            (Body::Aggregate(fold), _) if fold.is_ordered_set() != within_group.is_empty() => {
-                let fold = if has_row && ty == Type::Json {
-                    Fold::JsonRows
-                } else {
-                    fold
-                };
-                let aggregate = Aggregate {
+        // Its kind decides which clauses the call may have.
+        let has_aggregate_clause = call.filter.is_some() || !order.is_empty() || call.is_distinct();
+        match (function.body, call.over) {
+            (Body::Scalar(_) | Body::Set(..), _) if call.is_plain() => self.call(name, arguments),
+            (Body::Aggregate(fold), _) if fold.is_ordered_set() != call.within_group.is_empty() => {
+                let resolved = Resolved {
                     name: function.name,
-                    fold,
-                    is_distinct,
-                    order: Vec::new(),
-                    inputs: Vec::new(),
-                    result: ty,
+                    arguments,
+                    order,
+                    ty,
                 };
-                let aggregate = self.aggregate(aggregate, filter, arguments, order)?;
-                match over {
-                    Some(window) => self.window_aggregate(aggregate, window),
-                    None => self.check_aggregate(aggregate),
-                }
+                self.aggregate_call(call, own_fold.unwrap_or(fold), resolved)
             }
-            (Body::Window(ranking), Some(window))
-                if call.filter.is_none() && order.is_empty() && !is_distinct =>
-            {
+            (Body::Window(ranking), Some(window)) if !has_aggregate_clause => {
                 self.window_ranking(function.name, ranking, arguments, ty, window)
             }
-            _ => Err(unsupported(call)),
+            _ => Err(unsupported(call.written)),
+        }
+    }
+
+    /// Binds the order of an aggregate's rows. The sorted value of `WITHIN GROUP` becomes the first argument.
+    fn call_order(
+        &mut self,
+        call: &Call<'_>,
+        arguments: &mut Vec<Expr>,
+    ) -> Result<Vec<(Expr, Direction)>> {
+        match (call.order_by, call.within_group) {
+            (items, []) => self.sort_keys(items),
+            ([], items @ [_]) if call.over.is_none() && arguments.iter().all(is_fixed) => {
+                let order = self.sort_keys(items)?;
+                arguments.insert(0, self.copy(&order[0].0)?);
+                Ok(order)
+            }
+            _ => Err(unsupported(call.written)),
         }
     }
 
@@ -287,43 +408,53 @@ impl Binder<'_> {
     ) -> Result<Vec<(Expr, Direction)>> {
         let mut keys = Vec::new();
         for item in items {
-            let key = self.expr(&item.expr)?;
-            keys.push((self.comparable(key)?, direction(item)?));
+            let (expr, direction) = direction(item)?;
+            keys.push((self.key(expr)?, direction));
         }
         Ok(keys)
     }
 
-    /// Completes an aggregate with its inputs.
-    fn aggregate(
+    fn aggregate_call(
         &mut self,
-        mut aggregate: Aggregate,
-        filter: Expr,
-        mut inputs: Vec<Expr>,
-        order: Vec<(Expr, Direction)>,
+        call: &Call<'_>,
+        fold: Fold,
+        mut resolved: Resolved,
     ) -> Result<Expr> {
-        if aggregate.fold == Fold::JsonArray && matches!(inputs[0].ty, Type::Array(_)) {
-            return Err(Error::unsupported(format!("{} of arrays", aggregate.name)));
+        if fold == Fold::JsonArray && matches!(resolved.arguments[0].ty, Type::Array(_)) {
+            return Err(Error::unsupported(format!("{} of arrays", resolved.name)));
         }
-        if aggregate.is_distinct {
-            inputs = inputs
-                .into_iter()
-                .map(|input| self.comparable(input))
-                .collect::<Result<_>>()?;
-            if aggregate.fold.is_ordered_set() || !order.iter().all(|(key, _)| inputs.contains(key))
-            {
-                let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
-                return Err(Error::new(code::INVALID_COLUMN_REFERENCE, message));
-            }
+        if call.is_distinct() {
+            self.check_distinct_arguments(fold, &mut resolved)?;
         }
-        for (key, direction) in order {
-            inputs.push(key);
-            aggregate.order.push(direction);
+        let filter = match call.filter {
+            Some(filter) => self.condition(filter, "FILTER")?,
+            None => Expr::bool(true),
+        };
+        let aggregate = resolved.into_aggregate(fold, call.is_distinct(), filter);
+        match call.over {
+            Some(window) => self.window_aggregate(aggregate, window),
+            None => self.check_aggregate(aggregate),
         }
-        aggregate.inputs = inputs.iter().map(|input| input.ty).collect();
+    }
 
-        let ty = aggregate.result;
-        inputs.insert(0, filter);
-        Ok(Expr::new(Op::Aggregate(Arc::new(aggregate)), inputs, ty))
+    fn check_distinct_arguments(&mut self, fold: Fold, call: &mut Resolved) -> Result<()> {
+        for argument in &mut call.arguments {
+            *argument = self.comparable(argument.clone())?;
+        }
+        let sorts_by_arguments = call
+            .order
+            .iter()
+            .all(|(key, _)| call.arguments.contains(key));
+        if fold.is_ordered_set() || !sorts_by_arguments {
+            let message =
+                "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
+            return Err(Error::new(code::INVALID_COLUMN_REFERENCE, message));
+        }
+        // The key would be evaluated apart from the argument that it stands for.
+        if call.order.iter().any(|(key, _)| key.is_volatile()) {
+            return Err(Error::unsupported("random() in this place"));
+        }
+        Ok(())
     }
 
     fn check_aggregate(&self, aggregate: Expr) -> Result<Expr> {
@@ -336,20 +467,23 @@ impl Binder<'_> {
         }
         // In PostgreSQL, an aggregate of nothing but outer columns belongs to the outer query.
         let columns = aggregate.columns();
-        let tables = self
-            .scopes
-            .last()
-            .into_iter()
-            .flat_map(|scope| &scope.tables);
-        let mut local = tables
-            .flat_map(|table| &table.fields)
-            .flat_map(|field| field.expr.columns());
-        if !columns.is_empty() && !local.any(|column| columns.contains(&column)) {
+        if !columns.is_empty() && columns.is_disjoint(&self.local_columns()) {
             return Err(Error::unsupported(
                 "an aggregate of the columns of an outer query",
             ));
         }
         Ok(aggregate)
+    }
+
+    /// Returns the columns of the tables of the innermost query.
+    fn local_columns(&self) -> ColumnSet {
+        let tables = self
+            .scopes
+            .last()
+            .into_iter()
+            .flat_map(|scope| &scope.tables);
+        let fields = tables.flat_map(|table| &table.fields);
+        fields.flat_map(|field| field.expr.columns()).collect()
     }
 
     /// Binds the constructs that look like functions, but take arguments of any one type.

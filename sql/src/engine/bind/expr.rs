@@ -1,11 +1,13 @@
-//! Expressions.
+//! Expressions. Tests are in [`super::predicate`], operators in [`super::operator`], and calls in
+//! [`super::call`].
 
 use sqlparser::ast::{self, CeilFloorKind, DateTimeField};
 
 use super::literal::{self, data_type};
-use super::{Binder, builtin_name, unsupported};
+use super::{Binder, builtin_name, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::Body;
+use crate::engine::parse::keywords;
 use crate::engine::plan::{Comparison, Expr, Op};
 use crate::engine::types::Type;
 
@@ -39,11 +41,8 @@ impl Special {
 
 /// Rejects an expression that has one of these calls.
 pub(crate) fn forbid(expr: &Expr, forbidden: &[Special], place: &str) -> Result<()> {
-    let (sqlstate, calls) = match expr
-        .walk()
-        .filter_map(Special::of)
-        .find(|special| forbidden.contains(special))
-    {
+    let mut calls = expr.walk().filter_map(Special::of);
+    let (sqlstate, calls) = match calls.find(|special| forbidden.contains(special)) {
         None => return Ok(()),
         Some(Special::Aggregate) => (code::GROUPING_ERROR, "aggregate"),
         Some(Special::Window) => (code::WINDOWING_ERROR, "window"),
@@ -55,26 +54,24 @@ pub(crate) fn forbid(expr: &Expr, forbidden: &[Special], place: &str) -> Result<
     ))
 }
 
-/// Returns `x` of `LIKE ALL (x)`, which the parser takes for the call of a function.
-fn all_operand(pattern: &ast::Expr) -> Option<&ast::Expr> {
-    let ast::Expr::Function(function) = pattern else {
-        return None;
-    };
-    let ast::FunctionArguments::List(list) = &function.args else {
-        return None;
-    };
-    let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(operand))] = &list.args[..] else {
-        return None;
-    };
-    if !function.name.to_string().eq_ignore_ascii_case("all") {
-        return None;
-    }
+/// True for the names of the only collation that the engine has.
+fn is_c_collation(name: &ast::ObjectName) -> Result<bool> {
+    Ok(matches!(
+        builtin_name(name)?.as_str(),
+        "C" | "POSIX" | "default"
+    ))
+}
 
-    // A call with further clauses prints more than this.
-    if function.to_string() == format!("{}({operand})", function.name) {
-        Some(operand)
-    } else {
-        None
+/// True if PostgreSQL allows a subscript directly after this expression.
+fn takes_subscript(expr: &ast::Expr) -> bool {
+    use ast::Expr as E;
+
+    match expr {
+        E::Identifier(_) | E::CompoundIdentifier(_) | E::Nested(_) | E::Subquery(_) => true,
+        E::Value(ast::ValueWithSpan { value, span: _ }) => {
+            matches!(value, ast::Value::Placeholder(_))
+        }
+        _ => false,
     }
 }
 
@@ -93,8 +90,15 @@ impl Binder<'_> {
         exprs.into_iter().map(|expr| self.expr(expr)).collect()
     }
 
+    /// Binds an expression by which rows are sorted or grouped.
+    pub(super) fn key(&mut self, expr: &ast::Expr) -> Result<Expr> {
+        let bound = self.expr(expr)?;
+        self.comparable(bound)
+    }
+
     pub(super) fn boolean(&mut self, expr: &ast::Expr, place: &str) -> Result<Expr> {
         let bound = self.expr(expr)?;
+        forbid(&bound, &[Special::SetReturning], place)?;
         self.coerce(bound, Type::Bool, place)
     }
 
@@ -117,140 +121,7 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// Binds the expression if it has the syntax of a test.
-    fn predicate(&mut self, expr: &ast::Expr) -> Result<Option<Expr>> {
-        use ast::Expr as E;
-
-        let bound = match expr {
-            E::IsNull(operand) | E::IsNotNull(operand) => {
-                let operand = self.expr(operand)?;
-                Expr::test(Op::IsNull, vec![self.typed(operand)?])
-                    .negated_if(matches!(expr, E::IsNotNull(_)))
-            }
-            E::IsTrue(operand)
-            | E::IsFalse(operand)
-            | E::IsUnknown(operand)
-            | E::IsNotTrue(operand)
-            | E::IsNotFalse(operand)
-            | E::IsNotUnknown(operand) => {
-                let truth = match expr {
-                    E::IsTrue(_) | E::IsNotTrue(_) => Expr::bool(true),
-                    E::IsFalse(_) | E::IsNotFalse(_) => Expr::bool(false),
-                    _ => Expr::null(Type::Bool),
-                };
-                let differs = Expr::test(Op::IsDistinct, vec![self.boolean(operand, "IS")?, truth]);
-                differs.negated_if(matches!(
-                    expr,
-                    E::IsTrue(_) | E::IsFalse(_) | E::IsUnknown(_)
-                ))
-            }
-            E::IsDistinctFrom(left, right) | E::IsNotDistinctFrom(left, right) => {
-                let left = self.expr(left)?;
-                let right = self.expr(right)?;
-                let operands = self.compare(left, Comparison::Equal, right)?.args;
-                Expr::test(Op::IsDistinct, operands)
-                    .negated_if(matches!(expr, E::IsNotDistinctFrom(..)))
-            }
-            E::Between {
-                expr,
-                negated,
-                low,
-                high,
-            } => {
-                let value = self.expr(expr)?;
-                let same_value = self.copy(&value)?;
-                let low = self.expr(low)?;
-                let high = self.expr(high)?;
-                let above = self.compare(value, Comparison::GreaterOrEqual, low)?;
-                let below = self.compare(same_value, Comparison::LessOrEqual, high)?;
-                Expr::test(Op::And, vec![above, below]).negated_if(*negated)
-            }
-            E::InList {
-                expr,
-                list,
-                negated,
-            } => self.in_list(expr, list)?.negated_if(*negated),
-            E::InSubquery {
-                expr,
-                subquery,
-                negated,
-            } => {
-                let value = self.expr(expr)?;
-                self.quantified_subquery(value, Comparison::Equal, false, subquery)?
-                    .negated_if(*negated)
-            }
-            E::Exists { subquery, negated } => self.exists(subquery)?.negated_if(*negated),
-            E::AnyOp {
-                left,
-                compare_op,
-                right,
-                is_some: _,
-            } => self.quantified(left, compare_op, false, right)?,
-            E::AllOp {
-                left,
-                compare_op,
-                right,
-            } => self.quantified(left, compare_op, true, right)?,
-            E::Like {
-                negated,
-                any,
-                expr: operand,
-                pattern,
-                escape_char: None,
-            }
-            | E::ILike {
-                negated,
-                any,
-                expr: operand,
-                pattern,
-                escape_char: None,
-            } if *any || all_operand(pattern).is_some() => {
-                let negation = if *negated { "!" } else { "" };
-                let operator = if matches!(expr, E::Like { .. }) {
-                    "~~"
-                } else {
-                    "~~*"
-                };
-                let patterns = if *any {
-                    pattern
-                } else {
-                    all_operand(pattern).unwrap_or(pattern)
-                };
-                self.quantified_pattern(operand, &format!("{negation}{operator}"), !any, patterns)?
-            }
-            E::Like {
-                negated,
-                any: false,
-                expr: operand,
-                pattern,
-                escape_char,
-            }
-            | E::ILike {
-                negated,
-                any: false,
-                expr: operand,
-                pattern,
-                escape_char,
-            } => {
-                let operand = self.expr(operand)?;
-                let mut pattern = self.expr(pattern)?;
-                if let Some(escape) = escape_char {
-                    let escape = self.literal(&escape.value)?;
-                    pattern = self.call("like_escape", vec![pattern, escape])?;
-                }
-                let operator = if matches!(expr, E::Like { .. }) {
-                    "~~"
-                } else {
-                    "~~*"
-                };
-                self.call(operator, vec![operand, pattern])?
-                    .negated_if(*negated)
-            }
-            _ => return Ok(None),
-        };
-        Ok(Some(bound))
-    }
-
+    /// Binds an expression that is no test.
     fn value(&mut self, expr: &ast::Expr) -> Result<Expr> {
         use ast::Expr as E;
 
@@ -258,56 +129,33 @@ impl Binder<'_> {
             return literal::number(&digits);
         }
         match expr {
-            E::Identifier(name) => match self.keyword_function(name)? {
-                Some(call) => Ok(call),
-                None => self.column(std::slice::from_ref(name)),
-            },
+            E::Identifier(name) => self.identifier(name),
             E::CompoundIdentifier(path) => self.column(path),
-            E::CompoundFieldAccess { root, access_chain } => self.subscript(root, access_chain),
-            E::Nested(inner) => self.expr(inner),
-            E::Value(value) => self.literal(&value.value),
-            E::Interval(interval) => self.interval(interval),
-            E::TypedString(ast::TypedString {
-                data_type,
-                value,
-                uses_odbc_syntax: false,
-            }) => {
-                let literal = self.literal(&value.value)?;
-                self.explicit_cast(literal, data_type)
+            E::CompoundFieldAccess { root, access_chain } if takes_subscript(root) => {
+                self.subscript(root, access_chain)
             }
+            E::Nested(inner) => self.expr(inner),
+            E::Value(ast::ValueWithSpan { value, span: _ }) => self.literal(value),
+            E::Interval(interval) => self.interval(interval),
+            E::TypedString(literal) => self.typed_string(literal),
             E::Cast {
                 kind: ast::CastKind::Cast | ast::CastKind::DoubleColon,
                 expr,
-                data_type: target,
+                data_type,
                 array: false,
                 format: None,
-            } => {
-                // The elements of `ARRAY[...]::type[]` are cast one by one, so it may be empty.
-                let operand = match (&**expr, data_type(target)?.0) {
-                    (E::Array(ast::Array { elem, named: true }), ty @ Type::Array(element)) => {
-                        let elements = self.exprs(elem)?;
-                        Expr::new(Op::Array, self.cast_all(elements, *element)?, ty)
-                    }
-                    _ => self.expr(expr)?,
-                };
-                self.explicit_cast(operand, target)
-            }
-            E::Collate { expr, collation }
-                if ["C", "POSIX", "default"].contains(&builtin_name(collation)?.as_str()) =>
-            {
+            } => self.written_cast(expr, data_type),
+            E::Collate { expr, collation } if is_c_collation(collation)? => {
                 let operand = self.expr(expr)?;
                 self.coerce(operand, Type::Text, "COLLATE")
             }
-            E::Array(ast::Array { elem, named: true }) if !elem.is_empty() => {
-                let elements = self.exprs(elem)?;
-                let (elements, ty) = self.unify("ARRAY", elements)?;
-                Ok(Expr::new(Op::Array, elements, ty.array()?))
-            }
+            E::Array(ast::Array { elem, named: true }) if !elem.is_empty() => self.array(elem),
             E::Case {
+                case_token: _,
+                end_token: _,
                 operand,
                 conditions,
                 else_result,
-                ..
             } => self.case(operand.as_deref(), conditions, else_result.as_deref()),
             E::UnaryOp { op, expr } => self.unary(op, expr),
             E::BinaryOp { left, op, right } => self.binary(left, op, right),
@@ -315,6 +163,37 @@ impl Binder<'_> {
             E::Subquery(query) => self.scalar_subquery(query),
             _ => self.special_call(expr),
         }
+    }
+
+    /// Binds a name without a table: a keyword such as `current_role`, or a column.
+    fn identifier(&mut self, name: &ast::Ident) -> Result<Expr> {
+        if let Some(call) = self.keyword_function(name)? {
+            return Ok(call);
+        }
+        if name.quote_style.is_none() && keywords::is_reserved(&name.value) {
+            return Err(
+                syntax_error(name).with_hint("A column with this name needs double quotes.")
+            );
+        }
+        self.column(std::slice::from_ref(name))
+    }
+
+    fn written_cast(&mut self, operand: &ast::Expr, target: &ast::DataType) -> Result<Expr> {
+        // The elements of `ARRAY[...]::type[]` are cast one by one, so it may be empty.
+        let operand = match (operand, data_type(target)?.0) {
+            (ast::Expr::Array(ast::Array { elem, named: true }), ty @ Type::Array(element)) => {
+                let elements = self.exprs(elem)?;
+                Expr::new(Op::Array, self.cast_all(elements, *element)?, ty)
+            }
+            _ => self.expr(operand)?,
+        };
+        self.explicit_cast(operand, target)
+    }
+
+    fn array(&mut self, elements: &[ast::Expr]) -> Result<Expr> {
+        let elements = self.exprs(elements)?;
+        let (elements, ty) = self.unify("ARRAY", elements)?;
+        Ok(Expr::new(Op::Array, elements, ty.array()?))
     }
 
     /// Binds the functions that have a syntax of their own.
@@ -325,63 +204,91 @@ impl Binder<'_> {
             E::AtTimeZone {
                 timestamp,
                 time_zone,
-            } => ("timezone", self.exprs([&**time_zone, timestamp])?),
-            E::Extract {
-                field,
-                syntax: ast::ExtractSyntax::From,
-                expr,
-            } => {
-                let unit = match field {
-                    DateTimeField::Custom(name) => name.value.clone(),
-                    known => known.to_string(),
-                };
-                ("extract", vec![literal::text(unit), self.expr(expr)?])
-            }
+            } => ("timezone", vec![&**time_zone, timestamp]),
             E::Ceil {
                 expr,
                 field: CeilFloorKind::DateTimeField(DateTimeField::NoDateTime),
-            } => ("ceil", vec![self.expr(expr)?]),
+            } => ("ceil", vec![&**expr]),
             E::Floor {
                 expr,
                 field: CeilFloorKind::DateTimeField(DateTimeField::NoDateTime),
-            } => ("floor", vec![self.expr(expr)?]),
-            E::Position { expr, r#in } => ("strpos", self.exprs([&**r#in, expr])?),
-            E::Substring {
-                expr,
-                substring_from,
-                substring_for,
-                special: _,
-                shorthand,
-            } => {
-                let mut arguments = vec![self.expr(expr)?];
-                arguments.push(match substring_from {
-                    Some(start) => self.expr(start)?,
-                    None if substring_for.is_some() => literal::number("1")?,
-                    None => {
-                        return Err(Error::unsupported("substring without a start or a length"));
-                    }
-                });
-                arguments.extend(self.exprs(substring_for.as_deref())?);
-                (if *shorthand { "substr" } else { "substring" }, arguments)
-            }
+            } => ("floor", vec![&**expr]),
+            E::Position { expr, r#in } => ("strpos", vec![&**r#in, expr]),
             E::Trim {
                 trim_where,
                 trim_what,
                 expr,
                 trim_characters,
             } => {
-                let characters = trim_what
-                    .as_deref()
-                    .into_iter()
-                    .chain(trim_characters.iter().flatten());
-                (
-                    literal::trim_function(trim_where.as_ref()),
-                    self.exprs([&**expr].into_iter().chain(characters))?,
-                )
+                let mut arguments = vec![&**expr];
+                arguments.extend(trim_what.as_deref());
+                arguments.extend(trim_characters.iter().flatten());
+                (literal::trim_function(trim_where.as_ref()), arguments)
+            }
+            E::Extract {
+                field,
+                syntax: ast::ExtractSyntax::From,
+                expr,
+            } => return self.extract_field(field, expr),
+            // `special` means that the arguments have commas. `substr` has no other form.
+            E::Substring {
+                expr,
+                substring_from,
+                substring_for,
+                special,
+                shorthand,
+            } if *special || !shorthand => {
+                let name = if *shorthand { "substr" } else { "substring" };
+                return self.substring(
+                    name,
+                    expr,
+                    substring_from.as_deref(),
+                    substring_for.as_deref(),
+                );
             }
             other => return Err(unsupported(other)),
         };
+        let arguments = self.exprs(arguments)?;
         self.call(name, arguments)
+    }
+
+    fn extract_field(&mut self, field: &DateTimeField, source: &ast::Expr) -> Result<Expr> {
+        let unit = match field {
+            DateTimeField::Custom(name) => name.value.clone(),
+            known => known.to_string(),
+        };
+        let arguments = vec![literal::text(unit), self.expr(source)?];
+        self.call("extract", arguments)
+    }
+
+    fn substring(
+        &mut self,
+        name: &str,
+        string: &ast::Expr,
+        start: Option<&ast::Expr>,
+        length: Option<&ast::Expr>,
+    ) -> Result<Expr> {
+        let string = self.expr(string)?;
+        let start = match (start, length) {
+            (Some(start), _) => self.expr(start)?,
+            (None, Some(_)) => literal::number("1")?,
+            (None, None) => {
+                return Err(Error::unsupported("substring without a start or a length"));
+            }
+        };
+        let mut arguments = vec![string, start];
+        arguments.extend(self.exprs(length)?);
+        self.call(name, arguments)
+    }
+
+    /// Binds what follows `WHEN`: a condition, or a value to compare the operand of `CASE` with.
+    fn when(&mut self, operand: Option<&Expr>, written: &ast::Expr) -> Result<Expr> {
+        let Some(operand) = operand else {
+            return self.boolean(written, "CASE/WHEN");
+        };
+        let operand = self.copy(operand)?;
+        let value = self.expr(written)?;
+        self.compare(operand, Comparison::Equal, value)
     }
 
     fn case(
@@ -390,29 +297,16 @@ impl Binder<'_> {
         branches: &[ast::CaseWhen],
         default: Option<&ast::Expr>,
     ) -> Result<Expr> {
-        let operand = self
-            .exprs(operand)?
-            .pop()
-            .map(|operand| self.typed(operand))
-            .transpose()?;
+        let operand = self.exprs(operand)?.pop();
+        let operand = operand.map(|operand| self.typed(operand)).transpose()?;
         let mut conditions = Vec::new();
         let mut results = Vec::new();
-        for branch in branches {
-            conditions.push(match &operand {
-                Some(operand) => {
-                    let operand = self.copy(operand)?;
-                    let value = self.expr(&branch.condition)?;
-                    self.compare(operand, Comparison::Equal, value)?
-                }
-                None => self.boolean(&branch.condition, "CASE/WHEN")?,
-            });
-            results.push(self.expr(&branch.result)?);
+        for ast::CaseWhen { condition, result } in branches {
+            conditions.push(self.when(operand.as_ref(), condition)?);
+            results.push(self.expr(result)?);
         }
-        results.push(
-            self.exprs(default)?
-                .pop()
-                .unwrap_or(Expr::null(Type::Unknown)),
-        );
+        let default = self.exprs(default)?.pop();
+        results.push(default.unwrap_or(Expr::null(Type::Unknown)));
 
         let (mut results, ty) = self.unify("CASE", results)?;
         let default = results.pop();
@@ -465,7 +359,11 @@ impl Binder<'_> {
                     Type::Array(element),
                 ))
             }
-            ast::Subscript::Slice { .. } => Err(unsupported(subscript)),
+            ast::Subscript::Slice {
+                lower_bound: _,
+                upper_bound: _,
+                stride: Some(_),
+            } => Err(unsupported(subscript)),
         }
     }
 

@@ -20,12 +20,19 @@ pub(crate) struct Source {
 
 /// Renames the first fields, as an alias with columns does.
 pub(crate) fn rename(fields: &mut [Field], alias: &ast::TableAlias) -> Result<String> {
-    let name = name_of(&alias.name)?;
-    if alias.at.is_some()
-        || alias
-            .columns
-            .iter()
-            .any(|column| column.data_type.is_some())
+    let ast::TableAlias {
+        explicit: _,
+        name,
+        columns,
+        at: None,
+    } = alias
+    else {
+        return Err(unsupported(alias));
+    };
+    let name = name_of(name)?;
+    if columns
+        .iter()
+        .any(|ast::TableAliasColumnDef { name: _, data_type }| data_type.is_some())
     {
         return Err(unsupported(alias));
     }
@@ -78,9 +85,15 @@ impl Binder<'_> {
 
     /// Binds a table with its joins. Functions among them can use the names in `earlier`.
     fn joined(&mut self, item: &ast::TableWithJoins, earlier: &Scope) -> Result<Source> {
-        let mut left = self.factor(&item.relation, earlier)?;
-        for join in &item.joins {
-            let (kind, constraint) = match &join.join_operator {
+        let ast::TableWithJoins { relation, joins } = item;
+        let mut left = self.factor(relation, earlier)?;
+        for join @ ast::Join {
+            relation: _,
+            global: _,
+            join_operator,
+        } in joins
+        {
+            let (kind, constraint) = match join_operator {
                 JoinOperator::CrossJoin(constraint)
                 | JoinOperator::Join(constraint)
                 | JoinOperator::Inner(constraint) => (JoinKind::Inner, constraint),
@@ -263,10 +276,14 @@ impl Binder<'_> {
                     false,
                 )
             }
-            TableFactor::Derived { lateral: true, .. } => Err(Error::unsupported(
-                "a LATERAL subquery",
-            )
-            .with_hint("Use a subquery in the select list, DISTINCT ON, or a window function.")),
+            TableFactor::Derived {
+                lateral: true,
+                subquery: _,
+                alias: _,
+                sample: _,
+            } => Err(Error::unsupported("a LATERAL subquery").with_hint(
+                "Use a subquery in the select list, DISTINCT ON, or a window function.",
+            )),
             TableFactor::NestedJoin {
                 table_with_joins,
                 alias,

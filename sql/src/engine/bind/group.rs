@@ -1,10 +1,16 @@
 //! `GROUP BY`, with `ROLLUP`, `CUBE` and `GROUPING SETS`.
+//!
+//! One aggregation computes all grouping sets. Each input row is repeated for each set, with NULL for
+//! the keys that the set lacks.
+
+use std::ops::ControlFlow;
 
 use sqlparser::ast;
 
 use super::expr::{Special, forbid};
-use super::select::result_column;
-use super::{Binder, Field, name_of, scope, unsupported};
+use super::literal::is_relabeling;
+use super::results::result_column;
+use super::{Binder, Field, name_of, scope, syntax_error, unsupported, without_brackets};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::parse::too_complex;
 use crate::engine::plan::{ColumnId, ColumnSet, Comparison, Expr, JoinKind, Node, Op, Plan};
@@ -12,46 +18,196 @@ use crate::engine::types::{Type, Value};
 
 const SETS_MAX: usize = 256;
 
+/// The indexes of some keys.
+type KeySet = Vec<usize>;
+
 /// A bound `GROUP BY` clause.
 #[derive(Debug, Default)]
 pub(crate) struct Grouping {
+    /// No two of them are equal.
     keys: Vec<Expr>,
-    /// The indexes of the keys in each grouping set. A plain clause has at most one set.
-    sets: Vec<Vec<usize>>,
+    /// A plain clause has at most one set.
+    sets: Vec<KeySet>,
+    /// True if the clause names a key more than once.
+    repeats_key: bool,
 }
 
 /// The operator that is being built, and what the expressions above it may use.
 struct Groups {
     grouping: Grouping,
-    /// The column of each key.
-    key_columns: Vec<Expr>,
-    /// The column with the index of the grouping set, if there are several.
-    set_column: Option<Expr>,
+    /// The column and the definition of each key.
+    keys: Vec<(ColumnId, Expr)>,
+    /// The column with the number of the grouping set, if there are several.
+    set_column: Option<ColumnId>,
     aggregates: Vec<(ColumnId, Expr)>,
     /// The columns of the input. Others belong to an outer query, and are constant here.
     input: ColumnSet,
 }
 
 impl Grouping {
-    /// Returns `values[set]`, where `set` is the index of a grouping set.
+    pub(super) fn keys(&self) -> &[Expr] {
+        &self.keys
+    }
+
+    /// Returns the index of a key, and adds the key if it is new.
+    fn add_key(&mut self, key: Expr) -> Result<usize> {
+        let Some(index) = self.keys.iter().position(|known| *known == key) else {
+            self.keys.push(key);
+            return Ok(self.keys.len() - 1);
+        };
+        // In PostgreSQL it depends on the spelling whether these are one key or two.
+        if key.is_volatile() {
+            return Err(Error::unsupported(
+                "grouping twice by the same use of random()",
+            ));
+        }
+        self.repeats_key = true;
+        Ok(index)
+    }
+
+    /// Replaces each set by its combinations with the alternatives of one more item.
+    fn combine(&mut self, alternatives: &[KeySet]) -> Result<()> {
+        if self.sets.len() * alternatives.len() > SETS_MAX {
+            return Err(too_many_sets());
+        }
+        for set in std::mem::take(&mut self.sets) {
+            self.sets.extend(
+                alternatives
+                    .iter()
+                    .map(|added| [set.as_slice(), added].concat()),
+            );
+        }
+        Ok(())
+    }
+
+    /// Rejects the keys for which several sets could give another answer than PostgreSQL's.
+    fn check_sets(&self, has_relabeling: bool) -> Result<()> {
+        if self
+            .keys
+            .iter()
+            .any(|key| key.columns().is_empty() || key.is_volatile())
+        {
+            return Err(Error::unsupported(
+                "a constant or random() in a grouping set",
+            ));
+        }
+
+        // A set may have one of two such keys and lack the other. Which of them an expression means
+        // depends on conversions that PostgreSQL makes in other places than the binder.
+        let is_widened_key = |key: &Expr| {
+            self.keys
+                .iter()
+                .any(|other| other != key && is_widening(other, key))
+        };
+        if (self.repeats_key && has_relabeling) || self.keys.iter().any(is_widened_key) {
+            return Err(Error::unsupported(
+                "a value and its conversion as keys of grouping sets",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the index of the key that has the value of an expression.
+    fn key_of(&self, expr: &Expr) -> Option<usize> {
+        let exact = self.keys.iter().position(|key| key == expr);
+        exact.or_else(|| {
+            self.keys
+                .iter()
+                .position(|key| is_widened_column(key, expr))
+        })
+    }
+
+    /// Returns `values[set]`, where `set` is the number of a grouping set.
     fn by_set(
         &self,
         set: Expr,
         ty: Type,
         value: impl Fn(&[usize]) -> Value<'static>,
     ) -> Result<Expr> {
-        let values = Expr::constant(
-            Value::Array(self.sets.iter().map(|keys| value(keys)).collect()),
-            ty.array()?,
-        );
-        Ok(Expr::new(Op::Subscript, vec![values, set], ty))
+        let values = self.sets.iter().map(|keys| value(keys)).collect();
+        let array = Expr::constant(Value::Array(values), ty.array()?);
+        Ok(Expr::new(Op::Subscript, vec![array, set], ty))
     }
 }
 
+impl Groups {
+    /// Returns the result of `grouping(arguments)`: a bit for each argument that the set lacks.
+    fn missing_keys(&self, arguments: &[Expr]) -> Result<Expr> {
+        let keys: Option<KeySet> = arguments
+            .iter()
+            .map(|argument| self.grouping.key_of(argument))
+            .collect();
+        let Some(keys) = keys else {
+            return Err(Error::new(
+                code::GROUPING_ERROR,
+                "arguments to GROUPING must be grouping expressions",
+            ));
+        };
+        let mask = |set: &[usize]| {
+            keys.iter()
+                .fold(0, |mask, key| mask * 2 + i64::from(!set.contains(key)))
+        };
+        let set = self
+            .set_column
+            .map_or(Expr::int(1), |id| Expr::column(id, Type::Int8));
+        self.grouping
+            .by_set(set, Type::Int4, |set| Value::Int(mask(set)))
+    }
+}
+
+/// True if both are one column. An integer column changes to a wider type without a cast.
+fn is_widened_column(narrow: &Expr, wide: &Expr) -> bool {
+    narrow.as_column().is_some() && narrow.op == wide.op && narrow.ty.widens_to(wide.ty)
+}
+
+/// True if `wide` could be an implicit conversion of `narrow`.
+fn is_widening(narrow: &Expr, wide: &Expr) -> bool {
+    let is_cast = matches!(wide.op, Op::Cast(_)) && wide.args[0] == *narrow;
+    is_widened_column(narrow, wide)
+        || (is_cast && narrow.ty != wide.ty && narrow.ty.widens_to(wide.ty))
+}
+
+fn has_relabeling(syntax: &impl ast::Visit) -> bool {
+    let test = |expr: &ast::Expr| {
+        if is_relabeling(expr) {
+            ControlFlow::Break(())
+        } else {
+            ControlFlow::Continue(())
+        }
+    };
+    ast::visit_expressions(syntax, test).is_break()
+}
+
+fn too_many_sets() -> Error {
+    too_complex(format!("it has more than {SETS_MAX} grouping sets"))
+}
+
+/// Returns each prefix of the units, the longest first.
+fn rollup(units: &[KeySet]) -> Vec<KeySet> {
+    (0..=units.len())
+        .rev()
+        .map(|length| units[..length].concat())
+        .collect()
+}
+
+/// Returns each subset of the units.
+fn cube(units: &[KeySet]) -> Result<Vec<KeySet>> {
+    if units.len() > SETS_MAX.ilog2() as usize {
+        return Err(too_many_sets());
+    }
+    let subset = |mask: usize| {
+        let chosen = (0..units.len()).filter(|unit| mask >> unit & 1 == 1);
+        chosen.flat_map(|unit| units[unit].clone()).collect()
+    };
+    Ok((0..1 << units.len()).rev().map(subset).collect())
+}
+
 impl Binder<'_> {
+    /// Binds the clause, if there is one. `fields` is the bound form of `select_list`.
     pub(super) fn group_by(
         &mut self,
         clause: &ast::GroupByExpr,
+        select_list: &[ast::SelectItem],
         fields: &[Field],
     ) -> Result<Option<Grouping>> {
         let items = match clause {
@@ -63,226 +219,173 @@ impl Binder<'_> {
         }
 
         // Each item offers alternatives, and the clause has a set for each combination of them.
-        let too_many = || too_complex(format!("it has more than {SETS_MAX} grouping sets"));
-        let mut grouping = Grouping {
-            keys: Vec::new(),
-            sets: vec![Vec::new()],
-        };
+        let mut grouping = Grouping::default();
+        grouping.sets.push(KeySet::new());
         for item in items {
-            let lists = match item {
-                ast::Expr::Rollup(lists)
-                | ast::Expr::Cube(lists)
-                | ast::Expr::GroupingSets(lists) => lists.iter().map(Vec::as_slice).collect(),
-                ast::Expr::Tuple(list) => vec![list.as_slice()],
-                single => vec![std::slice::from_ref(single)],
-            };
-            let mut units = Vec::new();
-            for list in lists {
-                let unit = list
-                    .iter()
-                    .map(|key| self.group_key(key, fields, &mut grouping.keys));
-                units.push(unit.collect::<Result<Vec<_>>>()?);
-            }
-            let alternatives: Vec<Vec<usize>> = match item {
-                ast::Expr::Rollup(_) => (0..=units.len())
-                    .rev()
-                    .map(|length| units[..length].concat())
-                    .collect(),
-                ast::Expr::Cube(_) if units.len() > SETS_MAX.ilog2() as usize => {
-                    return Err(too_many());
-                }
-                ast::Expr::Cube(_) => {
-                    let subset = |mask: usize| {
-                        (0..units.len())
-                            .filter(|unit| mask >> unit & 1 == 1)
-                            .flat_map(|unit| units[unit].clone())
-                            .collect()
-                    };
-                    (0..1 << units.len()).rev().map(subset).collect()
-                }
-                _ => units,
-            };
-            if grouping.sets.len() * alternatives.len() > SETS_MAX {
-                return Err(too_many());
-            }
-            let combined = grouping.sets.iter().flat_map(|set| {
-                alternatives
-                    .iter()
-                    .map(move |added| [set.as_slice(), added].concat())
-            });
-            grouping.sets = combined.collect();
+            let alternatives = self.alternatives(item, fields, &mut grouping)?;
+            grouping.combine(&alternatives)?;
         }
-        if grouping.sets.len() > 1 && grouping.keys.iter().any(|key| key.columns().is_empty()) {
-            return Err(Error::unsupported("a constant in a grouping set"));
+        if grouping.sets.len() > 1 {
+            grouping
+                .check_sets(has_relabeling(clause) || select_list.iter().any(has_relabeling))?;
         }
         Ok(Some(grouping))
     }
 
-    /// Binds a key, and returns its index. A name means an input column rather than a result.
-    fn group_key(
+    /// Returns the sets that one item of the clause stands for.
+    fn alternatives(
         &mut self,
-        expr: &ast::Expr,
+        item: &ast::Expr,
         fields: &[Field],
-        keys: &mut Vec<Expr>,
-    ) -> Result<usize> {
-        let mut bare = expr;
-        while let ast::Expr::Nested(inner) = bare {
-            bare = inner;
-        }
-        let is_input = match (bare, self.scopes.last()) {
-            (ast::Expr::Identifier(name), Some(scope)) => {
-                scope::find(&scope.fields, &name_of(name)?)?.is_some()
+        grouping: &mut Grouping,
+    ) -> Result<Vec<KeySet>> {
+        let mut unit = |list: &[ast::Expr]| -> Result<KeySet> {
+            list.iter()
+                .map(|key| grouping.add_key(self.group_key(key, fields)?))
+                .collect()
+        };
+        let mut units = |lists: &[Vec<ast::Expr>]| -> Result<Vec<KeySet>> {
+            lists.iter().map(|list| unit(list)).collect()
+        };
+        match item {
+            ast::Expr::Rollup(lists) | ast::Expr::Cube(lists)
+                if lists.iter().any(Vec::is_empty) =>
+            {
+                Err(syntax_error(")"))
             }
-            _ => false,
-        };
-        let result = if is_input {
-            None
+            ast::Expr::Rollup(lists) => Ok(rollup(&units(lists)?)),
+            ast::Expr::Cube(lists) => cube(&units(lists)?),
+            ast::Expr::GroupingSets(lists) => units(lists),
+            ast::Expr::Tuple(list) => Ok(vec![unit(list)?]),
+            single => Ok(vec![unit(std::slice::from_ref(single))?]),
+        }
+    }
+
+    /// Binds a key. A name means an input column rather than a result.
+    fn group_key(&mut self, expr: &ast::Expr, fields: &[Field]) -> Result<Expr> {
+        let key = if !self.names_input_column(expr)?
+            && let Some(index) = result_column(expr, fields, "GROUP BY")?
+        {
+            fields[index].expr.clone()
         } else {
-            result_column(expr, fields, "GROUP BY")?
-        };
-        let key = match result {
-            Some(field) => field.expr.clone(),
-            None => self.expr(expr)?,
+            self.expr(expr)?
         };
         forbid(&key, &[Special::Aggregate, Special::Window], "GROUP BY")?;
-        let key = self.comparable(key)?;
-        Ok(keys
-            .iter()
-            .position(|known| *known == key)
-            .unwrap_or_else(|| {
-                keys.push(key);
-                keys.len() - 1
-            }))
+        self.comparable(key)
+    }
+
+    fn names_input_column(&self, expr: &ast::Expr) -> Result<bool> {
+        let (ast::Expr::Identifier(name), Some(scope)) =
+            (without_brackets(expr), self.scopes.last())
+        else {
+            return Ok(false);
+        };
+        Ok(scope::find(&scope.fields, &name_of(name)?)?.is_some())
     }
 
     /// Adds the aggregation to a plan, and rewrites the expressions above it to use its columns.
     pub(super) fn plan_grouping(
         &mut self,
         mut plan: Plan,
-        mut grouping: Grouping,
+        grouping: Grouping,
         exprs: &mut [&mut Expr],
     ) -> Result<Plan> {
         // Set-returning functions in keys run before the rows are grouped.
-        let written_keys = grouping.keys.clone();
-        plan = self.plan_set_returning(plan, &mut grouping.keys.iter_mut().collect::<Vec<_>>())?;
+        let mut keys = grouping.keys.clone();
+        plan = self.plan_set_returning(plan, &mut Vec::from_iter(&mut keys))?;
 
-        let mut keys = Vec::new();
-        let mut key_columns = Vec::new();
-        for key in &grouping.keys {
-            let name = key
-                .as_column()
-                .map_or_else(|| "key".to_owned(), |id| self.columns[id].0.clone());
-            key_columns.push(self.define_as(&name, key.clone(), &mut keys));
-        }
-        let set_key = if grouping.sets.len() > 1 {
-            Some(self.define("grouping set", Type::Int8))
-        } else {
-            None
-        };
-        let set_column = set_key.as_ref().map(|(_, column)| column.clone());
-        grouping.keys = written_keys;
+        // Collect the aggregates.
         let mut groups = Groups {
             grouping,
-            key_columns,
-            set_column,
+            keys: self.define_keys(keys),
+            set_column: None,
             aggregates: Vec::new(),
             input: plan.outputs(),
         };
+        if groups.grouping.sets.len() > 1 {
+            groups.set_column = Some(self.define("grouping set", Type::Int8).0);
+        }
         for expr in exprs {
             self.rewrite_grouped(expr, &mut groups)?;
         }
-        let Groups {
-            grouping,
-            mut aggregates,
-            ..
-        } = groups;
 
-        // With several sets, each input row is repeated for each set, with NULL for the keys that
-        // the set lacks. The outer join keeps a set without keys even if there are no rows.
-        if let Some((set_key, _)) = set_key {
-            let (set_id, set) = self.define("grouping set", Type::Int8);
-            let (is_row_id, is_row) = self.define("is_row", Type::Bool);
-            let rows = (1..=grouping.sets.len())
-                .map(|index| vec![Expr::int(index as i64)])
-                .collect();
-            let sets = Plan::leaf(Node::Values {
-                columns: vec![set_id],
-                rows,
-            });
-            let marked = plan.then(Node::Compute(vec![(is_row_id, Expr::bool(true))]));
-            let is_total =
-                grouping.by_set(set.clone(), Type::Bool, |keys| Value::Bool(keys.is_empty()))?;
-            plan = sets.with(
-                marked,
-                Node::Join {
-                    kind: JoinKind::Left,
-                    conditions: Vec::new(),
-                },
-            );
-            plan = plan.then(Node::Filter(vec![Expr::test(
-                Op::Or,
-                vec![is_row.clone(), is_total],
-            )]));
-
-            for (index, (_, key)) in keys.iter_mut().enumerate() {
-                let is_in_set = grouping.by_set(set.clone(), Type::Bool, |keys| {
-                    Value::Bool(keys.contains(&index))
-                })?;
-                *key = key.clone().only_if(&is_in_set);
-            }
-            keys.push((set_key, set));
-            for (_, aggregate) in &mut aggregates {
-                aggregate.args[0] = aggregate.args[0]
-                    .clone()
-                    .only_if(&is_row.clone().compare(Comparison::Equal, Expr::bool(true)));
-            }
+        if let Some(set_column) = groups.set_column {
+            plan = self.repeat_for_sets(plan, set_column, &mut groups)?;
         }
-        self.then(plan, Node::Aggregate { keys, aggregates })
+        self.then(
+            plan,
+            Node::Aggregate {
+                keys: groups.keys,
+                aggregates: groups.aggregates,
+            },
+        )
     }
 
-    fn rewrite_grouped(&mut self, expr: &mut Expr, groups: &mut Groups) -> Result<()> {
-        // A column may have been widened to another integer type without a cast.
-        let key_of = |expr: &Expr| {
-            let is_same = |key: &Expr| {
-                key == expr || (key.as_column().is_some() && key.as_column() == expr.as_column())
-            };
-            groups.grouping.keys.iter().position(is_same)
+    fn define_keys(&mut self, keys: Vec<Expr>) -> Vec<(ColumnId, Expr)> {
+        let mut definitions = Vec::new();
+        for key in keys {
+            let name = key
+                .as_column()
+                .map_or("key", |id| &self.columns[id].0)
+                .to_owned();
+            self.define_new(&name, key, &mut definitions);
+        }
+        definitions
+    }
+
+    /// Repeats each input row for each grouping set, and makes the number of the set a key.
+    fn repeat_for_sets(
+        &mut self,
+        plan: Plan,
+        set_column: ColumnId,
+        groups: &mut Groups,
+    ) -> Result<Plan> {
+        let (set_id, set) = self.define("grouping set", Type::Int8);
+        let (is_row_id, is_row) = self.define("is_row", Type::Bool);
+        let grouping = &groups.grouping;
+
+        // A set sees only its own keys.
+        for (index, (_, key)) in groups.keys.iter_mut().enumerate() {
+            let is_in_set = grouping.by_set(set.clone(), Type::Bool, |keys| {
+                Value::Bool(keys.contains(&index))
+            })?;
+            *key = key.clone().only_if(&is_in_set);
+        }
+        groups.keys.push((set_column, set.clone()));
+
+        // A set without keys has a group even if there are no rows. The outer join then pads it with a
+        // row, which the aggregates must skip.
+        let is_counted = is_row.clone().compare(Comparison::Equal, Expr::bool(true));
+        for (_, aggregate) in &mut groups.aggregates {
+            let filter = &mut aggregate.args[0];
+            *filter = filter.clone().only_if(&is_counted);
+        }
+        let is_total = grouping.by_set(set, Type::Bool, |keys| Value::Bool(keys.is_empty()))?;
+        let marked = plan.then(Node::Compute(vec![(is_row_id, Expr::bool(true))]));
+        let join = Node::Join {
+            kind: JoinKind::Left,
+            conditions: Vec::new(),
         };
-        if let Some(key) = key_of(expr) {
-            expr.op = groups.key_columns[key].op.clone();
-            expr.args.clear();
+        let repeated = numbers(set_id, grouping.sets.len()).with(marked, join);
+        Ok(repeated.then(Node::Filter(vec![Expr::test(
+            Op::Or,
+            vec![is_row, is_total],
+        )])))
+    }
+
+    /// Replaces the keys and the aggregates within an expression by their columns.
+    fn rewrite_grouped(&mut self, expr: &mut Expr, groups: &mut Groups) -> Result<()> {
+        if let Some(key) = groups.grouping.key_of(expr) {
+            *expr = Expr::column(groups.keys[key].0, expr.ty);
             return Ok(());
         }
         match &expr.op {
             Op::Aggregate(aggregate) => {
                 *expr = self.define_as(aggregate.name, expr.clone(), &mut groups.aggregates)
             }
-            Op::Grouping => {
-                let keys = expr.args.iter().map(key_of).collect::<Option<Vec<_>>>();
-                let keys = keys.ok_or_else(|| {
-                    Error::new(
-                        code::GROUPING_ERROR,
-                        "arguments to GROUPING must be grouping expressions",
-                    )
-                })?;
-                let mask = |set: &[usize]| {
-                    Value::Int(
-                        keys.iter()
-                            .fold(0, |mask, key| mask * 2 + i64::from(!set.contains(key))),
-                    )
-                };
-                *expr = groups.grouping.by_set(
-                    groups.set_column.clone().unwrap_or(Expr::int(1)),
-                    Type::Int4,
-                    mask,
-                )?;
-            }
+            Op::Grouping => *expr = groups.missing_keys(&expr.args)?,
             Op::Column(id) if groups.input.contains(id) => {
-                let name = &self.columns[*id].0;
-                let message = format!(
-                    "column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate function"
-                );
-                return Err(Error::new(code::GROUPING_ERROR, message));
+                return Err(ungrouped(&self.columns[*id].0));
             }
             _ => {
                 for argument in &mut expr.args {
@@ -292,4 +395,22 @@ impl Binder<'_> {
         }
         Ok(())
     }
+}
+
+/// Returns a table with the numbers from 1 to `last`.
+fn numbers(column: ColumnId, last: usize) -> Plan {
+    let rows = (1..=last)
+        .map(|number| vec![Expr::int(number as i64)])
+        .collect();
+    Plan::leaf(Node::Values {
+        columns: vec![column],
+        rows,
+    })
+}
+
+fn ungrouped(name: &str) -> Error {
+    let message = format!(
+        "column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate function"
+    );
+    Error::new(code::GROUPING_ERROR, message)
 }

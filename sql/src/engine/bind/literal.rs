@@ -5,6 +5,7 @@ use sqlparser::ast::{self, DataType, ExactNumberInfo, TimezoneInfo};
 use super::subquery::{SubqueryId, SubqueryNames};
 use super::{Binder, builtin_name, name_of, syntax_error, unsupported};
 use crate::engine::error::{Error, Result, code};
+use crate::engine::parse::keywords;
 use crate::engine::plan::{Expr, Modifier, Op};
 use crate::engine::types::{Numeric, Type, Value};
 
@@ -28,18 +29,17 @@ pub(crate) fn signed_number(expr: &ast::Expr) -> Option<String> {
         ast::Expr::Nested(inner) => signed_number(inner),
         ast::Expr::Value(ast::ValueWithSpan {
             value: ast::Value::Number(digits, false),
-            ..
+            span: _,
         }) => Some(digits.clone()),
         ast::Expr::UnaryOp {
             op: ast::UnaryOperator::Minus,
             expr,
         } => {
             let digits = signed_number(expr)?;
-            Some(
-                digits
-                    .strip_prefix('-')
-                    .map_or_else(|| format!("-{digits}"), str::to_owned),
-            )
+            match digits.strip_prefix('-') {
+                Some(positive) => Some(positive.to_owned()),
+                None => Some(format!("-{digits}")),
+            }
         }
         _ => None,
     }
@@ -49,39 +49,90 @@ pub(crate) fn text(text: impl Into<String>) -> Expr {
     Expr::constant(Value::text(text.into()), Type::Text)
 }
 
+/// Returns the content of a string literal, or `None` for another kind of literal.
+fn string_of(value: &ast::Value) -> Option<&str> {
+    match value {
+        ast::Value::SingleQuotedString(string)
+        | ast::Value::EscapedStringLiteral(string)
+        | ast::Value::UnicodeStringLiteral(string)
+        | ast::Value::DollarQuotedString(ast::DollarQuotedString {
+            value: string,
+            tag: _,
+        }) => Some(string),
+        _ => None,
+    }
+}
+
+/// Returns a string whose type its context decides.
+fn untyped(string: impl Into<String>) -> Expr {
+    Expr::constant(Value::text(string.into()), Type::Unknown)
+}
+
+/// True for `COLLATE` and for a cast to `varchar`. The binder returns their operand, but to PostgreSQL
+/// they are other expressions than it.
+pub(super) fn is_relabeling(expr: &ast::Expr) -> bool {
+    match expr {
+        ast::Expr::Collate {
+            expr: _,
+            collation: _,
+        } => true,
+        ast::Expr::Cast {
+            kind: _,
+            expr: _,
+            data_type: target,
+            array: _,
+            format: _,
+        } => data_type(target).is_ok_and(|(_, _, name)| name == "varchar"),
+        _ => false,
+    }
+}
+
 impl Binder<'_> {
     pub(super) fn literal(&mut self, value: &ast::Value) -> Result<Expr> {
         match value {
             ast::Value::Number(digits, false) => number(digits),
             ast::Value::Boolean(flag) => Ok(Expr::bool(*flag)),
             ast::Value::Null => Ok(Expr::null(Type::Unknown)),
-            ast::Value::SingleQuotedString(string)
-            | ast::Value::EscapedStringLiteral(string)
-            | ast::Value::UnicodeStringLiteral(string)
-            | ast::Value::DollarQuotedString(ast::DollarQuotedString { value: string, .. }) => {
-                Ok(Expr::constant(Value::text(string.clone()), Type::Unknown))
-            }
-            ast::Value::Placeholder(name) => {
-                let number: usize = name
-                    .strip_prefix('$')
-                    .and_then(|number| number.parse().ok())
-                    .ok_or_else(|| syntax_error(name))?;
-                if !(1..=PARAMETERS_MAX).contains(&number) {
-                    return Err(Error::new(
-                        code::UNDEFINED_PARAMETER,
-                        format!("there is no parameter {name}"),
-                    ));
-                }
-                self.parameters
-                    .resize(self.parameters.len().max(number), Type::Unknown);
-                Ok(Expr::new(
-                    Op::Parameter(number - 1),
-                    Vec::new(),
-                    self.parameters[number - 1],
-                ))
-            }
-            other => Err(unsupported(other)),
+            ast::Value::Placeholder(name) => self.parameter(name),
+            other => string_of(other)
+                .map(untyped)
+                .ok_or_else(|| unsupported(other)),
         }
+    }
+
+    /// Binds `$1`. The statement then also has all parameters with lower numbers.
+    fn parameter(&mut self, name: &str) -> Result<Expr> {
+        let digits = name.strip_prefix('$').ok_or_else(|| syntax_error(name))?;
+        let number: usize = digits.parse().map_err(|_| syntax_error(name))?;
+        if !(1..=PARAMETERS_MAX).contains(&number) {
+            return Err(Error::new(
+                code::UNDEFINED_PARAMETER,
+                format!("there is no parameter {name}"),
+            ));
+        }
+        if self.parameters.len() < number {
+            self.parameters.resize(number, Type::Unknown);
+        }
+        let index = number - 1;
+        Ok(Expr::new(
+            Op::Parameter(index),
+            Vec::new(),
+            self.parameters[index],
+        ))
+    }
+
+    /// Binds `date '2026-01-31'`. The parser accepts any literal after the type.
+    pub(super) fn typed_string(&mut self, literal: &ast::TypedString) -> Result<Expr> {
+        let ast::TypedString {
+            data_type,
+            value: ast::ValueWithSpan { value, span: _ },
+            uses_odbc_syntax: false,
+        } = literal
+        else {
+            return Err(unsupported(literal));
+        };
+        let string = string_of(value).ok_or_else(|| syntax_error(value))?;
+        self.explicit_cast(untyped(string), data_type)
     }
 
     /// Binds `INTERVAL '1 day'` and `INTERVAL '1' DAY`.
@@ -96,22 +147,20 @@ impl Binder<'_> {
         else {
             return Err(unsupported(interval));
         };
-        let mut literal = self.expr(value)?;
-        let (Op::Constant(Value::Text(string)), Type::Unknown) = (&mut literal.op, literal.ty)
-        else {
+        let ast::Expr::Value(ast::ValueWithSpan { value, span: _ }) = &**value else {
             return Err(syntax_error(value));
         };
-        if let Some(unit) = leading_field {
-            let unit = unit.to_string();
-            if !["YEAR", "MONTH", "DAY", "HOUR", "MINUTE", "SECOND"].contains(&unit.as_str())
-                || string.parse::<i32>().is_err()
-            {
-                return Err(unsupported(interval)
-                    .with_hint("Write the unit within the quotes, as in INTERVAL '2 weeks'."));
-            }
-            *string = format!("{string} {unit}").into();
+        let string = string_of(value).ok_or_else(|| syntax_error(value))?;
+        let Some(unit) = leading_field else {
+            return self.cast(untyped(string), Type::Interval);
+        };
+
+        // After anything but a whole number, the unit would truncate the interval.
+        if !keywords::is_interval_unit(&unit.to_string()) || string.parse::<i32>().is_err() {
+            return Err(unsupported(interval)
+                .with_hint("Write the unit within the quotes, as in INTERVAL '2 weeks'."));
         }
-        self.cast(literal, Type::Interval)
+        self.cast(untyped(format!("{string} {unit}")), Type::Interval)
     }
 
     pub(super) fn explicit_cast(&mut self, expr: Expr, target: &DataType) -> Result<Expr> {
@@ -190,54 +239,114 @@ pub(crate) fn data_type(written: &DataType) -> Result<(Type, Modifier, String)> 
 
 /// Returns the name of a result column without an alias.
 pub(crate) fn column_name(expr: &ast::Expr, subqueries: &SubqueryNames) -> String {
-    suggest_name(expr, subqueries).map_or_else(|| "?column?".to_owned(), |(name, _)| name)
+    match suggest_name(expr, subqueries) {
+        Some(Suggestion::Strong(name) | Suggestion::Weak(name)) => name,
+        None => "?column?".to_owned(),
+    }
 }
 
-/// Returns a name, and true if it outlasts a cast around the expression.
-fn suggest_name(expr: &ast::Expr, subqueries: &SubqueryNames) -> Option<(String, bool)> {
+/// A name for a result column.
+enum Suggestion {
+    /// The name of a column or a function. It outlasts a cast around the expression.
+    Strong(String),
+    /// The name of a type, or `case`.
+    Weak(String),
+}
+
+fn suggest_name(expr: &ast::Expr, subqueries: &SubqueryNames) -> Option<Suggestion> {
     use ast::Expr as E;
 
     let suggest_name = |inner: &E| suggest_name(inner, subqueries);
-    let strong = |name: &str| Some((name.to_owned(), true));
     let or_weak = |inner: Option<&E>, name: String| match inner.and_then(suggest_name) {
-        Some((inner, true)) => Some((inner, true)),
-        _ => Some((name, false)),
+        Some(strong @ Suggestion::Strong(_)) => Some(strong),
+        _ => Some(Suggestion::Weak(name)),
     };
-    match expr {
-        E::Identifier(name) => strong(&name_of(name).ok()?),
-        E::CompoundIdentifier(path) => strong(&name_of(path.last()?).ok()?),
+    let name = match expr {
+        E::Identifier(name) => name_of(name).ok()?,
+        E::CompoundIdentifier(path) => name_of(path.last()?).ok()?,
+        E::Function(function) => builtin_name(&function.name).ok()?,
+        E::Subquery(query) => subqueries.get(&SubqueryId::of(query))?.clone(),
         E::CompoundFieldAccess { root, access_chain } => {
-            let mut names = access_chain.iter().filter_map(|access| {
-                if let ast::AccessExpr::Dot(name) = access {
-                    Some(name)
-                } else {
-                    None
-                }
-            });
-            suggest_name(names.next_back().unwrap_or(root))
+            return suggest_name(last_field(access_chain).unwrap_or(root));
         }
-        E::Function(function) => strong(&builtin_name(&function.name).ok()?),
-        E::Nested(inner) | E::Collate { expr: inner, .. } => suggest_name(inner),
+        E::Nested(inner)
+        | E::Collate {
+            expr: inner,
+            collation: _,
+        } => return suggest_name(inner),
         E::Cast {
+            kind: _,
             expr,
             data_type: target,
-            ..
-        } => or_weak(Some(expr), data_type(target).ok()?.2),
-        E::TypedString(literal) => or_weak(None, data_type(&literal.data_type).ok()?.2),
-        E::Interval(_) => or_weak(None, "interval".to_owned()),
-        E::Case { else_result, .. } => or_weak(else_result.as_deref(), "case".to_owned()),
-        E::Subquery(query) => strong(subqueries.get(&SubqueryId::of(query))?),
-        E::Exists { negated: false, .. } => strong("exists"),
-        E::Array(_) => strong("array"),
-        E::AtTimeZone { .. } => strong("timezone"),
-        E::Extract { .. } => strong("extract"),
-        E::Ceil { .. } => strong("ceil"),
-        E::Floor { .. } => strong("floor"),
-        E::Position { .. } => strong("position"),
-        E::Substring { shorthand, .. } => strong(if *shorthand { "substr" } else { "substring" }),
-        E::Trim { trim_where, .. } => strong(trim_function(trim_where.as_ref())),
-        _ => None,
-    }
+            array: _,
+            format: _,
+        } => return or_weak(Some(expr), data_type(target).ok()?.2),
+        E::TypedString(literal) => return or_weak(None, data_type(&literal.data_type).ok()?.2),
+        E::Interval(_) => return or_weak(None, "interval".to_owned()),
+        E::Case {
+            case_token: _,
+            end_token: _,
+            operand: _,
+            conditions: _,
+            else_result,
+        } => {
+            return or_weak(else_result.as_deref(), "case".to_owned());
+        }
+        other => construct_name(other)?.to_owned(),
+    };
+    Some(Suggestion::Strong(name))
+}
+
+fn last_field(accesses: &[ast::AccessExpr]) -> Option<&ast::Expr> {
+    accesses.iter().rev().find_map(|access| match access {
+        ast::AccessExpr::Dot(name) => Some(name),
+        ast::AccessExpr::Subscript(_) => None,
+    })
+}
+
+/// Returns the name of a construct that has a syntax of its own.
+fn construct_name(expr: &ast::Expr) -> Option<&'static str> {
+    use ast::Expr as E;
+
+    Some(match expr {
+        E::Exists {
+            subquery: _,
+            negated: false,
+        } => "exists",
+        E::Array(_) => "array",
+        E::AtTimeZone {
+            timestamp: _,
+            time_zone: _,
+        } => "timezone",
+        E::Extract {
+            field: _,
+            syntax: _,
+            expr: _,
+        } => "extract",
+        E::Ceil { expr: _, field: _ } => "ceil",
+        E::Floor { expr: _, field: _ } => "floor",
+        E::Position { expr: _, r#in: _ } => "position",
+        E::Substring {
+            expr: _,
+            substring_from: _,
+            substring_for: _,
+            special: _,
+            shorthand,
+        } => {
+            if *shorthand {
+                "substr"
+            } else {
+                "substring"
+            }
+        }
+        E::Trim {
+            trim_where,
+            trim_what: _,
+            expr: _,
+            trim_characters: _,
+        } => trim_function(trim_where.as_ref()),
+        _ => return None,
+    })
 }
 
 pub(crate) fn trim_function(side: Option<&ast::TrimWhereField>) -> &'static str {

@@ -11,11 +11,15 @@ mod from;
 mod group;
 mod literal;
 mod operator;
+mod predicate;
 mod query;
+mod results;
 mod scope;
 mod select;
+mod set;
 mod subquery;
 mod window;
+mod with;
 
 use std::sync::Arc;
 
@@ -46,7 +50,16 @@ struct Field {
     expr: Expr,
 }
 
-/// A bound query. Each field is a column of the plan.
+impl Field {
+    fn new(name: impl Into<String>, expr: Expr) -> Field {
+        Field {
+            name: name.into(),
+            expr,
+        }
+    }
+}
+
+/// A bound query. Each field is a column of the plan, and no two are the same one.
 #[derive(Debug)]
 struct Relation {
     plan: Plan,
@@ -135,16 +148,27 @@ impl<'a> Binder<'a> {
         (id, Expr::column(id, ty))
     }
 
-    /// Allocates a column for an expression, and adds it to a list of definitions.
+    /// Returns a column for an expression. An equal one among the definitions is used again, unless it
+    /// is volatile: two calls of `random()` have two results.
     fn define_as(
         &mut self,
         name: &str,
         expr: Expr,
         definitions: &mut Vec<(ColumnId, Expr)>,
     ) -> Expr {
-        if let Some((id, known)) = definitions.iter().find(|(_, known)| *known == expr) {
-            return Expr::column(*id, known.ty);
+        match definitions.iter().find(|(_, known)| *known == expr) {
+            Some((id, _)) if !expr.is_volatile() => Expr::column(*id, expr.ty),
+            _ => self.define_new(name, expr, definitions),
         }
+    }
+
+    /// Allocates a column for an expression, and adds it to a list of definitions.
+    fn define_new(
+        &mut self,
+        name: &str,
+        expr: Expr,
+        definitions: &mut Vec<(ColumnId, Expr)>,
+    ) -> Expr {
         let (id, column) = self.define(name, expr.ty);
         definitions.push((id, expr));
         column
@@ -157,10 +181,7 @@ impl<'a> Binder<'a> {
         for (name, ty) in columns {
             let (id, expr) = self.define(name, *ty);
             ids.push(id);
-            fields.push(Field {
-                name: name.clone(),
-                expr,
-            });
+            fields.push(Field::new(name, expr));
         }
         (ids, fields)
     }
@@ -213,11 +234,23 @@ impl<'a> Binder<'a> {
 
 /// Returns an identifier as PostgreSQL reads it.
 fn name_of(identifier: &ast::Ident) -> Result<String> {
-    match identifier.quote_style {
-        None => Ok(identifier.value.to_ascii_lowercase()),
-        Some('"') => Ok(identifier.value.clone()),
+    let ast::Ident {
+        value,
+        quote_style,
+        span: _,
+    } = identifier;
+    match quote_style {
+        None => Ok(value.to_ascii_lowercase()),
+        Some('"') => Ok(value.clone()),
         Some(_) => Err(syntax_error(identifier)),
     }
+}
+
+fn without_brackets(mut expr: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) = expr {
+        expr = inner;
+    }
+    expr
 }
 
 fn path_of(name: &ast::ObjectName) -> Result<Vec<String>> {

@@ -12,7 +12,8 @@ use crate::engine::types::{Type, Value};
 fn symbol(operator: &BinaryOperator) -> String {
     match operator {
         BinaryOperator::PGCustomBinaryOperator(path) => {
-            path.join(".").trim_start_matches("pg_catalog.").to_owned()
+            let path = path.join(".");
+            path.strip_prefix("pg_catalog.").unwrap_or(&path).to_owned()
         }
         other => other.to_string(),
     }
@@ -42,7 +43,7 @@ impl Binder<'_> {
         let symbol = symbol(operator);
         if let Some(comparison) = Comparison::from_symbol(&symbol) {
             // PostgreSQL does not chain comparisons, as in `a < b < c`.
-            if matches!(left, ast::Expr::BinaryOp { op, .. } if Comparison::from_symbol(&op.to_string()).is_some())
+            if matches!(left, ast::Expr::BinaryOp { left: _, op, right: _ } if Comparison::from_symbol(&op.to_string()).is_some())
             {
                 return Err(syntax_error(symbol));
             }

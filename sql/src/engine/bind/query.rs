@@ -1,56 +1,38 @@
-//! Whole queries: `WITH`, set operations, `VALUES` and `LIMIT`.
+//! Whole queries: their clauses, `VALUES` and `LIMIT`.
 
-use std::cmp::Ordering;
-
-use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
+use sqlparser::ast::{self, SetExpr};
 
 use super::call::direction;
 use super::coerce::common_type;
 use super::expr::{Special, forbid};
-use super::from::rename;
+use super::results::result_column;
 use super::scope::Scope;
-use super::select::result_column;
+use super::set::is_all;
 use super::subquery::forbid_correlated;
-use super::{Binder, COLUMNS_MAX, Field, NamedQuery, Relation, name_of, read_only, unsupported};
+use super::{Binder, COLUMNS_MAX, Relation, read_only, unsupported};
 use crate::engine::error::{Error, Result, code};
-use crate::engine::functions::aggregate::Fold;
-use crate::engine::plan::{ColumnId, Comparison, Expr, JoinKind, Node, Op, Plan, Step, StepKind};
+use crate::engine::plan::{Expr, Node, Plan};
 use crate::engine::types::Type;
 
-fn names_and_types(fields: &[Field]) -> Vec<(String, Type)> {
-    fields
-        .iter()
-        .map(|field| (field.name.clone(), field.expr.ty))
-        .collect()
+/// The clauses of a query that PostgreSQL has.
+pub(super) struct Syntax<'q> {
+    with: Option<&'q ast::With>,
+    body: &'q SetExpr,
+    order_by: Option<&'q [ast::OrderByExpr]>,
+    count: Option<Count<'q>>,
+    offset: Option<&'q ast::Expr>,
 }
 
-fn is_all(quantifier: SetQuantifier) -> Result<bool> {
-    match quantifier {
-        SetQuantifier::All => Ok(true),
-        SetQuantifier::Distinct | SetQuantifier::None => Ok(false),
-        other => Err(unsupported(other)),
-    }
+#[derive(Clone, Copy)]
+enum Count<'q> {
+    Limit(&'q ast::Expr),
+    /// Without a number, it is one row.
+    Fetch(Option<&'q ast::Expr>),
 }
 
-impl Binder<'_> {
-    /// Binds a query. Its untyped literals become text.
-    pub(super) fn typed_query(&mut self, query: &ast::Query) -> Result<Relation> {
-        let relation = self.query(query)?;
-        Ok(self.untyped_as_text(relation))
-    }
-
-    fn untyped_as_text(&mut self, mut relation: Relation) -> Relation {
-        let columns = relation.columns();
-        for (field, id) in relation.fields.iter_mut().zip(columns) {
-            if field.expr.ty == Type::Unknown {
-                field.expr.ty = Type::Text;
-                self.columns[id].1 = Type::Text;
-            }
-        }
-        relation
-    }
-
-    fn query(&mut self, query: &ast::Query) -> Result<Relation> {
+impl<'q> Syntax<'q> {
+    /// Rejects the clauses of other databases.
+    pub(super) fn of(query: &'q ast::Query) -> Result<Self> {
         let ast::Query {
             with,
             body,
@@ -69,30 +51,150 @@ impl Binder<'_> {
         if !locks.is_empty() {
             return Err(read_only());
         }
-        let order_by = match order_by {
-            _ if !pipe_operators.is_empty() => return Err(unsupported(query)),
-            None => &[][..],
-            Some(ast::OrderBy {
-                kind: ast::OrderByKind::Expressions(items),
-                interpolate: None,
-            }) => items,
-            Some(other) => return Err(unsupported(other)),
-        };
+        if !pipe_operators.is_empty() {
+            return Err(unsupported(query));
+        }
 
+        let (limit, offset) = limit_and_offset(limit_clause.as_ref())?;
+        let fetch = fetch.as_ref().map(fetch_count).transpose()?;
+        let syntax = Syntax {
+            with: with.as_ref(),
+            body,
+            order_by: order_by.as_ref().map(sort_items).transpose()?,
+            count: at_most_one(limit.map(Count::Limit), fetch, "LIMIT")?,
+            offset,
+        };
+        syntax.without_brackets()
+    }
+
+    /// Brackets around the whole body do not make a subquery. The clauses within and around them
+    /// belong to one query, so `(SELECT ... LIMIT 2) ORDER BY 1` sorts first.
+    fn without_brackets(self) -> Result<Self> {
+        let SetExpr::Query(inner) = self.body else {
+            return Ok(self);
+        };
+        let inner = Syntax::of(inner)?;
+        Ok(Syntax {
+            with: at_most_one(self.with, inner.with, "WITH")?,
+            body: inner.body,
+            order_by: at_most_one(self.order_by, inner.order_by, "ORDER BY")?,
+            count: at_most_one(self.count, inner.count, "LIMIT")?,
+            offset: at_most_one(self.offset, inner.offset, "OFFSET")?,
+        })
+    }
+
+    /// Returns the body, unless the query has other clauses.
+    pub(super) fn only_body(&self) -> Option<&'q SetExpr> {
+        match self {
+            Syntax {
+                with: None,
+                body,
+                order_by: None,
+                count: None,
+                offset: None,
+            } => Some(body),
+            _ => None,
+        }
+    }
+}
+
+fn at_most_one<T>(first: Option<T>, second: Option<T>, clause: &str) -> Result<Option<T>> {
+    if first.is_some() && second.is_some() {
+        return Err(Error::new(
+            code::SYNTAX_ERROR,
+            format!("multiple {clause} clauses not allowed"),
+        ));
+    }
+    Ok(first.or(second))
+}
+
+fn sort_items(clause: &ast::OrderBy) -> Result<&[ast::OrderByExpr]> {
+    match clause {
+        ast::OrderBy {
+            kind: ast::OrderByKind::Expressions(items),
+            interpolate: None,
+        } => Ok(items),
+        other => Err(unsupported(other)),
+    }
+}
+
+fn limit_and_offset(
+    clause: Option<&ast::LimitClause>,
+) -> Result<(Option<&ast::Expr>, Option<&ast::Expr>)> {
+    match clause {
+        None => Ok((None, None)),
+        Some(ast::LimitClause::LimitOffset {
+            limit,
+            offset,
+            limit_by,
+        }) if limit_by.is_empty() => {
+            // The word ROWS after an offset has no meaning.
+            let offset = offset.as_ref().map(|ast::Offset { value, rows: _ }| value);
+            Ok((limit.as_ref(), offset))
+        }
+        Some(other) => Err(unsupported(other)),
+    }
+}
+
+fn fetch_count(clause: &ast::Fetch) -> Result<Count<'_>> {
+    match clause {
+        ast::Fetch {
+            with_ties: false,
+            percent: false,
+            quantity,
+        } => Ok(Count::Fetch(quantity.as_ref())),
+        other => Err(unsupported(other)),
+    }
+}
+
+impl Binder<'_> {
+    /// Binds a query. Its untyped literals become text.
+    pub(super) fn typed_query(&mut self, query: &ast::Query) -> Result<Relation> {
+        let relation = self.query(query)?;
+        Ok(self.untyped_as_text(relation))
+    }
+
+    pub(super) fn untyped_as_text(&mut self, mut relation: Relation) -> Relation {
+        let columns = relation.columns();
+        for (field, id) in relation.fields.iter_mut().zip(columns) {
+            if field.expr.ty == Type::Unknown {
+                field.expr.ty = Type::Text;
+                self.columns[id].1 = Type::Text;
+            }
+        }
+        relation
+    }
+
+    fn query(&mut self, query: &ast::Query) -> Result<Relation> {
+        let Syntax {
+            with,
+            body,
+            order_by,
+            count,
+            offset,
+        } = Syntax::of(query)?;
+
+        // The names of WITH are in scope until the end of this query.
         let enclosing = self.named_queries.len();
         if let Some(with) = with {
             self.with(with)?;
         }
-        let mut relation = self.body(body, order_by)?;
-        relation.plan = self.limit(relation.plan, limit_clause.as_ref(), fetch.as_ref())?;
+        let mut relation = self.body(body, order_by.unwrap_or_default())?;
+        if count.is_some() || offset.is_some() {
+            relation.plan = relation.plan.then(self.limit(count, offset)?);
+        }
         self.named_queries.truncate(enclosing);
         Ok(relation)
     }
 
-    fn body(&mut self, body: &SetExpr, order_by: &[ast::OrderByExpr]) -> Result<Relation> {
+    pub(super) fn body(
+        &mut self,
+        body: &SetExpr,
+        order_by: &[ast::OrderByExpr],
+    ) -> Result<Relation> {
         self.count_relation()?;
         self.nested(|binder| {
-            let mut relation = match body {
+            let relation = match body {
                 SetExpr::Select(select) => return binder.select(select, order_by),
                 SetExpr::Query(query) => binder.query(query)?,
                 SetExpr::Values(values) => binder.values(values)?,
@@ -112,72 +214,58 @@ impl Binder<'_> {
                 | SetExpr::Merge(_) => return Err(read_only()),
                 SetExpr::Table(_) => return Err(unsupported(body)),
             };
-
-            let mut keys = Vec::new();
-            for item in order_by {
-                let Some(field) = result_column(&item.expr, &relation.fields, "ORDER BY")? else {
-                    return Err(Error::unsupported(
-                        "ordering this query by anything but the names or numbers of its columns",
-                    ));
-                };
-                keys.push((binder.comparable(field.expr.clone())?, direction(item)?));
-            }
-            relation.plan = relation.plan.then(Node::Sort(keys));
-            Ok(relation)
+            binder.sort_by_columns(relation, order_by)
         })
     }
 
-    fn limit(
+    /// Binds the `ORDER BY` of a query that is no `SELECT`.
+    fn sort_by_columns(
         &mut self,
-        plan: Plan,
-        clause: Option<&ast::LimitClause>,
-        fetch: Option<&ast::Fetch>,
-    ) -> Result<Plan> {
-        let (limit, offset) = match clause {
-            None if fetch.is_none() => return Ok(plan),
-            None => (None, None),
-            Some(ast::LimitClause::LimitOffset {
-                limit,
-                offset,
-                limit_by,
-            }) if limit_by.is_empty() => (limit.as_ref(), offset.as_ref()),
-            Some(other) => return Err(unsupported(other)),
+        mut relation: Relation,
+        order_by: &[ast::OrderByExpr],
+    ) -> Result<Relation> {
+        let mut keys = Vec::new();
+        for item in order_by {
+            let (expr, direction) = direction(item)?;
+            let Some(index) = result_column(expr, &relation.fields, "ORDER BY")? else {
+                return Err(Error::unsupported(
+                    "ordering this query by anything but the names or numbers of its columns",
+                ));
+            };
+            keys.push((
+                self.comparable(relation.fields[index].expr.clone())?,
+                direction,
+            ));
+        }
+        relation.plan = relation.plan.then(Node::Sort(keys));
+        Ok(relation)
+    }
+
+    fn limit(&mut self, count: Option<Count<'_>>, offset: Option<&ast::Expr>) -> Result<Node> {
+        let offset = match offset {
+            None => Expr::null(Type::Int8),
+            Some(offset) => self.limit_number(offset, "OFFSET")?,
         };
-        let mut number = |expr: Option<&ast::Expr>, default: Expr, place: &str| match expr {
-            Some(expr) => {
-                let number =
-                    self.within(Scope::default(), |binder| binder.constant(expr, place))?;
-                if number.ty.is_number() {
-                    self.cast(number, Type::Int8)
-                } else {
-                    self.coerce(number, Type::Int8, place)
-                }
-            }
-            None => Ok(default),
+        let count = match count {
+            None => Expr::null(Type::Int8),
+            Some(Count::Limit(count)) => self.limit_number(count, "LIMIT")?,
+            Some(Count::Fetch(Some(count))) => self.limit_number(count, "FETCH")?,
+            Some(Count::Fetch(None)) => Expr::int(1),
         };
-        let offset = number(
-            offset.map(|offset| &offset.value),
-            Expr::null(Type::Int8),
-            "OFFSET",
-        )?;
-        let count = match fetch {
-            None => number(limit, Expr::null(Type::Int8), "LIMIT")?,
-            Some(ast::Fetch {
-                with_ties: false,
-                percent: false,
-                quantity,
-            }) if limit.is_none() => number(quantity.as_ref(), Expr::int(1), "FETCH")?,
-            Some(other) => return Err(unsupported(other)),
-        };
-        Ok(plan.then(Node::Limit { offset, count }))
+        Ok(Node::Limit { offset, count })
+    }
+
+    /// Binds a number of rows. A fraction is rounded.
+    fn limit_number(&mut self, expr: &ast::Expr, place: &str) -> Result<Expr> {
+        let number = self.within(Scope::default(), |binder| binder.constant(expr, place))?;
+        if number.ty.is_number() {
+            return self.cast(number, Type::Int8);
+        }
+        self.coerce(number, Type::Int8, place)
     }
 
     fn values(&mut self, values: &ast::Values) -> Result<Relation> {
-        if values.explicit_row || values.value_keyword {
-            return Err(unsupported(values));
-        }
-        let rows = values.rows.iter().map(|row| self.exprs(&row.content));
-        let mut rows = rows.collect::<Result<Vec<_>>>()?;
+        let mut rows = self.rows(values)?;
         let width = rows.first().map_or(0, Vec::len);
         if width > COLUMNS_MAX || rows.iter().any(|row| row.len() != width) {
             return Err(Error::new(
@@ -186,304 +274,42 @@ impl Binder<'_> {
             ));
         }
 
+        // Each column gets the common type of its values.
         let mut columns = Vec::new();
         for index in 0..width {
             let ty = common_type("VALUES", rows.iter().map(|row| row[index].ty))?;
             for row in &mut rows {
-                forbid(&row[index], Special::ALL, "VALUES")?;
-                forbid_correlated(&row[index])?;
                 row[index] = self.cast(row[index].clone(), ty)?;
             }
             columns.push((format!("column{}", index + 1), ty));
         }
         let (columns, fields) = self.define_all(&columns);
-        Ok(Relation {
-            plan: Plan::leaf(Node::Values { columns, rows }),
-            fields,
-        })
+        let plan = Plan::leaf(Node::Values { columns, rows });
+        Ok(Relation { plan, fields })
     }
 
-    /// Converts the columns of a query to the types of a set operation.
-    fn convert(
-        &mut self,
-        relation: Relation,
-        columns: &[(String, Type)],
-    ) -> Result<(Plan, Vec<ColumnId>)> {
-        let mut definitions = Vec::new();
-        let mut converted = Vec::new();
-        for (field, (name, ty)) in relation.fields.into_iter().zip(columns) {
-            let mut expr = self.cast(field.expr, *ty)?;
-            if expr.as_column().is_none() {
-                expr = self.define_as(name, expr, &mut definitions);
-            }
-            converted.extend(expr.as_column());
-        }
-        Ok((relation.plan.then(Node::Compute(definitions)), converted))
-    }
-
-    /// Returns the names and types of the columns of a set operation.
-    fn common_columns(
-        left: &[Field],
-        operator: SetOperator,
-        right: &[Field],
-    ) -> Result<Vec<(String, Type)>> {
-        if left.len() != right.len() {
-            return Err(Error::new(
-                code::SYNTAX_ERROR,
-                format!("each {operator} query must have the same number of columns"),
-            ));
-        }
-        let column = |(left, right): (&Field, &Field)| {
-            Ok((
-                left.name.clone(),
-                common_type(&operator.to_string(), [left.expr.ty, right.expr.ty])?,
-            ))
+    fn rows(&mut self, values: &ast::Values) -> Result<Vec<Vec<Expr>>> {
+        let ast::Values {
+            explicit_row: false,
+            value_keyword: false,
+            rows,
+        } = values
+        else {
+            return Err(unsupported(values));
         };
-        left.iter().zip(right).map(column).collect()
-    }
-
-    fn union(
-        &mut self,
-        left: Relation,
-        operator: SetOperator,
-        right: Relation,
-    ) -> Result<Relation> {
-        let common = Self::common_columns(&left.fields, operator, &right.fields)?;
-        let (left, left_columns) = self.convert(left, &common)?;
-        let (right, right_columns) = self.convert(right, &common)?;
-        let (columns, fields) = self.define_all(&common);
-        Ok(Relation {
-            plan: left.with(
-                right,
-                Node::Union {
-                    columns,
-                    sources: vec![left_columns, right_columns],
-                },
-            ),
-            fields,
-        })
-    }
-
-    fn set_operation(
-        &mut self,
-        left: Relation,
-        operator: SetOperator,
-        is_all: bool,
-        right: Relation,
-    ) -> Result<Relation> {
-        match operator {
-            SetOperator::Union => {
-                let union = self.union(left, operator, right)?;
-                return if is_all {
-                    Ok(union)
-                } else {
-                    self.distinct(union)
-                };
-            }
-            SetOperator::Minus => return Err(unsupported(operator)),
-            SetOperator::Intersect | SetOperator::Except => {}
-        }
-
-        // Count how often each distinct row occurs on each side.
-        let [left, right] = [(left, true), (right, false)].map(|(mut side, is_left)| {
-            let (id, expr) = self.define("is_left", Type::Bool);
-            side.fields.push(Field {
-                name: "is_left".to_owned(),
-                expr,
-            });
-            side.plan = side
-                .plan
-                .then(Node::Compute(vec![(id, Expr::bool(is_left))]));
-            side
-        });
-        let mut union = self.union(left, operator, right)?;
-        let is_left = union.fields.pop().expect("the column was added").expr;
-        let Relation { mut plan, fields } = self.distinct(union)?;
-        let Node::Aggregate { aggregates, .. } = &mut plan.node else {
-            unreachable!("DISTINCT is an aggregation")
-        };
-        let [on_left, on_right] = [false, true].map(|is_right| {
-            let mut count = Expr::bool(true).folded("count", Fold::Count, Vec::new(), Type::Int8);
-            count.args[0] = is_left.clone().negated_if(is_right);
-            self.define_as("count", count, aggregates)
-        });
-
-        // Return each row as often as the operation requires.
-        let copies = match (operator, is_all) {
-            (SetOperator::Intersect, _) => Expr::new(
-                Op::Extreme(Ordering::Less),
-                vec![on_left, on_right],
-                Type::Int8,
-            ),
-            (_, true) => self.call("-", vec![on_left, on_right])?,
-            (_, false) => on_left.only_if(&on_right.compare(Comparison::Equal, Expr::int(0))),
-        };
-        let node = if is_all {
-            let series = self.call("generate_series", vec![Expr::int(1), copies])?;
-            Node::Expand {
-                calls: vec![(vec![self.define("copy", Type::Int8).0], series)],
-                ordinality: None,
-                keeps_empty: false,
-            }
-        } else {
-            Node::Filter(vec![copies.compare(Comparison::Greater, Expr::int(0))])
-        };
-        Ok(Relation {
-            plan: plan.then(node),
-            fields,
-        })
-    }
-
-    fn with(&mut self, with: &ast::With) -> Result<()> {
-        let first = self.named_queries.len();
-        // With RECURSIVE, each name is in scope in all queries of the clause.
-        if with.recursive {
-            for query in &with.cte_tables {
-                self.named_queries.push(NamedQuery {
-                    name: name_of(&query.alias.name)?,
-                    step: None,
-                    columns: Vec::new(),
-                });
-            }
-        }
-        for query in &with.cte_tables {
-            let name = name_of(&query.alias.name)?;
-            if self.named_queries[first..]
-                .iter()
-                .any(|known| known.name == name && known.step.is_some())
-            {
-                return Err(Error::new(
-                    code::DUPLICATE_ALIAS,
-                    format!("WITH query name \"{name}\" specified more than once"),
-                ));
-            }
-            if query.from.is_some() {
-                return Err(unsupported(query));
-            }
-            let mut relation = if with.recursive {
-                self.recursive(query)?
-            } else {
-                self.typed_query(&query.query)?
-            };
-            rename(&mut relation.fields, &query.alias)?;
-            self.check_runs_once(&relation.plan)?;
-
-            let columns = names_and_types(&relation.fields);
-            self.named_queries.push(NamedQuery {
-                name,
-                step: Some(self.steps.len()),
-                columns,
-            });
-            self.steps.push(Step {
-                kind: StepKind::Table { uses: 0 },
-                outputs: relation.columns(),
-                plan: relation.plan,
-            });
-        }
-        Ok(())
-    }
-
-    fn recursive(&mut self, query: &ast::Cte) -> Result<Relation> {
-        let (first, quantifier, repeated) = match (&*query.query, &*query.query.body) {
-            (
-                ast::Query {
-                    with: None,
-                    order_by: None,
-                    limit_clause: None,
-                    fetch: None,
-                    locks,
-                    ..
-                },
-                SetExpr::SetOperation {
-                    left,
-                    op: SetOperator::Union,
-                    set_quantifier,
-                    right,
-                },
-            ) if locks.is_empty() => (left, set_quantifier, right),
-            _ => return self.typed_query(&query.query),
-        };
-        let is_all = is_all(*quantifier)?;
-        let first = self.body(first, &[])?;
-        let mut first = self.untyped_as_text(first);
-        let name = rename(&mut first.fields, &query.alias)?;
-        let columns = names_and_types(&first.fields);
-
-        // Within the second term, the name stands for the rows of the previous iteration.
-        let work_table = self.steps.len();
-        self.steps.push(Step {
-            kind: StepKind::WorkTable { uses: 0 },
-            plan: Plan::unit(),
-            outputs: Vec::new(),
-        });
-        self.named_queries.push(NamedQuery {
-            name,
-            step: Some(work_table),
-            columns: columns.clone(),
-        });
-        let repeated = self.body(repeated, &[])?;
-        self.named_queries.pop();
-
-        if self.steps[work_table].kind == (StepKind::WorkTable { uses: 0 }) {
-            return self.set_operation(first, SetOperator::Union, is_all, repeated);
-        }
-        if self.steps[work_table].kind != (StepKind::WorkTable { uses: 1 })
-            || !is_linear(&repeated.plan, work_table)
+        let mut bound = Vec::new();
+        for ast::Parens {
+            opening_token: _,
+            content,
+            closing_token: _,
+        } in rows
         {
-            let message = "a recursive reference must appear once, and not within an aggregate, a subquery or an outer join";
-            return Err(Error::new(code::INVALID_RECURSION, message));
+            bound.push(self.exprs(content)?);
         }
-        if Self::common_columns(&first.fields, SetOperator::Union, &repeated.fields)? != columns {
-            return Err(Error::new(
-                code::DATATYPE_MISMATCH,
-                "the terms of a recursive query have different types",
-            )
-            .with_hint("Cast the output of the non-recursive term."));
+        for value in bound.iter().flatten() {
+            forbid(value, Special::ALL, "VALUES")?;
+            forbid_correlated(value)?;
         }
-        if !is_all {
-            for field in &first.fields {
-                self.comparable(field.expr.clone())?;
-            }
-        }
-
-        let (repeated, repeated_columns) = self.convert(repeated, &columns)?;
-        let sources = vec![first.columns(), repeated_columns];
-        let (columns, fields) = self.define_all(&columns);
-        let node = Node::Recursive {
-            columns,
-            sources,
-            work_table,
-            is_distinct: !is_all,
-        };
-        Ok(Relation {
-            plan: first.plan.with(repeated, node),
-            fields,
-        })
+        Ok(bound)
     }
-}
-
-/// True if the plan reads the work table only in places where PostgreSQL allows it.
-fn is_linear(plan: &Plan, work_table: usize) -> bool {
-    let reads = |input: &Plan| {
-        input.any(&|node| matches!(node, Node::Stored { step, .. } if *step == work_table))
-    };
-    let forbidden = match &plan.node {
-        Node::Aggregate { aggregates, .. } if !aggregates.is_empty() => &plan.inputs[..],
-        Node::Join {
-            kind: JoinKind::Full,
-            ..
-        }
-        | Node::Recursive { .. } => &plan.inputs[..],
-        Node::Join {
-            kind: JoinKind::Left,
-            ..
-        }
-        | Node::GroupJoin { .. } => &plan.inputs[1..],
-        Node::Join {
-            kind: JoinKind::Right,
-            ..
-        } => &plan.inputs[..1],
-        _ => &[],
-    };
-    !forbidden.iter().any(reads) && plan.inputs.iter().all(|input| is_linear(input, work_table))
 }

@@ -1,5 +1,9 @@
 //! Window functions.
+//!
+//! Calls with the same keys share one sort, so that they agree on the order of peers. Each window sees
+//! the rows in the order that the previous one has left, so the windows run in PostgreSQL's order.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits};
@@ -11,6 +15,9 @@ use crate::engine::functions::window::{Bound, Ranking, WindowCall, WindowFunctio
 use crate::engine::plan::{ColumnId, Direction, Expr, Node, Op, Plan, WindowUse};
 use crate::engine::types::{Type, Value};
 
+/// The calls that neither the keys of a window nor the arguments of its functions may have.
+const NOT_IN_WINDOWS: &[Special] = &[Special::Window, Special::SetReturning];
+
 impl WindowUse {
     /// Returns the partition keys and the sort keys among the arguments of a window expression.
     pub(crate) fn keys<'a>(&self, expr: &'a Expr) -> &'a [Expr] {
@@ -18,61 +25,175 @@ impl WindowUse {
     }
 }
 
-/// Returns `row_number() OVER (PARTITION BY partition ORDER BY order)`.
-pub(crate) fn row_number(partition: Vec<Expr>, order: Vec<(Expr, Direction)>) -> Expr {
-    let function = WindowFunction::Ranking(Ranking::RowNumber);
-    let call = WindowCall {
-        name: "row_number",
-        function,
-        argument_count: 0,
-        start: Bound::Unbounded,
-        end: Bound::Peers,
-    };
-    window_expr(call, partition, order, vec![Expr::bool(true)], Type::Int8)
+/// The keys of a window.
+#[derive(PartialEq)]
+struct Keys {
+    partition: Vec<Expr>,
+    order: Vec<(Expr, Direction)>,
 }
 
-fn window_expr(
-    call: WindowCall,
-    mut partition: Vec<Expr>,
-    order: Vec<(Expr, Direction)>,
-    inputs: Vec<Expr>,
-    ty: Type,
-) -> Expr {
-    let (keys, order): (Vec<_>, Vec<_>) = order.into_iter().unzip();
-    let window = WindowUse {
-        call,
-        partition_count: partition.len(),
-        order,
+impl Keys {
+    fn of(call: &Expr) -> Keys {
+        let Op::Window(window) = &call.op else {
+            unreachable!("the expression is a window function")
+        };
+        let (partition, sorted) = window.keys(call).split_at(window.partition_count);
+        let order = sorted.iter().cloned().zip(window.order.iter().copied());
+        Keys {
+            partition: partition.to_vec(),
+            order: order.collect(),
+        }
+    }
+
+    /// Returns the expressions in the order in which PostgreSQL binds them.
+    fn expressions(&self) -> impl Iterator<Item = Expr> {
+        let sorted = self.order.iter().map(|(key, _)| key);
+        sorted.chain(&self.partition).cloned()
+    }
+
+    /// Returns the keys of the window's sort, each as its index in `all_keys` and its direction.
+    fn priority(&self, all_keys: &[Expr]) -> Vec<(Option<usize>, bool, bool)> {
+        let partition = self.partition.iter().map(|key| (key, Direction::default()));
+        let order = self.order.iter().map(|(key, direction)| (key, *direction));
+        let describe = |(key, direction): (&Expr, Direction)| {
+            let index = all_keys.iter().position(|known| known == key);
+            (index, direction.descending, direction.nulls_first)
+        };
+        partition.chain(order).map(describe).collect()
+    }
+
+    /// Returns a call over this window. `inputs` starts with the result of `FILTER`.
+    fn call(self, call: WindowCall, inputs: Vec<Expr>, ty: Type) -> Expr {
+        let (sorted, order): (Vec<_>, Vec<_>) = self.order.into_iter().unzip();
+        let window = WindowUse {
+            call,
+            partition_count: self.partition.len(),
+            order,
+        };
+        let arguments = self.partition.into_iter().chain(sorted).chain(inputs);
+        Expr::new(Op::Window(Arc::new(window)), arguments.collect(), ty)
+    }
+}
+
+/// The clauses of a window, which may come from `OVER` and from a named window.
+struct Syntax {
+    partition_by: Vec<ast::Expr>,
+    order_by: Vec<ast::OrderByExpr>,
+    frame: Option<ast::WindowFrame>,
+}
+
+impl Syntax {
+    /// Returns the clauses, and the name of the window that they extend.
+    fn of(specification: &ast::WindowSpec) -> (Syntax, Option<ast::Ident>) {
+        let ast::WindowSpec {
+            window_name,
+            partition_by,
+            order_by,
+            window_frame,
+        } = specification.clone();
+        (
+            Syntax {
+                partition_by,
+                order_by,
+                frame: window_frame,
+            },
+            window_name,
+        )
+    }
+
+    /// Completes a named window with the clauses of `OVER (name ORDER BY ...)`.
+    fn extend(mut self, added: Syntax, name: &ast::Ident) -> Result<Syntax> {
+        let overrides_order = !self.order_by.is_empty() && !added.order_by.is_empty();
+        if overrides_order || self.frame.is_some() || !added.partition_by.is_empty() {
+            let message = format!("cannot override a clause of window {name}");
+            return Err(Error::new(code::WINDOWING_ERROR, message));
+        }
+        self.order_by.extend(added.order_by);
+        self.frame = added.frame;
+        Ok(self)
+    }
+}
+
+/// Returns `row_number() OVER (PARTITION BY partition ORDER BY order)`.
+pub(crate) fn row_number(partition: Vec<Expr>, order: Vec<(Expr, Direction)>) -> Expr {
+    let call = with_default_frame("row_number", WindowFunction::Ranking(Ranking::RowNumber), 0);
+    Keys { partition, order }.call(call, vec![Expr::bool(true)], Type::Int8)
+}
+
+fn with_default_frame(
+    name: &'static str,
+    function: WindowFunction,
+    argument_count: usize,
+) -> WindowCall {
+    WindowCall {
+        name,
+        function,
+        argument_count,
+        start: Bound::Unbounded,
+        end: Bound::Peers,
+    }
+}
+
+fn check_frame(start: &WindowFrameBound, end: &WindowFrameBound) -> Result<()> {
+    use WindowFrameBound::{CurrentRow, Following, Preceding};
+
+    match (start, end) {
+        (Following(None), _)
+        | (_, Preceding(None))
+        | (Following(_), CurrentRow)
+        | (CurrentRow | Following(_), Preceding(_)) => Err(Error::new(
+            code::WINDOWING_ERROR,
+            "the window frame ends before it starts",
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn check_offset(offset: &Expr, bound: &WindowFrameBound) -> Result<()> {
+    let is_negative = match offset.as_constant() {
+        Some(Value::Int(number)) => *number < 0,
+        Some(Value::Numeric(number)) => number.signum() < 0,
+        Some(Value::Interval(interval)) => interval.span() < 0,
+        _ => {
+            return Err(unsupported(bound)
+                .with_hint("The offset of a frame must be a number or an interval literal."));
+        }
     };
-    partition.extend(keys.into_iter().chain(inputs));
-    Expr::new(Op::Window(Arc::new(window)), partition, ty)
+    if is_negative {
+        return Err(Error::new(
+            code::INVALID_FRAME_OFFSET,
+            "the offset of a frame must not be negative",
+        ));
+    }
+    Ok(())
 }
 
 impl Binder<'_> {
+    /// Turns the call of an aggregate into one over a window.
     pub(super) fn window_aggregate(
         &mut self,
         call: Expr,
         window: &ast::WindowType,
     ) -> Result<Expr> {
-        match &call.op {
+        let aggregate = match &call.op {
             Op::Aggregate(aggregate) if !aggregate.is_distinct && aggregate.order.is_empty() => {
-                let filter = call.args[0].clone();
-                let arguments = call.args[1..]
-                    .iter()
-                    .map(|argument| argument.clone().only_if(&filter));
-                let inputs = [filter.clone()].into_iter().chain(arguments).collect();
-                self.window(
-                    aggregate.name,
-                    WindowFunction::Aggregate(aggregate.as_ref().clone()),
-                    inputs,
-                    call.ty,
-                    window,
-                )
+                aggregate
             }
-            _ => Err(Error::unsupported(
-                "DISTINCT or ORDER BY in the arguments of a window function",
-            )),
+            _ => {
+                return Err(Error::unsupported(
+                    "DISTINCT or ORDER BY in the arguments of a window function",
+                ));
+            }
+        };
+
+        // The arguments are evaluated only for the rows that pass the filter.
+        let filter = &call.args[0];
+        let mut inputs = vec![filter.clone()];
+        for argument in &call.args[1..] {
+            inputs.push(argument.clone().only_if(&self.copy(filter)?));
         }
+        let function = WindowFunction::Aggregate(aggregate.as_ref().clone());
+        self.window(aggregate.name, function, inputs, call.ty, window)
     }
 
     pub(super) fn window_ranking(
@@ -83,8 +204,12 @@ impl Binder<'_> {
         ty: Type,
         window: &ast::WindowType,
     ) -> Result<Expr> {
-        if ranking == Ranking::Tile && !arguments[0].columns().is_empty() {
-            return Err(Error::unsupported("a column as the argument of ntile"));
+        if ranking == Ranking::Tile
+            && (!arguments[0].columns().is_empty() || arguments[0].is_volatile())
+        {
+            return Err(Error::unsupported(
+                "a column or random() as the argument of ntile",
+            ));
         }
         arguments.insert(0, Expr::bool(true));
         self.window(
@@ -104,82 +229,82 @@ impl Binder<'_> {
         ty: Type,
         window: &ast::WindowType,
     ) -> Result<Expr> {
-        let specification = match window {
-            ast::WindowType::NamedWindow(name) => self.named_window(name)?,
-            ast::WindowType::WindowSpec(specification) => self.inherit(specification)?,
-        };
-        let partition = self.exprs(&specification.partition_by)?;
-        let partition = partition
-            .into_iter()
-            .map(|key| self.comparable(key))
-            .collect::<Result<_>>()?;
-        let mut order = self.sort_keys(&specification.order_by)?;
-
-        let argument_count = inputs.len() - 1;
-        let mut call = WindowCall {
-            name,
-            function,
-            argument_count,
-            start: Bound::Unbounded,
-            end: Bound::Peers,
-        };
-        if let Some(ast::WindowFrame {
-            units,
-            start_bound,
-            end_bound,
-        }) = &specification.window_frame
-        {
-            let end_bound = end_bound.as_ref().unwrap_or(&WindowFrameBound::CurrentRow);
-            let rank = |bound: &WindowFrameBound| match bound {
-                WindowFrameBound::Preceding(_) => 0,
-                WindowFrameBound::CurrentRow => 1,
-                WindowFrameBound::Following(_) => 2,
-            };
-            if rank(start_bound) > rank(end_bound)
-                || *start_bound == WindowFrameBound::Following(None)
-                || *end_bound == WindowFrameBound::Preceding(None)
-            {
-                return Err(Error::new(
-                    code::WINDOWING_ERROR,
-                    "the window frame ends before it starts",
-                ));
-            }
-            call.start = self.bound(*units, start_bound, &mut order, &mut inputs)?;
-            call.end = self.bound(*units, end_bound, &mut order, &mut inputs)?;
+        for input in &inputs {
+            forbid(input, NOT_IN_WINDOWS, "window functions")?;
         }
-
-        let bound = window_expr(call, partition, order, inputs, ty);
-        for argument in &bound.args {
-            forbid(
-                argument,
-                &[Special::Window, Special::SetReturning],
-                "window functions",
-            )?;
+        let syntax = self.window_syntax(window)?;
+        let mut keys = self.window_keys(&syntax)?;
+        let mut call = with_default_frame(name, function, inputs.len() - 1);
+        if let Some(frame) = &syntax.frame {
+            (call.start, call.end) = self.frame(frame, &mut keys.order, &mut inputs)?;
         }
-        Ok(bound)
+        Ok(keys.call(call, inputs, ty))
     }
 
-    fn named_window(&self, name: &ast::Ident) -> Result<ast::WindowSpec> {
+    /// Checks the definitions of a `WINDOW` clause, and returns their keys.
+    pub(super) fn window_clause(
+        &mut self,
+        definitions: &[ast::NamedWindowDefinition],
+    ) -> Result<Vec<Expr>> {
+        let mut names = Vec::new();
+        let mut keys = Vec::new();
+        for ast::NamedWindowDefinition(identifier, _) in definitions {
+            self.count_relation()?;
+            let name = name_of(identifier)?;
+            if names.contains(&name) {
+                return Err(Error::new(
+                    code::WINDOWING_ERROR,
+                    format!("window \"{name}\" is already defined"),
+                ));
+            }
+            names.push(name);
+            let syntax = self.named_window(identifier)?;
+            keys.extend(self.window_keys(&syntax)?.expressions());
+        }
+        Ok(keys)
+    }
+
+    fn window_keys(&mut self, syntax: &Syntax) -> Result<Keys> {
+        let partition = syntax.partition_by.iter().map(|key| self.key(key));
+        let keys = Keys {
+            partition: partition.collect::<Result<_>>()?,
+            order: self.sort_keys(&syntax.order_by)?,
+        };
+        for key in keys.expressions() {
+            forbid(&key, NOT_IN_WINDOWS, "window functions")?;
+        }
+        Ok(keys)
+    }
+
+    fn window_syntax(&self, window: &ast::WindowType) -> Result<Syntax> {
+        match window {
+            ast::WindowType::NamedWindow(name) => self.named_window(name),
+            ast::WindowType::WindowSpec(specification) => match Syntax::of(specification) {
+                (syntax, None) => Ok(syntax),
+                (added, Some(name)) => self.named_window(&name)?.extend(added, &name),
+            },
+        }
+    }
+
+    fn named_window(&self, name: &ast::Ident) -> Result<Syntax> {
         let wanted = name_of(name)?;
-        for ast::NamedWindowDefinition(name, definition) in self
+        let definitions = self
             .scopes
             .last()
             .into_iter()
-            .flat_map(|scope| &scope.windows)
-        {
-            match definition {
-                _ if name_of(name)? != wanted => {}
-                ast::NamedWindowExpr::WindowSpec(specification)
-                    if specification.window_name.is_none() =>
-                {
-                    return Ok(specification.clone());
-                }
-                _ => {
-                    return Err(Error::unsupported(
-                        "a named window that extends another one",
-                    ));
-                }
+            .flat_map(|scope| &scope.windows);
+        for ast::NamedWindowDefinition(name, definition) in definitions {
+            if name_of(name)? != wanted {
+                continue;
             }
+            if let ast::NamedWindowExpr::WindowSpec(specification) = definition
+                && let (syntax, None) = Syntax::of(specification)
+            {
+                return Ok(syntax);
+            }
+            return Err(Error::unsupported(
+                "a named window that extends another one",
+            ));
         }
         Err(Error::new(
             code::UNDEFINED_OBJECT,
@@ -187,23 +312,29 @@ impl Binder<'_> {
         ))
     }
 
-    /// Completes `OVER (name ORDER BY ...)` with the named window.
-    fn inherit(&self, specification: &ast::WindowSpec) -> Result<ast::WindowSpec> {
-        let Some(name) = &specification.window_name else {
-            return Ok(specification.clone());
-        };
-        let mut base = self.named_window(name)?;
-        let overrides_order = !base.order_by.is_empty() && !specification.order_by.is_empty();
-        if overrides_order || base.window_frame.is_some() || !specification.partition_by.is_empty()
-        {
+    /// Returns the start and the end of a frame. A `RANGE` offset adds an input, and may convert the key.
+    fn frame(
+        &mut self,
+        frame: &ast::WindowFrame,
+        order: &mut [(Expr, Direction)],
+        inputs: &mut Vec<Expr>,
+    ) -> Result<(Bound, Bound)> {
+        let ast::WindowFrame {
+            units,
+            start_bound,
+            end_bound,
+        } = frame;
+        let end_bound = end_bound.as_ref().unwrap_or(&WindowFrameBound::CurrentRow);
+        check_frame(start_bound, end_bound)?;
+        if *units == WindowFrameUnits::Groups && order.is_empty() {
             return Err(Error::new(
                 code::WINDOWING_ERROR,
-                format!("cannot override a clause of window {name}"),
+                "GROUPS mode requires an ORDER BY clause",
             ));
         }
-        base.order_by.extend(specification.order_by.iter().cloned());
-        base.window_frame.clone_from(&specification.window_frame);
-        Ok(base)
+        let start = self.bound(*units, start_bound, order, inputs)?;
+        let end = self.bound(*units, end_bound, order, inputs)?;
+        Ok((start, end))
     }
 
     fn bound(
@@ -224,21 +355,7 @@ impl Binder<'_> {
             WindowFrameBound::Preceding(Some(offset)) => (self.expr(offset)?, true),
             WindowFrameBound::Following(Some(offset)) => (self.expr(offset)?, false),
         };
-        let is_negative = match offset.as_constant() {
-            Some(Value::Int(number)) => *number < 0,
-            Some(Value::Numeric(number)) => number.signum() < 0,
-            Some(Value::Interval(interval)) => interval.span() < 0,
-            _ => {
-                return Err(unsupported(bound)
-                    .with_hint("The offset of a frame must be a number or an interval literal."));
-            }
-        };
-        if is_negative {
-            return Err(Error::new(
-                code::INVALID_FRAME_OFFSET,
-                "the offset of a frame must not be negative",
-            ));
-        }
+        check_offset(&offset, bound)?;
 
         match (units, offset.as_constant(), order) {
             (WindowFrameUnits::Rows, Some(Value::Int(rows)), _) => {
@@ -247,53 +364,80 @@ impl Binder<'_> {
             (WindowFrameUnits::Range, _, [(key, direction)])
                 if key.ty.is_number() == offset.ty.is_number() =>
             {
-                if key.ty == Type::Date {
-                    *key = self.cast(key.clone(), Type::Timestamp)?;
-                }
                 let operator = if is_preceding == direction.descending {
                     "+"
                 } else {
                     "-"
                 };
-                let operands = vec![self.copy(key)?, offset];
-                let limit = self.call(operator, operands)?;
-                if limit.ty != key.ty && !limit.ty.is_integer() {
-                    return Err(unsupported(bound));
-                }
-                inputs.push(limit);
+                let limit = self.range_limit(key, operator, offset)?;
+                inputs.push(limit.ok_or_else(|| unsupported(bound))?);
                 Ok(Bound::Key(inputs.len() - 1))
             }
             _ => Err(unsupported(format!("{units} {bound}"))),
         }
     }
 
-    /// Moves the window functions of expressions into operators.
-    pub(super) fn plan_windows(&mut self, mut plan: Plan, exprs: &mut [&mut Expr]) -> Result<Plan> {
-        let mut calls = Vec::new();
-        for expr in exprs {
-            self.extract(expr, Special::Window, &mut calls);
+    /// Returns the key at which a `RANGE` frame starts or ends, or `None` if that has another type.
+    fn range_limit(
+        &mut self,
+        key: &mut Expr,
+        operator: &str,
+        offset: Expr,
+    ) -> Result<Option<Expr>> {
+        if key.ty == Type::Date {
+            *key = self.cast(key.clone(), Type::Timestamp)?;
+        }
+        let operands = vec![self.copy(key)?, offset];
+        let limit = self.call(operator, operands)?;
+        if limit.ty != key.ty && !limit.ty.is_integer() {
+            return Ok(None);
+        }
+        Ok(Some(limit))
+    }
+
+    /// Moves the window functions of expressions into operators. `all_keys` has the keys of the query's
+    /// other clauses, in the order in which PostgreSQL binds them.
+    pub(super) fn plan_windows(
+        &mut self,
+        mut plan: Plan,
+        exprs: &mut [&mut Expr],
+        mut all_keys: Vec<Expr>,
+    ) -> Result<Plan> {
+        // Collect the calls of each window.
+        let mut calls = self.extract_all(exprs, Special::Window);
+        let mut windows = Vec::new();
+        while let Some(keys) = calls.first().map(|(_, call)| Keys::of(call)) {
+            self.count_relation()?;
+            let same_window: Vec<_> = calls
+                .extract_if(.., |(_, call)| Keys::of(call) == keys)
+                .collect();
+            all_keys.extend(keys.expressions());
+            windows.push((keys, same_window));
         }
 
-        // Calls with the same window share one sort, so that they agree on the order of peers.
-        let keys_of = |(_, expr): &(ColumnId, Expr)| match &expr.op {
-            Op::Window(window) => (window.keys(expr).to_vec(), window.order.clone()),
-            _ => unreachable!("only window functions were extracted"),
-        };
-        while let Some(keys) = calls.first().map(keys_of) {
-            self.count_relation()?;
-            let same_window = calls.extract_if(.., |call| keys_of(call) == keys).collect();
-            plan = self.then(plan, Node::Window(same_window))?;
+        // PostgreSQL starts with the window whose key it has bound last. A window whose keys are a prefix
+        // of another's runs after that one, so `OVER ()` is the last.
+        windows.sort_by_cached_key(|(keys, _)| Reverse(keys.priority(&all_keys)));
+        for (_, calls) in windows {
+            plan = self.then(plan, Node::Window(calls))?;
         }
         Ok(plan)
     }
 
-    /// Replaces the calls of one kind by columns, and adds their definitions to a list.
-    pub(super) fn extract(
+    /// Replaces the calls of one kind by columns, and returns their definitions.
+    pub(super) fn extract_all(
         &mut self,
-        expr: &mut Expr,
+        exprs: &mut [&mut Expr],
         kind: Special,
-        definitions: &mut Vec<(ColumnId, Expr)>,
-    ) {
+    ) -> Vec<(ColumnId, Expr)> {
+        let mut definitions = Vec::new();
+        for expr in exprs {
+            self.extract(expr, kind, &mut definitions);
+        }
+        definitions
+    }
+
+    fn extract(&mut self, expr: &mut Expr, kind: Special, definitions: &mut Vec<(ColumnId, Expr)>) {
         if Special::of(expr) == Some(kind) {
             let name = match &expr.op {
                 Op::Window(window) => window.call.name,

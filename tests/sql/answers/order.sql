@@ -1,0 +1,29 @@
+-- The order of the steps of a query, and the order of rows that they keep.
+
+-- Set-returning functions.
+SELECT DISTINCT ON (k) k, unnest(ARRAY['a', 'b']) FROM (VALUES (1), (1)) t(k) ORDER BY k;
+SELECT DISTINCT ON (k) k, unnest(ARRAY['a', 'b']) FROM (VALUES (1), (1)) t(k);
+SELECT DISTINCT ON (k) k, unnest(ARRAY['a', 'b']), generate_series(1, 3) FROM (VALUES (1), (2)) t(k) ORDER BY k, 3 DESC;
+SELECT DISTINCT ON (k) k, unnest(ARRAY[1, 2]) FROM (VALUES (2), (1), (2)) t(k) GROUP BY k ORDER BY k;
+SELECT k, unnest(ARRAY['a', 'b', 'c']) FROM (VALUES (2), (1)) t(k) ORDER BY k LIMIT 4;
+SELECT k, generate_series(1, 30) FROM (VALUES (2), (1)) t(k) ORDER BY k OFFSET 25 LIMIT 10;
+SELECT count(DISTINCT r) FROM (SELECT random() r, generate_series(1, 5) ORDER BY 1) t;
+SELECT count(DISTINCT r) FROM (SELECT k, random() r, generate_series(1, 5) FROM (VALUES (1)) v(k) ORDER BY k) t;
+
+-- The order of a subquery.
+SELECT k, (SELECT count(*) FROM (VALUES (1)) u(j) WHERE j = k)
+  FROM (SELECT * FROM (VALUES (1), (2), (3)) v(k) ORDER BY k DESC) t LIMIT 1;
+SELECT array_agg(k) FROM (SELECT * FROM generate_series(1, 5) k ORDER BY k DESC) t
+ WHERE k = 3 OR NOT EXISTS (SELECT FROM (VALUES (1), (3)) u(j) WHERE j = k);
+WITH t AS (SELECT * FROM generate_series(1, 5) k ORDER BY k DESC)
+SELECT array_agg(k + (SELECT count(*) FROM (VALUES (1), (3)) u(j) WHERE j = k)) FROM t;
+SELECT DISTINCT ON (m) m, k FROM (SELECT k % 3 m, k FROM generate_series(1, 600) k ORDER BY 1, 2 DESC) t ORDER BY m;
+
+-- Windows.
+SELECT k, row_number() OVER (), rank() OVER (ORDER BY k) FROM (VALUES (3), (1), (2)) t(k);
+SELECT k, row_number() OVER (PARTITION BY k % 2), rank() OVER (PARTITION BY k % 2 ORDER BY k)
+  FROM (VALUES (5), (4), (3), (2), (1)) t(k);
+
+-- Clauses around brackets.
+(SELECT k FROM (VALUES (1), (2), (3)) t(k) LIMIT 2) ORDER BY k DESC;
+(SELECT k FROM generate_series(1, 5) k ORDER BY k LIMIT 3) OFFSET 1;
