@@ -280,3 +280,6 @@ pub(crate) fn read_only() -> Error {
     Error::new(code::READ_ONLY, "annals-sql is read-only")
         .with_hint("Append events with a client library or the annals command.")
 }
+
+#[cfg(test)]
+mod tests;
