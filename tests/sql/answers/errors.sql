@@ -86,3 +86,8 @@ SELECT * FROM json_to_record('{}') t(a int, a int);
 SELECT * FROM json_to_record('{}'::jsonb) t(a int);
 SELECT * FROM (VALUES (1)) t(a) RIGHT JOIN LATERAL (SELECT a) u ON true;
 SELECT (SELECT a UNION SELECT 2) FROM (VALUES (1)) t(a);
+SELECT 0b101;
+SELECT 1_000;
+SELECT 2^-1;
+SELECT 1 year;
+SELECT b FROM (SELECT type a, type b FROM events) e GROUP BY a;

@@ -92,7 +92,7 @@ fn operator_type(ty: Type) -> Type {
 }
 
 /// True if a cast changes no value, because the target has the same representation and is no narrower.
-fn keeps_values(source: Type, target: Type) -> bool {
+pub(super) fn keeps_values(source: Type, target: Type) -> bool {
     match target {
         Type::Text | VARCHAR => source.is_string(),
         _ => source.is_integer() && target.is_integer() && source.widens_to(target),

@@ -253,6 +253,11 @@ impl Binder<'_> {
     pub(super) fn in_subquery(&mut self, value: &ast::Expr, query: &ast::Query) -> Result<Expr> {
         let ast::Expr::Tuple(row) = value else {
             let value = self.expr(value)?;
+            forbid(
+                &value,
+                &[Special::SetReturning],
+                "a comparison with a subquery",
+            )?;
             return self.quantified_subquery(value, Comparison::Equal, false, query);
         };
         let (mut parts, arguments) = self.match_row(row, query)?;
