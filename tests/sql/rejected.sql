@@ -1,6 +1,7 @@
 -- PostgreSQL answers these, and annals-sql rejects them: one for each row of docs/reference/sql-differences.md.
 SELECT * FROM streams s FULL JOIN streams t ON s.stream = t.stream AND EXISTS (SELECT 1 WHERE s.events < t.events);
 SELECT e FROM events e;
+SELECT type FROM events GROUP BY GROUPING SETS (type, type::varchar);
 SELECT position FROM events ORDER BY revision FETCH FIRST 1 ROW WITH TIES;
 SELECT '10:00'::timetz;
 SELECT ln(2.0);

@@ -162,7 +162,7 @@ impl Runner {
 
     fn sort_by_number(self: &Arc<Self>, input: Flow, number: ColumnId) -> Result<Flow> {
         let order = [(Expr::column(number, Type::Int8), Direction::default())];
-        self.sort(input, &order, None)
+        self.sort_unstable(input, &order, None)
     }
 
     /// Numbers the outer rows, joins their matches, and groups by that number again. The rows keep
@@ -242,7 +242,7 @@ impl Runner {
 }
 
 /// Adds a column with the number of each row.
-fn numbered(input: Flow, column: ColumnId) -> Flow {
+pub(super) fn numbered(input: Flow, column: ColumnId) -> Flow {
     let layout = Layout::new(input.layout.iter().chain([(column, Type::Int8)]));
     let mut next = 0;
     let pages = input.batches.map_ok(move |batch| {
