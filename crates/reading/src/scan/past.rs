@@ -5,8 +5,8 @@
 //! - A row always needs the permission that the reader has now.
 //! - An event that is hidden now is a row only if it was visible within [`RECENT_SECONDS`] before the call, and
 //!   never if it is erased.
-//! - Whether an older snapshot fails for a lost permission does not depend on the conditions. They could otherwise
-//!   be tested on every stream that was once open.
+//! - Whether a snapshot fails for a lost permission does not depend on the conditions if it is older, or if a
+//!   scavenge may have removed its ACLs. The conditions could otherwise be tested on streams that are closed.
 
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -55,11 +55,18 @@ impl Snapshot {
     pub fn admit(self, store: &Store, scope: &ReadScope) -> Result<(), Error> {
         self.check_permissions(store, scope)?;
         let moment = Moment::new(store, Some(self))?;
-        if moment.is_recent || !scope.is_limited() || store.tail() == self.position {
+        if moment.is_recent || store.tail() == self.position {
             return Ok(());
         }
+        self.check_all_acls(store, scope)
+    }
 
-        // The snapshot is old, so check the ACLs of all streams, whatever the call asks for.
+    /// Fails if the reader may have lost the permission on any stream, whatever the call asks for.
+    fn check_all_acls(self, store: &Store, scope: &ReadScope) -> Result<(), Error> {
+        if !scope.is_limited() {
+            return Ok(());
+        }
+        let moment = Moment::new(store, Some(self))?;
         let mut names = Vec::new();
         let is_complete = store.visit_restricted_streams(RESTRICTED_STREAMS_MAX, |name| {
             names.push(String::from_utf8_lossy(name).into_owned());
@@ -82,7 +89,8 @@ impl Snapshot {
     /// change during the read. Blocking.
     ///
     /// # Errors
-    /// [`Error::Overtaken`] if the reader's groups, the defaults or the policies have changed, or [`Error::Store`].
+    /// [`Error::Overtaken`] if the reader's groups, the defaults or the policies have changed, or if a scavenge has
+    /// started and a permission may be lost. Also [`Error::Store`].
     pub fn check_permissions(self, store: &Store, scope: &ReadScope) -> Result<(), Error> {
         let mut has_changed = self.groups != hash_groups(scope);
         if scope.is_limited() {
@@ -93,6 +101,12 @@ impl Snapshot {
         }
         if has_changed {
             return Err(Error::Overtaken);
+        }
+
+        // A scavenge removes the ACLs that were replaced before its point.
+        let scavenge = store.registers().scavenge;
+        if scavenge.is_some_and(|scavenge| scavenge.point > self.position) {
+            self.check_all_acls(store, scope)?;
         }
         Ok(())
     }

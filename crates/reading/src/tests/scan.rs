@@ -688,6 +688,15 @@ fn an_old_snapshot_fails_for_a_lost_permission_whatever_its_conditions() {
 }
 
 #[test]
+fn a_snapshot_whose_acl_may_be_scavenged_fails_whatever_its_conditions() {
+    let close: fn(&Store) = |store| {
+        write_now(store, "$$a-1", r#"{"$acl":{"$r":"bob"}}"#);
+        scavenge(store);
+    };
+    assert_eq!(rows_despite(close, &["cam-1"], When::BeforePlan, 0), None);
+}
+
+#[test]
 fn an_event_does_not_expire_during_a_scan() {
     let (store, _directory) = started_store();
     let append = || Write::Append("a-1".to_owned(), vec![("T".to_owned(), None)]);
