@@ -553,7 +553,7 @@ fn a_resumed_import_that_appends_governs_its_own_events_after_a_crash() {
 }
 
 #[test]
-fn a_state_file_is_rejected_by_another_cluster() {
+fn a_state_file_is_rejected_by_another_cluster_and_with_other_flags() {
     let node = Node::start();
     let state = node.path("state");
     let source = [event("a", 0), event("b", 0)];
@@ -569,7 +569,14 @@ fn a_state_file_is_rejected_by_another_cluster() {
     ];
     let rejected = other.run(&resume).exits(2);
     assert!(rejected.err.contains("another cluster"), "{rejected:#?}");
-    node.run(&resume).exits(0);
+
+    // Other flags would split a stream, or skip events. Only a stream that is still to come can be renamed.
+    let resume_with = |flags: &[&str]| node.run(&[&resume[..], flags].concat());
+    let split = resume_with(&["--rename", "a=c"]).exits(2);
+    assert!(split.err.contains("would split"), "{split:#?}");
+    resume_with(&["--prefix", "b"]).exits(2);
+    resume_with(&["--rename", "b=c"]).exits(0);
+    resume_with(&[]).exits(2);
 }
 
 #[test]

@@ -53,6 +53,11 @@ impl Owned {
         let ranges = self.0.get(stream)?;
         Some(ranges.first()?.start..ranges.last()?.end)
     }
+
+    /// True if the import has written to a stream or to its metadata.
+    pub fn includes(&self, stream: &str) -> bool {
+        self.0.contains_key(stream) || self.0.contains_key(&format!("$${stream}"))
+    }
 }
 
 /// The latest event that a cluster has acknowledged to an import. [`Owned`] is valid only for a cluster that has it.

@@ -1,5 +1,6 @@
 //! The `--state` file, from which an import resumes. It lists only what the target has acknowledged.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -24,6 +25,8 @@ const PAUSE_FACTOR: u32 = 20;
 pub(super) struct SavedState {
     /// Source of the events.
     pub(super) source: String,
+    /// The flags that select and name the streams.
+    pub(super) choice: Choice,
     /// Position or line of the source up to which all events are imported.
     pub(super) after: u64,
     /// Number of events imported so far.
@@ -42,7 +45,67 @@ pub(super) struct SavedState {
     pub(super) acknowledged: Option<Acknowledged>,
 }
 
+/// The flags that decide which streams an import writes, and under which names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Choice {
+    prefixes: BTreeSet<String>,
+    system: bool,
+    /// The new name of each renamed stream.
+    renames: BTreeMap<String, String>,
+}
+
+impl Choice {
+    fn new(arguments: &Arguments) -> Choice {
+        let pairs = arguments
+            .rename
+            .iter()
+            .filter_map(|pair| pair.rsplit_once('='));
+        Choice {
+            prefixes: arguments.prefix.iter().cloned().collect(),
+            system: arguments.system,
+            renames: pairs
+                .map(|(old, new)| (old.to_owned(), new.to_owned()))
+                .collect(),
+        }
+    }
+
+    fn name_of<'a>(&'a self, stream: &'a str) -> &'a str {
+        self.renames.get(stream).map_or(stream, String::as_str)
+    }
+
+    /// Checks that these flags continue an import. Only a stream that it has not written yet may get another name.
+    fn check_continues(&self, saved: &SavedState) -> Result<(), Failure> {
+        let earlier = &saved.choice;
+        if self.prefixes != earlier.prefixes || self.system != earlier.system {
+            return Err(Failure::usage(
+                "--resume needs the same --prefix and --system as the first run, because it skips the events that \
+                 this run has passed: repeat those flags, or start another import with a new --state",
+            ));
+        }
+        for stream in self.renames.keys().chain(earlier.renames.keys()) {
+            let name = earlier.name_of(stream);
+            if self.name_of(stream) != name && saved.owned.includes(name) {
+                return Err(Failure::usage(format!(
+                    "the stream {stream:?} is already imported in part as {name:?}, and another name would split \
+                     it: resume with the same --rename for it as before"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the state from which this run starts, with the flags of this run.
 pub(super) fn load_state(arguments: &Arguments, source: &str) -> Result<SavedState, Failure> {
+    let state = read_state(arguments, source)?;
+    let choice = Choice::new(arguments);
+    if state.after > 0 {
+        choice.check_continues(&state)?;
+    }
+    Ok(SavedState { choice, ..state })
+}
+
+fn read_state(arguments: &Arguments, source: &str) -> Result<SavedState, Failure> {
     let Some(path) = &arguments.state else {
         return Ok(SavedState::default());
     };
