@@ -59,15 +59,16 @@ impl NamedStreams {
         let Some(snapshot_names) = snapshot_names(&read.client).await? else {
             return Ok(None);
         };
-        for stream in with_snapshots(streams, &snapshot_names) {
+        let streams = with_snapshots(streams, &snapshot_names);
+        for stream in &streams {
             read.read_page(&format!("$${stream}"), after).await?;
             if !only_metadata {
-                read.read_page(&stream, after).await?;
+                read.read_page(stream, after).await?;
             }
         }
 
         // A read of a stream never returns its tombstone.
-        for stream in streams {
+        for stream in &streams {
             if only_metadata || !is_tombstoned(&read.client, stream).await? {
                 continue;
             }
