@@ -584,7 +584,10 @@ fn parked(groups: impl Iterator<Item = (String, i64)>) -> Finding {
             "annals group parked ls SOURCE GROUP shows the reasons; then use retry or drop",
         );
     }
-    Finding::pass(GROUPS, format!("{count}, nothing parked"))
+    Finding::pass(
+        GROUPS,
+        format!("{count} that this account may list, nothing parked"),
+    )
 }
 
 #[cfg(test)]
