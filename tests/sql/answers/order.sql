@@ -19,6 +19,16 @@ WITH t AS (SELECT * FROM generate_series(1, 5) k ORDER BY k DESC)
 SELECT array_agg(k + (SELECT count(*) FROM (VALUES (1), (3)) u(j) WHERE j = k)) FROM t;
 SELECT DISTINCT ON (m) m, k FROM (SELECT k % 3 m, k FROM generate_series(1, 600) k ORDER BY 1, 2 DESC) t ORDER BY m;
 
+-- The order of a subquery across a join.
+SELECT k, j FROM (SELECT * FROM generate_series(1, 5) k ORDER BY k DESC) t LEFT JOIN (VALUES (1), (3)) u(j) ON j = k LIMIT 2;
+SELECT k, j FROM (VALUES (1), (3), (3)) u(j) RIGHT JOIN (SELECT * FROM generate_series(1, 5) k ORDER BY -k) t ON j = k LIMIT 2;
+WITH t AS (SELECT * FROM generate_series(1, 5) k ORDER BY k DESC)
+SELECT array_agg(k) FROM t LEFT JOIN (VALUES (1), (3)) u(j) ON j = k LEFT JOIN (VALUES (2), (4)) v(i) ON i = k;
+SELECT k, row_number() OVER () FROM (SELECT * FROM generate_series(1, 5) k ORDER BY k DESC) t
+  LEFT JOIN (VALUES (1), (3)) u(j) ON j > k WHERE k > 1 ORDER BY k;
+SELECT position, n FROM (SELECT * FROM events ORDER BY position DESC) e
+  LEFT JOIN (VALUES ('Noted', 1), ('OrderPlaced', 2)) u(type, n) USING (type) LIMIT 20;
+
 -- Windows.
 SELECT k, row_number() OVER (), rank() OVER (ORDER BY k) FROM (VALUES (3), (1), (2)) t(k);
 SELECT k, row_number() OVER (PARTITION BY k % 2), rank() OVER (PARTITION BY k % 2 ORDER BY k)

@@ -13,6 +13,7 @@ mod from;
 mod group;
 mod literal;
 mod operator;
+mod order;
 mod predicate;
 mod query;
 mod record;

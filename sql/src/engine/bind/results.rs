@@ -45,6 +45,14 @@ impl Results {
         &self.fields[..self.visible]
     }
 
+    pub(super) fn is_sorted(&self) -> bool {
+        !self.order.is_empty()
+    }
+
+    pub(super) fn has_distinct_on(&self) -> bool {
+        !self.distinct_on.is_empty()
+    }
+
     /// Returns the expressions of `ORDER BY`.
     pub(super) fn sort_keys(&self) -> Vec<(Expr, Direction)> {
         let key = |(index, direction): &(usize, Direction)| {

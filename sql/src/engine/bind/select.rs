@@ -108,6 +108,14 @@ impl Clauses {
         has_aggregates || self.grouping.is_some() || self.having.is_some()
     }
 
+    /// True if the order of the rows of `FROM` can show in the result, other than among equal sort keys.
+    fn observes_order(&mut self) -> bool {
+        let is_used_by_call = self.expressions().iter().any(|expr| expr.observes_order());
+        is_used_by_call
+            || self.results.has_distinct_on()
+            || !(self.is_grouped() || self.results.is_sorted())
+    }
+
     /// Returns the keys of `ORDER BY`, of `GROUP BY` and of `DISTINCT`, in this order.
     fn keys(&self) -> Vec<Expr> {
         let mut keys: Vec<_> = self
@@ -148,11 +156,14 @@ impl Binder<'_> {
         let syntax = Syntax::of(select)?;
         let mut source = self.sources(syntax.from)?;
         source.scope.windows = syntax.windows.to_vec();
-        let (conditions, clauses) = self.within(source.scope, |binder| {
+        let (conditions, mut clauses) = self.within(source.scope, |binder| {
             let conditions = binder.where_clause(syntax.condition)?;
             Ok((conditions, binder.clauses(&syntax, order_by)?))
         })?;
 
+        if clauses.observes_order() {
+            source.plan = self.keep_subquery_order(source.plan);
+        }
         let filtered = self.then(source.plan, Node::Filter(conditions))?;
         self.plan_clauses(filtered, clauses)
     }

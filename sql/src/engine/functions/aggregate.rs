@@ -204,6 +204,18 @@ pub(crate) struct Aggregate {
 }
 
 impl Aggregate {
+    /// True if its result is the same for any order of the rows.
+    pub(crate) fn ignores_order(&self) -> bool {
+        // Of equal values such as 1.0 and 1.00, the order decides which one is kept.
+        let has_equal_values = self.inputs[0].needs_key();
+        match self.fold {
+            Fold::Count => true,
+            Fold::Sum | Fold::Average if self.inputs[0] == Type::Numeric => !self.is_distinct,
+            Fold::Sum | Fold::Average | Fold::Extreme(_) => !has_equal_values,
+            _ => false,
+        }
+    }
+
     fn keeps_rows(&self) -> bool {
         self.is_distinct || !self.order.is_empty() || !self.fold.has_running_value()
     }

@@ -47,6 +47,7 @@ impl Plan {
             | Node::GroupJoin { .. }
             | Node::Lateral { .. }
             | Node::Window(_)
+            | Node::Number(_)
             | Node::Sort(_) => input(),
         }
     }

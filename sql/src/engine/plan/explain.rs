@@ -72,6 +72,7 @@ impl Explainer<'_> {
                     .collect();
                 format!("Sort: {}", keys.join(", "))
             }
+            Node::Number(column) => format!("Number the rows: {}", self.columns[*column].0),
             Node::Limit { offset, count } if offset.as_constant().is_some_and(Value::is_null) => {
                 format!("Limit: {}", self.expr(count))
             }

@@ -300,6 +300,15 @@ impl Expr {
             .any(|expr| matches!(expr.op, Op::Call(function) if function.is_volatile))
     }
 
+    /// True if it calls a function whose result can depend on the order of the rows.
+    pub(crate) fn observes_order(&self) -> bool {
+        self.walk().any(|expr| match &expr.op {
+            Op::Aggregate(aggregate) => !aggregate.ignores_order(),
+            Op::Window(_) => true,
+            _ => false,
+        })
+    }
+
     /// True if some values of its columns could make the expression fail.
     pub(super) fn may_fail(&self) -> bool {
         self.walk().any(|expr| expr.op.may_fail())

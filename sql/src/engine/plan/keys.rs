@@ -97,15 +97,10 @@ impl Plan {
 
     /// True if those rows of an input of this join that have no match do not affect its result.
     pub(super) fn drops_unmatched(&self, input: &Plan) -> bool {
-        let is_first = std::ptr::eq(input, &self.inputs[0]);
+        let other = usize::from(std::ptr::eq(input, &self.inputs[0]));
         match self.node {
-            Node::Join { kind, .. } => match kind {
-                JoinKind::Inner => true,
-                JoinKind::Left => !is_first,
-                JoinKind::Right => is_first,
-                JoinKind::Full => false,
-            },
-            _ => !is_first,
+            Node::Join { kind, .. } => !kind.pads(other),
+            _ => other == 0,
         }
     }
 
@@ -142,6 +137,7 @@ impl Plan {
         let source = match &self.node {
             Node::Filter(_)
             | Node::Sort(_)
+            | Node::Number(_)
             | Node::Expand { .. }
             | Node::GroupJoin { .. }
             | Node::Lateral { .. } => column,
@@ -162,10 +158,7 @@ impl Plan {
     /// Returns the input of a join that has a column, unless the join may pad that input with NULL.
     fn unpadded_side(&self, kind: JoinKind, column: ColumnId) -> Option<usize> {
         let side = usize::from(self.inputs[1].outputs().contains(&column));
-        match (kind, side) {
-            (JoinKind::Inner, _) | (JoinKind::Left, 0) | (JoinKind::Right, 1) => Some(side),
-            _ => None,
-        }
+        if kind.pads(side) { None } else { Some(side) }
     }
 }
 
@@ -195,6 +188,7 @@ impl KeyTransfer {
 
         // Read the events with several requests, of which no two return the same event.
         let columns = scan.columns.clone();
+        let is_ordered = scan.is_ordered();
         let requests = if self.is_tag {
             self.requests_by_tag(scan, keys, zone)
         } else {
@@ -203,6 +197,8 @@ impl KeyTransfer {
         match requests {
             None => {}
             Some(mut inputs) if inputs.len() == 1 => *leaf = inputs.remove(0),
+            // Each request would have the order, but not their sequence.
+            Some(_) if is_ordered => {}
             Some(inputs) => {
                 let sources = vec![columns.clone(); inputs.len()];
                 let node = Node::Union { columns, sources };

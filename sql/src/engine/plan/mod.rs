@@ -128,6 +128,8 @@ pub(crate) enum Node {
         keeps_empty: bool,
     },
     Sort(Vec<(Expr, Direction)>),
+    /// Adds a column that increases from row to row. Only a sort reads it, so it may have gaps.
+    Number(ColumnId),
     /// NULL means no offset, or no limit.
     Limit {
         offset: Expr,
@@ -154,6 +156,18 @@ pub(crate) enum JoinKind {
     Left,
     Right,
     Full,
+}
+
+impl JoinKind {
+    /// True if the join may replace a row of the input with this index by NULL.
+    pub(crate) fn pads(self, input: usize) -> bool {
+        match self {
+            JoinKind::Inner => false,
+            JoinKind::Left => input == 1,
+            JoinKind::Right => input == 0,
+            JoinKind::Full => true,
+        }
+    }
 }
 
 /// The direction of a sort key.
@@ -369,6 +383,7 @@ macro_rules! expressions {
             Node::Sort(keys) => keys.$iter().map(|(expr, _)| expr).collect(),
             Node::Limit { offset, count } => vec![offset, count],
             Node::Stored { .. }
+            | Node::Number(_)
             | Node::Lateral { .. }
             | Node::Union { .. }
             | Node::Recursive { .. } => Vec::new(),
@@ -389,6 +404,7 @@ impl Node {
     pub(crate) fn defined(&self) -> Vec<ColumnId> {
         match self {
             Node::Scan(scan) => scan.columns.clone(),
+            Node::Number(column) => vec![*column],
             Node::Values { columns, .. }
             | Node::Stored { columns, .. }
             | Node::Union { columns, .. }

@@ -60,7 +60,11 @@ fn take_for_inputs(plan: &mut Plan, conditions: &mut Vec<Expr>) -> Vec<Vec<Expr>
         Node::Compute(definitions) => vec![take_substituted(conditions, definitions)],
         Node::Aggregate { keys, .. } if !keys.is_empty() => vec![take_on_keys(conditions, keys)],
         Node::Union { columns, sources } => take_for_union(conditions, columns, sources),
-        Node::Sort(_) | Node::Expand { .. } | Node::GroupJoin { .. } | Node::Lateral { .. } => {
+        Node::Sort(_)
+        | Node::Number(_)
+        | Node::Expand { .. }
+        | Node::GroupJoin { .. }
+        | Node::Lateral { .. } => {
             vec![take_within(conditions, &plan.inputs[0].outputs())]
         }
         Node::Join {

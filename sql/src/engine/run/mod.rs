@@ -202,6 +202,7 @@ impl Runner {
                 keys,
                 None,
             ),
+            Node::Number(column) => Ok(join::numbered(input(needed.clone())?, *column)),
             Node::Limit { offset, count } => self.limit(plan, offset, count, needed),
             Node::Union { columns, sources } => {
                 let (indexes, columns) = needed_of(columns);

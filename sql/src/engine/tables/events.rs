@@ -293,6 +293,10 @@ impl EventScan {
         true
     }
 
+    pub(super) fn is_ordered(&self) -> bool {
+        self.direction.is_some()
+    }
+
     /// Returns the request, or `None` if no event can match.
     fn query(&self, as_of: u64) -> Option<ScanQuery> {
         let has_empty_list = self.names.iter().flatten().any(BTreeSet::is_empty);

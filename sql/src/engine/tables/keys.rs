@@ -3,7 +3,7 @@
 //! There are no statistics, so the numbers are guesses. They affect the speed of a plan, and never
 //! its result.
 
-use super::{Kind, Scan};
+use super::{Kind, Request, Scan};
 use crate::engine::plan::{ColumnId, Comparison, Expr, Op};
 
 impl Scan {
@@ -16,6 +16,11 @@ impl Scan {
     /// True if separate requests read the same snapshot, so that the scan may be split by its keys.
     pub(crate) fn reads_events(&self) -> bool {
         matches!(self.table.kind, Kind::Events | Kind::SystemEvents)
+    }
+
+    /// True for a scan of events that has replaced a sort, and therefore must not be split.
+    pub(crate) fn is_ordered(&self) -> bool {
+        matches!(&self.request, Request::Events(scan) if scan.is_ordered())
     }
 
     /// Guesses the number of rows with one value of a column. Returns `None` if it has no index.
