@@ -91,3 +91,4 @@ SELECT 1_000;
 SELECT 2^-1;
 SELECT 1 year;
 SELECT b FROM (SELECT type a, type b FROM events) e GROUP BY a;
+SELECT coalesce('a'::"char", 'b'::text);

@@ -32,3 +32,12 @@ SELECT pg_typeof(1)::text, pg_typeof('a')::text, pg_typeof(NULL)::text, pg_typeo
 SELECT pg_typeof(sum(n))::text FROM generate_series(1, 3) n;
 SELECT pg_typeof(generate_series(1, 2))::text;
 SELECT 'a_' LIKE 'a/_' ESCAPE '/', 'a\' LIKE 'a\' ESCAPE '', 'a%' LIKE 'a%%' ESCAPE '%', 'a_' ILIKE 'Aë_' ESCAPE 'ë', 'a' NOT LIKE 'a' ESCAPE NULL, 'a' LIKE 'a' ESCAPE '/' = true;
+
+-- Of different string types the first is the common one, except that a name replaces a varchar.
+SELECT coalesce('a'::varchar, 'b'::text), coalesce('a'::text, 'b'::varchar), coalesce('a'::name, 'b'::text),
+       coalesce('a'::text, 'b'::name), coalesce('a'::varchar, 'b'::name), coalesce('a'::name, 'b'::varchar),
+       coalesce('a'::varchar, 'b'::text, 'c'::name), greatest('a'::varchar, 'b'::text), ARRAY['a'::varchar, 'b'::text];
+SELECT CASE WHEN true THEN repeat('x', 70) ELSE 'a'::name END, CASE WHEN true THEN 'a'::name ELSE 'b'::varchar END;
+SELECT 'a'::name UNION SELECT repeat('x', 70) UNION SELECT repeat('x', 71);
+SELECT * FROM (VALUES ('a'::varchar), ('b'::text)) t(s) JOIN (SELECT 'a'::text) u(s) USING (s);
+SELECT coalesce(ARRAY['a'::varchar], ARRAY['b']), coalesce(ARRAY['a'], ARRAY['b'::name]);

@@ -7,7 +7,7 @@ use super::catalog::parameter;
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions;
 use crate::engine::plan::{Comparison, Expr, Modifier, Op};
-use crate::engine::types::system::{NAME, OID, REGTYPE, VARCHAR};
+use crate::engine::types::system::{CHAR, CHARACTER, NAME, OID, REGTYPE, VARCHAR};
 use crate::engine::types::{Type, Value, cast};
 
 /// Returns the type to which all of these convert implicitly, or two types that have none.
@@ -31,12 +31,33 @@ fn widest(types: impl IntoIterator<Item = Type>) -> Result<Type, (Type, Type)> {
 
 /// Returns the type of a construct that combines values, such as `CASE` or `UNION`.
 pub(crate) fn common_type(construct: &str, types: impl IntoIterator<Item = Type>) -> Result<Type> {
-    widest(types).map_err(|(left, right)| {
-        Error::new(
-            code::DATATYPE_MISMATCH,
-            format!("{construct} types {left} and {right} cannot be matched"),
-        )
+    let mut common = Type::Unknown;
+    for ty in types {
+        common = common_of_two(common, ty).ok_or_else(|| {
+            let message = format!("{construct} types {common} and {ty} cannot be matched");
+            Error::new(code::DATATYPE_MISMATCH, message)
+        })?;
+    }
+    Ok(if common == Type::Unknown {
+        Type::Text
+    } else {
+        common
     })
+}
+
+/// PostgreSQL keeps the earlier type, unless only the later one can be reached by an implicit cast.
+fn common_of_two(earlier: Type, later: Type) -> Option<Type> {
+    match (earlier, later) {
+        (Type::Unknown, _) => Some(later),
+        _ if later == Type::Unknown || later == earlier => Some(earlier),
+        (Type::Array(one), Type::Array(other)) => common_of_two(*one, *other)?.array().ok(),
+        (CHAR, _) | (_, CHAR) => None,
+        (VARCHAR | CHARACTER, NAME) => Some(NAME),
+        _ if earlier.is_string() && later.is_string() => Some(earlier),
+        _ if later.widens_to(earlier) => Some(earlier),
+        _ if earlier.widens_to(later) => Some(later),
+        _ => None,
+    }
 }
 
 /// Returns the type in which values are compared.
