@@ -37,3 +37,19 @@ SELECT k, row_number() OVER (PARTITION BY k % 2), rank() OVER (PARTITION BY k % 
 -- Clauses around brackets.
 (SELECT k FROM (VALUES (1), (2), (3)) t(k) LIMIT 2) ORDER BY k DESC;
 (SELECT k FROM generate_series(1, 5) k ORDER BY k LIMIT 3) OFFSET 1;
+
+-- A condition that distinguishes equal keys applies before they are grouped...
+SELECT * FROM (SELECT DISTINCT ON (n) n, k FROM (VALUES (1.0, 1), (1.00, 2), (1.00, 3)) t(n, k) ORDER BY n, k DESC) x WHERE n::text = '1.0';
+SELECT * FROM (SELECT DISTINCT n FROM (VALUES (1.0, 1), (1.00, 2), (1.00, 3)) t(n, k)) x WHERE n::text = '1.00';
+SELECT n, count(*) FROM (VALUES (1.0, 1), (1.00, 2), (1.00, 3)) t(n, k) GROUP BY n HAVING n::text = '1.00';
+SELECT * FROM (SELECT n, count(*) OVER (PARTITION BY n) FROM (VALUES (1.0, 1), (1.00, 2), (1.00, 3)) t(n, k)) x WHERE n::text = '1.00';
+SELECT * FROM (SELECT 1.0 UNION SELECT 1.00) x(n) WHERE n::text = '1.00';
+SELECT * FROM (SELECT 1.0 INTERSECT SELECT 1.00) x(n) WHERE n::text = '1.0';
+-- ...but not in these.
+SELECT * FROM (SELECT 1.0 EXCEPT SELECT 1.00) x(n) WHERE n::text = '1.0';
+SELECT n, count(*) FROM (VALUES (1.0, 1), (1.00, 2), (1.00, 3)) t(n, k) GROUP BY ROLLUP (n) HAVING n::text = '1.0';
+WITH x AS MATERIALIZED (SELECT DISTINCT n FROM (VALUES (1.0, 1), (1.00, 2), (1.00, 3)) t(n, k)) SELECT * FROM x WHERE n::text = '1.00';
+SELECT * FROM (SELECT n, count(*) OVER (PARTITION BY n), sum(k) OVER () FROM (VALUES (1.0, 1), (1.00, 2), (1.00, 3)) t(n, k)) x WHERE n::text = '1.00';
+SELECT * FROM (SELECT DISTINCT ON (n) n, k FROM (VALUES (1.0, 1), (1.00, 2), (1.00, 3)) t(n, k) ORDER BY n, k DESC) x WHERE k = 1;
+SELECT * FROM (SELECT n::text s, count(*) OVER (PARTITION BY n) FROM (VALUES (1.0, 1), (1.00, 2), (1.00, 3)) t(n, k)) x WHERE s = '1.00';
+SELECT * FROM (SELECT DISTINCT n, count(*) OVER () FROM (VALUES (1.0, 1), (1.00, 2), (1.00, 3)) t(n, k)) x WHERE n::text = '1.00';

@@ -132,6 +132,13 @@ impl Grouping {
 }
 
 impl Groups {
+    fn into_node(self) -> Node {
+        Node::Aggregate {
+            keys: self.keys,
+            aggregates: self.aggregates,
+        }
+    }
+
     /// Returns the result of `grouping(arguments)`: a bit for each argument that the set lacks.
     fn missing_keys(&self, arguments: &[Expr]) -> Result<Expr> {
         let keys: Option<KeySet> = arguments
@@ -311,16 +318,13 @@ impl Binder<'_> {
             self.rewrite_grouped(expr, &mut groups)?;
         }
 
-        if let Some(set_column) = groups.set_column {
-            plan = self.repeat_for_sets(plan, set_column, &mut groups)?;
+        match groups.set_column {
+            None => self.then(plan, groups.into_node()),
+            Some(set_column) => {
+                let repeated = self.repeat_for_sets(plan, set_column, &mut groups)?;
+                self.then(repeated, groups.into_node()).map(Plan::fenced)
+            }
         }
-        self.then(
-            plan,
-            Node::Aggregate {
-                keys: groups.keys,
-                aggregates: groups.aggregates,
-            },
-        )
     }
 
     fn define_keys(&mut self, keys: Vec<Expr>) -> Vec<(ColumnId, Expr)> {

@@ -116,6 +116,21 @@ impl Clauses {
             || !(self.is_grouped() || self.results.is_sorted())
     }
 
+    /// True if a result that can distinguish equal values is not itself a partition key of every window.
+    /// PostgreSQL does not move a condition on it into the query.
+    fn has_result_beside_partitions(&self) -> bool {
+        let results = self.results.fields.iter().map(|field| &field.expr);
+        let (windowed, plain): (Vec<_>, Vec<_>) = results.partition(|it| Special::Window.is_in(it));
+        let parts = windowed.into_iter().flat_map(Expr::walk);
+        let windows: Vec<_> = parts
+            .filter(|it| Special::of(it) == Some(Special::Window))
+            .collect();
+
+        let distinguishes = |result: &&Expr| result.walk().any(|it| it.ty.needs_key());
+        let is_beside = |result: &Expr| windows.iter().any(|it| !it.partition().contains(result));
+        plain.into_iter().filter(distinguishes).any(is_beside)
+    }
+
     /// Returns the keys of `ORDER BY`, of `GROUP BY` and of `DISTINCT`, in this order.
     fn keys(&self) -> Vec<Expr> {
         let mut keys: Vec<_> = self
@@ -185,9 +200,14 @@ impl Binder<'_> {
         }
 
         // Window functions see the groups, and not the rows of set-returning functions.
+        let is_fenced = clauses.has_result_beside_partitions();
         keys.append(&mut clauses.window_keys);
         plan = self.plan_windows(plan, &mut clauses.expressions(), keys)?;
-        self.plan_results(plan, clauses.results, has_set_returning_key)
+        let mut relation = self.plan_results(plan, clauses.results, has_set_returning_key)?;
+        if is_fenced {
+            relation.plan = relation.plan.fenced();
+        }
+        Ok(relation)
     }
 
     /// Binds the conditions that `AND` joins in a `WHERE` clause.

@@ -168,6 +168,9 @@ impl Binder<'_> {
             Node::Filter(vec![copies.compare(Comparison::Greater, Expr::int(0))])
         };
         rows.plan = rows.plan.then(node);
+        if operator == SetOperator::Except {
+            rows.plan = rows.plan.fenced();
+        }
         Ok(rows)
     }
 

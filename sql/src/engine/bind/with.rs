@@ -15,23 +15,29 @@ struct Definition<'q> {
     name: String,
     alias: &'q ast::TableAlias,
     query: &'q ast::Query,
+    is_materialized: bool,
 }
 
 impl<'q> Definition<'q> {
     fn of(definition: &'q ast::Cte) -> Result<Self> {
-        // MATERIALIZED changes how PostgreSQL runs the query, but not its rows.
         let ast::Cte {
             alias,
             query,
             from: None,
-            materialized: _,
+            materialized,
             closing_paren_token: _,
         } = definition
         else {
             return Err(unsupported(definition));
         };
         let name = name_of(&alias.name)?;
-        Ok(Definition { name, alias, query })
+        let is_materialized = *materialized == Some(ast::CteAsMaterialized::Materialized);
+        Ok(Definition {
+            name,
+            alias,
+            query,
+            is_materialized,
+        })
     }
 }
 
@@ -103,6 +109,9 @@ impl Binder<'_> {
         };
         let name = rename(&mut relation.fields, definition.alias)?;
         self.check_runs_once(&relation.plan)?;
+        if definition.is_materialized {
+            relation.plan = relation.plan.fenced();
+        }
 
         let columns = names_and_types(&relation.fields);
         let step = Step {

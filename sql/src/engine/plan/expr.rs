@@ -281,6 +281,14 @@ impl Expr {
         }
     }
 
+    /// Returns the partition keys of a window function. Other expressions have none.
+    pub(crate) fn partition(&self) -> &[Expr] {
+        match &self.op {
+            Op::Window(window) => &self.args[..window.partition_count],
+            _ => &[],
+        }
+    }
+
     /// Returns this expression and all within it.
     pub(crate) fn walk(&self) -> impl Iterator<Item = &Expr> {
         let mut pending = vec![self];

@@ -163,12 +163,10 @@ impl Plan {
 }
 
 /// True if a window function is partitioned by a column.
-fn is_partition(call: &Expr, column: ColumnId) -> bool {
-    let Op::Window(window) = &call.op else {
-        return false;
-    };
-    let partition = &call.args[..window.partition_count];
-    partition.iter().any(|key| key.as_column() == Some(column))
+pub(super) fn is_partition(call: &Expr, column: ColumnId) -> bool {
+    call.partition()
+        .iter()
+        .any(|key| key.as_column() == Some(column))
 }
 
 impl KeyTransfer {

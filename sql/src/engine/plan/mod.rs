@@ -249,6 +249,14 @@ impl Plan {
         self.then(Node::Limit { offset, count })
     }
 
+    /// Keeps conditions from moving into the plan if they could tell apart the rows of one of its groups.
+    pub(crate) fn fenced(self) -> Plan {
+        if self.any(&Node::merges_different_values) {
+            return self.limited(Expr::null(Type::Int8));
+        }
+        self
+    }
+
     /// Replaces the plan by its first input.
     pub(crate) fn remove_operator(&mut self) {
         *self = self.inputs.swap_remove(0);
@@ -398,6 +406,19 @@ impl Node {
 
     pub(crate) fn expressions_mut(&mut self) -> Vec<&mut Expr> {
         expressions!(self, iter_mut)
+    }
+
+    /// True if it has groups or partitions whose keys can be equal and yet differ, like 1.0 and 1.00.
+    fn merges_different_values(&self) -> bool {
+        let needs_key = |key: &Expr| key.ty.needs_key();
+        match self {
+            Node::Aggregate { keys, .. } => keys.iter().map(|(_, key)| key).any(needs_key),
+            Node::Window(calls) => calls
+                .iter()
+                .flat_map(|(_, call)| call.partition())
+                .any(needs_key),
+            _ => false,
+        }
     }
 
     /// Returns the columns that this operator adds.

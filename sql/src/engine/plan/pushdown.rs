@@ -1,8 +1,13 @@
 //! Moves conditions toward the tables, and offers them to the scans.
 //!
 //! A condition moves below an operator only if that changes no result. A volatile one never moves.
+//!
+//! There is one exception, as in PostgreSQL: a condition on the keys of groups or partitions moves below
+//! them even if it distinguishes equal values, such as 1.0 and 1.00. Where PostgreSQL would not move it, the
+//! binder has [fenced](Plan::fenced) the plan.
 
 use super::joins::{add_common_conditions, flatten, join_in_order};
+use super::keys::is_partition;
 use super::{ColumnId, ColumnSet, Expr, JoinKind, Node, Optimizer, Plan};
 
 /// A condition is not moved if replacing its columns by their definitions would add more operations.
@@ -59,6 +64,7 @@ fn take_for_inputs(plan: &mut Plan, conditions: &mut Vec<Expr>) -> Vec<Vec<Expr>
     match &mut plan.node {
         Node::Compute(definitions) => vec![take_substituted(conditions, definitions)],
         Node::Aggregate { keys, .. } if !keys.is_empty() => vec![take_on_keys(conditions, keys)],
+        Node::Window(_) => vec![take_within(conditions, &shared_partition(plan))],
         Node::Union { columns, sources } => take_for_union(conditions, columns, sources),
         Node::Sort(_)
         | Node::Number(_)
@@ -76,12 +82,21 @@ fn take_for_inputs(plan: &mut Plan, conditions: &mut Vec<Expr>) -> Vec<Vec<Expr>
 }
 
 fn take_on_keys(conditions: &mut Vec<Expr>, keys: &[(ColumnId, Expr)]) -> Vec<Expr> {
-    // A condition could distinguish 1.0 from 1.00, which are in one group.
-    let plain_keys = keys.iter().filter(|(_, key)| !key.ty.needs_key());
-    let mut movable = take_within(conditions, &plain_keys.map(|(id, _)| *id).collect());
+    let mut movable = take_within(conditions, &keys.iter().map(|(id, _)| *id).collect());
     let moved = take_substituted(&mut movable, keys);
     conditions.extend(movable);
     moved
+}
+
+/// Returns the columns by which this window and all directly below it are partitioned.
+fn shared_partition(window: &Plan) -> ColumnSet {
+    let mut shared = window.inputs[0].outputs();
+    let mut plan = window;
+    while let Node::Window(calls) = &plan.node {
+        shared.retain(|column| calls.iter().all(|(_, call)| is_partition(call, *column)));
+        plan = &plan.inputs[0];
+    }
+    shared
 }
 
 fn take_for_union(
