@@ -9,3 +9,4 @@ SELECT to_char(1234.5, '9.99EEEE');
 SELECT 'Jan 31 2026'::date;
 SELECT 'aa' ~ '(a)\1';
 SELECT ARRAY[1] || 2;
+SELECT 'a' COLLATE "C", 'b' COLLATE "POSIX";

@@ -34,6 +34,7 @@ pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
     check_escape(&tokens)?;
     check_size(&tokens)?;
     check_as_of(&tokens)?;
+    check_fetch(&tokens)?;
     check_only(&tokens)?;
 
     let mut parser = Parser::new(&dialect)
@@ -129,6 +130,41 @@ fn check_only(tokens: &[TokenWithSpan]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Rejects the `FETCH` clauses of other databases. The parser does not record which words were left out.
+fn check_fetch(tokens: &[TokenWithSpan]) -> Result<()> {
+    let keywords: Vec<_> = tokens
+        .iter()
+        .map(|token| keyword_of(&token.token))
+        .collect();
+    for index in 1..tokens.len() {
+        let is_name =
+            keywords[index - 1] == Keyword::AS || tokens[index - 1].token == Token::Period;
+        if keywords[index] == Keyword::FETCH && !is_name && !is_fetch_clause(&keywords, index) {
+            return Err(
+                Error::new(code::SYNTAX_ERROR, "syntax error at or near \"FETCH\"")
+                    .with_hint("Write either FETCH FIRST 10 ROWS ONLY or LIMIT 10."),
+            );
+        }
+    }
+    Ok(())
+}
+
+/// True if a complete `FETCH` clause starts at this index. The parser would ignore a `LIMIT ALL` before it.
+fn is_fetch_clause(keywords: &[Keyword], start: usize) -> bool {
+    use Keyword::{ALL, FIRST, LIMIT, NEXT, OFFSET, ONLY, ROW, ROWS, WITH};
+
+    let follows_limit = matches!(
+        keywords[..start],
+        [.., LIMIT, ALL] | [.., LIMIT, ALL, OFFSET, _] | [.., LIMIT, ALL, OFFSET, _, ROW | ROWS]
+    );
+    let is_complete = matches!(
+        keywords[start + 1..],
+        [FIRST | NEXT, ROW | ROWS, ONLY | WITH, ..]
+            | [FIRST | NEXT, _, ROW | ROWS, ONLY | WITH, ..]
+    );
+    is_complete && !follows_limit
 }
 
 fn keyword_of(token: &Token) -> Keyword {
@@ -361,6 +397,9 @@ impl Dialect for Grammar {
             {
                 parser.expected_ref("a string", parser.peek_nth_token_ref(1))
             }
+            (_, Keyword::SUBSTRING | Keyword::SUBSTR) if *second == Token::LParen => {
+                parse_substring(parser)
+            }
             (_, Keyword::TRIM) => match keyword_of(third) {
                 Keyword::LEADING if *second == Token::LParen => {
                     parse_trim(parser, TrimWhereField::Leading)
@@ -449,6 +488,41 @@ fn parse_trim(parser: &mut Parser, side: TrimWhereField) -> Result<Expr, ParserE
         *trim_where = Some(side);
     }
     Ok(call)
+}
+
+/// Parses `substring(...)`. The parser would let commas and keywords be mixed.
+fn parse_substring(parser: &mut Parser) -> Result<Expr, ParserError> {
+    let shorthand = keyword_of(&parser.next_token().token) == Keyword::SUBSTR;
+    parser.expect_token(&Token::LParen)?;
+    let expr = Box::new(parser.parse_expr()?);
+    let has_commas = parser.peek_token_ref().token == Token::Comma;
+    let substring_from = parse_operand(parser, has_commas, Keyword::FROM)?;
+    let substring_for = parse_operand(parser, has_commas, Keyword::FOR)?;
+    parser.expect_token(&Token::RParen)?;
+    Ok(Expr::Substring {
+        expr,
+        substring_from,
+        substring_for,
+        special: has_commas,
+        shorthand,
+    })
+}
+
+/// Parses an optional argument, which follows either a comma or a keyword.
+fn parse_operand(
+    parser: &mut Parser,
+    has_commas: bool,
+    keyword: Keyword,
+) -> Result<Option<Box<Expr>>, ParserError> {
+    let is_present = if has_commas {
+        parser.consume_token(&Token::Comma)
+    } else {
+        parser.parse_keyword(keyword)
+    };
+    if !is_present {
+        return Ok(None);
+    }
+    Ok(Some(Box::new(parser.parse_expr()?)))
 }
 
 /// Parses `IS DISTINCT FROM`, if it is next. Its right operand ends before `AND` and `OR`.

@@ -99,3 +99,7 @@ SELECT count(DISTINCT r) FROM n;
 -- Syntax that the parser reads differently.
 SELECT NOT EXISTS (SELECT 1) IS NULL, trim(LEADING 'aba', 'a'), trim(TRAILING 'aba', 'a');
 SELECT 1 FROM generate_series(1, 5) k WINDOW w AS (ORDER BY sum(k));
+
+-- Forms next to those that are syntax errors.
+SELECT public.events.position AS fetch FROM events ORDER BY 1 OFFSET 1 ROW FETCH NEXT 2 ROWS ONLY;
+SELECT substring(CASE WHEN 1 IS DISTINCT FROM 2 THEN 'abc' END, 2, 1), substring('abc' FOR 2) FETCH FIRST ROW ONLY;

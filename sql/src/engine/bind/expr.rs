@@ -55,14 +55,6 @@ pub(crate) fn forbid(expr: &Expr, forbidden: &[Special], place: &str) -> Result<
     ))
 }
 
-/// True for the names of the only collation that the engine has.
-fn is_c_collation(name: &ast::ObjectName) -> Result<bool> {
-    Ok(matches!(
-        builtin_name(name)?.as_str(),
-        "C" | "POSIX" | "default"
-    ))
-}
-
 /// True if PostgreSQL allows a subscript directly after this expression.
 fn takes_subscript(expr: &ast::Expr) -> bool {
     use ast::Expr as E;
@@ -146,10 +138,7 @@ impl Binder<'_> {
                 array: false,
                 format: None,
             } => self.written_cast(expr, data_type),
-            E::Collate { expr, collation } if is_c_collation(collation)? => {
-                let operand = self.expr(expr)?;
-                self.coerce(operand, Type::Text, "COLLATE")
-            }
+            E::Collate { expr, collation } => self.collate(expr, collation),
             E::Array(ast::Array { elem, named: true }) if !elem.is_empty() => self.array(elem),
             E::Case {
                 case_token: _,
@@ -177,6 +166,19 @@ impl Binder<'_> {
             );
         }
         self.column(std::slice::from_ref(name))
+    }
+
+    /// Accepts the names of the only collation. PostgreSQL rejects two of them wherever they meet.
+    fn collate(&mut self, operand: &ast::Expr, collation: &ast::ObjectName) -> Result<Expr> {
+        let name = builtin_name(collation)?;
+        if !matches!(name.as_str(), "C" | "POSIX" | "default") {
+            return Err(unsupported(format!("COLLATE {collation}")));
+        }
+        if *self.collation.get_or_insert_with(|| name.clone()) != name {
+            return Err(Error::unsupported("naming two collations in one statement"));
+        }
+        let operand = self.expr(operand)?;
+        self.coerce(operand, Type::Text, "COLLATE")
     }
 
     fn written_cast(&mut self, operand: &ast::Expr, target: &ast::DataType) -> Result<Expr> {

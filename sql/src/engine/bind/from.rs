@@ -1,11 +1,16 @@
 //! The `FROM` clause: tables, subqueries, functions and joins.
 
+use std::sync::Arc;
+
 use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
 use super::attach::has_correlated;
 use super::expr::{Special, forbid};
 use super::scope::{self, Scope};
-use super::{Binder, Field, builtin_name, name_of, path_of, syntax_error, unsupported};
+use super::{
+    Binder, Field, NamedQuery, builtin_name, name_of, path_of, syntax_error, unreserved_name,
+    unsupported,
+};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::{Body, Function, record};
 use crate::engine::plan::{ColumnId, Comparison, Expr, JoinKind, Node, Op, Plan, StepKind};
@@ -29,7 +34,7 @@ pub(crate) fn rename(fields: &mut [Field], alias: &ast::TableAlias) -> Result<St
     else {
         return Err(unsupported(alias));
     };
-    let name = name_of(name)?;
+    let name = unreserved_name(name)?;
     if columns
         .iter()
         .any(|ast::TableAliasColumnDef { name: _, data_type }| data_type.is_some())
@@ -45,7 +50,7 @@ pub(crate) fn rename(fields: &mut [Field], alias: &ast::TableAlias) -> Result<St
         return Err(Error::new(code::INVALID_COLUMN_REFERENCE, message));
     }
     for (field, column) in fields.iter_mut().zip(&alias.columns) {
-        field.name = name_of(&column.name)?;
+        field.name = unreserved_name(&column.name)?;
     }
     Ok(name)
 }
@@ -65,6 +70,74 @@ fn source(
         plan,
         scope: Scope::of(name, fields, is_scalar),
     })
+}
+
+/// Rejects the joins of other databases.
+fn kind_and_constraint(join: &ast::Join) -> Result<(JoinKind, &JoinConstraint)> {
+    use JoinOperator::{CrossJoin, FullOuter, Inner, Join, Left, LeftOuter, Right, RightOuter};
+
+    let ast::Join {
+        relation: _,
+        global,
+        join_operator,
+    } = join;
+    let (kind, constraint) = match join_operator {
+        CrossJoin(constraint) | Join(constraint) | Inner(constraint) => {
+            (JoinKind::Inner, constraint)
+        }
+        Left(constraint) | LeftOuter(constraint) => (JoinKind::Left, constraint),
+        Right(constraint) | RightOuter(constraint) => (JoinKind::Right, constraint),
+        FullOuter(constraint) => (JoinKind::Full, constraint),
+        _ => return Err(unsupported(join)),
+    };
+    let is_cross = matches!(join_operator, CrossJoin(_));
+    if *global || is_cross != (*constraint == JoinConstraint::None) {
+        return Err(syntax_error(join));
+    }
+    Ok((kind, constraint))
+}
+
+/// Returns the names of the columns that `USING` or `NATURAL` compares.
+fn shared_names(constraint: &JoinConstraint, left: &Scope, right: &Scope) -> Result<Vec<String>> {
+    match constraint {
+        JoinConstraint::None | JoinConstraint::On(_) => Ok(Vec::new()),
+        JoinConstraint::Using(written) => using_names(written),
+        JoinConstraint::Natural => {
+            let is_shared = |name: &String| right.fields.iter().any(|field| field.name == *name);
+            let names = left.fields.iter().map(|field| field.name.clone());
+            Ok(names.filter(is_shared).collect())
+        }
+    }
+}
+
+fn using_names(written: &[ast::ObjectName]) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for path in written {
+        let [ast::ObjectNamePart::Identifier(name)] = &path.0[..] else {
+            return Err(syntax_error(path));
+        };
+        let name = unreserved_name(name)?;
+        if names.contains(&name) {
+            let message = format!("column name \"{name}\" appears more than once in USING clause");
+            return Err(Error::new(code::DUPLICATE_COLUMN, message));
+        }
+        names.push(name);
+    }
+    Ok(names)
+}
+
+fn shared_column(side: &Scope, name: &str) -> Result<Expr> {
+    let index = scope::find(&side.fields, name)?.ok_or_else(|| scope::undefined_column(name))?;
+    Ok(side.fields[index].expr.clone())
+}
+
+/// Returns the schema in which a path has found a table.
+fn schema_of(path: &[String], table: &Definition) -> String {
+    match path {
+        [.., schema, _] => schema.clone(),
+        _ if table.is_of_catalog() => "pg_catalog".to_owned(),
+        _ => "public".to_owned(),
+    }
 }
 
 impl Binder<'_> {
@@ -87,29 +160,8 @@ impl Binder<'_> {
     fn joined(&mut self, item: &ast::TableWithJoins, earlier: &Scope) -> Result<Source> {
         let ast::TableWithJoins { relation, joins } = item;
         let mut left = self.factor(relation, earlier)?;
-        for join @ ast::Join {
-            relation: _,
-            global: _,
-            join_operator,
-        } in joins
-        {
-            let (kind, constraint) = match join_operator {
-                JoinOperator::CrossJoin(constraint)
-                | JoinOperator::Join(constraint)
-                | JoinOperator::Inner(constraint) => (JoinKind::Inner, constraint),
-                JoinOperator::Left(constraint) | JoinOperator::LeftOuter(constraint) => {
-                    (JoinKind::Left, constraint)
-                }
-                JoinOperator::Right(constraint) | JoinOperator::RightOuter(constraint) => {
-                    (JoinKind::Right, constraint)
-                }
-                JoinOperator::FullOuter(constraint) => (JoinKind::Full, constraint),
-                _ => return Err(unsupported(join)),
-            };
-            let is_cross = matches!(join.join_operator, JoinOperator::CrossJoin(_));
-            if join.global || is_cross != (*constraint == JoinConstraint::None) {
-                return Err(syntax_error(join));
-            }
+        for join in joins {
+            let (kind, constraint) = kind_and_constraint(join)?;
             let right = self.factor(&join.relation, &earlier.clone().merge(left.scope.clone())?)?;
             left = self.join(left, right, kind, constraint)?;
         }
@@ -123,70 +175,43 @@ impl Binder<'_> {
         kind: JoinKind,
         constraint: &JoinConstraint,
     ) -> Result<Source> {
-        let mut scope = left.scope.clone().merge(right.scope.clone())?;
-        for (index, table) in scope.tables.iter_mut().enumerate() {
-            let is_left = index < left.scope.tables.len();
-            table.is_padded |= match kind {
-                JoinKind::Inner => false,
-                JoinKind::Left => !is_left,
-                JoinKind::Right => is_left,
-                JoinKind::Full => true,
-            };
-        }
-        let mut conditions = Vec::new();
-        let shared_names = match constraint {
-            JoinConstraint::None => Vec::new(),
-            JoinConstraint::On(condition) => {
-                let condition = self.within(scope.clone(), |binder| {
-                    binder.condition(condition, "JOIN conditions")
-                })?;
-                conditions = condition.conjuncts();
-                Vec::new()
-            }
-            JoinConstraint::Using(names) => names
-                .iter()
-                .map(|name| Ok(path_of(name)?.join(".")))
-                .collect::<Result<_>>()?,
-            JoinConstraint::Natural => {
-                let names = left.scope.fields.iter().map(|field| field.name.clone());
-                names
-                    .filter(|name| right.scope.fields.iter().any(|field| field.name == *name))
-                    .collect()
-            }
-        };
+        let mut scope = left.scope.joined(&right.scope, kind)?;
+        let mut conditions = self.on_conditions(&scope, constraint)?;
 
         // Each pair of shared columns becomes one, in front of all others.
-        let mut merged = Vec::new();
-        for name in &shared_names {
-            let [left, right] = [&left.scope.fields, &right.scope.fields].map(|fields| {
-                let index =
-                    scope::find(fields, name)?.ok_or_else(|| scope::undefined_column(name))?;
-                Ok::<_, Error>(fields[index].expr.clone())
-            });
-            let pair = [left?, right?];
-            let is_equal = self.compare(pair[0].clone(), Comparison::Equal, pair[1].clone())?;
-            let (pair, ty) = self.unify("JOIN/USING", pair.into())?;
-            let expr = match kind {
-                JoinKind::Inner | JoinKind::Left => pair[0].clone(),
-                JoinKind::Right => pair[1].clone(),
-                JoinKind::Full => Expr::new(Op::Coalesce, pair, ty),
-            };
-            merged.push(Field {
-                name: name.clone(),
-                expr,
-            });
-            conditions.push(is_equal);
-        }
-        merged.extend(
+        let names = shared_names(constraint, &left.scope, &right.scope)?;
+        scope.fields.retain(|field| !names.contains(&field.name));
+        for (index, name) in names.into_iter().enumerate() {
+            let pair = [
+                shared_column(&left.scope, &name)?,
+                shared_column(&right.scope, &name)?,
+            ];
+            conditions.push(self.compare(pair[0].clone(), Comparison::Equal, pair[1].clone())?);
             scope
                 .fields
-                .into_iter()
-                .filter(|field| !shared_names.contains(&field.name)),
-        );
-        scope.fields = merged;
+                .insert(index, Field::new(name, self.merged_column(pair, kind)?));
+        }
 
         let plan = self.join_plans(left.plan, right.plan, kind, conditions)?;
         Ok(Source { plan, scope })
+    }
+
+    fn on_conditions(&mut self, scope: &Scope, constraint: &JoinConstraint) -> Result<Vec<Expr>> {
+        let JoinConstraint::On(condition) = constraint else {
+            return Ok(Vec::new());
+        };
+        let bind = |binder: &mut Self| binder.condition(condition, "JOIN conditions");
+        Ok(self.within(scope.clone(), bind)?.conjuncts())
+    }
+
+    /// Returns the value of a column that both sides of a join have.
+    fn merged_column(&mut self, pair: [Expr; 2], kind: JoinKind) -> Result<Expr> {
+        let (mut pair, ty) = self.unify("JOIN/USING", pair.into())?;
+        Ok(match kind {
+            JoinKind::Inner | JoinKind::Left => pair.remove(0),
+            JoinKind::Right => pair.remove(1),
+            JoinKind::Full => Expr::new(Op::Coalesce, pair, ty),
+        })
     }
 
     fn join_plans(
@@ -359,53 +384,70 @@ impl Binder<'_> {
         alias: Option<&ast::TableAlias>,
     ) -> Result<Source> {
         let path = path_of(name)?;
-        if let [name] = &path[..]
-            && let Some(query) = self
-                .named_queries
-                .iter()
-                .rev()
-                .find(|query| query.name == *name)
-        {
-            if as_of.is_some() {
-                return Err(Error::unsupported("AS OF on a WITH query"));
-            }
-            let Some(step) = query.step else {
-                let message = format!(
-                    "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term"
-                );
-                return Err(Error::new(code::INVALID_RECURSION, message));
-            };
-            let (columns, fields) = self.define_all(&query.columns.clone());
-            let plan = self.read_step(step, columns)?;
-            return source(plan, fields, name, alias, false);
+        let is_named = |query: &NamedQuery| matches!(&path[..], [name] if *name == query.name);
+        match self.named_queries.iter().rposition(is_named) {
+            Some(_) if as_of.is_some() => Err(Error::unsupported("AS OF on a WITH query")),
+            Some(index) => self.named_source(index, alias),
+            None => self.table_source(&path, as_of, alias),
         }
+    }
 
-        let table = self.definition(&path)?;
-        let as_of = match as_of {
-            Some(as_of) => {
-                reject_quoted_number(as_of)?;
-                let as_of = self.constant(as_of, "AS OF")?;
-                Some(self.typed(as_of)?)
-            }
-            None => None,
+    /// Binds a use of the `WITH` query with this index.
+    fn named_source(&mut self, index: usize, alias: Option<&ast::TableAlias>) -> Result<Source> {
+        let NamedQuery {
+            name,
+            step,
+            columns,
+        } = self.named_queries[index].clone();
+        let Some(step) = step else {
+            let message = format!(
+                "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term"
+            );
+            return Err(Error::new(code::INVALID_RECURSION, message));
         };
-        self.uses_log |= !table.is_of_catalog();
+        let (columns, fields) = self.define_all(&columns);
+        source(self.read_step(step, columns)?, fields, &name, alias, false)
+    }
+
+    fn table_source(
+        &mut self,
+        path: &[String],
+        as_of: Option<&ast::Expr>,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<Source> {
+        let table = self.definition(path)?;
+        let as_of = as_of.map(|as_of| self.point_in_time(as_of)).transpose()?;
         let (columns, fields) = self.define_all(&table.columns);
-        let name = table.name.clone();
+        let plan = self.scan(Arc::clone(&table), columns, as_of)?;
+        let mut source = source(plan, fields, &table.name, alias, false)?;
+        if alias.is_none() {
+            source.scope.tables[0].schema = Some(schema_of(path, &table));
+        }
+        Ok(source)
+    }
+
+    fn point_in_time(&mut self, as_of: &ast::Expr) -> Result<Expr> {
+        reject_quoted_number(as_of)?;
+        let as_of = self.constant(as_of, "AS OF")?;
+        self.typed(as_of)
+    }
+
+    fn scan(
+        &mut self,
+        table: Arc<Definition>,
+        columns: Vec<ColumnId>,
+        as_of: Option<Expr>,
+    ) -> Result<Plan> {
+        self.uses_log |= !table.is_of_catalog();
         let mut scan = Scan::new(table, columns, as_of, self.settings)?;
         scan.register(&mut self.state_uses);
+
+        // Each iteration of a recursive query may read the table.
         let mut steps = self.steps.iter();
         if steps.any(|step| matches!(step.kind, StepKind::WorkTable { .. })) {
-            // Each iteration of a recursive query may read the table.
             scan.expect_repeated_reads();
         }
-        source(
-            Plan::leaf(Node::Scan(Box::new(scan))),
-            fields,
-            &name,
-            alias,
-            false,
-        )
+        Ok(Plan::leaf(Node::Scan(Box::new(scan))))
     }
 
     /// Returns a plan for the rows of a `WITH` query.
@@ -446,7 +488,7 @@ impl Binder<'_> {
         }
     }
 
-    fn definition(&mut self, path: &[String]) -> Result<std::sync::Arc<Definition>> {
+    fn definition(&mut self, path: &[String]) -> Result<Arc<Definition>> {
         if let Some(table) = self.catalog_table(path)? {
             return Ok(table);
         }

@@ -141,10 +141,8 @@ impl Groups {
 
     /// Returns the result of `grouping(arguments)`: a bit for each argument that the set lacks.
     fn missing_keys(&self, arguments: &[Expr]) -> Result<Expr> {
-        let keys: Option<KeySet> = arguments
-            .iter()
-            .map(|argument| self.grouping.key_of(argument))
-            .collect();
+        let index_of = |argument| self.grouping.keys.iter().position(|key| key == argument);
+        let keys: Option<KeySet> = arguments.iter().map(index_of).collect();
         let Some(keys) = keys else {
             return Err(Error::new(
                 code::GROUPING_ERROR,
@@ -217,7 +215,7 @@ impl Binder<'_> {
         &mut self,
         clause: &ast::GroupByExpr,
         select_list: &[ast::SelectItem],
-        fields: &[Field],
+        fields: &mut [Field],
     ) -> Result<Option<Grouping>> {
         let items = match clause {
             ast::GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => items,
@@ -245,7 +243,7 @@ impl Binder<'_> {
     fn alternatives(
         &mut self,
         item: &ast::Expr,
-        fields: &[Field],
+        fields: &mut [Field],
         grouping: &mut Grouping,
     ) -> Result<Vec<KeySet>> {
         let mut unit = |list: &[ast::Expr]| -> Result<KeySet> {
@@ -271,10 +269,12 @@ impl Binder<'_> {
     }
 
     /// Binds a key. A name means an input column rather than a result.
-    fn group_key(&mut self, expr: &ast::Expr, fields: &[Field]) -> Result<Expr> {
+    fn group_key(&mut self, expr: &ast::Expr, fields: &mut [Field]) -> Result<Expr> {
         let key = if !self.names_input_column(expr)?
             && let Some(index) = result_column(expr, fields, "GROUP BY")?
         {
+            // A literal that is a key can no longer take its type from a `UNION`.
+            fields[index].expr = self.typed(fields[index].expr.clone())?;
             fields[index].expr.clone()
         } else {
             self.expr(expr)?

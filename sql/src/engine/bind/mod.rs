@@ -34,7 +34,7 @@ use self::subquery::SubqueryNames;
 use super::Settings;
 use super::catalog::Catalog;
 use super::error::{Error, Result, code, excerpt};
-use super::parse::too_complex;
+use super::parse::{keywords, too_complex};
 use super::plan::{ColumnId, Expr, Plan, Program, Step};
 use super::tables::{Definition, StateUses};
 use super::types::Type;
@@ -81,7 +81,7 @@ impl Relation {
 }
 
 /// A `WITH` query that is in scope.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct NamedQuery {
     name: String,
     /// `None` while the first term of a recursive query is bound.
@@ -109,6 +109,8 @@ pub(crate) struct Binder<'a> {
     scopes: Vec<Scope>,
     named_queries: Vec<NamedQuery>,
     subquery_names: SubqueryNames,
+    /// The collation that the statement has named.
+    collation: Option<String>,
     depth: usize,
     operations: usize,
     relations: usize,
@@ -134,6 +136,7 @@ impl<'a> Binder<'a> {
             scopes: Vec::new(),
             named_queries: Vec::new(),
             subquery_names: SubqueryNames::new(),
+            collation: None,
             depth: 0,
             operations: 0,
             relations: 0,
@@ -260,6 +263,14 @@ fn name_of(identifier: &ast::Ident) -> Result<String> {
     }
 }
 
+/// Like [`name_of`], for a place where a reserved word needs quotes.
+fn unreserved_name(identifier: &ast::Ident) -> Result<String> {
+    if identifier.quote_style.is_none() && keywords::is_reserved(&identifier.value) {
+        return Err(syntax_error(identifier).with_hint("This name needs double quotes."));
+    }
+    name_of(identifier)
+}
+
 fn without_brackets(mut expr: &ast::Expr) -> &ast::Expr {
     while let ast::Expr::Nested(inner) = expr {
         expr = inner;
@@ -275,13 +286,18 @@ fn path_of(name: &ast::ObjectName) -> Result<Vec<String>> {
 
 /// Returns the name of a function, a type or a collation, without its schema.
 fn builtin_name(name: &ast::ObjectName) -> Result<String> {
-    let path = path_of(name)?.join(".");
-    let schema = if path.ends_with("._pg_expandarray") {
-        "information_schema."
-    } else {
-        "pg_catalog."
-    };
-    Ok(path.strip_prefix(schema).unwrap_or(&path).to_owned())
+    let path = path_of(name)?;
+    Ok(match &path[..] {
+        [schema, name] if schema == schema_of_builtin(name) => name.clone(),
+        _ => path.join("."),
+    })
+}
+
+fn schema_of_builtin(name: &str) -> &'static str {
+    match name {
+        "_pg_expandarray" => "information_schema",
+        _ => "pg_catalog",
+    }
 }
 
 fn syntax_error(near: impl std::fmt::Display) -> Error {

@@ -3,9 +3,8 @@
 use sqlparser::ast;
 
 use super::{Binder, Field, name_of};
-use crate::engine::catalog::SCHEMAS;
 use crate::engine::error::{Error, Result, code};
-use crate::engine::plan::Expr;
+use crate::engine::plan::{Expr, JoinKind};
 
 /// The names that a `FROM` clause introduces.
 #[derive(Clone, Debug, Default)]
@@ -20,6 +19,8 @@ pub(crate) struct Scope {
 #[derive(Clone, Debug)]
 pub(crate) struct ScopeTable {
     pub(crate) name: String,
+    /// The schema that may precede the name. Only a table without an alias has one.
+    pub(crate) schema: Option<String>,
     pub(crate) fields: Vec<Field>,
     /// True for a function that returns single values. The table's name then stands for the value.
     pub(crate) is_scalar: bool,
@@ -27,10 +28,22 @@ pub(crate) struct ScopeTable {
     pub(crate) is_padded: bool,
 }
 
+impl ScopeTable {
+    fn has_path(&self, path: &[String], database: &str) -> bool {
+        match path {
+            [name] => self.name == *name,
+            [schema, name] => self.name == *name && self.schema.as_ref() == Some(schema),
+            [first, _, _] => first == database && self.has_path(&path[1..], database),
+            _ => false,
+        }
+    }
+}
+
 impl Scope {
     pub(crate) fn of(name: String, fields: Vec<Field>, is_scalar: bool) -> Scope {
         let table = ScopeTable {
             name,
+            schema: None,
             fields: fields.clone(),
             is_scalar,
             is_padded: false,
@@ -40,6 +53,15 @@ impl Scope {
             tables: vec![table],
             windows: Vec::new(),
         }
+    }
+
+    /// Returns the names of two joined items.
+    pub(crate) fn joined(&self, right: &Scope, kind: JoinKind) -> Result<Scope> {
+        let mut scope = self.clone().merge(right.clone())?;
+        for (index, table) in scope.tables.iter_mut().enumerate() {
+            table.is_padded |= kind.pads(usize::from(index >= self.tables.len()));
+        }
+        Ok(scope)
     }
 
     /// Appends the names of another item of the same `FROM` clause.
@@ -92,13 +114,7 @@ impl Binder<'_> {
     /// Finds a table by its name or alias, which may follow the name of a schema.
     pub(super) fn scope_table(&self, path: &[String]) -> Result<&ScopeTable> {
         let mut tables = self.scopes.iter().rev().flat_map(|scope| &scope.tables);
-        let found = match path {
-            [name] => tables.find(|table| table.name == *name),
-            [.., schema, name] if SCHEMAS.iter().any(|(_, known)| known == schema) => {
-                tables.find(|table| table.name == *name)
-            }
-            _ => None,
-        };
+        let found = tables.find(|table| table.has_path(path, &self.settings.database));
         found.ok_or_else(|| {
             Error::new(
                 code::UNDEFINED_TABLE,
@@ -150,18 +166,19 @@ impl Binder<'_> {
             Ok(_) => Err(Error::unsupported(format!(
                 "using the whole row \"{name}\" as a value"
             ))),
-            Err(_) => {
-                let mut fields = self.scopes.iter().flat_map(|scope| &scope.fields);
-                Err(
-                    match fields.find(|field| field.name.eq_ignore_ascii_case(name)) {
-                        Some(field) => undefined_column(name).with_hint(format!(
-                            "Write \"{}\", with the double quotes.",
-                            field.name
-                        )),
-                        None => undefined_column(name),
-                    },
-                )
+            Err(_) => Err(self.misspelled_column(name)),
+        }
+    }
+
+    /// Returns the error for an unknown column, with a hint if one differs only in case.
+    fn misspelled_column(&self, name: &str) -> Error {
+        let error = undefined_column(name);
+        let mut fields = self.scopes.iter().flat_map(|scope| &scope.fields);
+        match fields.find(|field| field.name.eq_ignore_ascii_case(name)) {
+            Some(field) => {
+                error.with_hint(format!("Write \"{}\", with the double quotes.", field.name))
             }
+            None => error,
         }
     }
 }

@@ -248,7 +248,7 @@ impl Binder<'_> {
 
     fn clauses(&mut self, syntax: &Syntax<'_>, order_by: &[ast::OrderByExpr]) -> Result<Clauses> {
         let mut results = Results::new(self.select_list(syntax.select_list)?);
-        let grouping = self.group_by(syntax.group_by, syntax.select_list, results.select_list())?;
+        let grouping = self.group_by(syntax.group_by, syntax.select_list, &mut results.fields)?;
         let having = syntax
             .having
             .map(|having| self.having(having))
