@@ -1,7 +1,5 @@
 //! Functions of strings, bytes and arrays. As in the collation `C`, only ASCII letters have a case.
 
-use std::fmt::Write as _;
-
 use md5::{Digest as _, Md5};
 
 use super::{Arguments, Registry, invalid_parameter};
@@ -9,6 +7,7 @@ use crate::engine::catalog::quote_identifier;
 use crate::engine::error::{Error, Result, code};
 use crate::engine::types::Type::{self, Any, AnyArray, Bool, Bytea, Int4, Text};
 use crate::engine::types::Value;
+use crate::engine::types::text::write_hex;
 
 pub(super) fn register(registry: &mut Registry) {
     register_concatenation(registry);
@@ -195,10 +194,8 @@ fn text(text: impl Into<String>) -> Result<Value<'static>> {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    let mut digits = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        let _ = write!(digits, "{byte:02x}");
-    }
+    let mut digits = String::new();
+    write_hex(bytes, &mut digits);
     digits
 }
 

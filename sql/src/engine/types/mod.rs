@@ -8,7 +8,7 @@ mod interval;
 pub(crate) mod json;
 mod numeric;
 pub(crate) mod system;
-mod text;
+pub(crate) mod text;
 mod value;
 mod zone;
 

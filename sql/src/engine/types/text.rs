@@ -26,9 +26,7 @@ impl Value<'_> {
             Value::Text(text) | Value::Json(text) | Value::Jsonb(text) => out.push_str(text),
             Value::Bytes(bytes) => {
                 out.push_str("\\x");
-                for byte in bytes.iter() {
-                    let _ = write!(out, "{byte:02x}");
-                }
+                write_hex(bytes, out);
             }
             Value::Date(days) => datetime::write_date(days * DAY, out)?,
             Value::Time(micros) => datetime::write_clock(*micros, out),
@@ -104,4 +102,21 @@ fn write_element(element: &Value<'_>, zone: Zone, out: &mut String) -> Result<()
         out.push_str(&text);
     }
     Ok(())
+}
+
+/// Appends two lower-case hexadecimal digits for each byte.
+pub(crate) fn write_hex(bytes: &[u8], out: &mut String) {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+
+    // The loop makes no calls, which an unoptimized build would pay for with each byte.
+    let mut buffer = vec![0; 2 * bytes.len()];
+    let mut digits = &mut buffer[..];
+    let mut rest = bytes;
+    while let ([byte, later @ ..], [high, low, unwritten @ ..]) = (rest, digits) {
+        *high = DIGITS[(*byte >> 4) as usize];
+        *low = DIGITS[(*byte & 15) as usize];
+        rest = later;
+        digits = unwritten;
+    }
+    out.push_str(std::str::from_utf8(&buffer).expect("digits are ASCII"));
 }
