@@ -6,7 +6,7 @@
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use annals_client::select::{Column, Condition, Operator, Row, Selecting, StateQuery, Value};
 use parking_lot::Mutex;
@@ -84,16 +84,23 @@ pub(super) struct StateCopy {
     pub(super) columns: Vec<Column>,
     pub(super) rows: Vec<Row>,
     bytes: usize,
+    /// The rows in the order of each column, and last of `partition`. The first lookup sorts them.
+    indexes: Vec<OnceLock<Vec<usize>>>,
 }
 
 impl StateCopy {
-    /// Reads all rows of a select. Returns `None` if they need more memory than `bytes_max`.
-    pub(super) async fn read(selecting: &mut Selecting, bytes_max: usize) -> Result<Option<Self>> {
-        let mut copy = StateCopy {
-            columns: selecting.summary().columns.clone(),
+    fn new(columns: Vec<Column>) -> Self {
+        StateCopy {
+            indexes: vec![OnceLock::new(); columns.len() + 1],
+            columns,
             rows: Vec::new(),
             bytes: 0,
-        };
+        }
+    }
+
+    /// Reads all rows of a select. Returns `None` if they need more memory than `bytes_max`.
+    pub(super) async fn read(selecting: &mut Selecting, bytes_max: usize) -> Result<Option<Self>> {
+        let mut copy = StateCopy::new(selecting.summary().columns.clone());
         while let Some(rows) = selecting.next().await? {
             copy.bytes += rows.iter().map(memory_bytes).sum::<usize>();
             if copy.bytes > bytes_max {
@@ -106,27 +113,67 @@ impl StateCopy {
 
     /// Returns the indexes of the rows that a node would return, in its order.
     pub(super) fn select(&self, query: &StateQuery) -> Vec<usize> {
-        let mut found: Vec<usize> = (0..self.rows.len()).collect();
+        let mut found = self.candidates(&query.conditions);
         for condition in &query.conditions {
             self.filter(&mut found, condition);
         }
 
         // The sort is stable, so the most significant column comes last.
         for order in query.order.iter().rev() {
-            let place = self.place(&order.column);
-            found.sort_by(|one, other| {
-                let ordering = self.key(*one, place).compare(&self.key(*other, place));
-                if order.descending {
-                    ordering.reverse()
-                } else {
-                    ordering
-                }
-            });
+            self.sort(&mut found, self.place(&order.column), order.descending);
         }
         if let Some(limit) = query.limit {
             found.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
         }
         found
+    }
+
+    /// Returns the rows that satisfy the most selective equality, or all rows, in their stored order.
+    fn candidates(&self, conditions: &[Condition]) -> Vec<usize> {
+        let is_equality = |it: &&Condition| matches!(it.operator, Operator::Equal | Operator::In);
+        let lookups = conditions
+            .iter()
+            .filter(is_equality)
+            .map(|it| self.look_up(it));
+        let Some(runs) = lookups.min_by_key(|runs| runs.iter().map(|run| run.len()).sum::<usize>())
+        else {
+            return (0..self.rows.len()).collect();
+        };
+        let mut found = runs.concat();
+        found.sort_unstable();
+        found.dedup();
+        found
+    }
+
+    /// Returns the rows that have each value of a condition.
+    fn look_up(&self, condition: &Condition) -> Vec<&[usize]> {
+        let place = self.place(&condition.column);
+        let index = self.index(place);
+        let equal_to = |key: Key<'_>| {
+            let start = index.partition_point(|row| self.key(*row, place) < key);
+            let end = index.partition_point(|row| self.key(*row, place) <= key);
+            &index[start..end]
+        };
+        condition.values.iter().map(Key::of).map(equal_to).collect()
+    }
+
+    fn index(&self, place: Option<usize>) -> &[usize] {
+        self.indexes[place.unwrap_or(self.columns.len())].get_or_init(|| {
+            let mut rows = Vec::from_iter(0..self.rows.len());
+            self.sort(&mut rows, place, false);
+            rows
+        })
+    }
+
+    fn sort(&self, rows: &mut [usize], place: Option<usize>, descending: bool) {
+        rows.sort_by(|one, other| {
+            let ordering = self.key(*one, place).compare(&self.key(*other, place));
+            if descending {
+                ordering.reverse()
+            } else {
+                ordering
+            }
+        });
     }
 
     fn filter(&self, found: &mut Vec<usize>, condition: &Condition) {
@@ -237,6 +284,38 @@ mod tests {
         assert!(reads.record_version("orders", 10, 7).is_ok());
         assert!(reads.record_version("orders", 11, 7).is_err());
         assert!(reads.record_version("orders", 10, 8).is_err());
+    }
+
+    #[test]
+    fn an_equality_examines_only_the_copied_rows_that_satisfy_it() {
+        let mut copy = StateCopy::new(vec![Column {
+            name: "gate".to_owned(),
+            ..Column::default()
+        }]);
+        for (partition, gate) in [
+            ("a", Value::BigInt(2)),
+            ("b", Value::Null),
+            ("c", Value::BigInt(1)),
+            ("d", Value::BigInt(2)),
+        ] {
+            copy.rows.push(Row {
+                partition: partition.to_owned(),
+                values: vec![gate],
+                state: Default::default(),
+                as_of: 0,
+            });
+        }
+        let is_in = |column: &str, values| Condition {
+            column: column.to_owned(),
+            operator: Operator::In,
+            values,
+        };
+        let gates = is_in("gate", [2, 1, 2, 7].map(Value::BigInt).into());
+        let partition = is_in("partition", vec![Value::Text("d".to_owned())]);
+
+        assert_eq!(copy.candidates(&[]), [0, 1, 2, 3]);
+        assert_eq!(copy.candidates(std::slice::from_ref(&gates)), [0, 2, 3]);
+        assert_eq!(copy.candidates(&[gates, partition]), [3]);
     }
 
     #[test]
