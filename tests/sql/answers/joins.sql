@@ -66,3 +66,15 @@ SELECT k, CASE WHEN k = 'none' THEN (SELECT count(*) FROM events WHERE revision 
 SELECT count(*) FROM events a, events b, events c, events d, events e, flights f WHERE a.id = e.id AND b.id = e.id AND c.id = e.id AND d.id = e.id AND e.stream = f.partition;
 SELECT count(*) FROM generate_series(1, 5000) a, generate_series(1, 5000) b WHERE (a = b AND a < 5) OR (a = b AND b > 4990);
 SELECT count(*) FROM events e, (VALUES (1), (7)) v(n) WHERE (type = 'OrderPlaced' AND (data->>'total')::numeric::int = n) OR (type = 'None' AND (data->>'total')::numeric::int = n);
+
+-- Subqueries that pass their keys to the outer table, and similar ones that must not
+SELECT position FROM events WHERE EXISTS (SELECT FROM flights WHERE partition = stream AND gate = 'A1');
+SELECT count(*) FROM events WHERE NOT EXISTS (SELECT FROM flights WHERE partition = stream AND gate = 'A1');
+SELECT count(*) FROM events WHERE (SELECT count(*) FROM flights WHERE partition = stream AND gate = 'A1') = 0;
+SELECT count(*) FROM events WHERE coalesce((SELECT delay FROM flights WHERE partition = stream), 0) = 0;
+SELECT position FROM events WHERE EXISTS (SELECT FROM (VALUES (ARRAY['user:ann'])) v(a) WHERE a = tags);
+SELECT position FROM events WHERE stream IN (SELECT partition FROM flights WHERE delay > revision * 10);
+SELECT k FROM (VALUES (1), (2)) t(k) WHERE k IN (SELECT s::int FROM (VALUES (1, '1'), (3, 'x')) u(j, s) WHERE j = k);
+SELECT position FROM (SELECT * FROM events ORDER BY position DESC) e
+ WHERE EXISTS (SELECT FROM generate_series(0, 1500) g WHERE 'order-' || g = stream) LIMIT 30;
+SELECT position FROM events WHERE stream IN (SELECT 'order-' || g FROM generate_series(0, 1500) g) ORDER BY 1 LIMIT 30;

@@ -138,6 +138,7 @@ impl Binder<'_> {
                 guard,
                 conditions,
                 aggregates,
+                requires_match: false,
             };
             return outer.with(inner, node);
         }

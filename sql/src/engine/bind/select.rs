@@ -230,16 +230,15 @@ impl Binder<'_> {
         Ok(conditions)
     }
 
-    /// Only here may a row be tested with `IN (SELECT ...)`, because NULL and false mean the same.
+    /// Here `IN (SELECT ...)` can be a join, because NULL and false mean the same.
     fn where_condition(&mut self, condition: &ast::Expr) -> Result<Expr> {
         if let ast::Expr::InSubquery {
             expr,
             subquery,
             negated: false,
         } = condition
-            && let ast::Expr::Tuple(row) = &**expr
         {
-            let bound = self.nested(|binder| binder.row_in_subquery(row, subquery))?;
+            let bound = self.nested(|binder| binder.in_condition(expr, subquery))?;
             forbid(&bound, Special::ALL, "WHERE")?;
             return Ok(bound);
         }

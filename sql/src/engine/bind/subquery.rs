@@ -73,6 +73,16 @@ impl Parts {
         }
     }
 
+    /// Keeps only the rows for which the value is true.
+    fn require_value(&mut self) {
+        let mut condition = self.value.clone();
+        if condition.may_fail() {
+            // A join would evaluate it also for the rows that the other conditions exclude.
+            condition = condition.only_if(&Expr::test(Op::And, self.conditions.clone()));
+        }
+        self.conditions.push(condition);
+    }
+
     /// Removes `ORDER BY ... LIMIT 1` and the select list from the top of the inner plan.
     fn take_results(&mut self) {
         if let Node::Limit { count, .. } = &self.inner.node
@@ -108,6 +118,10 @@ impl Parts {
             self.inner.remove_operator();
         }
     }
+}
+
+fn count_rows() -> Expr {
+    Expr::bool(true).folded("count", Fold::Count, Vec::new(), Type::Int8)
 }
 
 fn only_column(relation: &Relation) -> Result<Expr> {
@@ -181,19 +195,16 @@ impl Binder<'_> {
 
     pub(super) fn exists(&mut self, query: &ast::Query) -> Result<Expr> {
         let plan = self.typed_query(query)?.plan;
-        let count = Expr::bool(true).folded("count", Fold::Count, Vec::new(), Type::Int8);
         let outer = plan.free_columns();
-        let count = if outer.is_empty() {
-            self.step(plan.limited(Expr::int(1)), count)?
-        } else {
-            let mut parts = Parts::of_first_rows(plan, Expr::bool(true), 1);
-            if parts.aggregates.is_some() {
-                return Ok(Expr::bool(true));
-            }
-            let count = self.add_aggregate(&mut parts, count);
-            self.correlated(parts, count, &outer, Vec::new())
-        };
-        Ok(count.compare(Comparison::Greater, Expr::int(0)))
+        if outer.is_empty() {
+            let count = self.step(plan.limited(Expr::int(1)), count_rows())?;
+            return Ok(count.compare(Comparison::Greater, Expr::int(0)));
+        }
+        let parts = Parts::of_first_rows(plan, Expr::bool(true), 1);
+        if parts.aggregates.is_some() {
+            return Ok(Expr::bool(true));
+        }
+        Ok(self.has_match(parts, &outer, Vec::new()))
     }
 
     pub(super) fn array_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
@@ -214,18 +225,25 @@ impl Binder<'_> {
             let array = self.collect(relation, true)?;
             return self.quantified_array(value, comparison, is_all, array);
         }
-
-        let element = only_column(&relation)?;
-        let [value, element] = self
-            .compare(value, comparison, element)?
-            .args
-            .try_into()
-            .expect("a comparison has two operands");
-        let mut parts = Parts::of_all_rows(relation.plan, element);
-        let (id, column) = self.define("value", value.ty);
-        let holds = column.compare(comparison, parts.value.clone());
+        let (holds, argument) =
+            self.compare_argument(value, comparison, only_column(&relation)?)?;
+        let mut parts = Parts::of_all_rows(relation.plan, holds);
+        let holds = parts.value.clone();
         let result = self.quantify(&mut parts, holds, is_all);
-        Ok(self.correlated(parts, result, &outer, vec![(id, value)]))
+        Ok(self.correlated(parts, result, &outer, vec![argument]))
+    }
+
+    /// Compares a value of the outer query with a column of a subquery. Also returns the value as an argument.
+    fn compare_argument(
+        &mut self,
+        value: Expr,
+        comparison: Comparison,
+        element: Expr,
+    ) -> Result<(Expr, (ColumnId, Expr))> {
+        let mut test = self.compare(value, comparison, element)?;
+        let (id, column) = self.define("value", test.args[0].ty);
+        let value = std::mem::replace(&mut test.args[0], column);
+        Ok((test, (id, value)))
     }
 
     /// Returns whether a test holds for any row of a subquery, or for all.
@@ -252,12 +270,7 @@ impl Binder<'_> {
     /// Binds `value IN (SELECT ...)`. The value may be a row.
     pub(super) fn in_subquery(&mut self, value: &ast::Expr, query: &ast::Query) -> Result<Expr> {
         let ast::Expr::Tuple(row) = value else {
-            let value = self.expr(value)?;
-            forbid(
-                &value,
-                &[Special::SetReturning],
-                "a comparison with a subquery",
-            )?;
+            let value = self.compared_value(value)?;
             return self.quantified_subquery(value, Comparison::Equal, false, query);
         };
         let (mut parts, arguments) = self.match_row(row, query)?;
@@ -267,19 +280,48 @@ impl Binder<'_> {
         Ok(self.correlated(parts, result, &outer, arguments))
     }
 
-    /// Binds `(a, b) IN (SELECT ...)` as a hash join. The result is false where it should be NULL,
-    /// so it is only for the conditions of `WHERE`.
-    pub(super) fn row_in_subquery(
+    fn compared_value(&mut self, value: &ast::Expr) -> Result<Expr> {
+        let value = self.expr(value)?;
+        forbid(
+            &value,
+            &[Special::SetReturning],
+            "a comparison with a subquery",
+        )?;
+        Ok(value)
+    }
+
+    /// Binds `value IN (SELECT ...)` with the equality as a condition of the join, which can pass its keys.
+    /// The result may be false where it should be NULL, so it is only for the conditions of `WHERE`.
+    pub(super) fn in_condition(&mut self, value: &ast::Expr, query: &ast::Query) -> Result<Expr> {
+        if let ast::Expr::Tuple(row) = value {
+            let (parts, arguments) = self.match_row(row, query)?;
+            let outer = parts.inner.free_columns();
+            return Ok(self.has_match(parts, &outer, arguments));
+        }
+        let value = self.compared_value(value)?;
+        let relation = self.typed_query(query)?;
+        let outer = relation.plan.free_columns();
+        if outer.is_empty() {
+            let array = self.collect(relation, true)?;
+            return self.quantified_array(value, Comparison::Equal, false, array);
+        }
+        let (is_equal, argument) =
+            self.compare_argument(value, Comparison::Equal, only_column(&relation)?)?;
+        let mut parts = Parts::of_all_rows(relation.plan, is_equal);
+        parts.require_value();
+        Ok(self.has_match(parts, &outer, vec![argument]))
+    }
+
+    /// Returns the test that a correlated subquery has a row.
+    fn has_match(
         &mut self,
-        row: &[ast::Expr],
-        query: &ast::Query,
-    ) -> Result<Expr> {
-        let (mut parts, arguments) = self.match_row(row, query)?;
-        let outer = parts.inner.free_columns();
-        let count = Expr::bool(true).folded("count", Fold::Count, Vec::new(), Type::Int8);
-        let count = self.add_aggregate(&mut parts, count);
-        let matches = self.correlated(parts, count, &outer, arguments);
-        Ok(matches.compare(Comparison::Greater, Expr::int(0)))
+        mut parts: Parts,
+        outer: &ColumnSet,
+        arguments: Vec<(ColumnId, Expr)>,
+    ) -> Expr {
+        let count = self.add_aggregate(&mut parts, count_rows());
+        let count = self.correlated(parts, count, outer, arguments);
+        count.compare(Comparison::Greater, Expr::int(0))
     }
 
     /// Returns the distinct rows of a subquery with the conditions that they equal a row, and that
@@ -300,9 +342,9 @@ impl Binder<'_> {
         let mut parts = Parts::whole(relation.plan, Expr::bool(true));
         let mut arguments = Vec::new();
         for (value, field) in values.into_iter().zip(relation.fields) {
-            let mut is_equal = self.compare(value, Comparison::Equal, field.expr)?;
-            let (id, column) = self.define("value", is_equal.args[0].ty);
-            arguments.push((id, std::mem::replace(&mut is_equal.args[0], column)));
+            let (is_equal, argument) =
+                self.compare_argument(value, Comparison::Equal, field.expr)?;
+            arguments.push(argument);
             parts.conditions.push(is_equal);
         }
         Ok((parts, arguments))

@@ -318,7 +318,7 @@ impl Expr {
     }
 
     /// True if some values of its columns could make the expression fail.
-    pub(super) fn may_fail(&self) -> bool {
+    pub(crate) fn may_fail(&self) -> bool {
         self.walk().any(|expr| expr.op.may_fail())
     }
 

@@ -16,6 +16,9 @@ const REQUEST_BYTES_MAX: usize = 100 << 10;
 /// Each tag needs a request of its own.
 const TAGS_MAX: usize = 200;
 
+/// With more keys, a scan is read without them.
+pub(crate) const KEYS_MAX: usize = 10_000;
+
 const EQUALS_ANY: Op = Op::Quantified {
     comparison: Comparison::Equal,
     is_all: false,
@@ -59,26 +62,54 @@ fn array_and_element(condition: &Expr) -> Option<(&Expr, &Expr)> {
     }
 }
 
-/// How a join restricts a scan of the side that it reads second.
+/// How a join restricts a scan of the side that it reads second, or a filter the scan below it.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyTransfer {
-    /// The key of a row of the side that is read first.
+    /// The key of a row of the side that is read first. For a filter, the constant array of all keys.
     pub(crate) source: Expr,
     /// The column of the scan.
     pub(crate) column: ColumnId,
     /// The indexes of the inputs that lead from the second side to the scan.
     path: Vec<usize>,
+    key_type: Type,
     is_tag: bool,
     rows_per_key: u64,
 }
 
 impl Plan {
-    /// For a join, returns the most selective keys that it can pass.
+    /// Returns the most selective keys that a join or a filter can pass to a scan.
     pub(crate) fn key_transfer(&self) -> Option<KeyTransfer> {
-        let (Node::Join { conditions, .. } | Node::GroupJoin { conditions, .. }) = &self.node
-        else {
+        match &self.node {
+            Node::Join { conditions, .. } | Node::GroupJoin { conditions, .. } => {
+                self.transfer_of_join(conditions)
+            }
+            Node::Filter(conditions) => {
+                let lists = conditions.iter().filter_map(|it| self.transfer_of_list(it));
+                lists.min_by_key(|transfer| transfer.rows_per_key)
+            }
+            _ => None,
+        }
+    }
+
+    /// For a filter of events, passes the names of an `IN` list that is too long for one request.
+    fn transfer_of_list(&self, condition: &Expr) -> Option<KeyTransfer> {
+        let (Node::Scan(scan), Op::In(keys)) = (&self.inputs[0].node, &condition.op) else {
             return None;
         };
+        let is_long = (REQUEST_KEYS_MAX..=KEYS_MAX).contains(&keys.len());
+        if !is_long || !scan.reads_events() || condition.args[0].ty != Type::Text {
+            return None;
+        }
+        let mut transfer = self.inputs[0].transfer_to_scan(&KeyCondition {
+            column: condition.args[0].as_column()?,
+            value: &condition.args[1],
+            is_element: false,
+        })?;
+        transfer.key_type = Type::Text;
+        Some(transfer)
+    }
+
+    fn transfer_of_join(&self, conditions: &[Expr]) -> Option<KeyTransfer> {
         let kept = self.kept_side();
         let streamed = &self.inputs[1 - kept];
         if !self.drops_unmatched(streamed) {
@@ -100,6 +131,10 @@ impl Plan {
         let other = usize::from(std::ptr::eq(input, &self.inputs[0]));
         match self.node {
             Node::Join { kind, .. } => !kind.pads(other),
+            Node::GroupJoin {
+                requires_match: true,
+                ..
+            } => !self.calls_for_each_row(),
             _ => other == 0,
         }
     }
@@ -122,6 +157,7 @@ impl Plan {
             source: key.value.clone(),
             column,
             path,
+            key_type: key.value.ty,
             is_tag: key.is_element,
             rows_per_key: scan.rows_per_key(column)?,
         })
@@ -179,7 +215,7 @@ impl KeyTransfer {
         let Node::Scan(scan) = &mut leaf.node else {
             unreachable!("the path leads to a scan")
         };
-        if !scan.reads_events() || self.source.ty != Type::Text {
+        if !scan.reads_events() || self.key_type != Type::Text {
             scan.push_condition(&self.is_any_of(keys), zone);
             return;
         }
@@ -239,7 +275,7 @@ impl KeyTransfer {
     }
 
     fn is_any_of(&self, values: &[Value<'static>]) -> Expr {
-        let ty = self.source.ty;
+        let ty = self.key_type;
         let keys = Arc::new(values.iter().map(Value::key).collect());
         let array_type = ty.array().unwrap_or(Type::Unknown);
         let array = Expr::constant(Value::Array(values.into()), array_type);

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 pub(crate) use self::evaluate::Row;
 pub(crate) use self::explain::Explainer;
 pub(crate) use self::expr::{Comparison, Correlated, Expr, Modifier, Op, WindowUse};
-pub(crate) use self::keys::KeyTransfer;
+pub(crate) use self::keys::{KEYS_MAX, KeyTransfer};
 pub(crate) use self::optimize::Optimizer;
 use super::tables::Scan;
 use super::types::{Type, Value};
@@ -107,6 +107,8 @@ pub(crate) enum Node {
         guard: Option<Expr>,
         conditions: Vec<Expr>,
         aggregates: Vec<(ColumnId, Expr)>,
+        /// True if a filter above drops the rows without a match, as that of `EXISTS` does.
+        requires_match: bool,
     },
     /// Joins each row of the first input with the rows that the second returns for it. The second
     /// uses the columns of the first, and is optimized only when their values are known.
@@ -356,6 +358,11 @@ impl Plan {
             && matches!(&self.inputs[0].node, Node::Values { columns, .. } if columns.is_empty())
     }
 
+    /// True for a [`Node::GroupJoin`] whose second input is a function of the rows of the first.
+    pub(crate) fn calls_for_each_row(&self) -> bool {
+        !self.inputs[1].free_columns().is_empty()
+    }
+
     pub(crate) fn any(&self, test: &impl Fn(&Node) -> bool) -> bool {
         test(&self.node) || self.inputs.iter().any(|input| input.any(test))
     }
@@ -377,6 +384,7 @@ macro_rules! expressions {
                 guard,
                 conditions,
                 aggregates,
+                requires_match: _,
             } => guard
                 .$iter()
                 .chain(conditions)

@@ -57,7 +57,7 @@ impl<'a> Optimizer<'a> {
     }
 
     /// Replaces the parts of an expression that are the same for all rows by their values.
-    fn fold(&self, expr: &mut Expr) {
+    pub(super) fn fold(&self, expr: &mut Expr) {
         for argument in &mut expr.args {
             self.fold(argument);
         }

@@ -8,7 +8,9 @@
 
 use super::joins::{add_common_conditions, flatten, join_in_order};
 use super::keys::is_partition;
-use super::{ColumnId, ColumnSet, Expr, JoinKind, Node, Optimizer, Plan};
+use super::{ColumnId, ColumnSet, Expr, JoinKind, Node, Op, Optimizer, Plan};
+use crate::engine::functions::aggregate::Fold;
+use crate::engine::types::Value;
 
 /// A condition is not moved if replacing its columns by their definitions would add more operations.
 const GROWTH_MAX: usize = 200;
@@ -28,6 +30,15 @@ impl Optimizer<'_> {
             Node::Scan(scan) if self.context.settings.pushdown => {
                 conditions.retain(|condition| !scan.push_condition(condition, self.context.zone()));
             }
+            Node::GroupJoin {
+                aggregates,
+                requires_match,
+                ..
+            } => {
+                *requires_match = conditions
+                    .iter()
+                    .any(|it| self.fails_without_match(it, aggregates));
+            }
             _ => {}
         }
 
@@ -40,6 +51,20 @@ impl Optimizer<'_> {
         // Conditions that cannot fail come first, because they may protect the others.
         conditions.sort_by_key(Expr::may_fail);
         plan.then(Node::Filter(conditions))
+    }
+
+    /// True if a condition cannot hold for a row whose subquery has aggregated no rows.
+    fn fails_without_match(&self, condition: &Expr, aggregates: &[(ColumnId, Expr)]) -> bool {
+        let mut condition = condition.clone();
+        for (id, call) in aggregates {
+            let is_count = matches!(&call.op, Op::Aggregate(it) if it.fold == Fold::Count);
+            let result = if is_count { Value::Int(0) } else { Value::Null };
+            condition.replace_column(*id, &Op::Constant(result));
+        }
+        self.fold(&mut condition);
+        condition
+            .as_constant()
+            .is_some_and(|value| !value.is_true())
     }
 
     /// Filters the inputs of a tree of inner joins, and then orders them by what is left of each.

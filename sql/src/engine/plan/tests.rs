@@ -41,6 +41,16 @@ fn a_join_passes_its_most_selective_keys() {
         ("events RIGHT JOIN # ON k = ANY (tags)", "tags"),
         ("# JOIN events ON tags @> ARRAY[k]", "tags"),
         ("# WHERE EXISTS (SELECT FROM events WHERE type = k)", "type"),
+        ("events WHERE EXISTS (SELECT FROM # WHERE type = k)", "type"),
+        (
+            "events WHERE (SELECT count(*) FROM # WHERE type = k) > 1",
+            "type",
+        ),
+        (
+            "events WHERE stream IN (SELECT k FROM # WHERE k < type)",
+            "stream",
+        ),
+        ("events WHERE (stream, 1) IN (SELECT k, 1 FROM #)", "stream"),
         (
             "# JOIN (SELECT DISTINCT type FROM events) e ON type = k",
             "type",
@@ -59,6 +69,10 @@ fn a_join_passes_no_keys_if_other_rows_affect_its_result() {
     for from in [
         "events LEFT JOIN # ON stream = k",
         "# FULL JOIN events ON stream = k",
+        "events WHERE NOT EXISTS (SELECT FROM # WHERE type = k)",
+        "events WHERE revision = 0 OR EXISTS (SELECT FROM # WHERE type = k)",
+        "events WHERE (SELECT count(*) FROM # WHERE type = k) < 1",
+        "events WHERE (SELECT max(k) FROM # WHERE type = k) IS NULL",
         "# JOIN events ON stream = k OR type = k",
         "# JOIN events ON k = ALL (tags)",
         "# JOIN (SELECT * FROM events LIMIT 9) e ON stream = k",

@@ -185,7 +185,7 @@ impl Runner {
         used.insert(number);
 
         // An outer row without matches stays, but its aggregates ignore it.
-        let (joined, is_match) = if plan.inputs[1].is_function_call() {
+        let (joined, is_match) = if plan.calls_for_each_row() {
             self.match_calls(plan, conditions, &used, number)?
         } else {
             self.match_rows(plan, &conditions, &used, number)?
@@ -216,7 +216,7 @@ impl Runner {
         Ok((joined, Expr::test(Op::IsNull, marker).negated_if(true)))
     }
 
-    /// Like [`Runner::match_rows`], for a subquery whose only table is a function.
+    /// Like [`Runner::match_rows`], for a subquery whose only table is a function of the outer row.
     fn match_calls(
         self: &Arc<Self>,
         plan: &Plan,

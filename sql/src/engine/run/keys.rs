@@ -12,11 +12,10 @@ use super::Runner;
 use super::flow::{Batches, Flow, Layout};
 use crate::engine::error::Result;
 use crate::engine::functions::Context;
-use crate::engine::plan::{ColumnSet, Expr, KeyTransfer, Node, Plan};
+use crate::engine::plan::{ColumnSet, Expr, KEYS_MAX, KeyTransfer, Node, Plan};
 use crate::engine::types::Value;
 
-/// With more keys, the second side is read without them.
-const KEYS_MAX: usize = 10_000;
+/// With larger keys, the second side is read without them.
 const KEY_BYTES_MAX: usize = 2 << 20;
 
 /// The distinct values of an expression, without NULL.
@@ -52,12 +51,36 @@ impl Keys {
 type FinalKeys = Arc<Mutex<Option<Keys>>>;
 
 impl Runner {
-    /// Returns the keys that a join passes to a scan, if the settings allow that.
-    pub(super) fn key_transfer(&self, join: &Plan) -> Option<KeyTransfer> {
+    /// Returns the keys that a join or a filter passes to a scan, if the settings allow that.
+    pub(super) fn key_transfer(&self, plan: &Plan) -> Option<KeyTransfer> {
         if !self.context().settings.pushdown {
             return None;
         }
-        join.key_transfer()
+        plan.key_transfer()
+    }
+
+    /// Starts the input of a filter. If that has a long list of keys, only their events are read.
+    pub(super) fn start_filtered(
+        self: &Arc<Self>,
+        filter: &Plan,
+        needed: &ColumnSet,
+    ) -> Result<Flow> {
+        let Some(transfer) = self.key_transfer(filter) else {
+            return self.start(&filter.inputs[0], needed);
+        };
+        let list = transfer.source.as_constant().expect("the list is constant");
+        let mut keys = Vec::from_iter(
+            list.elements()
+                .iter()
+                .filter(|key| !key.is_null())
+                .map(Value::to_static),
+        );
+        keys.sort_by(Value::compare);
+        keys.dedup();
+
+        let mut input = filter.inputs[0].clone();
+        transfer.restrict(&mut input, &keys, self.context().zone());
+        self.start(&input, needed)
     }
 
     /// Starts the inputs of a join, and returns them in the order of the plan.

@@ -157,7 +157,8 @@ impl Runner {
             }
             Node::Stored { step, columns } => self.read_stored(*step, self.layout(columns)),
             Node::Filter(conditions) => {
-                Ok(self.filter(input(and_used(needed, conditions))?, conditions.clone()))
+                let input = self.start_filtered(plan, &and_used(needed, conditions))?;
+                Ok(self.filter(input, conditions.clone()))
             }
             Node::Compute(definitions) => {
                 let definitions = only_needed(definitions, needed);
@@ -169,6 +170,7 @@ impl Runner {
                 guard,
                 conditions,
                 aggregates,
+                requires_match: _,
             } => {
                 let aggregates = only_needed(aggregates, needed);
                 self.group_join(plan, guard.as_ref(), conditions, aggregates, needed)
