@@ -141,6 +141,8 @@ def test_states_joined_with_their_events_read_only_those_streams(db):
 
     latest = "SELECT * FROM events WHERE stream = partition ORDER BY position DESC LIMIT 1"
     assert rows_received(db, f"SELECT * FROM flights, LATERAL ({latest}) e WHERE gate = 'A1'") == 2 * states
+    scalar = latest.replace("*", "data->>'status'")
+    assert rows_received(db, f"SELECT ({scalar}) FROM flights WHERE gate = 'A1'") == 2 * states < states + events
 
 
 def test_a_lateral_subquery_runs_once_for_each_value(db):

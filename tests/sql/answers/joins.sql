@@ -78,3 +78,12 @@ SELECT k FROM (VALUES (1), (2)) t(k) WHERE k IN (SELECT s::int FROM (VALUES (1, 
 SELECT position FROM (SELECT * FROM events ORDER BY position DESC) e
  WHERE EXISTS (SELECT FROM generate_series(0, 1500) g WHERE 'order-' || g = stream) LIMIT 30;
 SELECT position FROM events WHERE stream IN (SELECT 'order-' || g FROM generate_series(0, 1500) g) ORDER BY 1 LIMIT 30;
+
+-- Scalar subqueries that need one event of each key, and similar ones that need more
+SELECT k, (SELECT position FROM events WHERE stream = k ORDER BY revision DESC LIMIT 1),
+       (SELECT position FROM events WHERE stream = k AND type = 'OrderShipped' ORDER BY position LIMIT 1),
+       (SELECT position FROM events WHERE stream = k AND position % 2 = 0 ORDER BY position DESC LIMIT 1),
+       (SELECT position FROM events WHERE stream = k AND revision < n ORDER BY position DESC LIMIT 1),
+       (SELECT position FROM events WHERE stream = k ORDER BY type, position DESC LIMIT 1),
+       (SELECT position FROM (SELECT * FROM events ORDER BY position DESC) e WHERE stream = k LIMIT 1)
+  FROM (VALUES ('order-5', 2), ('order-9', 1), ('order-5', 3), ('none', 1), (NULL, 1)) t(k, n);

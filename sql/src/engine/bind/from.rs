@@ -447,7 +447,7 @@ impl Binder<'_> {
         if steps.any(|step| matches!(step.kind, StepKind::WorkTable { .. })) {
             scan.expect_repeated_reads();
         }
-        Ok(Plan::leaf(Node::Scan(Box::new(scan))))
+        Ok(Plan::of_scan(scan))
     }
 
     /// Returns a plan for the rows of a `WITH` query.

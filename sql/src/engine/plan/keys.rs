@@ -6,7 +6,8 @@
 
 use std::sync::Arc;
 
-use super::{ColumnId, Comparison, Expr, JoinKind, Node, Op, Plan};
+use super::{ColumnId, Comparison, Direction, Expr, JoinKind, Node, Op, Plan};
+use crate::engine::functions::aggregate::Fold;
 use crate::engine::tables::Scan;
 use crate::engine::types::{Type, Value, Zone};
 
@@ -15,6 +16,8 @@ const REQUEST_KEYS_MAX: usize = 500;
 const REQUEST_BYTES_MAX: usize = 100 << 10;
 /// Each tag needs a request of its own.
 const TAGS_MAX: usize = 200;
+/// So does each name of which only the first event is read.
+const FIRST_EVENTS_MAX: usize = 1000;
 
 /// With more keys, a scan is read without them.
 pub(crate) const KEYS_MAX: usize = 10_000;
@@ -74,6 +77,8 @@ pub(crate) struct KeyTransfer {
     key_type: Type,
     is_tag: bool,
     rows_per_key: u64,
+    /// If only the first row of each key is used, the order that decides which that is.
+    first_by: Option<Vec<(Expr, Direction)>>,
 }
 
 impl Plan {
@@ -121,9 +126,31 @@ impl Plan {
             !key.value.is_volatile() && key.value.columns().is_subset(&available)
         };
         let keys = conditions.iter().flat_map(KeyCondition::readings);
-        keys.filter(is_known)
-            .filter_map(|key| streamed.transfer_to_scan(&key))
-            .min_by_key(|transfer| transfer.rows_per_key)
+        let transfers = keys
+            .filter(is_known)
+            .filter_map(|key| streamed.transfer_to_scan(&key));
+        let mut best = transfers.min_by_key(|transfer| transfer.rows_per_key)?;
+        if kept == 0 && conditions.len() == 1 && best.path.is_empty() {
+            best.first_by = self.order_of_first_match();
+        }
+        Some(best)
+    }
+
+    /// For a scalar subquery with `LIMIT 1`, returns its order.
+    fn order_of_first_match(&self) -> Option<Vec<(Expr, Direction)>> {
+        let Node::GroupJoin { aggregates, .. } = &self.node else {
+            return None;
+        };
+        let [(_, call)] = &aggregates[..] else {
+            return None;
+        };
+        match &call.op {
+            Op::Aggregate(first) if first.fold == Fold::First => {
+                let keys = call.args[2..].iter().cloned();
+                Some(keys.zip(first.order.iter().copied()).collect())
+            }
+            _ => None,
+        }
     }
 
     /// True if those rows of an input of this join that have no match do not affect its result.
@@ -160,6 +187,7 @@ impl Plan {
             key_type: key.value.ty,
             is_tag: key.is_element,
             rows_per_key: scan.rows_per_key(column)?,
+            first_by: None,
         })
     }
 
@@ -226,7 +254,8 @@ impl KeyTransfer {
         let requests = if self.is_tag {
             self.requests_by_tag(scan, keys, zone)
         } else {
-            self.requests_by_names(scan, keys, zone)
+            let for_first = self.requests_for_first_events(scan, keys, zone);
+            for_first.or_else(|| self.requests_by_names(scan, keys, zone))
         };
         match requests {
             None => {}
@@ -241,6 +270,27 @@ impl KeyTransfer {
         }
     }
 
+    /// Reads one event for each name, if no other is used and the node can find it.
+    fn requests_for_first_events(
+        &self,
+        scan: &Scan,
+        names: &[Value<'static>],
+        zone: Zone,
+    ) -> Option<Vec<Plan>> {
+        let order = self.first_by.as_ref()?;
+        if names.len() > FIRST_EVENTS_MAX || scan.is_ordered() {
+            return None;
+        }
+        let request = |name| {
+            let mut scan = narrowed(scan, &self.is_any_of(name), zone)?;
+            if !scan.push_order_and_limit(order, Some(1)) {
+                return None;
+            }
+            Some(Plan::of_scan(scan))
+        };
+        names.chunks(1).map(request).collect()
+    }
+
     fn requests_by_names(
         &self,
         scan: &Scan,
@@ -249,7 +299,7 @@ impl KeyTransfer {
     ) -> Option<Vec<Plan>> {
         let longest = names.iter().map(|name| name.str().len()).max()?;
         let count = (REQUEST_BYTES_MAX / longest.max(1)).clamp(1, REQUEST_KEYS_MAX);
-        let request = |names| narrowed(scan, &self.is_any_of(names), zone);
+        let request = |names| narrowed(scan, &self.is_any_of(names), zone).map(Plan::of_scan);
         names.chunks(count).map(request).collect()
     }
 
@@ -267,7 +317,7 @@ impl KeyTransfer {
         let mut lacks_earlier = Vec::new();
         for tag in tags {
             let has_tag = self.has_tag(tag);
-            let request = narrowed(scan, &has_tag, zone)?;
+            let request = Plan::of_scan(narrowed(scan, &has_tag, zone)?);
             requests.push(request.then(Node::Filter(lacks_earlier.clone())));
             lacks_earlier.push(has_tag.negated_if(true));
         }
@@ -290,10 +340,10 @@ impl KeyTransfer {
 }
 
 /// Returns a copy of a scan with a further condition, if the node evaluates all of it.
-fn narrowed(scan: &Scan, condition: &Expr, zone: Zone) -> Option<Plan> {
-    let mut scan = Box::new(scan.clone());
+fn narrowed(scan: &Scan, condition: &Expr, zone: Zone) -> Option<Scan> {
+    let mut scan = scan.clone();
     if !scan.push_condition(condition, zone) {
         return None;
     }
-    Some(Plan::leaf(Node::Scan(scan)))
+    Some(scan)
 }

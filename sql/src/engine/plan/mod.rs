@@ -217,6 +217,10 @@ impl Plan {
         }
     }
 
+    pub(crate) fn of_scan(scan: Scan) -> Plan {
+        Plan::leaf(Node::Scan(Box::new(scan)))
+    }
+
     /// Returns a plan for one row without columns.
     pub(crate) fn unit() -> Plan {
         Plan::leaf(Node::Values {
