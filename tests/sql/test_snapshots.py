@@ -71,3 +71,28 @@ def test_statements_agree_with_the_model_while_others_append(single, single_sql)
         kept = ([at for at in positions[stream] if at <= position][-count:] for stream, count in max_counts.items())
         expected = sorted(itertools.chain(*kept))
         assert answer == [expected, 1, expected[-1]]
+
+
+def test_parallel_ranges_have_each_event_of_the_snapshot_once(single, single_sql):
+    client = single.client()
+    for stream in range(9):
+        events = [NewEvent(f"Part{number % 2}", b'{"n": %d}' % number) for number in range(1000)]
+        client.append_to_stream(f"part-{stream}", current_version=StreamState.ANY, events=events)
+    sums = "SELECT type, count(*), sum((data->>'n')::int) FROM events WHERE category = 'part' GROUP BY 1 ORDER BY 1"
+
+    with single_sql.connect() as db:
+
+        def is_parallel(statement):
+            return any("parallel ranges" in line for (line,) in db.execute(f"EXPLAIN {statement}"))
+
+        assert is_parallel(sums)
+        for aggregate in ["array_agg(position)", "sum(position::float8)", "max(position::numeric)"]:
+            assert not is_parallel(f"SELECT {aggregate} FROM events")
+        assert not is_parallel("SELECT count(*) FROM (SELECT * FROM events OFFSET 5) e")
+
+        db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        db.execute("SELECT annals_position()")
+        for stream in ["part-0", "part-8"]:
+            client.delete_stream(stream, current_version=StreamState.ANY)
+        append(client, "part-4")
+        assert db.execute(sums).fetchall() == [("Part0", 4500, 9 * 249_500), ("Part1", 4500, 9 * 250_000)]

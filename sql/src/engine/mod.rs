@@ -138,6 +138,9 @@ struct Bound {
     position: Option<ScanSnapshot>,
 }
 
+/// The most requests with which a statement reads one table at once.
+const RANGES_MAX: usize = 8;
+
 /// The engine of one session.
 pub(crate) struct Engine {
     connections: Connections,
@@ -326,6 +329,8 @@ impl Engine {
             warnings: Arc::clone(&warnings),
             reads: Arc::clone(&reads),
             states: StateReads::default(),
+            // Most of the work for a range is the node's, so even one thread can keep up with two.
+            ranges_max: self.threads.clamp(2, RANGES_MAX),
         };
         if bound.uses_log {
             if let Some((point, _)) = settings.as_of {

@@ -36,6 +36,7 @@ impl<'a> Optimizer<'a> {
         limit_before_computing(&mut plan);
         if self.context.settings.pushdown {
             push_orders_and_limits(&mut plan);
+            release_orders(&mut plan, false);
         }
         plan
     }
@@ -151,6 +152,27 @@ fn offer(plan: &mut Plan, mut keys: Vec<(Expr, Direction)>, limit: Option<u64>) 
             offer(&mut plan.inputs[0], keys, limit)
         }
         _ => false,
+    }
+}
+
+/// Tells the scans whose rows are only aggregated that their order does not matter.
+fn release_orders(plan: &mut Plan, is_unobserved: bool) {
+    let is_unobserved = match &mut plan.node {
+        Node::Scan(scan) if is_unobserved => return scan.allow_any_order(),
+        Node::Aggregate { keys, aggregates } => {
+            // A group shows the first of equal keys such as 1.0 and 1.00.
+            let has_plain_keys = keys.iter().all(|(_, key)| !key.ty.needs_key());
+            has_plain_keys && !aggregates.iter().any(|(_, call)| call.observes_order())
+        }
+        Node::Filter(_)
+        | Node::Compute(_)
+        | Node::Expand { .. }
+        | Node::Join { .. }
+        | Node::Union { .. } => is_unobserved,
+        _ => false,
+    };
+    for input in plan.settled_inputs() {
+        release_orders(input, is_unobserved);
     }
 }
 

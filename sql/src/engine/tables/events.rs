@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use annals_client::scan::{
-    Field, HeldRows, OMITS_UNREADABLE, Revisions, ScanPage, ScanQuery, Values,
+    Field, HeldRows, OMITS_UNREADABLE, Plan as ScanPlan, Revisions, ScanPage, ScanQuery, Scanning,
+    Values,
 };
 use annals_client::{Direction as ReadDirection, Place};
 use arrow::array::ArrayRef;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 
 use super::predicate::{Predicate, Test};
-use super::{Definition, Kind, Pages, Pushed, Snapshot, bigint, owned_columns, timestamp};
+use super::ranges::{self, RANGE_POSITIONS_MIN, ScanPages};
+use super::{Definition, Kind, Page, Pages, Pushed, Snapshot, bigint, owned_columns, timestamp};
 use crate::engine::error::{Error, Result, excerpt};
 use crate::engine::plan::{ColumnId, Comparison, Direction, Expr};
 use crate::engine::settings::end_of_microsecond;
@@ -140,6 +142,7 @@ pub(super) struct EventScan {
     revisions: Bounds,
     direction: Option<ReadDirection>,
     limit: Option<u64>,
+    pub(super) allows_any_order: bool,
 }
 
 impl EventScan {
@@ -155,6 +158,7 @@ impl EventScan {
             revisions: Bounds::ALL,
             direction: None,
             limit: None,
+            allows_any_order: false,
         }
     }
 
@@ -365,74 +369,92 @@ impl EventScan {
         let fields: BTreeSet<_> = indexes.iter().map(|index| COLUMNS[*index].2).collect();
         query.fields = fields.into_iter().collect();
 
-        // The client resumes on another node if this one fails, and never ends a scan early.
-        let scanning = snapshot.client().events().scan(&query).await?;
-        let has_content = query.fields.iter().any(|field| CONTENT.contains(field));
-        if has_content || !query.created_by.is_empty() {
-            let rows =
-                HeldRows::events(&query, scanning.after(), scanning.until(), snapshot.latest);
-            snapshot
-                .reads
-                .add_events(rows, self.is_system, snapshot.latest);
+        // Before a scan is split, a request for no rows finds the positions of its bounds.
+        let is_split = self.is_split(&query, as_of);
+        let limit = if is_split { Some(0) } else { query.limit };
+        let first = ScanQuery {
+            limit,
+            ..query.clone()
+        };
+        let scanning = snapshot.client().events().scan(&first).await?;
+        note_content(snapshot, &query, &scanning);
+        if is_split {
+            let ranges = ranges::split(scanning.after(), scanning.until(), snapshot.ranges_max);
+            let pages = ranges::read_at_once(snapshot, &query, ranges);
+            return Ok(convert_in_parallel(pages, indexes, snapshot.ranges_max));
         }
-        let state = (scanning, indexes, Arc::clone(&snapshot.warnings));
-        let pages = stream::try_unfold(state, |(mut scanning, indexes, warnings)| async move {
-            let Some(page) = scanning.next().await? else {
-                return Ok::<_, Error>(None);
-            };
-            if page.omits_unreadable {
-                warnings.add(OMITS_UNREADABLE.to_owned());
-            }
-            let arrays = indexes.iter().map(|index| column(&page, *index)).collect();
-            Ok(Some((
-                (page.rows as usize, arrays),
-                (scanning, indexes, warnings),
-            )))
-        });
-        Ok(pages.boxed())
+        let pages = ranges::pages(scanning, Arc::clone(&snapshot.warnings));
+        Ok(pages.map_ok(move |page| convert(&page, &indexes)).boxed())
+    }
+
+    /// True if it may have many rows, and may read several ranges of them at once.
+    fn is_split(&self, query: &ScanQuery, as_of: u64) -> bool {
+        let has_keys =
+            !(query.streams.is_empty() && query.correlations.is_empty() && query.tags.is_empty());
+        let is_long = as_of >= 2 * RANGE_POSITIONS_MIN && !has_keys && self.limit.is_none();
+        is_long && self.allows_any_order && !self.is_ordered()
     }
 
     pub(super) async fn explain(&self, snapshot: &Snapshot, as_of: u64) -> Result<Vec<String>> {
-        let Some(query) = self.query(as_of) else {
+        let Some(mut query) = self.query(as_of) else {
             return Ok(vec![
                 "reads: nothing, because no event can match".to_owned(),
             ]);
         };
-        let scanning = snapshot
-            .client()
-            .events()
-            .scan(&ScanQuery {
-                explain: true,
-                ..query
-            })
-            .await?;
-        let mut lines = Vec::new();
-        if let Some(direction) = self.direction {
-            lines.push(format!(
-                "order: position{}",
-                if direction == ReadDirection::Backwards {
-                    " DESC"
-                } else {
-                    ""
-                }
-            ));
-        }
+        query.explain = true;
+        let scanning = snapshot.client().events().scan(&query).await?;
+
+        let mut lines = Vec::from_iter(self.direction.map(describe_order));
         lines.extend(self.limit.map(|limit| format!("limit: {limit}")));
+        let ranges = ranges::split(scanning.after(), scanning.until(), snapshot.ranges_max);
+        if self.is_split(&query, as_of) && ranges.len() > 1 {
+            lines.push(format!("parallel ranges: {}", ranges.len()));
+        }
         lines.push(format!("as of: {as_of}"));
         // The node reports its choice only to callers who may read the whole log.
-        match scanning.plan() {
-            Some(plan) if plan.lists.is_empty() => {
-                lines.push("reads: nothing, because no event matches".to_owned())
-            }
-            Some(plan) => lines.push(format!(
-                "reads: {} ({} entries)",
-                excerpt(&plan.lists.join(", ")),
-                plan.entries
-            )),
-            None => {}
-        }
+        lines.extend(scanning.plan().map(describe_lists));
         Ok(lines)
     }
+}
+
+fn describe_order(direction: ReadDirection) -> String {
+    match direction {
+        ReadDirection::Forwards => "order: position".to_owned(),
+        ReadDirection::Backwards => "order: position DESC".to_owned(),
+    }
+}
+
+fn describe_lists(plan: &ScanPlan) -> String {
+    if plan.lists.is_empty() {
+        return "reads: nothing, because no event matches".to_owned();
+    }
+    let lists = excerpt(&plan.lists.join(", "));
+    format!("reads: {lists} ({} entries)", plan.entries)
+}
+
+/// Records a read whose result an erasure can affect.
+fn note_content(snapshot: &Snapshot, query: &ScanQuery, scanning: &Scanning) {
+    let has_content = query.fields.iter().any(|field| CONTENT.contains(field));
+    if has_content || !query.created_by.is_empty() {
+        let rows = HeldRows::events(query, scanning.after(), scanning.until(), snapshot.latest);
+        snapshot
+            .reads
+            .add_events(rows, query.system, snapshot.latest);
+    }
+}
+
+/// Converts pages on several threads, because validating their JSON takes longer than receiving it.
+fn convert_in_parallel(pages: ScanPages, indexes: Vec<usize>, threads: usize) -> Pages {
+    let start = move |page: ScanPage| {
+        let indexes = indexes.clone();
+        tokio::task::spawn_blocking(move || convert(&page, &indexes)).map_err(Error::internal)
+    };
+    pages.map_ok(start).try_buffer_unordered(threads).boxed()
+}
+
+fn convert(page: &ScanPage, indexes: &[usize]) -> Page {
+    let arrays = indexes.iter().map(|index| column(page, *index)).collect();
+    (page.rows as usize, arrays)
 }
 
 /// Converts one column of a page. The client has checked its length.

@@ -7,6 +7,7 @@ mod events;
 mod held;
 mod keys;
 mod predicate;
+mod ranges;
 mod snapshot;
 mod state_reads;
 mod states;
@@ -228,6 +229,13 @@ impl Scan {
             (Request::Events(scan), Some(order)) => scan.push_order_and_limit(&order, limit),
             (Request::States(scan), Some(order)) => scan.push_order_and_limit(&order, limit),
             _ => false,
+        }
+    }
+
+    /// Announces that all rows are read, and that their order does not matter.
+    pub(crate) fn allow_any_order(&mut self) {
+        if let Request::Events(scan) = &mut self.request {
+            scan.allows_any_order = true;
         }
     }
 

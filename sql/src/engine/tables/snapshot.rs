@@ -85,6 +85,8 @@ pub(crate) struct Snapshot {
     pub(crate) warnings: Arc<Warnings>,
     pub(crate) reads: Arc<Reads>,
     pub(crate) states: StateReads,
+    /// The most ranges of the log that one scan reads at once.
+    pub(crate) ranges_max: usize,
 }
 
 impl Snapshot {
