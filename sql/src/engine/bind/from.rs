@@ -131,6 +131,17 @@ fn shared_column(side: &Scope, name: &str) -> Result<Expr> {
     Ok(side.fields[index].expr.clone())
 }
 
+/// Returns the hint for a table that does not exist.
+fn table_hint(projections: &[Arc<Definition>], name: &str) -> String {
+    let similar = projections
+        .iter()
+        .find(|table| table.name.eq_ignore_ascii_case(name));
+    match similar {
+        Some(table) => format!("Write \"{}\", with the double quotes.", table.name),
+        None => "The tables are events, system_events, streams, and the projections whose states you may read.".to_owned(),
+    }
+}
+
 /// Returns the schema in which a path has found a table.
 fn schema_of(path: &[String], table: &Definition) -> String {
     match path {
@@ -349,19 +360,8 @@ impl Binder<'_> {
                 alias,
                 sample: None,
             } => {
-                let relation = if *lateral {
-                    self.within(earlier.clone(), |binder| binder.typed_query(subquery))?
-                } else {
-                    self.typed_query(subquery)?
-                };
-                let unnamed = format!("subquery {}", self.relations);
-                source(
-                    relation.plan,
-                    relation.fields,
-                    &unnamed,
-                    alias.as_ref(),
-                    false,
-                )
+                let visible = if *lateral { Some(earlier) } else { None };
+                self.derived(subquery, visible, alias.as_ref())
             }
             TableFactor::NestedJoin {
                 table_with_joins,
@@ -375,6 +375,21 @@ impl Binder<'_> {
             }
             other => Err(unsupported(other)),
         }
+    }
+
+    /// Binds a subquery. A lateral one sees the names of the earlier items.
+    fn derived(
+        &mut self,
+        query: &ast::Query,
+        earlier: Option<&Scope>,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<Source> {
+        let relation = match earlier {
+            Some(earlier) => self.within(earlier.clone(), |binder| binder.typed_query(query))?,
+            None => self.typed_query(query)?,
+        };
+        let unnamed = format!("subquery {}", self.relations);
+        source(relation.plan, relation.fields, &unnamed, alias, false)
     }
 
     fn table(
@@ -514,12 +529,10 @@ impl Binder<'_> {
 
         self.needs_projections = true;
         let projections = self.projections.unwrap_or_default();
-        projections.iter().find(|table| table.name == *name).cloned().ok_or_else(|| {
-            undefined().with_hint(match projections.iter().find(|table| table.name.eq_ignore_ascii_case(name)) {
-                Some(table) => format!("Write \"{}\", with the double quotes.", table.name),
-                None => "The tables are events, system_events, streams, and the projections whose states you may read.".to_owned(),
-            })
-        })
+        let found = projections.iter().find(|table| table.name == *name);
+        found
+            .cloned()
+            .ok_or_else(|| undefined().with_hint(table_hint(projections, name)))
     }
 
     fn table_function(

@@ -172,25 +172,20 @@ impl Binder<'_> {
         }
 
         let mut parts = Parts::of_first_rows(relation.plan, value, 2);
-        let result = match parts.aggregates {
-            Some(_) => parts.value.clone(),
-            None if parts.is_limited => {
-                let first =
-                    parts
-                        .value
-                        .clone()
-                        .folded("first", Fold::First, parts.order.clone(), ty);
-                self.add_aggregate(&mut parts, first)
-            }
-            None => {
-                let only = parts
-                    .value
-                    .clone()
-                    .folded("only", Fold::Only, Vec::new(), ty);
-                self.add_aggregate(&mut parts, only)
-            }
-        };
+        let result = self.single_value(&mut parts);
         Ok(self.correlated(parts, result, &outer, Vec::new()))
+    }
+
+    /// Returns the result of a scalar subquery, and adds the aggregate that picks its row.
+    fn single_value(&mut self, parts: &mut Parts) -> Expr {
+        let value = parts.value.clone();
+        let ty = value.ty;
+        let picked = match parts.aggregates {
+            Some(_) => return value,
+            None if parts.is_limited => value.folded("first", Fold::First, parts.order.clone(), ty),
+            None => value.folded("only", Fold::Only, Vec::new(), ty),
+        };
+        self.add_aggregate(parts, picked)
     }
 
     pub(super) fn exists(&mut self, query: &ast::Query) -> Result<Expr> {

@@ -27,13 +27,13 @@ use datafusion_physical_plan::sorts::sort::SortExec;
 use futures::{StreamExt, TryStreamExt, future, stream};
 use parking_lot::Mutex;
 
-use self::flow::{Flow, Layout};
+use self::flow::{Batches, Flow, Layout};
 pub(crate) use self::program::{Mode, Statement};
 use self::stored::Stored;
 use super::error::{Error, Result, code};
 use super::functions::Context;
 use super::plan::{ColumnId, ColumnSet, Direction, Expr, Node, Plan, Row};
-use super::tables::Snapshot;
+use super::tables::{Scan, Snapshot};
 use super::types::{Type, Value, arrays};
 
 /// The largest limit for which a sort keeps only its first rows. Such a sort cannot spill.
@@ -68,6 +68,12 @@ fn only_needed(definitions: &[(ColumnId, Expr)], needed: &ColumnSet) -> Vec<(Col
         .filter(|(id, _)| needed.contains(id))
         .cloned()
         .collect()
+}
+
+/// Returns the indexes of the needed columns, and those columns.
+fn needed_among(columns: &[ColumnId], needed: &ColumnSet) -> (Vec<usize>, Vec<ColumnId>) {
+    let indexed = columns.iter().copied().enumerate();
+    indexed.filter(|(_, id)| needed.contains(id)).unzip()
 }
 
 impl Runner {
@@ -119,42 +125,9 @@ impl Runner {
     }
 
     fn operator(self: &Arc<Self>, plan: &Plan, needed: &ColumnSet) -> Result<Flow> {
-        let input = |needed: ColumnSet| self.start(&plan.inputs[0], &needed);
-        let needed_of = |columns: &[ColumnId]| -> (Vec<usize>, Vec<ColumnId>) {
-            columns
-                .iter()
-                .copied()
-                .enumerate()
-                .filter(|(_, id)| needed.contains(id))
-                .unzip()
-        };
         match &plan.node {
-            Node::Scan(scan) => {
-                let (indexes, columns) = needed_of(&scan.columns);
-                Ok(Flow::from_pages(
-                    self.layout(&columns),
-                    scan.read(Arc::clone(&self.snapshot), indexes),
-                ))
-            }
-            Node::Values { columns, rows } => {
-                let row = Row::empty(self.context());
-                let column = |(index, id): (usize, &ColumnId)| {
-                    arrays::collect(
-                        self.types[*id],
-                        rows.iter().map(|exprs| exprs[index].evaluate(&row)),
-                    )
-                };
-                let page = columns
-                    .iter()
-                    .enumerate()
-                    .map(column)
-                    .collect::<Result<_>>()
-                    .map(|arrays| (rows.len(), arrays));
-                Ok(Flow::from_pages(
-                    self.layout(columns),
-                    stream::iter([page]).boxed(),
-                ))
-            }
+            Node::Scan(scan) => Ok(self.scan(scan, needed)),
+            Node::Values { columns, rows } => Ok(self.values(columns, rows)),
             Node::Stored { step, columns } => self.read_stored(*step, self.layout(columns)),
             Node::Filter(conditions) => {
                 let input = self.start_filtered(plan, &and_used(needed, conditions))?;
@@ -162,8 +135,7 @@ impl Runner {
             }
             Node::Compute(definitions) => {
                 let definitions = only_needed(definitions, needed);
-                let input = input(and_used(needed, definitions.iter().map(|(_, expr)| expr)))?;
-                Ok(self.compute(input, definitions))
+                Ok(self.compute(self.input_for(plan, &definitions, needed)?, definitions))
             }
             Node::Join { kind, conditions } => self.join_plans(plan, *kind, conditions, needed),
             Node::GroupJoin {
@@ -178,60 +150,87 @@ impl Runner {
             Node::Lateral { keeps_empty } => self.lateral(plan, *keeps_empty, needed),
             Node::Aggregate { keys, aggregates } => {
                 let aggregates = only_needed(aggregates, needed);
-                let input = input(and_used(
-                    &ColumnSet::new(),
-                    keys.iter().chain(&aggregates).map(|(_, expr)| expr),
-                ))?;
-                self.group(input, keys, aggregates)
+                let used = and_used(&ColumnSet::new(), keys.iter().map(|(_, key)| key));
+                self.group(self.input_for(plan, &aggregates, &used)?, keys, aggregates)
             }
             Node::Window(calls) => {
                 let calls = only_needed(calls, needed);
-                self.window(
-                    input(and_used(needed, calls.iter().map(|(_, expr)| expr)))?,
-                    calls,
-                )
+                self.window(self.input_for(plan, &calls, needed)?, calls)
             }
             Node::Expand {
                 calls,
                 ordinality,
                 keeps_empty,
             } => {
-                let input = input(and_used(needed, plan.node.expressions()))?;
+                let input = self.input(plan, needed)?;
                 Ok(self.expand(input, calls.clone(), *ordinality, *keeps_empty, needed))
             }
-            Node::Sort(keys) => self.sort(
-                input(and_used(needed, plan.node.expressions()))?,
-                keys,
-                None,
-            ),
-            Node::Number(column) => Ok(join::numbered(input(needed.clone())?, *column)),
+            Node::Sort(keys) => self.sort(self.input(plan, needed)?, keys, None),
+            Node::Number(column) => Ok(join::numbered(self.input(plan, needed)?, *column)),
             Node::Limit { offset, count } => self.limit(plan, offset, count, needed),
-            Node::Union { columns, sources } => {
-                let (indexes, columns) = needed_of(columns);
-                let layout = self.layout(&columns);
-                let mut branches = Vec::new();
-                for (input, source) in plan.inputs.iter().zip(sources) {
-                    let source: Vec<_> = indexes.iter().map(|index| source[*index]).collect();
-                    branches.push(self.start_columns(input, &source)?.batches);
-                }
-                Ok(Flow {
-                    layout,
-                    batches: stream::iter(branches).flatten().boxed(),
-                })
-            }
+            Node::Union { columns, sources } => self.union(plan, columns, sources, needed),
             Node::Recursive {
                 columns,
                 sources,
                 work_table,
                 is_distinct,
-            } => Ok(self.recurse(
-                plan,
-                self.layout(columns),
-                sources,
-                *work_table,
-                *is_distinct,
-            )),
+            } => {
+                let layout = self.layout(columns);
+                Ok(self.recurse(plan, layout, sources, *work_table, *is_distinct))
+            }
         }
+    }
+
+    /// Starts the input of an operator, with the needed columns and those that the operator uses.
+    fn input(self: &Arc<Self>, plan: &Plan, needed: &ColumnSet) -> Result<Flow> {
+        self.start(&plan.inputs[0], &and_used(needed, plan.node.expressions()))
+    }
+
+    /// Like [`Runner::input`], for an operator that evaluates only these of its definitions.
+    fn input_for(
+        self: &Arc<Self>,
+        plan: &Plan,
+        definitions: &[(ColumnId, Expr)],
+        needed: &ColumnSet,
+    ) -> Result<Flow> {
+        let exprs = definitions.iter().map(|(_, expr)| expr);
+        self.start(&plan.inputs[0], &and_used(needed, exprs))
+    }
+
+    fn scan(&self, scan: &Scan, needed: &ColumnSet) -> Flow {
+        let (indexes, columns) = needed_among(&scan.columns, needed);
+        let pages = scan.read(Arc::clone(&self.snapshot), indexes);
+        Flow::from_pages(self.layout(&columns), pages)
+    }
+
+    fn values(&self, columns: &[ColumnId], rows: &[Vec<Expr>]) -> Flow {
+        let row = Row::empty(self.context());
+        let column = |(index, id): (usize, &ColumnId)| {
+            let values = rows.iter().map(|exprs| exprs[index].evaluate(&row));
+            arrays::collect(self.types[*id], values)
+        };
+        let arrays: Result<_> = columns.iter().enumerate().map(column).collect();
+        let page = arrays.map(|arrays| (rows.len(), arrays));
+        Flow::from_pages(self.layout(columns), stream::iter([page]).boxed())
+    }
+
+    fn union(
+        self: &Arc<Self>,
+        plan: &Plan,
+        columns: &[ColumnId],
+        sources: &[Vec<ColumnId>],
+        needed: &ColumnSet,
+    ) -> Result<Flow> {
+        let (indexes, columns) = needed_among(columns, needed);
+        let mut branches = Vec::new();
+        for (input, source) in plan.inputs.iter().zip(sources) {
+            let source: Vec<_> = indexes.iter().map(|index| source[*index]).collect();
+            branches.push(self.start_columns(input, &source)?.batches);
+        }
+        Ok(Flow {
+            layout: self.layout(&columns),
+            batches: stream::iter(branches).flatten().boxed(),
+        })
     }
 
     /// Rows with equal keys keep their order. PostgreSQL does not sort rows that are sorted already,
@@ -287,53 +286,58 @@ impl Runner {
         count: &Expr,
         needed: &ColumnSet,
     ) -> Result<Flow> {
-        let number = |expr: &Expr, sqlstate, clause: &str| match expr
-            .evaluate(&Row::empty(self.context()))?
-        {
+        let offset = self.row_count(offset, code::INVALID_OFFSET, "OFFSET")?;
+        let count = self.row_count(count, code::INVALID_LIMIT, "LIMIT")?;
+        let Flow { layout, batches } = self.limited_input(plan, needed)?;
+        let batches = slice(batches, offset.unwrap_or(0), count.unwrap_or(usize::MAX));
+        Ok(Flow { layout, batches })
+    }
+
+    /// Evaluates the number of `LIMIT` or `OFFSET`.
+    fn row_count(
+        &self,
+        expr: &Expr,
+        sqlstate: &'static str,
+        clause: &str,
+    ) -> Result<Option<usize>> {
+        match expr.evaluate(&Row::empty(self.context()))? {
             Value::Null => Ok(None),
             Value::Int(number @ 0..) => Ok(Some(number as usize)),
             _ => Err(Error::new(
                 sqlstate,
                 format!("{clause} must not be negative"),
             )),
-        };
-        let offset = number(offset, code::INVALID_OFFSET, "OFFSET")?.unwrap_or(0);
-        let count = number(count, code::INVALID_LIMIT, "LIMIT")?.unwrap_or(usize::MAX);
-
-        let input = &plan.inputs[0];
-        let Flow { layout, batches } = match (&input.node, plan.node.rows_needed()) {
-            (Node::Sort(keys), Some(top @ 1..=TOP_ROWS_MAX)) => {
-                let unsorted = self.start(
-                    &input.inputs[0],
-                    &and_used(needed, input.node.expressions()),
-                )?;
-                self.sort(unsorted, keys, Some(top as usize))?
-            }
-            _ => self.start(input, needed)?,
-        };
-
-        // The input is dropped with the last row, which ends its scan before another one starts.
-        let limited = stream::try_unfold(
-            (Some(batches), offset, count),
-            |(batches, offset, count)| async move {
-                let (Some(mut batches), 1..) = (batches, count) else {
-                    return Ok::<_, Error>(None);
-                };
-                let Some(batch) = batches.try_next().await? else {
-                    return Ok(None);
-                };
-                let skipped = offset.min(batch.num_rows());
-                let taken = count.min(batch.num_rows() - skipped);
-                let rest = if taken == count { None } else { Some(batches) };
-                Ok(Some((
-                    batch.slice(skipped, taken),
-                    (rest, offset - skipped, count - taken),
-                )))
-            },
-        );
-        Ok(Flow {
-            layout,
-            batches: limited.boxed(),
-        })
+        }
     }
+
+    /// Starts the input of a limit. A sort there keeps only the rows that the limit needs.
+    fn limited_input(self: &Arc<Self>, limit: &Plan, needed: &ColumnSet) -> Result<Flow> {
+        let input = &limit.inputs[0];
+        match (&input.node, limit.node.rows_needed()) {
+            (Node::Sort(keys), Some(top @ 1..=TOP_ROWS_MAX)) => {
+                self.sort(self.input(input, needed)?, keys, Some(top as usize))
+            }
+            _ => self.start(input, needed),
+        }
+    }
+}
+
+/// Skips `offset` rows, and returns the next `count`.
+fn slice(batches: Batches, offset: usize, count: usize) -> Batches {
+    // The input is dropped with the last row, which ends its scan before another one starts.
+    let state = (Some(batches), offset, count);
+    let sliced = stream::try_unfold(state, |(batches, offset, count)| async move {
+        let (Some(mut batches), 1..) = (batches, count) else {
+            return Ok::<_, Error>(None);
+        };
+        let Some(batch) = batches.try_next().await? else {
+            return Ok(None);
+        };
+        let skipped = offset.min(batch.num_rows());
+        let taken = count.min(batch.num_rows() - skipped);
+        let rest = if taken == count { None } else { Some(batches) };
+        let state = (rest, offset - skipped, count - taken);
+        Ok(Some((batch.slice(skipped, taken), state)))
+    });
+    sliced.boxed()
 }
