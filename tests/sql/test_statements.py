@@ -110,6 +110,10 @@ TWO_ORDERS = "(VALUES ('order-5'), ('order-9'), (NULL)) v(k)"
         ("(VALUES ('c1'), ('c2')) v(k) JOIN events e ON e.correlation_id = k", "correlation_id"),
         ("(VALUES ('order:2'), ('order:3')) v(k) JOIN events e ON k = ANY (e.tags)", "tags"),
         ("(VALUES ('order:2')) v(k) JOIN events e ON e.tags @> ARRAY[k]", "tags"),
+        (f"events WHERE EXISTS (SELECT FROM {TWO_ORDERS} WHERE k = stream)", "stream"),
+        ("events WHERE EXISTS (SELECT FROM unnest('{c1,c2}'::text[]) k WHERE k = correlation_id)", "correlation_id"),
+        (f"events WHERE stream IN (SELECT k FROM {TWO_ORDERS} WHERE k <> type)", "stream"),
+        ("events WHERE stream IN (SELECT 'order-' || g FROM generate_series(30, 2500) g)", "stream"),
         ("(VALUES ('A1'), ('B2')) v(k) JOIN flights f ON f.gate = k", "gate"),
         ("flights f JOIN (VALUES ('flight-1'), ('flight-2')) v(k) ON f.partition = k", "partition"),
     ],
@@ -137,6 +141,8 @@ def test_states_joined_with_their_events_read_only_those_streams(db):
 
     latest = "SELECT * FROM events WHERE stream = partition ORDER BY position DESC LIMIT 1"
     assert rows_received(db, f"SELECT * FROM flights, LATERAL ({latest}) e WHERE gate = 'A1'") == 2 * states
+    scalar = latest.replace("*", "data->>'status'")
+    assert rows_received(db, f"SELECT ({scalar}) FROM flights WHERE gate = 'A1'") == 2 * states < states + events
 
 
 def test_a_lateral_subquery_runs_once_for_each_value(db):

@@ -132,12 +132,17 @@ impl Grouping {
 }
 
 impl Groups {
+    fn into_node(self) -> Node {
+        Node::Aggregate {
+            keys: self.keys,
+            aggregates: self.aggregates,
+        }
+    }
+
     /// Returns the result of `grouping(arguments)`: a bit for each argument that the set lacks.
     fn missing_keys(&self, arguments: &[Expr]) -> Result<Expr> {
-        let keys: Option<KeySet> = arguments
-            .iter()
-            .map(|argument| self.grouping.key_of(argument))
-            .collect();
+        let index_of = |argument| self.grouping.keys.iter().position(|key| key == argument);
+        let keys: Option<KeySet> = arguments.iter().map(index_of).collect();
         let Some(keys) = keys else {
             return Err(Error::new(
                 code::GROUPING_ERROR,
@@ -210,7 +215,7 @@ impl Binder<'_> {
         &mut self,
         clause: &ast::GroupByExpr,
         select_list: &[ast::SelectItem],
-        fields: &[Field],
+        fields: &mut [Field],
     ) -> Result<Option<Grouping>> {
         let items = match clause {
             ast::GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => items,
@@ -238,7 +243,7 @@ impl Binder<'_> {
     fn alternatives(
         &mut self,
         item: &ast::Expr,
-        fields: &[Field],
+        fields: &mut [Field],
         grouping: &mut Grouping,
     ) -> Result<Vec<KeySet>> {
         let mut unit = |list: &[ast::Expr]| -> Result<KeySet> {
@@ -264,10 +269,12 @@ impl Binder<'_> {
     }
 
     /// Binds a key. A name means an input column rather than a result.
-    fn group_key(&mut self, expr: &ast::Expr, fields: &[Field]) -> Result<Expr> {
+    fn group_key(&mut self, expr: &ast::Expr, fields: &mut [Field]) -> Result<Expr> {
         let key = if !self.names_input_column(expr)?
             && let Some(index) = result_column(expr, fields, "GROUP BY")?
         {
+            // A literal that is a key can no longer take its type from a `UNION`.
+            fields[index].expr = self.typed(fields[index].expr.clone())?;
             fields[index].expr.clone()
         } else {
             self.expr(expr)?
@@ -311,16 +318,13 @@ impl Binder<'_> {
             self.rewrite_grouped(expr, &mut groups)?;
         }
 
-        if let Some(set_column) = groups.set_column {
-            plan = self.repeat_for_sets(plan, set_column, &mut groups)?;
+        match groups.set_column {
+            None => self.then(plan, groups.into_node()),
+            Some(set_column) => {
+                let repeated = self.repeat_for_sets(plan, set_column, &mut groups)?;
+                self.then(repeated, groups.into_node()).map(Plan::fenced)
+            }
         }
-        self.then(
-            plan,
-            Node::Aggregate {
-                keys: groups.keys,
-                aggregates: groups.aggregates,
-            },
-        )
     }
 
     fn define_keys(&mut self, keys: Vec<Expr>) -> Vec<(ColumnId, Expr)> {

@@ -108,6 +108,29 @@ impl Clauses {
         has_aggregates || self.grouping.is_some() || self.having.is_some()
     }
 
+    /// True if the order of the rows of `FROM` can show in the result, other than among equal sort keys.
+    fn observes_order(&mut self) -> bool {
+        let is_used_by_call = self.expressions().iter().any(|expr| expr.observes_order());
+        is_used_by_call
+            || self.results.has_distinct_on()
+            || !(self.is_grouped() || self.results.is_sorted())
+    }
+
+    /// True if a result that can distinguish equal values is not itself a partition key of every window.
+    /// PostgreSQL does not move a condition on it into the query.
+    fn has_result_beside_partitions(&self) -> bool {
+        let results = self.results.fields.iter().map(|field| &field.expr);
+        let (windowed, plain): (Vec<_>, Vec<_>) = results.partition(|it| Special::Window.is_in(it));
+        let parts = windowed.into_iter().flat_map(Expr::walk);
+        let windows: Vec<_> = parts
+            .filter(|it| Special::of(it) == Some(Special::Window))
+            .collect();
+
+        let distinguishes = |result: &&Expr| result.walk().any(|it| it.ty.needs_key());
+        let is_beside = |result: &Expr| windows.iter().any(|it| !it.partition().contains(result));
+        plain.into_iter().filter(distinguishes).any(is_beside)
+    }
+
     /// Returns the keys of `ORDER BY`, of `GROUP BY` and of `DISTINCT`, in this order.
     fn keys(&self) -> Vec<Expr> {
         let mut keys: Vec<_> = self
@@ -148,11 +171,14 @@ impl Binder<'_> {
         let syntax = Syntax::of(select)?;
         let mut source = self.sources(syntax.from)?;
         source.scope.windows = syntax.windows.to_vec();
-        let (conditions, clauses) = self.within(source.scope, |binder| {
+        let (conditions, mut clauses) = self.within(source.scope, |binder| {
             let conditions = binder.where_clause(syntax.condition)?;
             Ok((conditions, binder.clauses(&syntax, order_by)?))
         })?;
 
+        if clauses.observes_order() {
+            source.plan = self.keep_subquery_order(source.plan);
+        }
         let filtered = self.then(source.plan, Node::Filter(conditions))?;
         self.plan_clauses(filtered, clauses)
     }
@@ -174,9 +200,14 @@ impl Binder<'_> {
         }
 
         // Window functions see the groups, and not the rows of set-returning functions.
+        let is_fenced = clauses.has_result_beside_partitions();
         keys.append(&mut clauses.window_keys);
         plan = self.plan_windows(plan, &mut clauses.expressions(), keys)?;
-        self.plan_results(plan, clauses.results, has_set_returning_key)
+        let mut relation = self.plan_results(plan, clauses.results, has_set_returning_key)?;
+        if is_fenced {
+            relation.plan = relation.plan.fenced();
+        }
+        Ok(relation)
     }
 
     /// Binds the conditions that `AND` joins in a `WHERE` clause.
@@ -199,16 +230,15 @@ impl Binder<'_> {
         Ok(conditions)
     }
 
-    /// Only here may a row be tested with `IN (SELECT ...)`, because NULL and false mean the same.
+    /// Here `IN (SELECT ...)` can be a join, because NULL and false mean the same.
     fn where_condition(&mut self, condition: &ast::Expr) -> Result<Expr> {
         if let ast::Expr::InSubquery {
             expr,
             subquery,
             negated: false,
         } = condition
-            && let ast::Expr::Tuple(row) = &**expr
         {
-            let bound = self.nested(|binder| binder.row_in_subquery(row, subquery))?;
+            let bound = self.nested(|binder| binder.in_condition(expr, subquery))?;
             forbid(&bound, Special::ALL, "WHERE")?;
             return Ok(bound);
         }
@@ -217,7 +247,7 @@ impl Binder<'_> {
 
     fn clauses(&mut self, syntax: &Syntax<'_>, order_by: &[ast::OrderByExpr]) -> Result<Clauses> {
         let mut results = Results::new(self.select_list(syntax.select_list)?);
-        let grouping = self.group_by(syntax.group_by, syntax.select_list, results.select_list())?;
+        let grouping = self.group_by(syntax.group_by, syntax.select_list, &mut results.fields)?;
         let having = syntax
             .having
             .map(|having| self.having(having))

@@ -281,6 +281,14 @@ impl Expr {
         }
     }
 
+    /// Returns the partition keys of a window function. Other expressions have none.
+    pub(crate) fn partition(&self) -> &[Expr] {
+        match &self.op {
+            Op::Window(window) => &self.args[..window.partition_count],
+            _ => &[],
+        }
+    }
+
     /// Returns this expression and all within it.
     pub(crate) fn walk(&self) -> impl Iterator<Item = &Expr> {
         let mut pending = vec![self];
@@ -300,8 +308,17 @@ impl Expr {
             .any(|expr| matches!(expr.op, Op::Call(function) if function.is_volatile))
     }
 
+    /// True if it calls a function whose result can depend on the order of the rows.
+    pub(crate) fn observes_order(&self) -> bool {
+        self.walk().any(|expr| match &expr.op {
+            Op::Aggregate(aggregate) => !aggregate.ignores_order(),
+            Op::Window(_) => true,
+            _ => false,
+        })
+    }
+
     /// True if some values of its columns could make the expression fail.
-    pub(super) fn may_fail(&self) -> bool {
+    pub(crate) fn may_fail(&self) -> bool {
         self.walk().any(|expr| expr.op.may_fail())
     }
 

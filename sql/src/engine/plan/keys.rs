@@ -6,7 +6,8 @@
 
 use std::sync::Arc;
 
-use super::{ColumnId, Comparison, Expr, JoinKind, Node, Op, Plan};
+use super::{ColumnId, Comparison, Direction, Expr, JoinKind, Node, Op, Plan};
+use crate::engine::functions::aggregate::Fold;
 use crate::engine::tables::Scan;
 use crate::engine::types::{Type, Value, Zone};
 
@@ -15,6 +16,11 @@ const REQUEST_KEYS_MAX: usize = 500;
 const REQUEST_BYTES_MAX: usize = 100 << 10;
 /// Each tag needs a request of its own.
 const TAGS_MAX: usize = 200;
+/// So does each name of which only the first event is read.
+const FIRST_EVENTS_MAX: usize = 1000;
+
+/// With more keys, a scan is read without them.
+pub(crate) const KEYS_MAX: usize = 10_000;
 
 const EQUALS_ANY: Op = Op::Quantified {
     comparison: Comparison::Equal,
@@ -59,26 +65,56 @@ fn array_and_element(condition: &Expr) -> Option<(&Expr, &Expr)> {
     }
 }
 
-/// How a join restricts a scan of the side that it reads second.
+/// How a join restricts a scan of the side that it reads second, or a filter the scan below it.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyTransfer {
-    /// The key of a row of the side that is read first.
+    /// The key of a row of the side that is read first. For a filter, the constant array of all keys.
     pub(crate) source: Expr,
     /// The column of the scan.
     pub(crate) column: ColumnId,
     /// The indexes of the inputs that lead from the second side to the scan.
     path: Vec<usize>,
+    key_type: Type,
     is_tag: bool,
     rows_per_key: u64,
+    /// If only the first row of each key is used, the order that decides which that is.
+    first_by: Option<Vec<(Expr, Direction)>>,
 }
 
 impl Plan {
-    /// For a join, returns the most selective keys that it can pass.
+    /// Returns the most selective keys that a join or a filter can pass to a scan.
     pub(crate) fn key_transfer(&self) -> Option<KeyTransfer> {
-        let (Node::Join { conditions, .. } | Node::GroupJoin { conditions, .. }) = &self.node
-        else {
+        match &self.node {
+            Node::Join { conditions, .. } | Node::GroupJoin { conditions, .. } => {
+                self.transfer_of_join(conditions)
+            }
+            Node::Filter(conditions) => {
+                let lists = conditions.iter().filter_map(|it| self.transfer_of_list(it));
+                lists.min_by_key(|transfer| transfer.rows_per_key)
+            }
+            _ => None,
+        }
+    }
+
+    /// For a filter of events, passes the names of an `IN` list that is too long for one request.
+    fn transfer_of_list(&self, condition: &Expr) -> Option<KeyTransfer> {
+        let (Node::Scan(scan), Op::In(keys)) = (&self.inputs[0].node, &condition.op) else {
             return None;
         };
+        let is_long = (REQUEST_KEYS_MAX..=KEYS_MAX).contains(&keys.len());
+        if !is_long || !scan.reads_events() || condition.args[0].ty != Type::Text {
+            return None;
+        }
+        let mut transfer = self.inputs[0].transfer_to_scan(&KeyCondition {
+            column: condition.args[0].as_column()?,
+            value: &condition.args[1],
+            is_element: false,
+        })?;
+        transfer.key_type = Type::Text;
+        Some(transfer)
+    }
+
+    fn transfer_of_join(&self, conditions: &[Expr]) -> Option<KeyTransfer> {
         let kept = self.kept_side();
         let streamed = &self.inputs[1 - kept];
         if !self.drops_unmatched(streamed) {
@@ -90,22 +126,43 @@ impl Plan {
             !key.value.is_volatile() && key.value.columns().is_subset(&available)
         };
         let keys = conditions.iter().flat_map(KeyCondition::readings);
-        keys.filter(is_known)
-            .filter_map(|key| streamed.transfer_to_scan(&key))
-            .min_by_key(|transfer| transfer.rows_per_key)
+        let transfers = keys
+            .filter(is_known)
+            .filter_map(|key| streamed.transfer_to_scan(&key));
+        let mut best = transfers.min_by_key(|transfer| transfer.rows_per_key)?;
+        if kept == 0 && conditions.len() == 1 && best.path.is_empty() {
+            best.first_by = self.order_of_first_match();
+        }
+        Some(best)
+    }
+
+    /// For a scalar subquery with `LIMIT 1`, returns its order.
+    fn order_of_first_match(&self) -> Option<Vec<(Expr, Direction)>> {
+        let Node::GroupJoin { aggregates, .. } = &self.node else {
+            return None;
+        };
+        let [(_, call)] = &aggregates[..] else {
+            return None;
+        };
+        match &call.op {
+            Op::Aggregate(first) if first.fold == Fold::First => {
+                let keys = call.args[2..].iter().cloned();
+                Some(keys.zip(first.order.iter().copied()).collect())
+            }
+            _ => None,
+        }
     }
 
     /// True if those rows of an input of this join that have no match do not affect its result.
     pub(super) fn drops_unmatched(&self, input: &Plan) -> bool {
-        let is_first = std::ptr::eq(input, &self.inputs[0]);
+        let other = usize::from(std::ptr::eq(input, &self.inputs[0]));
         match self.node {
-            Node::Join { kind, .. } => match kind {
-                JoinKind::Inner => true,
-                JoinKind::Left => !is_first,
-                JoinKind::Right => is_first,
-                JoinKind::Full => false,
-            },
-            _ => !is_first,
+            Node::Join { kind, .. } => !kind.pads(other),
+            Node::GroupJoin {
+                requires_match: true,
+                ..
+            } => !self.calls_for_each_row(),
+            _ => other == 0,
         }
     }
 
@@ -127,8 +184,10 @@ impl Plan {
             source: key.value.clone(),
             column,
             path,
+            key_type: key.value.ty,
             is_tag: key.is_element,
             rows_per_key: scan.rows_per_key(column)?,
+            first_by: None,
         })
     }
 
@@ -142,6 +201,7 @@ impl Plan {
         let source = match &self.node {
             Node::Filter(_)
             | Node::Sort(_)
+            | Node::Number(_)
             | Node::Expand { .. }
             | Node::GroupJoin { .. }
             | Node::Lateral { .. } => column,
@@ -162,20 +222,15 @@ impl Plan {
     /// Returns the input of a join that has a column, unless the join may pad that input with NULL.
     fn unpadded_side(&self, kind: JoinKind, column: ColumnId) -> Option<usize> {
         let side = usize::from(self.inputs[1].outputs().contains(&column));
-        match (kind, side) {
-            (JoinKind::Inner, _) | (JoinKind::Left, 0) | (JoinKind::Right, 1) => Some(side),
-            _ => None,
-        }
+        if kind.pads(side) { None } else { Some(side) }
     }
 }
 
 /// True if a window function is partitioned by a column.
-fn is_partition(call: &Expr, column: ColumnId) -> bool {
-    let Op::Window(window) = &call.op else {
-        return false;
-    };
-    let partition = &call.args[..window.partition_count];
-    partition.iter().any(|key| key.as_column() == Some(column))
+pub(super) fn is_partition(call: &Expr, column: ColumnId) -> bool {
+    call.partition()
+        .iter()
+        .any(|key| key.as_column() == Some(column))
 }
 
 impl KeyTransfer {
@@ -188,27 +243,52 @@ impl KeyTransfer {
         let Node::Scan(scan) = &mut leaf.node else {
             unreachable!("the path leads to a scan")
         };
-        if !scan.reads_events() || self.source.ty != Type::Text {
+        if !scan.reads_events() || self.key_type != Type::Text {
             scan.push_condition(&self.is_any_of(keys), zone);
             return;
         }
 
         // Read the events with several requests, of which no two return the same event.
         let columns = scan.columns.clone();
+        let is_ordered = scan.is_ordered();
         let requests = if self.is_tag {
             self.requests_by_tag(scan, keys, zone)
         } else {
-            self.requests_by_names(scan, keys, zone)
+            let for_first = self.requests_for_first_events(scan, keys, zone);
+            for_first.or_else(|| self.requests_by_names(scan, keys, zone))
         };
         match requests {
             None => {}
             Some(mut inputs) if inputs.len() == 1 => *leaf = inputs.remove(0),
+            // Each request would have the order, but not their sequence.
+            Some(_) if is_ordered => {}
             Some(inputs) => {
                 let sources = vec![columns.clone(); inputs.len()];
                 let node = Node::Union { columns, sources };
                 *leaf = Plan { node, inputs };
             }
         }
+    }
+
+    /// Reads one event for each name, if no other is used and the node can find it.
+    fn requests_for_first_events(
+        &self,
+        scan: &Scan,
+        names: &[Value<'static>],
+        zone: Zone,
+    ) -> Option<Vec<Plan>> {
+        let order = self.first_by.as_ref()?;
+        if names.len() > FIRST_EVENTS_MAX || scan.is_ordered() {
+            return None;
+        }
+        let request = |name| {
+            let mut scan = narrowed(scan, &self.is_any_of(name), zone)?;
+            if !scan.push_order_and_limit(order, Some(1)) {
+                return None;
+            }
+            Some(Plan::of_scan(scan))
+        };
+        names.chunks(1).map(request).collect()
     }
 
     fn requests_by_names(
@@ -219,7 +299,7 @@ impl KeyTransfer {
     ) -> Option<Vec<Plan>> {
         let longest = names.iter().map(|name| name.str().len()).max()?;
         let count = (REQUEST_BYTES_MAX / longest.max(1)).clamp(1, REQUEST_KEYS_MAX);
-        let request = |names| narrowed(scan, &self.is_any_of(names), zone);
+        let request = |names| narrowed(scan, &self.is_any_of(names), zone).map(Plan::of_scan);
         names.chunks(count).map(request).collect()
     }
 
@@ -237,7 +317,7 @@ impl KeyTransfer {
         let mut lacks_earlier = Vec::new();
         for tag in tags {
             let has_tag = self.has_tag(tag);
-            let request = narrowed(scan, &has_tag, zone)?;
+            let request = Plan::of_scan(narrowed(scan, &has_tag, zone)?);
             requests.push(request.then(Node::Filter(lacks_earlier.clone())));
             lacks_earlier.push(has_tag.negated_if(true));
         }
@@ -245,7 +325,7 @@ impl KeyTransfer {
     }
 
     fn is_any_of(&self, values: &[Value<'static>]) -> Expr {
-        let ty = self.source.ty;
+        let ty = self.key_type;
         let keys = Arc::new(values.iter().map(Value::key).collect());
         let array_type = ty.array().unwrap_or(Type::Unknown);
         let array = Expr::constant(Value::Array(values.into()), array_type);
@@ -260,10 +340,10 @@ impl KeyTransfer {
 }
 
 /// Returns a copy of a scan with a further condition, if the node evaluates all of it.
-fn narrowed(scan: &Scan, condition: &Expr, zone: Zone) -> Option<Plan> {
-    let mut scan = Box::new(scan.clone());
+fn narrowed(scan: &Scan, condition: &Expr, zone: Zone) -> Option<Scan> {
+    let mut scan = scan.clone();
     if !scan.push_condition(condition, zone) {
         return None;
     }
-    Some(Plan::leaf(Node::Scan(scan)))
+    Some(scan)
 }

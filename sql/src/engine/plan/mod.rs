@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 pub(crate) use self::evaluate::Row;
 pub(crate) use self::explain::Explainer;
 pub(crate) use self::expr::{Comparison, Correlated, Expr, Modifier, Op, WindowUse};
-pub(crate) use self::keys::KeyTransfer;
+pub(crate) use self::keys::{KEYS_MAX, KeyTransfer};
 pub(crate) use self::optimize::Optimizer;
 use super::tables::Scan;
 use super::types::{Type, Value};
@@ -107,6 +107,8 @@ pub(crate) enum Node {
         guard: Option<Expr>,
         conditions: Vec<Expr>,
         aggregates: Vec<(ColumnId, Expr)>,
+        /// True if a filter above drops the rows without a match, as that of `EXISTS` does.
+        requires_match: bool,
     },
     /// Joins each row of the first input with the rows that the second returns for it. The second
     /// uses the columns of the first, and is optimized only when their values are known.
@@ -128,6 +130,8 @@ pub(crate) enum Node {
         keeps_empty: bool,
     },
     Sort(Vec<(Expr, Direction)>),
+    /// Adds a column that increases from row to row. Only a sort reads it, so it may have gaps.
+    Number(ColumnId),
     /// NULL means no offset, or no limit.
     Limit {
         offset: Expr,
@@ -154,6 +158,18 @@ pub(crate) enum JoinKind {
     Left,
     Right,
     Full,
+}
+
+impl JoinKind {
+    /// True if the join may replace a row of the input with this index by NULL.
+    pub(crate) fn pads(self, input: usize) -> bool {
+        match self {
+            JoinKind::Inner => false,
+            JoinKind::Left => input == 1,
+            JoinKind::Right => input == 0,
+            JoinKind::Full => true,
+        }
+    }
 }
 
 /// The direction of a sort key.
@@ -201,6 +217,10 @@ impl Plan {
         }
     }
 
+    pub(crate) fn of_scan(scan: Scan) -> Plan {
+        Plan::leaf(Node::Scan(Box::new(scan)))
+    }
+
     /// Returns a plan for one row without columns.
     pub(crate) fn unit() -> Plan {
         Plan::leaf(Node::Values {
@@ -233,6 +253,14 @@ impl Plan {
     pub(crate) fn limited(self, count: Expr) -> Plan {
         let offset = Expr::null(Type::Int8);
         self.then(Node::Limit { offset, count })
+    }
+
+    /// Keeps conditions from moving into the plan if they could tell apart the rows of one of its groups.
+    pub(crate) fn fenced(self) -> Plan {
+        if self.any(&Node::merges_different_values) {
+            return self.limited(Expr::null(Type::Int8));
+        }
+        self
     }
 
     /// Replaces the plan by its first input.
@@ -334,6 +362,11 @@ impl Plan {
             && matches!(&self.inputs[0].node, Node::Values { columns, .. } if columns.is_empty())
     }
 
+    /// True for a [`Node::GroupJoin`] whose second input is a function of the rows of the first.
+    pub(crate) fn calls_for_each_row(&self) -> bool {
+        !self.inputs[1].free_columns().is_empty()
+    }
+
     pub(crate) fn any(&self, test: &impl Fn(&Node) -> bool) -> bool {
         test(&self.node) || self.inputs.iter().any(|input| input.any(test))
     }
@@ -355,6 +388,7 @@ macro_rules! expressions {
                 guard,
                 conditions,
                 aggregates,
+                requires_match: _,
             } => guard
                 .$iter()
                 .chain(conditions)
@@ -369,6 +403,7 @@ macro_rules! expressions {
             Node::Sort(keys) => keys.$iter().map(|(expr, _)| expr).collect(),
             Node::Limit { offset, count } => vec![offset, count],
             Node::Stored { .. }
+            | Node::Number(_)
             | Node::Lateral { .. }
             | Node::Union { .. }
             | Node::Recursive { .. } => Vec::new(),
@@ -385,10 +420,24 @@ impl Node {
         expressions!(self, iter_mut)
     }
 
+    /// True if it has groups or partitions whose keys can be equal and yet differ, like 1.0 and 1.00.
+    fn merges_different_values(&self) -> bool {
+        let needs_key = |key: &Expr| key.ty.needs_key();
+        match self {
+            Node::Aggregate { keys, .. } => keys.iter().map(|(_, key)| key).any(needs_key),
+            Node::Window(calls) => calls
+                .iter()
+                .flat_map(|(_, call)| call.partition())
+                .any(needs_key),
+            _ => false,
+        }
+    }
+
     /// Returns the columns that this operator adds.
     pub(crate) fn defined(&self) -> Vec<ColumnId> {
         match self {
             Node::Scan(scan) => scan.columns.clone(),
+            Node::Number(column) => vec![*column],
             Node::Values { columns, .. }
             | Node::Stored { columns, .. }
             | Node::Union { columns, .. }

@@ -1,9 +1,16 @@
 //! Moves conditions toward the tables, and offers them to the scans.
 //!
 //! A condition moves below an operator only if that changes no result. A volatile one never moves.
+//!
+//! There is one exception, as in PostgreSQL: a condition on the keys of groups or partitions moves below
+//! them even if it distinguishes equal values, such as 1.0 and 1.00. Where PostgreSQL would not move it, the
+//! binder has [fenced](Plan::fenced) the plan.
 
 use super::joins::{add_common_conditions, flatten, join_in_order};
-use super::{ColumnId, ColumnSet, Expr, JoinKind, Node, Optimizer, Plan};
+use super::keys::is_partition;
+use super::{ColumnId, ColumnSet, Expr, JoinKind, Node, Op, Optimizer, Plan};
+use crate::engine::functions::aggregate::Fold;
+use crate::engine::types::Value;
 
 /// A condition is not moved if replacing its columns by their definitions would add more operations.
 const GROWTH_MAX: usize = 200;
@@ -23,6 +30,15 @@ impl Optimizer<'_> {
             Node::Scan(scan) if self.context.settings.pushdown => {
                 conditions.retain(|condition| !scan.push_condition(condition, self.context.zone()));
             }
+            Node::GroupJoin {
+                aggregates,
+                requires_match,
+                ..
+            } => {
+                *requires_match = conditions
+                    .iter()
+                    .any(|it| self.fails_without_match(it, aggregates));
+            }
             _ => {}
         }
 
@@ -35,6 +51,20 @@ impl Optimizer<'_> {
         // Conditions that cannot fail come first, because they may protect the others.
         conditions.sort_by_key(Expr::may_fail);
         plan.then(Node::Filter(conditions))
+    }
+
+    /// True if a condition cannot hold for a row whose subquery has aggregated no rows.
+    fn fails_without_match(&self, condition: &Expr, aggregates: &[(ColumnId, Expr)]) -> bool {
+        let mut condition = condition.clone();
+        for (id, call) in aggregates {
+            let is_count = matches!(&call.op, Op::Aggregate(it) if it.fold == Fold::Count);
+            let result = if is_count { Value::Int(0) } else { Value::Null };
+            condition.replace_column(*id, &Op::Constant(result));
+        }
+        self.fold(&mut condition);
+        condition
+            .as_constant()
+            .is_some_and(|value| !value.is_true())
     }
 
     /// Filters the inputs of a tree of inner joins, and then orders them by what is left of each.
@@ -59,8 +89,13 @@ fn take_for_inputs(plan: &mut Plan, conditions: &mut Vec<Expr>) -> Vec<Vec<Expr>
     match &mut plan.node {
         Node::Compute(definitions) => vec![take_substituted(conditions, definitions)],
         Node::Aggregate { keys, .. } if !keys.is_empty() => vec![take_on_keys(conditions, keys)],
+        Node::Window(_) => vec![take_within(conditions, &shared_partition(plan))],
         Node::Union { columns, sources } => take_for_union(conditions, columns, sources),
-        Node::Sort(_) | Node::Expand { .. } | Node::GroupJoin { .. } | Node::Lateral { .. } => {
+        Node::Sort(_)
+        | Node::Number(_)
+        | Node::Expand { .. }
+        | Node::GroupJoin { .. }
+        | Node::Lateral { .. } => {
             vec![take_within(conditions, &plan.inputs[0].outputs())]
         }
         Node::Join {
@@ -72,12 +107,21 @@ fn take_for_inputs(plan: &mut Plan, conditions: &mut Vec<Expr>) -> Vec<Vec<Expr>
 }
 
 fn take_on_keys(conditions: &mut Vec<Expr>, keys: &[(ColumnId, Expr)]) -> Vec<Expr> {
-    // A condition could distinguish 1.0 from 1.00, which are in one group.
-    let plain_keys = keys.iter().filter(|(_, key)| !key.ty.needs_key());
-    let mut movable = take_within(conditions, &plain_keys.map(|(id, _)| *id).collect());
+    let mut movable = take_within(conditions, &keys.iter().map(|(id, _)| *id).collect());
     let moved = take_substituted(&mut movable, keys);
     conditions.extend(movable);
     moved
+}
+
+/// Returns the columns by which this window and all directly below it are partitioned.
+fn shared_partition(window: &Plan) -> ColumnSet {
+    let mut shared = window.inputs[0].outputs();
+    let mut plan = window;
+    while let Node::Window(calls) = &plan.node {
+        shared.retain(|column| calls.iter().all(|(_, call)| is_partition(call, *column)));
+        plan = &plan.inputs[0];
+    }
+    shared
 }
 
 fn take_for_union(
