@@ -6,7 +6,7 @@ import psycopg
 import pytest
 import sqlalchemy
 from kurrentdbclient import NewEvent, StreamState
-from support import Deployment
+from support import FULL, Deployment
 
 
 def read_statements(name):
@@ -122,7 +122,7 @@ def test_sqlalchemy_finds_what_it_finds_in_postgresql(ours, postgres):
 
 def test_odbc_lists_columns_and_keys_among_many_projections():
     with Deployment(nodes=1, tls=False) as node, node.start_sql() as server, server.connect() as connection:
-        for name in ["departures", *(f"other{number}" for number in range(47))]:
+        for name in ["departures", *(f"other{number}" for number in range(47 if FULL else 7))]:
             node.annals("projection", "create", name, "--file", "-", stdin=SCRIPT)
         columns = connection.execute(STATEMENTS["psqlODBC: SQLColumns"]).fetchall()
         assert [row[2] for row in columns] == ["partition", "status", "delay", "state", "as_of"]
