@@ -47,8 +47,10 @@ MARKERS = """data metadata type stream correlation stream_metadata snapshot dele
     halt""".split()
 
 # The parts of a response that change by themselves: a caught-up message with its time, the debug output of grpcio,
-# random ids and tokens, and positions and times as varints and as text.
-VARYING = re.compile(rb"(?s)^\x42.\x0a.*|debug_error_string.*|[0-9a-f-]{32,}|[\x80-\xff]+[\x00-\x7f]|\d+")
+# random ids and tokens, the time of a scan's snapshot, and positions and times as varints and as text.
+VARYING = re.compile(
+    rb"(?s)^\x42.\x0a.*|debug_error_string.*|[0-9a-f-]{32,}|\x11.{8}(?=\x19)|[\x80-\xff]+[\x00-\x7f]|\d+"
+)
 
 # What protects the secrets, and the credentials of the account.
 SCENES = [
