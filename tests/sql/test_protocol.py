@@ -29,6 +29,10 @@ ODD_TEXT = r"""SELECT * FROM (VALUES (1, ''), (2, NULL), (3, E'a\tb\nc\r\\,"|;''
 # Each item is one Query message, or messages that end with one Sync.
 SCRIPTS = {
     "types as text": [TYPES, "SET TIME ZONE 'America/New_York'", TYPES],
+    "an interval as the time zone": [
+        f"SET TIME ZONE INTERVAL '{offset}' HOUR TO MINUTE; SELECT '2026-01-31 10:00Z'::timestamptz"
+        for offset in ("+00:00", "+05:30", "-00:30", "-08:00")
+    ],
     "types in binary": [parse(TYPES) + bind(results=[BINARY]) + describe("P") + execute() + SYNC],
     "empty statements": ["", " ; -- nothing", parse("") + bind() + describe("P") + execute() + SYNC],
     "several statements": ["SELECT 1; SELECT ';' AS a;; SELECT 3", "SELECT 1; SELEC 2", "SELECT 1; FETCH c; SELECT 3"],

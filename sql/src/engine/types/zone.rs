@@ -34,6 +34,16 @@ impl Zone {
         }
     }
 
+    /// Parses an interval such as `+02:00`. Unlike in the name of a zone, a positive one is east of UTC.
+    pub(crate) fn from_interval(text: &str) -> Result<Zone> {
+        let is_hours_and_minutes = text.matches(':').count() == 1;
+        match parse_offset(text) {
+            Some(east) if is_hours_and_minutes => Ok(Zone::Fixed(east)),
+            _ => Err(Error::unsupported("this interval as a time zone")
+                .with_hint("Write a sign, hours and minutes, such as '+02:00'.")),
+        }
+    }
+
     /// Parses the operand of `AT TIME ZONE`.
     pub(crate) fn parse_operand(name: &str) -> Result<Zone> {
         Zone::unambiguous(name)

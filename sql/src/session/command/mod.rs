@@ -9,7 +9,7 @@ use postgres_types::Type;
 
 use self::tokens::Tokens;
 use crate::engine::catalog;
-use crate::engine::{self, Error, Statement};
+use crate::engine::{self, Error, Statement, Zone};
 use crate::protocol::Format;
 use crate::protocol::copy::CopyFormat;
 
@@ -329,12 +329,17 @@ fn set(tokens: &mut Tokens<'_>) -> Result<Command, Error> {
     if !(tokens.accept("to") || tokens.accept("=") || has_own_syntax) {
         return Err(tokens.unexpected());
     }
+    let value = variable_value(tokens, &name)?;
+    Ok(Command::Set { name, value, scope })
+}
+
+/// Reads the value of a `SET` statement. `None` means the default.
+fn variable_value(tokens: &mut Tokens<'_>, name: &str) -> Result<Option<String>, Error> {
     if tokens.accept("default") || (name == "timezone" && tokens.accept("local")) {
-        return Ok(Command::Set {
-            name,
-            value: None,
-            scope,
-        });
+        return Ok(None);
+    }
+    if name == "timezone" && tokens.accept("interval") {
+        return zone_from_interval(tokens).map(Some);
     }
 
     let mut values = Vec::new();
@@ -346,11 +351,14 @@ fn set(tokens: &mut Tokens<'_>) -> Result<Command, Error> {
             value
         });
     }
-    Ok(Command::Set {
-        name,
-        value: Some(values.join(", ")),
-        scope,
-    })
+    Ok(Some(values.join(", ")))
+}
+
+/// Reads the rest of `INTERVAL '+02:00' HOUR TO MINUTE`, and returns the name of that time zone.
+fn zone_from_interval(tokens: &mut Tokens<'_>) -> Result<String, Error> {
+    let offset = tokens.string().ok_or_else(|| tokens.unexpected())?;
+    tokens.accept("hour to minute");
+    Ok(Zone::from_interval(&offset)?.name())
 }
 
 fn variable_name(tokens: &mut Tokens<'_>) -> Result<String, Error> {

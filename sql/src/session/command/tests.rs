@@ -44,6 +44,10 @@ fn each_spelling_of_set_names_a_variable_a_value_and_a_scope() {
         ("SET TIME ZONE 'UTC'", ("timezone", Some("UTC"), Session)),
         ("SET TIME ZONE LOCAL", ("timezone", None, Session)),
         (
+            "SET TIME ZONE INTERVAL '+05:30' HOUR TO MINUTE",
+            ("timezone", Some("<+05:30>-05:30"), Session),
+        ),
+        (
             "SET search_path = 'A b', public",
             ("search_path", Some("\"A b\", public"), Session),
         ),
