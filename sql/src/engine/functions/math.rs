@@ -45,6 +45,7 @@ fn register_integers(r: &mut Registry) {
         r.scalar("|", &[ty, ty], ty, |a| {
             Ok(Value::Int(a[0].int() | a[1].int()))
         });
+        r.scalar(">>", &[ty, Int4], ty, shift_right);
         r.scalar("+", &[ty], ty, |a| Ok(a[0].to_static()));
         r.scalar("-", &[ty], ty, |a| integer(a[0].int().checked_neg(), a.ty));
         r.scalar("abs", &[ty], ty, |a| {
@@ -208,6 +209,16 @@ fn register_angles(r: &mut Registry) {
     r.scalar("atan2", &[Float8, Float8], Float8, |a| {
         Ok(Value::Float(a[0].float().atan2(a[1].float())))
     });
+}
+
+/// PostgreSQL leaves the result to the processor if the count is negative, or not below the width.
+fn shift_right(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let width = if arguments.ty == Int8 { 64 } else { 32 };
+    let count = arguments[1].int();
+    if !(0..width).contains(&count) {
+        return Err(Error::unsupported(format!("a shift by {count} bits")));
+    }
+    Ok(Value::Int(arguments[0].int() >> count))
 }
 
 fn divisor(arguments: &Arguments<'_>) -> Result<i64> {
