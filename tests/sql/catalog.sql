@@ -341,6 +341,31 @@ SELECT repeat('é', 40)::name, 'abc'::"char", ''::"char", 'abc'::varchar(2), tru
   'r'::"char" IN ('row', 'x'), '12'::name::int, nullif('a'::name, 'b'), pg_typeof(current_user), pg_typeof(NULL),
   current_schemas(true), ARRAY['a'] || NULL::text[] || ARRAY['b'], 16777217::float4, array_to_string(ARRAY[true], ',')
 
+-- TypeORM: types with quotes and a schema
+SELECT '"pg_catalog"."text"'::regtype, 'PG_CATALOG . "_int8"'::regtype, '"char"'::regtype, 'pg_catalog.char'::regtype,
+  'char'::regtype, to_regtype('"TEXT"'), to_regtype('"integer"'), to_regtype('pg_catalog.integer'), to_regtype('public.text')
+
+-- JDBC and Ibis: temporary schemas
+SELECT pg_my_temp_schema(), pg_is_other_temp_schema(2200), pg_char_to_encoding('UTF8')
+
+-- Sequelize: tables by their statistics
+SELECT schemaname, relname, relid::regclass FROM pg_statio_all_tables WHERE relname = 'departures' ORDER BY 1
+
+-- Drizzle: indexes by their statistics
+SELECT relid::regclass, indexrelid::regclass, schemaname, relname, indexrelname FROM pg_stat_user_indexes
+WHERE relname = 'departures' ORDER BY schemaname, indexrelname
+
+-- pgcli: the types of functions
+SELECT 'trigger'::regtype, count(coalesce(proallargtypes::regtype[], proargtypes::regtype[])::text[]) FROM pg_proc
+WHERE pronamespace = 2200
+
+-- jOOQ: domains
+SELECT name, information_schema._pg_char_max_length(id, -1), information_schema._pg_numeric_precision(id, -1),
+  information_schema._pg_numeric_scale(id, -1), information_schema._pg_datetime_precision(id, -1),
+  array_append(NULL::text[], name), array_append(ARRAY[name], NULL)
+FROM unnest('{int2,int4,int8,float4,float8,numeric,varchar,date,time,timestamp,timestamptz,interval}'::text[]) name,
+  LATERAL (SELECT name::regtype::oid) t (id) ORDER BY name
+
 -- what the caller may do
 SELECT has_table_privilege('events', 'select'), has_table_privilege(current_user, 'events'::regclass, 'SELECT'),
   has_column_privilege('events', 'stream', 'select'), has_schema_privilege(2200, 'usage'),

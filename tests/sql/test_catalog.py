@@ -172,6 +172,8 @@ def test_every_table_can_be_read_and_has_the_columns_of_postgresql(ours, postgre
         ("SELECT count(*) FROM (SELECT set_config('application_name', 'a', false)) unused", "0A000"),
         ("SELECT set_config('TimeZone', 'Nowhere', false)", "22023"),
         ("SELECT concat(indkey) FROM pg_index", "0A000"),
+        ("SELECT indclass::regtype[] FROM pg_index", "0A000"),
+        ("SELECT information_schema._pg_numeric_scale(1700, 655366)", "0A000"),
         ("SELECT indkey::int2[] = conkey FROM pg_index, pg_constraint", "42883"),
         ("SELECT 'events'::regclass = 'events'", "22P02"),
         ("SELECT ' '::char", "0A000"),

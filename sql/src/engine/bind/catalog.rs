@@ -10,7 +10,7 @@ use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::Function;
 use crate::engine::plan::{Expr, Modifier, Node, Op, Program};
 use crate::engine::tables::Definition;
-use crate::engine::types::system::REGCLASS;
+use crate::engine::types::system::{REGCLASS, REGTYPE};
 use crate::engine::types::{System, Type};
 
 impl Binder<'_> {
@@ -118,6 +118,8 @@ pub(super) fn one_based(expr: Expr) -> Expr {
 /// Returns the type that results from an explicit cast. A vector keeps its first index as an array.
 pub(super) fn cast_result(source: Type, written: Type) -> Type {
     match (source.zero_based_element(), written) {
+        // This cast fails for a vector that has any element, and so a first index.
+        (Some(_), Type::Array(&REGTYPE)) => written,
         (Some(_), Type::Array(element)) => Type::System(System::FromZero(element)),
         _ => written,
     }

@@ -275,7 +275,7 @@ fn path_of(name: &ast::ObjectName) -> Result<Vec<String>> {
 /// Returns the name of a function, a type or a collation, without its schema.
 fn builtin_name(name: &ast::ObjectName) -> Result<String> {
     let path = path_of(name)?.join(".");
-    let schema = if path.ends_with("._pg_expandarray") {
+    let schema = if path.contains("._pg_") {
         "information_schema."
     } else {
         "pg_catalog."

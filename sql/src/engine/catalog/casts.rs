@@ -6,7 +6,9 @@ use super::names::{parse_identifiers, quote_identifier};
 use super::objects::{Class, SCHEMAS};
 use super::{Catalog, types};
 use crate::engine::error::{Error, Result, code, excerpt};
-use crate::engine::types::system::{OID, REGCLASS, REGNAMESPACE, REGPROC, REGROLE, REGTYPE};
+use crate::engine::types::system::{
+    OID, OID_VECTOR, REGCLASS, REGNAMESPACE, REGPROC, REGROLE, REGTYPE,
+};
 use crate::engine::types::{System, Type, Value, Zone, cast};
 
 impl Catalog {
@@ -25,6 +27,10 @@ impl Catalog {
         } else if target.is_string() {
             cast::parse(&self.text_of(&value, source, zone)?, target, zone)
         } else if let Value::Array(elements) = &value {
+            // The result could not keep the vector's first index, which is 0.
+            if source == OID_VECTOR && target == Type::Array(&REGTYPE) && !elements.is_empty() {
+                return Err(Error::unsupported("a cast of an oidvector to regtype[]"));
+            }
             self.cast_elements(elements, source.innermost(), target.innermost(), zone)
         } else {
             cast::apply(value, target, zone)

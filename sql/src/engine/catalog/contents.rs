@@ -273,6 +273,9 @@ fn add_table_rows(rows: &mut Builder<'_>, table: &Class) {
         "pg_tables" => {
             row!(rows, schemaname: schema, tablename: name, tableowner: OWNER.1, hasindexes: table.has_indexes)
         }
+        "pg_statio_all_tables" if schema != "information_schema" => {
+            row!(rows, relid: table.oid, schemaname: schema, relname: name)
+        }
         "tables" => {
             let kind = if is_system_schema(schema) {
                 "VIEW"
@@ -329,6 +332,9 @@ fn add_index_rows(rows: &mut Builder<'_>, class: &Class, index: &Index) {
         }
         "pg_indexes" => {
             row!(rows, schemaname: schema, tablename: table, indexname: name, indexdef: class.index_definition(false))
+        }
+        "pg_stat_user_indexes" => {
+            row!(rows, relid: index.table_oid, indexrelid: class.oid, schemaname: schema, relname: table, indexrelname: name)
         }
         _ if !index.is_primary => {}
         "pg_constraint" => {

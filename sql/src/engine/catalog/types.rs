@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use postgres_types::{Kind, Type};
 
+use super::names::parse_identifiers;
 use crate::engine::error::{Error, Result};
 
 /// A row of `pg_type`.
@@ -107,25 +108,27 @@ pub(crate) fn type_by_name(text: &str) -> Result<Type> {
             "the modifier of the type {text:.100}"
         )));
     }
-    let lower = text.to_ascii_lowercase();
-    let name = match lower.strip_prefix("pg_catalog.") {
-        // Only the keyword `char` means `character`.
-        Some("char") => "\"char\"",
-        Some(name) => name,
-        None => &lower,
+    let ty = with_sql_name(text).or_else(|| with_catalog_name(text));
+    ty.ok_or_else(|| Error::new("42704", format!("type \"{text:.100}\" does not exist")))
+}
+
+/// Finds a type by keywords such as `double precision`. They have neither quotes nor a schema.
+fn with_sql_name(text: &str) -> Option<Type> {
+    let mut names = SQL_NAMES.iter();
+    let (_, ty) = names.find(|(name, _)| name.eq_ignore_ascii_case(text) && !name.contains('"'))?;
+    Some(ty.clone())
+}
+
+/// Finds a type by its name in `pg_type`, which may have quotes and a schema.
+fn with_catalog_name(text: &str) -> Option<Type> {
+    let path = parse_identifiers(text)?;
+    let name = match &path[..] {
+        [name] => name,
+        [schema, name] if schema == "pg_catalog" => name,
+        _ => return None,
     };
-    let sql_type = SQL_NAMES
-        .iter()
-        .find(|(candidate, _)| *candidate == name)
-        .map(|(_, ty)| ty);
-    let ty = sql_type.or_else(|| {
-        TYPES
-            .iter()
-            .map(|info| &info.ty)
-            .find(|ty| ty.name() == name.trim_matches('"'))
-    });
-    ty.cloned()
-        .ok_or_else(|| Error::new("42704", format!("type \"{text:.100}\" does not exist")))
+    let info = TYPES.iter().find(|info| info.ty.name() == name)?;
+    Some(info.ty.clone())
 }
 
 /// Returns the name of a type as `format_type` does.

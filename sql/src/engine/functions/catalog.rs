@@ -26,6 +26,7 @@ const NULL: Scalar = |_| Ok(Value::Null);
 pub(super) fn register(registry: &mut Registry) {
     register_session(registry);
     register_names(registry);
+    register_precisions(registry);
     register_tables(registry);
     register_missing_objects(registry);
     register_arrays(registry);
@@ -50,6 +51,16 @@ fn register_session(r: &mut Registry) {
     r.scalar("pg_encoding_to_char", &[Int4], NAME, |a| match a[0].int() {
         UTF8 => Ok(Value::text("UTF8")),
         _ => Err(Error::unsupported("an encoding other than UTF8")),
+    });
+    r.scalar("pg_char_to_encoding", &[NAME], Int4, |a| match a[0].str() {
+        "UTF8" | "utf8" => Ok(Value::Int(UTF8)),
+        _ => Err(Error::unsupported("an encoding other than UTF8")),
+    });
+
+    // No session has a schema for temporary tables.
+    r.scalar("pg_my_temp_schema", &[], OID, |_| Ok(Value::Int(0)));
+    r.scalar("pg_is_other_temp_schema", &[OID], Bool, |_| {
+        Ok(Value::Bool(false))
     });
 }
 
@@ -88,6 +99,46 @@ fn register_names(r: &mut Registry) {
     ] {
         r.scalar(name, &[OID], Bool, |_| Ok(Value::Bool(true)));
     }
+}
+
+/// The functions of `information_schema` that describe a type with a modifier.
+fn register_precisions(r: &mut Registry) {
+    r.scalar("_pg_char_max_length", &[OID, Int4], Int4, |a| {
+        unmodified_type(a).map(|_| Value::Null)
+    });
+    r.scalar("_pg_numeric_precision", &[OID, Int4], Int4, |a| {
+        Ok(match unmodified_type(a)? {
+            Some(WireType::INT2) => Value::Int(16),
+            Some(WireType::INT4) => Value::Int(32),
+            Some(WireType::INT8) => Value::Int(64),
+            Some(WireType::FLOAT4) => Value::Int(24),
+            Some(WireType::FLOAT8) => Value::Int(53),
+            _ => Value::Null,
+        })
+    });
+    r.scalar("_pg_numeric_scale", &[OID, Int4], Int4, |a| {
+        Ok(match unmodified_type(a)? {
+            Some(WireType::INT2 | WireType::INT4 | WireType::INT8) => Value::Int(0),
+            _ => Value::Null,
+        })
+    });
+    r.scalar("_pg_datetime_precision", &[OID, Int4], Int4, |a| {
+        Ok(match unmodified_type(a)? {
+            Some(WireType::DATE) => Value::Int(0),
+            Some(WireType::TIME | WireType::TIMETZ | WireType::INTERVAL) => Value::Int(6),
+            Some(WireType::TIMESTAMP | WireType::TIMESTAMPTZ) => Value::Int(6),
+            _ => Value::Null,
+        })
+    });
+}
+
+/// Returns the type whose OID is the first argument. The second must be -1, for no modifier.
+fn unmodified_type(arguments: &Arguments<'_>) -> Result<Option<WireType>> {
+    if arguments[1].int() != -1 {
+        return Err(Error::unsupported("a type modifier"));
+    }
+    let oid = u32::try_from(arguments[0].int()).ok();
+    Ok(oid.and_then(WireType::from_oid))
 }
 
 fn register_tables(r: &mut Registry) {
@@ -162,10 +213,13 @@ fn register_missing_objects(r: &mut Registry) {
     });
 }
 
-/// The functions that show the first index of an array, and `||`, with which psql joins options.
+/// The functions that show the first index of an array, and those with which clients collect strings.
 fn register_arrays(r: &mut Registry) {
     let texts = Type::Array(&Text);
     r.scalar("||", &[texts, texts], texts, concatenate)
+        .accepting_nulls();
+
+    r.scalar("array_append", &[texts, Text], texts, append)
         .accepting_nulls();
 
     r.scalar("array_lower", &[AnyArray, Int4], Int4, lower_bound::<1>);
@@ -357,4 +411,15 @@ fn concatenate(arguments: &Arguments<'_>) -> Result<Value<'static>> {
     Ok(Value::Array(
         arrays.flat_map(Value::elements).cloned().collect(),
     ))
+}
+
+/// Adds an element to the end of an array. NULL counts as an empty array.
+fn append(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    Value::check_size(arguments.iter().map(Value::size).sum())?;
+    let mut elements = match &arguments[0] {
+        Value::Null => Vec::new(),
+        array => array.elements().to_vec(),
+    };
+    elements.push(arguments[1].to_static());
+    Ok(Value::Array(elements.into()))
 }

@@ -213,6 +213,7 @@ pub(super) fn casts(source: Type, target: Type) -> bool {
         (Type::System(System::Vector(from)), Type::System(System::FromZero(to))) => {
             System::CAST_ELEMENTS.contains(&to) && cast::exists(*from, *to)
         }
+        (OID_VECTOR, Type::Array(&REGTYPE)) => true,
         (_, Type::Text | VARCHAR) | (Type::Unknown | Type::Text | NAME | VARCHAR, _) => true,
         // A Boolean would be `t` here, and `true` as text.
         (_, NAME) => source != Type::Bool,
