@@ -366,6 +366,9 @@ SELECT name, information_schema._pg_char_max_length(id, -1), information_schema.
 FROM unnest('{int2,int4,int8,float4,float8,numeric,varchar,date,time,timestamp,timestamptz,interval}'::text[]) name,
   LATERAL (SELECT name::regtype::oid) t (id) ORDER BY name
 
+-- psqlODBC: functions that may be called
+SELECT has_function_privilege(oid, 'EXECUTE') FROM pg_proc WHERE proname = 'textin'
+
 -- what the caller may do
 SELECT has_table_privilege('events', 'select'), has_table_privilege(current_user, 'events'::regclass, 'SELECT'),
   has_column_privilege('events', 'stream', 'select'), has_schema_privilege(2200, 'usage'),

@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 pub(super) use self::names::keywords;
 pub(crate) use self::names::{parse_identifiers, quote_identifier};
 pub(super) use self::objects::{Class, SCHEMAS, system_table};
-pub(crate) use self::types::{type_by_name, type_length};
+pub(crate) use self::types::{io_functions, type_by_name, type_length};
 use super::error::Result;
 use super::tables::{Definition, Page};
 

@@ -75,7 +75,7 @@ const SQL_NAMES: &[(&str, Type)] = &[
 const FUNCTION_OID_START: i64 = 13_000;
 
 /// Returns the OIDs and names of the input and output functions of all types.
-pub(super) fn io_functions() -> &'static [(i64, String)] {
+pub(crate) fn io_functions() -> &'static [(i64, String)] {
     static FUNCTIONS: LazyLock<Vec<(i64, String)>> = LazyLock::new(|| {
         let prefixes: std::collections::BTreeSet<_> =
             TYPES.iter().map(|info| info.prefix).collect();

@@ -4,7 +4,7 @@
 //! given by name or by OID.
 
 use super::{Arguments, Registry, Scalar, invalid_parameter};
-use crate::engine::catalog::{Class, SCHEMAS};
+use crate::engine::catalog::{Class, SCHEMAS, io_functions};
 use crate::engine::error::{Error, Result, code, excerpt};
 use crate::engine::types::Type::{self, Bool, Int2, Text};
 use crate::engine::types::Value;
@@ -23,6 +23,7 @@ const TABLE: &[&str] = &[
 const COLUMN: &[&str] = &["select", "insert", "update", "references"];
 const SCHEMA: &[&str] = &["usage", "create"];
 const DATABASE: &[&str] = &["connect", "create", "temp", "temporary"];
+const FUNCTION: &[&str] = &["execute"];
 
 pub(super) fn register(r: &mut Registry) {
     let mut add = |name, object: &[Type], body: Scalar| {
@@ -41,6 +42,7 @@ pub(super) fn register(r: &mut Registry) {
         add("has_schema_privilege", &[object], on_schema);
         add("has_database_privilege", &[object], on_database);
     }
+    add("has_function_privilege", &[OID], on_function);
 }
 
 /// Checks the role, if there is one, and returns the `N` arguments that identify the object.
@@ -69,6 +71,15 @@ fn on_table(arguments: &Arguments<'_>, privileges: &[&str]) -> Result<Value<'sta
     let [name_or_oid] = object(arguments)?;
     let exists = table(arguments, name_or_oid)?.is_some();
     is_granted(exists, arguments, privileges)
+}
+
+fn on_function(arguments: &Arguments<'_>) -> Result<Value<'static>> {
+    let [oid] = object(arguments)?;
+    let is_listed = io_functions().iter().any(|(known, _)| *known == oid.int());
+    if !is_listed {
+        return Err(Error::unsupported("a function that pg_proc does not list"));
+    }
+    is_granted(true, arguments, FUNCTION)
 }
 
 fn on_column(arguments: &Arguments<'_>) -> Result<Value<'static>> {
