@@ -294,9 +294,10 @@ fn builtin_name(name: &ast::ObjectName) -> Result<String> {
 }
 
 fn schema_of_builtin(name: &str) -> &'static str {
-    match name {
-        "_pg_expandarray" => "information_schema",
-        _ => "pg_catalog",
+    if name.starts_with("_pg_") {
+        "information_schema"
+    } else {
+        "pg_catalog"
     }
 }
 
