@@ -62,6 +62,7 @@ const OWN_CRATES: &[&str] = &[
     "server_common",
     "server_config",
     "server_monitoring",
+    "server_projections",
     "server_streams",
     "server_transport",
     "sql",
