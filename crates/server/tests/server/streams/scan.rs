@@ -100,7 +100,10 @@ async fn a_page_has_the_requested_columns() {
     let pages = scan(&channel, request).await.expect("scanned");
     let first = &pages[0];
     assert_eq!((first.rows, first.through, first.done), (0, 0, false));
+    let snapshot = first.snapshot.expect("a snapshot");
+    assert_eq!(snapshot.position, first.as_of);
     let header = ScanPage {
+        snapshot: Some(snapshot),
         as_of: first.as_of,
         until: first.as_of,
         through: first.as_of,
@@ -128,6 +131,7 @@ async fn a_page_has_the_requested_columns() {
     assert_eq!(pages.last(), Some(&expected));
 
     let only_count = ScanRequest {
+        snapshot: Some(snapshot),
         as_of: place(At::Position(first.as_of)),
         ..scan_of(&stream, &[])
     };
