@@ -87,3 +87,6 @@ SELECT k, (SELECT position FROM events WHERE stream = k ORDER BY revision DESC L
        (SELECT position FROM events WHERE stream = k ORDER BY type, position DESC LIMIT 1),
        (SELECT position FROM (SELECT * FROM events ORDER BY position DESC) e WHERE stream = k LIMIT 1)
   FROM (VALUES ('order-5', 2), ('order-9', 1), ('order-5', 3), ('none', 1), (NULL, 1)) t(k, n);
+
+-- The outer row of a subquery keeps its exact values
+SELECT k, r, (SELECT k), EXISTS (SELECT WHERE r = 0) FROM (VALUES ('-0'::float8, '-0'::real), (0, 0), (NULL, NULL)) v(k, r);

@@ -19,6 +19,7 @@ use futures::{StreamExt, TryStreamExt};
 use super::flow::{Flow, Layout};
 use super::{Runner, and_used};
 use crate::engine::error::Result;
+use crate::engine::functions::aggregate::Fold;
 use crate::engine::plan::{
     ColumnId, ColumnSet, Comparison, Direction, Expr, JoinKind, Node, Op, Plan,
 };
@@ -195,8 +196,16 @@ impl Runner {
         }
 
         let outer_columns = self.layout(&Vec::from_iter(needed & &plan.inputs[0].outputs()));
-        let keys = outer_columns.iter().chain([(number, Type::Int8)]);
-        let keys: Vec<_> = keys.map(|(id, ty)| Expr::column(id, ty)).collect();
+        let mut keys = vec![Expr::column(number, Type::Int8)];
+        for (id, ty) in outer_columns.iter() {
+            let column = Expr::column(id, ty);
+            if ty.needs_key() {
+                // As a key, the value could become one that is only equal, such as 0 for -0.
+                aggregates.push((id, column.folded("first", Fold::First, Vec::new(), ty)));
+            } else {
+                keys.push(column);
+            }
+        }
         let grouped = self.aggregate(joined, &keys, aggregates)?;
         self.sort_by_number(grouped, number)
     }
