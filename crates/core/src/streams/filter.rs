@@ -169,9 +169,20 @@ impl Filter {
             Subject::EventType => event_type,
         };
         match &self.matcher {
-            Matcher::Prefixes(prefixes) => Ok(prefixes
-                .iter()
-                .any(|prefix| text.starts_with(prefix.as_str()))),
+            Matcher::Prefixes(prefixes) => Ok(has_prefix(text, prefixes)),
+            // An ASCII name is its own encoding.
+            Matcher::Linear(regex) if units::is_short_ascii(text) => Ok(regex.is_match(text)),
+            Matcher::Not(regex) if units::is_short_ascii(text) => Ok(!regex.is_match(text)),
+            matcher => matcher.matches(text),
+        }
+    }
+}
+
+impl Matcher {
+    #[inline(never)] // Its registers and stack would burden the common cases.
+    fn matches(&self, text: &str) -> Result<bool, TooCostly> {
+        match self {
+            Matcher::Prefixes(prefixes) => Ok(has_prefix(text, prefixes)),
             Matcher::Linear(regex) => Ok(regex.is_match(&units::encode(text))),
             Matcher::Not(regex) => Ok(!regex.is_match(&units::encode(text))),
             Matcher::Backtracking(regex) => {
@@ -183,6 +194,13 @@ impl Filter {
             }
         }
     }
+}
+
+#[inline(always)]
+fn has_prefix(text: &str, prefixes: &[String]) -> bool {
+    prefixes
+        .iter()
+        .any(|prefix| text.starts_with(prefix.as_str()))
 }
 
 fn check_length(expression: &str) -> Result<(), Invalid> {

@@ -43,18 +43,23 @@ static CASE_PAIRS: LazyLock<Vec<(u16, u16)>> = LazyLock::new(|| {
 /// A set of units, stored as their stand-ins.
 pub(super) struct Units(ClassUnicode);
 
-/// Returns a string with one character for each unit of `text`.
-#[inline]
-pub(super) fn encode(text: &str) -> Cow<'_, str> {
-    if text.is_ascii() {
-        return Cow::Borrowed(text);
+/// Returns true if a text has 8 to 16 bytes, as most event types have, and all are ASCII. [`str::is_ascii`] would
+/// check them one by one.
+#[inline(always)]
+pub(super) fn is_short_ascii(text: &str) -> bool {
+    const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
+    let bytes = text.as_bytes();
+    match (bytes.len(), bytes.first_chunk(), bytes.last_chunk()) {
+        (8..=16, Some(first), Some(last)) => {
+            (u64::from_ne_bytes(*first) | u64::from_ne_bytes(*last)) & HIGH_BITS == 0
+        }
+        _ => false,
     }
-    encode_unicode(text)
 }
 
-#[cold]
-fn encode_unicode(text: &str) -> Cow<'_, str> {
-    if !text.encode_utf16().any(|unit| REPLACED.contains(unit)) {
+/// Returns a string with one character for each unit of `text`.
+pub(super) fn encode(text: &str) -> Cow<'_, str> {
+    if text.is_ascii() || !text.encode_utf16().any(|unit| REPLACED.contains(unit)) {
         return Cow::Borrowed(text);
     }
     let characters = text
@@ -186,4 +191,20 @@ fn known(class: &str) -> Units {
 
 fn stand_in(unit: u16) -> char {
     char::from_u32(STAND_INS + u32::from(unit)).expect("all of plane 16 are characters")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_short_ascii;
+
+    #[test]
+    fn another_character_is_found_at_any_place() {
+        assert!(is_short_ascii("OrderPlaced"));
+        for before in 0..30 {
+            for after in 0..30 {
+                let text = format!("{}é{}", "a".repeat(before), "a".repeat(after));
+                assert!(!is_short_ascii(&text), "{text}");
+            }
+        }
+    }
 }
