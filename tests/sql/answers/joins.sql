@@ -89,4 +89,4 @@ SELECT k, (SELECT position FROM events WHERE stream = k ORDER BY revision DESC L
   FROM (VALUES ('order-5', 2), ('order-9', 1), ('order-5', 3), ('none', 1), (NULL, 1)) t(k, n);
 
 -- The outer row of a subquery keeps its exact values
-SELECT k, r, (SELECT k), EXISTS (SELECT WHERE r = 0) FROM (VALUES ('-0'::float8, '-0'::real), (0, 0), (NULL, NULL)) v(k, r);
+SELECT k, r, (SELECT k), EXISTS (SELECT 1 WHERE r = 0) FROM (VALUES ('-0'::float8, '-0'::real), (0, 0), (NULL, NULL)) v(k, r);
