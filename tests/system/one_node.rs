@@ -242,6 +242,7 @@ fn a_name_that_matches_nothing_is_reported() {
         ("log locate 1 --stream odrer-4", "no stream \"odrer-4\""),
         ("stream read order-1 --snapshot crat", "no usable snapshot"),
         ("group create odrer-1 g", "no stream \"odrer-1\""),
+        ("group create order-1 late --from 5", "before revision 5"),
         ("group parked ls odrer-1 g", "no parked events found"),
         (
             r#"stream meta set order-2 {"maxCount":2}"#,

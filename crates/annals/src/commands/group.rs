@@ -6,6 +6,7 @@ mod update;
 
 use std::time::Duration;
 
+use annals_client::system_streams::{StreamKind, kind_of};
 use annals_client::{
     Client, Cursor, Direction, Group, Halt, Item, NewGroup, Place, ReadOptions, Resolved, Source,
 };
@@ -307,6 +308,9 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
             groups.create(&group_name.group(), &new).await?;
             print_change(&group_name, "created", format)?;
             no_match::check_stream(&client, &group_name.source).await;
+            if let Cursor::At(first) = new.from {
+                warn_of_skipped_revisions(&client, &group_name.source, first).await;
+            }
             for prefix in &new.stream_prefixes {
                 no_match::check_prefix(&client, prefix).await;
             }
@@ -393,7 +397,7 @@ async fn drop_parked(
     let group = group_name.group();
     let mut before = revision_after_oldest(client, &group, count).await?;
     if before.is_none() && !consent.is_given() {
-        before = revision_after_newest(client, &group).await?;
+        before = revision_after_newest(client, group.parked()).await?;
     }
     let scope = match (count, before) {
         (Some(count), _) => format!("the oldest {count} of the parked events"),
@@ -435,6 +439,20 @@ async fn cursor_after(client: &Client, source: &str, since: Place) -> Result<Cur
         located.position
     };
     Ok(last.map_or(Cursor::Start, |last| Cursor::At(last + 1)))
+}
+
+/// Warns if a group on a stream starts later than with its next event. The node rejects that for other sources.
+async fn warn_of_skipped_revisions(client: &Client, source: &str, first: u64) {
+    if source == "$all" || kind_of(source) == Some(StreamKind::Index) {
+        return;
+    }
+    if let Ok(Some(next)) = revision_after_newest(client, source.to_owned()).await
+        && first > next
+    {
+        eprintln!(
+            "warning: the group will skip the events before revision {first}, which {source:?} does not have yet"
+        );
+    }
 }
 
 fn print_change(group_name: &GroupName, what: &str, format: Format) -> std::io::Result<()> {
@@ -516,10 +534,10 @@ async fn has_no_parked(client: &Client, group: &Group) -> bool {
     oldest.is_ok_and(|events| events.is_empty())
 }
 
-/// Returns the revision after the newest parked message. `None` if the caller may not read them.
-async fn revision_after_newest(client: &Client, group: &Group) -> Result<Option<u64>, Failure> {
+/// Returns the revision after the newest event of a stream. `None` if the caller may not read it.
+async fn revision_after_newest(client: &Client, stream: String) -> Result<Option<u64>, Failure> {
     let source = Source::Stream {
-        name: group.parked(),
+        name: stream,
         from: Cursor::End,
         resolve_links: false,
     };
