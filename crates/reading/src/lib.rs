@@ -48,7 +48,7 @@ pub use cursor::{Backlog, Cursor, Step};
 pub use delegation::acts_for;
 pub use error::Error;
 pub use event::{Entry, RecordedEvent, ResolvedEvent, WITHHELD, link_target};
-pub use index_end::{VisibleLen, visible_len};
+pub use index_end::{SkippedEntries, VisibleLen, visible_len};
 pub use page::{Page, ReadOptions, Sink, entry_at, tagged_at};
 pub use remaining::{Remaining, remaining};
 pub use scan::{Checked, Conditions, HeldEvents, Plan, Rows, Scan, ScanRange, Snapshot};

@@ -1440,6 +1440,28 @@ fn the_known_length_of_an_index_ends_with_a_visible_entry() {
 }
 
 #[test]
+fn a_checkpoint_beyond_an_index_is_noticed_at_the_first_visible_entry_that_it_skips() {
+    let (store, _directory) = started_store();
+    write(&store, "$$a-secret", "", r#"{"$acl":{"$r":"bob"}}"#);
+    write(&store, "a-public", "", "{}");
+    let scope = scan::scope_of_ann();
+    let up_to = |checkpoint| crate::SkippedEntries::up_to(&store, category("a"), checkpoint);
+    assert!(up_to(0).expect("read").is_none());
+    let mut harmless = up_to(1).expect("read").expect("beyond the end");
+    let mut harmful = up_to(3).expect("read").expect("beyond the end");
+
+    write(&store, "a-secret", "", "{}");
+    assert!(!harmful.has_new_visible(&store, &scope).expect("read"));
+    assert!(!harmful.is_complete());
+
+    write(&store, "a-public", "", "{}");
+    write(&store, "a-secret", "", "{}");
+    assert!(harmful.has_new_visible(&store, &scope).expect("read"));
+    assert!(!harmless.has_new_visible(&store, &scope).expect("read"));
+    assert!(harmless.is_complete());
+}
+
+#[test]
 fn an_index_with_only_hidden_entries_is_missing_after_a_search_in_steps() {
     let (store, _directory) = started_store();
     for stream in ["a-secret", "b-secret"] {

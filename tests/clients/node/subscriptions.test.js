@@ -68,13 +68,10 @@ for (const [name, options, wanted] of [
   });
 }
 
-test("from the future events up to there are passed over", async () => {
+test("a checkpoint beyond the end is rejected", async () => {
   const stream = await makeLive(client, 2);
-  await subscribed(client.subscribeToStream(stream, { fromRevision: 4n }), async (subscriber) => {
-    await subscriber.untilCaughtUp();
-    await append(stream, 6);
-    assert.deepEqual(revisions(await subscriber.untilEvents(3)), range(5, 8));
-  });
+  const subscription = client.subscribeToStream(stream, { fromRevision: 4n });
+  await assert.rejects(subscription[Symbol.asyncIterator]().next(), /beyond the end of the stream/);
 });
 
 test("a missing stream is waited for, and a soft-deleted one looks empty", async () => {

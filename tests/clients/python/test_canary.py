@@ -867,6 +867,21 @@ def test_a_checkpoint_does_not_reveal_the_length_of_an_index(scene):
         assert rejection(scene.account, index, 1) == rejection(scene.account, index, scene.count)
 
 
+def test_a_checkpoint_beyond_an_index_fails_at_the_first_readable_event_that_it_skips(scene):
+    category = fresh_word()
+    index = f"$ce-{category}"
+    public = scene.share(f"{category}-public")
+    if scene.protection == "closed defaults":
+        scene.set_metadata(index, {"$acl": {"$r": scene.login}})
+    scene.append(public, event())
+    scene.wait_for_nodes()
+
+    with scene.account.client.subscribe_to_stream(index, stream_position=5, timeout=TIMEOUT_S) as subscription:
+        scene.append(public, event())
+        with pytest.raises(KurrentDBClientError, match="beyond the end of the index"):
+            next(subscription)
+
+
 def test_protected_streams_do_not_count_towards_the_limit_of_a_listing(scene):
     # Three protected names sort before the public one.
     listed = scene.account.cli("stream", "ls", "--prefix", f"{scene.word}mixed-", "--limit", 1, "-o", "json")

@@ -71,14 +71,10 @@ def test_from_the_end_only_what_is_new_comes(client):
         assert positions(subscriber.wait_events(2)) == [10, 11]
 
 
-def test_from_the_future_events_up_to_there_are_passed_over(client):
+def test_a_checkpoint_beyond_the_end_is_rejected(client):
     stream = make_live(client, 2)
-    with subscribed(client.subscribe_to_stream(stream, stream_position=4, include_caught_up=True)) as subscriber:
-        subscriber.wait_caught_up()
-        append(client, stream, 6)  # revisions 2 to 7
-        assert positions(subscriber.wait_events(3)) == [5, 6, 7]
-        time.sleep(QUIET_S)
-        assert positions(subscriber.events) == [5, 6, 7]
+    with pytest.raises(KurrentDBClientError, match="beyond the end of the stream"):
+        client.subscribe_to_stream(stream, stream_position=4)
 
 
 @pytest.mark.parametrize("from_end", [False, True], ids=["from the start", "from the end"])

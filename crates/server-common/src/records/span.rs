@@ -161,8 +161,7 @@ pub fn check_checkpoint(checkpoint: Position, tail: Position) -> Result<(), Fail
 /// Rejects a subscriber or a group that would start after an entry that an index does not have. An index is
 /// written with its events, so no client can have received that entry from this log.
 ///
-/// The length of an index counts events that a caller may not read. Without `may_know_length`, the revision is
-/// therefore compared only with the length of the log.
+/// The length of an index counts events that a caller may not read, so the caller must be permitted to know it.
 ///
 /// # Errors
 /// [`Failure::Invalid`], with the likely causes, or as [`Freshness::reach`].
@@ -170,31 +169,74 @@ pub async fn check_index_checkpoint(
     context: &Context,
     index: IndexName,
     revision: u64,
-    may_know_length: bool,
 ) -> Result<(), Failure> {
-    let store = context.log.store().clone();
-    let length = move || {
-        if may_know_length {
-            store.index_len(&index)
-        } else {
-            Ok(store.tail().get())
-        }
-    };
-    if revision < blocking(length.clone()).await? {
+    let index_len = move |store: &Store| Ok(store.index_len(&index)?);
+    if revision < len_covering(context, revision, index_len).await? {
         return Ok(());
+    }
+    Err(revision_beyond_end(revision, "index"))
+}
+
+/// Returns true if a stream has had an event with this revision, or is deleted permanently.
+///
+/// # Errors
+/// As [`Freshness::reach`].
+pub async fn stream_reaches(
+    context: &Context,
+    stream: &StreamName,
+    revision: u64,
+) -> Result<bool, Failure> {
+    let stream = stream.clone();
+    let stream_len = move |store: &Store| {
+        let head = store.head(&stream)?;
+        if head.tombstoned {
+            return Ok(u64::MAX);
+        }
+        Ok(head.last.map_or(0, |last| last.get() + 1))
+    };
+    Ok(revision < len_covering(context, revision, stream_len).await?)
+}
+
+/// Logs a warning for a reader that will skip the events of a stream up to a revision that it does not have yet.
+/// This is for the starts that the official clients expect to work. The protocol cannot return a warning.
+pub fn warn_of_start_beyond_end(reader: &str, stream: &StreamName, revision: u64) {
+    tracing::warn!(
+        stream = stream.as_str(),
+        revision,
+        "a {reader} starts after a revision that its stream does not have yet, and will skip the events up to it"
+    );
+}
+
+/// Returns the rejection of a checkpoint beyond the end of a `source`, which is "stream" or "index".
+pub fn revision_beyond_end(revision: u64, source: &str) -> Failure {
+    let why = format!(
+        "cannot start after revision {revision}, which is beyond the end of the {source}. The checkpoint is probably \
+         from another cluster, such as the source of an import, or from before a restore. Start from the \
+         beginning, or after the revision that the last processed event has in this {source}"
+    );
+    Failure::invalid("after", why)
+}
+
+/// Returns the length of a stream or an index, which excludes a revision only if the cluster does not have that
+/// revision. Needs a read barrier only if this node does not have it.
+///
+/// # Errors
+/// As [`Freshness::reach`], or those of `len`.
+pub async fn len_covering(
+    context: &Context,
+    revision: u64,
+    len: impl Fn(&Store) -> Result<u64, Failure> + Clone + Send + 'static,
+) -> Result<u64, Failure> {
+    let store = context.log.store().clone();
+    let read_len = move || len(&store);
+    let local_len = blocking(read_len.clone()).await?;
+    if revision < local_len {
+        return Ok(local_len);
     }
 
     // This node may lag.
     Freshness::default().linearizable().reach(context).await?;
-    if revision < blocking(length).await? {
-        return Ok(());
-    }
-    let why = format!(
-        "cannot start after revision {revision}, which is beyond the end of the index. The checkpoint is probably \
-         from another cluster, such as the source of an import, or from before a restore. Start from the \
-         beginning, or after the revision that the last processed event has in this index"
-    );
-    Err(Failure::invalid("after", why))
+    blocking(read_len).await
 }
 
 /// Returns the end of the log, which is before a position only if the cluster does not have that position.

@@ -66,6 +66,23 @@ impl Start {
     }
 }
 
+/// Checks the revision after which a group on a stream or an index starts.
+async fn check_start_revision(
+    context: &Context,
+    source: &StreamName,
+    revision: u64,
+) -> Result<(), Failure> {
+    if let Some(index) = IndexName::parse(source) {
+        // The statistics of the group reveal the length of its source anyway.
+        return span::check_index_checkpoint(context, index, revision).await;
+    }
+    // The tests of the official clients create groups that start at a later revision of a stream.
+    if !span::stream_reaches(context, source, revision).await? {
+        span::warn_of_start_beyond_end("consumer group", source, revision);
+    }
+    Ok(())
+}
+
 impl RequestedGroup {
     /// Resolves the start and returns the definition. "The end" becomes the current end of the
     /// source, and a point in time becomes the last revision or position before it.
@@ -87,10 +104,9 @@ impl RequestedGroup {
         }
         if let Start::At(at) = &start
             && let Some(revision) = at.checked_sub(1)
-            && let Some(index) = IndexName::parse(&source)
+            && start.checkpoint(&name)?.is_none()
         {
-            // The statistics of the group reveal the length of its source anyway.
-            span::check_index_checkpoint(context, index, revision, true).await?;
+            check_start_revision(context, &source, revision).await?;
         }
 
         let store = context.log.store().clone();

@@ -12,6 +12,7 @@
 mod append;
 mod batch_append;
 pub(crate) mod body;
+mod checkpoint;
 mod delete;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;

@@ -8,9 +8,7 @@ use annals_proto::event_store::client::streams::ReadResp;
 use annals_reading::{ReadScope, Source, Span};
 use annals_server_common::consistency::{self, Freshness, INCOMPLETE, Stamp};
 use annals_server_common::records::read_memory::ReadMemory;
-use annals_server_common::records::span::{
-    check_checkpoint, check_index_checkpoint, partial_append,
-};
+use annals_server_common::records::span::{check_checkpoint, partial_append};
 use annals_server_common::site::ViaConsole;
 use futures::stream;
 use tonic::metadata::MetadataValue;
@@ -20,7 +18,7 @@ use super::body::ResponsePages;
 use super::pages::Opened;
 use super::query::{Amount, Query};
 use super::redaction_watch::RedactionWatch;
-use super::{read, subscribe};
+use super::{checkpoint, read, subscribe};
 use crate::context::Context;
 
 /// In point-in-time responses, the position up to which scavenges or redactions may have removed
@@ -134,12 +132,7 @@ async fn open<T>(
     if let Some(checkpoint) = checkpoint {
         check_checkpoint(checkpoint, stamp.as_of)?;
     }
-    if let Some((index, revision)) = query.index_checkpoint() {
-        let may_read_log = context
-            .log
-            .has_permission(&caller, Permission::Read, &all_stream())?;
-        check_index_checkpoint(context, index, revision, may_read_log).await?;
-    }
+    let unconfirmed = checkpoint::check_revision(context, &caller, &query).await?;
     // Resolve the bounds of the read to positions.
     let mut span = Span::default();
     let mut caveats = Caveats::default();
@@ -184,6 +177,7 @@ async fn open<T>(
                 guarded: guarded.clone(),
                 is_via_console,
                 wants_fell_behind,
+                unconfirmed,
             };
             let opened = subscribe::open(
                 context,
@@ -202,7 +196,7 @@ async fn open<T>(
     Ok((stamp, opened, caveats, memory))
 }
 
-fn all_stream() -> StreamName {
+pub(super) fn all_stream() -> StreamName {
     StreamName::new("$all").expect("our own names are valid")
 }
 

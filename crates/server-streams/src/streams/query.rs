@@ -135,20 +135,24 @@ impl Query {
         }
     }
 
-    /// Returns the index and the revision after which a subscription starts, if the request names them.
-    pub(super) fn index_checkpoint(&self) -> Option<(IndexName, u64)> {
-        let (Amount::Subscription, Source::Index { index, start }) = (&self.amount, &self.source)
-        else {
+    /// Returns the revision of a stream or an index after which a subscription starts, if the request names one.
+    pub(super) fn revision_checkpoint(&self) -> Option<u64> {
+        if self.amount != Amount::Subscription {
             return None;
+        }
+        let start = match &self.source {
+            Source::Stream { start, .. } | Source::Index { start, .. } => *start,
+            Source::Loaded { .. } => Start::Beginning,
+            Source::Tag { .. }
+            | Source::Query { .. }
+            | Source::All { .. }
+            | Source::Merged { .. } => return None,
         };
-        let revision = match (self.span.after, start) {
-            (Some(RequestedPlace::Revision(revision)), _) => revision,
-            (None, Start::At(revision)) => revision.get(),
-            (Some(RequestedPlace::Moment(_)), _) | (None, Start::Beginning | Start::End) => {
-                return None;
-            }
-        };
-        Some((index.clone(), revision))
+        match (self.span.after, start) {
+            (Some(RequestedPlace::Revision(revision)), _) => Some(revision),
+            (None, Start::At(revision)) => Some(revision.get()),
+            (Some(RequestedPlace::Moment(_)), _) | (None, Start::Beginning | Start::End) => None,
+        }
     }
 }
 

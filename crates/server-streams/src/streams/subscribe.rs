@@ -28,14 +28,14 @@ use annals_log::{Caller, Failure, Log, PagePermit, ReadPacer, blocking};
 use annals_proto::event_store::client::streams::read_resp::{
     CaughtUp, Content as Answer, FellBehind, Position as Place, SubscriptionConfirmation,
 };
-use annals_reading::{Cursor, Page, ReadOptions, Source, Step, Wakeup};
+use annals_reading::{Cursor, Page, ReadOptions, SkippedEntries, Source, Step, Wakeup};
 use annals_server_common::consistency;
 use annals_server_common::limits::Seat;
 use annals_server_common::records::answers::{Allowance, Answers, EVENTS_MAX, checkpoint};
 use annals_server_common::records::convert::Ids;
 use annals_server_common::records::page_budget::PageBudget;
 use annals_server_common::records::read_memory::{LargeEventCharge, ReadMemory};
-use annals_server_common::records::span::source_problem;
+use annals_server_common::records::span::{revision_beyond_end, source_problem};
 use annals_server_monitoring::metrics::Counted;
 use annals_store::{PageLimit, Store};
 use bytes::Bytes;
@@ -196,6 +196,8 @@ pub(super) struct Watched {
     pub(super) is_via_console: bool,
     /// True if each page that does not reach the end is followed by a `fell_behind` response.
     pub(super) wants_fell_behind: bool,
+    /// The entries of an index up to its checkpoint that did not exist when it subscribed.
+    pub(super) unconfirmed: Option<SkippedEntries>,
 }
 
 struct Subscription {
@@ -298,6 +300,7 @@ impl Subscription {
             // Mark the tail as seen before the page is read, so that no wakeup is lost.
             let tail = self.wakeup.mark_seen();
             let as_of = self.recheck_permission()?;
+            self.check_skipped_entries().await?;
             // Read a page. A live subscription that is close to the tail reads from memory on this
             // thread; any other uses a blocking thread.
             let is_near_tail = tail.get().saturating_sub(self.seen.get()) <= IN_MEMORY;
@@ -429,6 +432,26 @@ impl Subscription {
         self.options.scope = self.context.log.read_scope(caller)?;
         self.watched.guarded.permit(&self.context.log, caller)?;
         Ok(as_of)
+    }
+
+    /// Fails if the checkpoint makes the subscriber skip a new entry that it may read.
+    async fn check_skipped_entries(&mut self) -> Result<(), Failure> {
+        let Some(mut skipped) = self.watched.unconfirmed.take() else {
+            return Ok(());
+        };
+        let store = self.store.clone();
+        let scope = self.options.scope.clone();
+        let examine = move || {
+            if skipped.has_new_visible(&store, &scope)? {
+                return Err(revision_beyond_end(skipped.checkpoint(), "index"));
+            }
+            Ok(skipped)
+        };
+        let skipped = self.watched.memory.in_turn(examine).await?;
+        if !skipped.is_complete() {
+            self.watched.unconfirmed = Some(skipped);
+        }
+        Ok(())
     }
 
     /// Waits until there may be something new. Returns the position of a checkpoint if events were

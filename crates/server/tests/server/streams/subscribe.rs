@@ -109,7 +109,6 @@ async fn a_subscription_is_confirmed_catches_up_and_stays_live() {
         (RevisionOption::Revision(4), vec![], Some(4)),
         (RevisionOption::End(Empty {}), vec![], Some(4)),
         (RevisionOption::Revision(u64::MAX), vec![], Some(4)),
-        (RevisionOption::Revision(6), vec![], Some(6)),
     ] {
         let mut subscription =
             Subscription::open(&channel, options(of_stream(&stream, start))).await;
@@ -123,13 +122,10 @@ async fn a_subscription_is_confirmed_catches_up_and_stays_live() {
         assert!(subscription.is_silent().await);
     }
     let mut from_start = Subscription::open(&channel, forwards(&stream)).await;
-    let mut from_future = Subscription::open(&channel, from_revision(&stream, 6)).await;
     from_start.until_caught_up().await;
-    from_future.until_caught_up().await;
     must_append(&channel, &stream, &events(2)).await;
     must_append(&channel, &stream, &events(2)).await;
     assert_eq!(revisions(&from_start.events(4).await), [5, 6, 7, 8]);
-    assert_eq!(revisions(&from_future.events(2).await), [7, 8]);
     assert!(from_start.is_silent().await);
 }
 
@@ -210,6 +206,31 @@ async fn a_subscription_cannot_start_beyond_the_end_of_an_index() {
         .expect_err("beyond the end");
     assert_eq!(status.code(), Code::InvalidArgument, "{status}");
     assert!(status.message().contains("import"), "{status}");
+}
+
+#[tokio::test]
+async fn a_subscription_cannot_start_beyond_the_end_of_a_stream() {
+    let (_node, channel) = serving().await;
+    let stream = fresh("restored");
+    must_append(&channel, &stream, &events(3)).await;
+
+    for source in [from_revision(&stream, 3), from_revision(&fresh("lost"), 1)] {
+        let status = open(&channel, subscribing(source))
+            .await
+            .expect_err("beyond the end");
+        assert_eq!(status.code(), Code::InvalidArgument, "{status}");
+        assert!(status.message().contains("restore"), "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_subscription_can_start_after_the_first_event_of_a_missing_stream() {
+    let (_node, channel) = serving().await;
+    let stream = fresh("awaited");
+    let mut subscription = Subscription::open(&channel, from_revision(&stream, 0)).await;
+    subscription.until_caught_up().await;
+    must_append(&channel, &stream, &events(2)).await;
+    assert_eq!(revisions(&subscription.events(1).await), [1]);
 }
 
 #[tokio::test]

@@ -41,13 +41,13 @@ async fn from_the_start_everything_comes_then_caught_up_then_what_is_new() {
 }
 
 #[tokio::test]
-async fn from_the_middle_zero_the_end_and_the_future_what_is_behind_comes() {
+async fn from_the_middle_zero_and_the_end_the_later_events_come() {
     let client = connect();
     for (start, wanted) in [
         (StreamPosition::Position(6), range(7, 15)),
         (StreamPosition::Position(0), range(1, 15)),
         (StreamPosition::End, range(10, 15)),
-        (StreamPosition::Position(12), range(13, 15)),
+        (StreamPosition::Position(9), range(10, 15)),
     ] {
         let stream = make_live(&client, 10).await;
         let mut subscriber = subscribe(&client, &stream, start).await;
