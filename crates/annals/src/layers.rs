@@ -11,7 +11,7 @@ use figment::{Figment, Metadata, Profile, Provider};
 use crate::failure::{Code, Failure};
 
 /// Read if it exists and no `--config` is given.
-const DEFAULT_FILE: &str = "/etc/annals/annals.toml";
+pub(crate) const DEFAULT_FILE: &str = "/etc/annals/annals.toml";
 
 /// The start of the variable of each option.
 pub(crate) const VARIABLE_PREFIX: &str = "ANNALS_";

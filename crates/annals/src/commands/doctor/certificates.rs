@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_client::ErrorCode;
 use annals_client::{Host, Settings};
+use anyhow::Context as _;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
@@ -23,7 +24,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use x509_parser::extensions::GeneralName;
 
-use super::{Check, Finding};
+use super::{Check, Finding, runner};
 use crate::layers::{self, Flags};
 
 const CHECK: Check = Check {
@@ -39,7 +40,7 @@ const DAYS_MIN: i64 = 14;
 /// Timeout for a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Checks the client's certificate files, and the certificates of all responding hosts.
+/// Checks the client's certificate files, and the certificates of the hosts.
 pub(super) async fn check(settings: &Settings, hosts: &[Host]) -> Vec<Finding> {
     if !settings.tls {
         return Vec::new();
@@ -52,7 +53,7 @@ pub(super) async fn check(settings: &Settings, hosts: &[Host]) -> Vec<Finding> {
     findings
 }
 
-/// Checks the certificates of all responding hosts.
+/// Checks the certificates of the hosts. Each host has a finding.
 pub(super) async fn check_hosts(settings: &Settings, hosts: &[Host]) -> Vec<Finding> {
     if !settings.tls || hosts.is_empty() {
         return Vec::new();
@@ -70,11 +71,7 @@ pub(super) async fn check_hosts(settings: &Settings, hosts: &[Host]) -> Vec<Find
     let probes = hosts
         .iter()
         .map(|host| check_host(settings, host, Arc::clone(&roots)));
-    futures::future::join_all(probes)
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+    futures::future::join_all(probes).await
 }
 
 /// Checks the public certificate of the node on this machine. A handshake shows that certificate
@@ -84,9 +81,15 @@ pub(super) fn check_public() -> Option<Finding> {
         .map(PathBuf::from)
         .into_iter()
         .collect();
-    // A machine without a usable configuration runs no node.
-    let figment = layers::layers(&files, Flags::default()).ok()?;
-    let config = layers::read(&figment).ok()?;
+    let figment = layers::layers(&files, Flags::default());
+    let Ok(config) = figment.and_then(|figment| layers::read(&figment)) else {
+        // A machine without a configuration file runs no node.
+        if files.is_empty() && !Path::new(layers::DEFAULT_FILE).exists() {
+            return None;
+        }
+        let reason = "tls_public_cert, because the node's configuration cannot be loaded";
+        return Some(runner::skipped(CHECK, reason));
+    };
     Some(check_file(&config.tls_public_cert?, now()))
 }
 
@@ -143,20 +146,18 @@ fn check_file(file: &Path, now: i64) -> Finding {
     }
 }
 
-/// Returns `None` if the host presents no certificate. Another check reports unreachable hosts.
-async fn check_host(
-    settings: &Settings,
-    host: &Host,
-    roots: Arc<RootCertStore>,
-) -> Option<Finding> {
+async fn check_host(settings: &Settings, host: &Host, roots: Arc<RootCertStore>) -> Finding {
     let name = settings
         .tls_server_name
         .clone()
         .unwrap_or_else(|| host.name.clone());
-    let presented = tokio::time::timeout(HANDSHAKE_TIMEOUT, fetch_certificates(host, &name, roots))
-        .await
-        .ok()??;
-    Some(evaluate(&host.to_string(), &name, &presented, now()))
+    let fetching = fetch_certificates(host, &name, roots);
+    let reason = match tokio::time::timeout(HANDSHAKE_TIMEOUT, fetching).await {
+        Ok(Ok(presented)) => return evaluate(&host.to_string(), &name, &presented, now()),
+        Ok(Err(error)) => format!("{error:#}"),
+        Err(_elapsed) => format!("no TLS handshake within {} s", HANDSHAKE_TIMEOUT.as_secs()),
+    };
+    runner::unfinished(CHECK, &format!("{host}: {reason}"))
 }
 
 /// The certificates that a node presents, and the result of verifying them.
@@ -169,11 +170,10 @@ async fn fetch_certificates(
     host: &Host,
     name: &str,
     roots: Arc<RootCertStore>,
-) -> Option<Presented> {
+) -> anyhow::Result<Presented> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let inner = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider))
-        .build()
-        .ok()?;
+    let inner =
+        WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider)).build()?;
     let verifier = Arc::new(RecordingVerifier {
         inner,
         seen: Mutex::new(None),
@@ -181,25 +181,33 @@ async fn fetch_certificates(
     let config = config(provider, Arc::clone(&verifier))?;
     let stream = TcpStream::connect((host.name.as_str(), host.port))
         .await
-        .ok()?;
-    let name = ServerName::try_from(name.to_owned()).ok()?;
-    // The certificates are recorded even if the handshake fails later.
-    let _ = TlsConnector::from(Arc::new(config))
+        .context("cannot connect")?;
+    let name = ServerName::try_from(name.to_owned()).context("invalid TLS server name")?;
+    let handshake = TlsConnector::from(Arc::new(config))
         .connect(name, stream)
         .await;
-    verifier.seen.lock().ok()?.take()
+
+    // The certificates are recorded even if the handshake fails later.
+    let seen = verifier.seen.lock().ok().and_then(|mut seen| seen.take());
+    if let Some(presented) = seen {
+        return Ok(presented);
+    }
+    handshake.context("the TLS handshake failed")?;
+    anyhow::bail!("no certificate was presented")
 }
 
-fn config(provider: Arc<CryptoProvider>, verifier: Arc<RecordingVerifier>) -> Option<ClientConfig> {
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .ok()?;
+fn config(
+    provider: Arc<CryptoProvider>,
+    verifier: Arc<RecordingVerifier>,
+) -> Result<ClientConfig, rustls::Error> {
+    let config =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let mut config = config
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
-    Some(config)
+    Ok(config)
 }
 
 /// Records the certificates and accepts them: the connection has no other purpose.
@@ -367,6 +375,28 @@ mod tests {
     use super::super::Grade;
     use super::*;
     use rcgen::{CertificateParams, KeyPair};
+    use tokio::net::TcpListener;
+
+    #[tokio::test]
+    async fn a_failed_handshake_is_reported_as_not_checked() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let settings: Settings = format!("kurrentdb://{address}").parse().expect("valid");
+        let key = KeyPair::generate().expect("a key");
+        let authority = CertificateParams::default()
+            .self_signed(&key)
+            .expect("signed");
+        let mut roots = RootCertStore::empty();
+        roots.add(authority.der().clone()).expect("a root");
+
+        let checking = check_host(&settings, &settings.hosts[0], Arc::new(roots));
+        let closing = async { drop(listener.accept().await) };
+        let (finding, ()) = tokio::join!(checking, closing);
+
+        assert_eq!(finding.grade, Grade::Warn);
+        let expected = format!("not checked: {address}: the TLS handshake failed: ");
+        assert!(finding.found.starts_with(&expected), "{finding:?}");
+    }
 
     #[test]
     fn a_certificate_that_expires_soon_gets_a_warning() {

@@ -20,7 +20,7 @@ pub(super) async fn run<F: IntoIterator<Item = Finding>>(
         Ok(Err(error)) => vec![failed(check, &error)],
         Err(_elapsed) => {
             let reason = format!("no response within {} s", limit.as_secs());
-            vec![not_checked(check, Grade::Warn, &reason, ADVICE)]
+            vec![unfinished(check, &reason)]
         }
     }
 }
@@ -29,8 +29,13 @@ pub(super) async fn run<F: IntoIterator<Item = Finding>>(
 pub(super) fn failed(check: Check, error: &Error) -> Finding {
     match error {
         Error::AccessDenied(_) | Error::Unauthenticated => skipped(check, &error.to_string()),
-        _ => not_checked(check, Grade::Warn, &error.to_string(), ADVICE),
+        _ => unfinished(check, &error.to_string()),
     }
+}
+
+/// Reports a check that was started and has no result.
+pub(super) fn unfinished(check: Check, reason: &str) -> Finding {
+    not_checked(check, Grade::Warn, reason, ADVICE)
 }
 
 /// Reports a check that cannot run, for a reason that needs no warning of its own.
