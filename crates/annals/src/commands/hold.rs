@@ -143,7 +143,13 @@ pub(super) async fn covering(client: &Client, stream: &str) -> Option<Vec<String
     {
         return None;
     }
-    let holds = client.holds().list().await.ok()?;
+    let holds = match client.holds().list().await {
+        Ok(holds) => holds,
+        Err(error) => {
+            eprintln!("warning: cannot check whether a legal hold covers this stream: {error}");
+            return None;
+        }
+    };
     let covering = holds.into_iter().filter(|hold| hold.covers(stream));
     Some(covering.map(|hold| hold.name).collect())
 }

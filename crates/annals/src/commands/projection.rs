@@ -445,11 +445,14 @@ fn warn_about_history(info: &ProjectionInfo) {
     }
 }
 
-/// Like [`warn_about_history`], but fetches the status first. Errors are ignored, because the state
-/// has already been printed.
+/// Like [`warn_about_history`], but fetches the status first. An error is only a warning, because the
+/// state has already been printed.
 async fn warn_about_history_of(projections: &Projections, name: &str) {
-    if let Ok(info) = projections.info(name).await {
-        warn_about_history(&info);
+    match projections.info(name).await {
+        Ok(info) => warn_about_history(&info),
+        Err(error) => eprintln!(
+            "warning: cannot check whether the history of projection {name} is complete: {error}"
+        ),
     }
 }
 

@@ -128,10 +128,16 @@ async fn wait_until_finished(
     let mut last = first;
     while last.phase() == Phase::Running {
         let id = &last.scavenge;
-        if let Ok(Some(halt)) = maintenance.halt_of("scavenge", id).await {
-            let remedy = work::remedy(halt, "scavenge", id);
-            let error = anyhow::anyhow!("the scavenge does not run; {remedy}");
-            return Err(Failure::new(Code::Unavailable, error));
+        match maintenance.halt_of("scavenge", id).await {
+            Ok(None) => {}
+            Ok(Some(halt)) => {
+                let remedy = work::remedy(halt, "scavenge", id);
+                let error = anyhow::anyhow!("the scavenge does not run; {remedy}");
+                return Err(Failure::new(Code::Unavailable, error));
+            }
+            Err(error) => {
+                eprintln!("warning: cannot check whether the scavenge is halted: {error}")
+            }
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         match cluster.scavenge_status().await {
