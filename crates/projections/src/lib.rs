@@ -39,6 +39,7 @@ pub mod permissions;
 mod placement;
 pub mod progress;
 pub mod query;
+pub mod recreated;
 mod results;
 mod runner;
 pub mod select;

@@ -853,6 +853,17 @@ def test_79_80_tracked_streams_are_deleted_with_it(p, client, tracks):
     assert p.state() == {"n": 1}
 
 
+def test_a_projection_that_is_created_again_warns_that_it_emits_again(p, client):
+    p.append("A")
+    p.emitting("emit('<OUT>', 'B', {})")
+    assert (len(p.read()), p.statistics().state_reason) == (1, "")
+    client.disable_projection(p.name)
+    client.delete_projection(p.name, delete_state_stream=False, delete_checkpoint_stream=False)
+    p.emitting("emit('<OUT>', 'B', {})")
+    assert len(p.read()) == 2
+    assert p.statistics().state_reason.startswith("history warning: it may emit duplicates")
+
+
 def test_85_stream_by_category_is_stopped_and_says_why(client):
     statistics = client.get_projection_statistics("$stream_by_category")
     assert statistics.status == "Stopped" and "not supported" in statistics.state_reason

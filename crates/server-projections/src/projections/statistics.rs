@@ -9,7 +9,7 @@ use annals_log::{Failure, blocking};
 use annals_projections::permissions::{self, Visibility};
 use annals_projections::progress::{is_building, progress};
 use annals_projections::waiting::{halt_of, named};
-use annals_projections::{last_rejection, unreadable};
+use annals_projections::{last_rejection, recreated, unreadable};
 use annals_proto::HISTORY_WARNING;
 use annals_proto::event_store::client::projections::statistics_req::options::Mode as Requested;
 use annals_proto::event_store::client::projections::{
@@ -119,13 +119,13 @@ fn visible_details(
             Visibility::Contents => reason(context, &projection),
         };
 
-        // This warning reveals a part of the script, and is too costly for a list.
+        // These warnings reveal a part of the script or its past, and are too costly for a list.
         let is_single = matches!(requested, Requested::Name(_));
-        let source_warning = if is_single && visibility == Visibility::Contents {
-            unreadable::warning(&context.projections, &projection)?
-        } else {
-            None
-        };
+        let mut script_warnings = Vec::new();
+        if is_single && visibility == Visibility::Contents {
+            script_warnings.extend(unreadable::warning(&context.projections, &projection)?);
+            script_warnings.extend(recreated::warning(store, &projection)?);
+        }
 
         // A rebuild continues while the live generation is faulted, so a halt concerns that too.
         let has_work = projection.is_running() || projection.running_rebuild().is_some();
@@ -139,7 +139,7 @@ fn visible_details(
             None => reason,
         };
         let rejected_at = last_rejection(store, &projection)?;
-        let reason = with_warnings(reason, &projection, rejected_at, source_warning);
+        let reason = with_warnings(reason, &projection, rejected_at, script_warnings);
         details.push(details_of(context, &projection, halt, reason)?);
     }
     Ok(details)
@@ -211,7 +211,7 @@ fn with_warnings(
     reason: String,
     projection: &Projection,
     rejected_at: Option<u64>,
-    source_warning: Option<String>,
+    script_warnings: Vec<String>,
 ) -> String {
     // The reason may quote an event, which must not be able to pass for a warning.
     let reason = reason.replace(HISTORY_WARNING, "history warning - ");
@@ -223,7 +223,7 @@ fn with_warnings(
             projection.name.failures()
         ));
     }
-    warnings.extend(source_warning);
+    warnings.extend(script_warnings);
     if let Some(through) = projection.live.recomputed_through {
         warnings.push(format!(
             "its states were recomputed by a restore to position {through}, and may differ from those of the old cluster"
