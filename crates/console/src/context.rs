@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 use annals_client::Client;
 use annals_client::identities::WhoAmI;
 use annals_proto::annals::v1::StatusReply;
+use axum::BoxError;
 use http::HeaderMap;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Channel;
 
 use crate::budget::BodyBudget;
 use crate::metrics::{MetricsHistory, SAMPLE_INTERVAL, Scraped};
@@ -149,23 +149,33 @@ impl RequestContext {
         self.params.url_with(&self.path, changes)
     }
 
-    /// Returns the metrics of a member, with the names of groups and projections hidden. The result
-    /// is empty if the member does not respond promptly.
-    pub(crate) async fn metrics_of(&self, node: u64) -> Scraped {
-        Scraped::fetch(self.channel_to(node).await, HeaderMap::new()).await
+    /// Returns the metrics of a member, with the names of groups and projections hidden. Fails if the
+    /// member does not respond promptly.
+    pub(crate) async fn metrics_of(&self, node: u64) -> Result<Scraped> {
+        let scraped = self.scrape(node, HeaderMap::new()).await;
+        scraped.map_err(|cause| HttpProblem::no_metrics(node, &cause.to_string()))
     }
 
     /// Like [`RequestContext::metrics_of`], but with the names that the caller may see.
-    pub(crate) async fn named_metrics_of(&self, node: u64) -> Scraped {
+    pub(crate) async fn named_metrics_of(&self, node: u64) -> Result<Scraped> {
         let credentials = self.client.headers().into_headers();
-        Scraped::fetch(self.channel_to(node).await, credentials).await
+        let scraped = self.scrape(node, credentials).await;
+        scraped.map_err(|cause| HttpProblem::no_metrics(node, &cause.to_string()))
     }
 
-    async fn channel_to(&self, node: u64) -> Option<Channel> {
-        if node == self.status.node {
-            return self.client.channel().await.ok();
-        }
-        let member = self.status.nodes.iter().find(|member| member.id == node)?;
-        self.console.node.member_channel(&member.address)
+    async fn scrape(
+        &self,
+        node: u64,
+        headers: HeaderMap,
+    ) -> std::result::Result<Scraped, BoxError> {
+        let channel = if node == self.status.node {
+            self.client.channel().await?
+        } else {
+            let member = self.status.nodes.iter().find(|member| member.id == node);
+            let address = &member.ok_or("it is not a member")?.address;
+            let channel = self.console.node.member_channel(address);
+            channel.ok_or("cannot connect to its address")?
+        };
+        Scraped::fetch(channel, headers).await
     }
 }

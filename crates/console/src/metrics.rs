@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use axum::BoxError;
 use axum::body::Body;
 use http::HeaderMap;
 use tonic::transport::Channel;
@@ -23,7 +24,7 @@ pub(crate) const CHARTS: [(&str, &str); 6] = [
     ("Read latency, p99 (upper bound)", "ms"),
 ];
 
-/// The metrics of a node, in the Prometheus text format. Empty if the node did not respond.
+/// The metrics of a node, in the Prometheus text format.
 #[derive(Default)]
 pub(crate) struct Scraped(pub(crate) String);
 
@@ -36,15 +37,13 @@ pub(crate) struct MetricsHistory {
 }
 
 impl Scraped {
-    /// Requests `/metrics`. Any failure gives an empty result.
-    pub(crate) async fn fetch(channel: Option<Channel>, headers: HeaderMap) -> Scraped {
-        let Some(channel) = channel else {
-            return Scraped::default();
+    /// Requests `/metrics`.
+    pub(crate) async fn fetch(channel: Channel, headers: HeaderMap) -> Result<Scraped, BoxError> {
+        let request = get_metrics(channel, headers);
+        let Ok(response) = tokio::time::timeout(FETCH_TIMEOUT, request).await else {
+            return Err(format!("no response within {} s", FETCH_TIMEOUT.as_secs()).into());
         };
-        match tokio::time::timeout(FETCH_TIMEOUT, get_metrics(channel, headers)).await {
-            Ok(Some(text)) => Scraped(text),
-            Ok(None) | Err(_) => Scraped::default(),
-        }
+        response
     }
 
     /// Returns the sum of all series with this name and these labels, or `None` if there are none.
@@ -96,15 +95,19 @@ impl Scraped {
     }
 }
 
-async fn get_metrics(channel: Channel, headers: HeaderMap) -> Option<String> {
-    let mut request = http::Request::get("/metrics")
-        .body(tonic::body::Body::empty())
-        .ok()?;
+async fn get_metrics(channel: Channel, headers: HeaderMap) -> Result<Scraped, BoxError> {
+    let mut request = http::Request::get("/metrics").body(tonic::body::Body::empty())?;
     *request.headers_mut() = headers;
-    let response = channel.oneshot(request).await.ok()?;
-    let body = Body::new(response.into_body());
-    let bytes = axum::body::to_bytes(body, FETCH_BYTES_MAX).await.ok()?;
-    String::from_utf8(bytes.into()).ok()
+    let response = channel.oneshot(request).await?;
+    read_response(response.map(Body::new)).await
+}
+
+async fn read_response(response: http::Response<Body>) -> Result<Scraped, BoxError> {
+    if !response.status().is_success() {
+        return Err(format!("status {}", response.status()).into());
+    }
+    let bytes = axum::body::to_bytes(response.into_body(), FETCH_BYTES_MAX).await?;
+    Ok(Scraped(String::from_utf8(bytes.into())?))
 }
 
 /// Returns the upper bound of a histogram bucket, or `None` for `+Inf`.
@@ -145,6 +148,16 @@ impl MetricsHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn an_error_response_is_not_taken_for_metrics() {
+        let mut response = http::Response::new(Body::from("this node is stopping"));
+        *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
+        let Err(error) = read_response(response).await else {
+            panic!("the response was accepted");
+        };
+        assert_eq!(error.to_string(), "status 503 Service Unavailable");
+    }
 
     #[test]
     fn the_p99_covers_only_the_requests_between_two_scrapes() {

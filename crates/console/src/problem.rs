@@ -107,8 +107,23 @@ impl HttpProblem {
         )
     }
 
+    pub(crate) fn no_metrics(node: u64, cause: &str) -> Self {
+        HttpProblem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            ErrorCode::Unavailable,
+            format!(
+                "the metrics of node {node} could not be read, so some values are missing: {cause}"
+            ),
+        )
+    }
+
     pub(crate) fn status(&self) -> StatusCode {
         StatusCode::from_u16(self.status).expect("the number comes from a StatusCode")
+    }
+
+    /// True if the node has failed to answer, so that nothing is known about what was requested.
+    pub(crate) fn is_server_failure(&self) -> bool {
+        self.status().is_server_error() || self.status() == StatusCode::TOO_MANY_REQUESTS
     }
 }
 

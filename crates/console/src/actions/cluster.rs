@@ -54,10 +54,7 @@ pub(super) async fn remove_member<'a>(
         .map(|voter| context.metrics_of(voter.id));
     let responses = join_all(probes).await;
     let remaining = responses.len();
-    let reachable = responses
-        .iter()
-        .filter(|metrics| !metrics.0.is_empty())
-        .count();
+    let reachable = responses.iter().filter(|metrics| metrics.is_ok()).count();
     let loses_quorum = reachable <= remaining / 2;
 
     let effect = html! {

@@ -240,7 +240,9 @@ pub(super) async fn hold_notices(context: &RequestContext, stream: &str) -> Mark
     let holds = context.client.holds();
     let holds = tokio::time::timeout(HINT_TIMEOUT, holds.list()).await;
     let Ok(Ok(holds)) = holds else {
-        return html! {};
+        return html! {
+            p.quiet { "The " a href="/holds" { "legal holds" } " could not be read. One may cover this stream." }
+        };
     };
     let covering = holds.iter().filter(|hold| hold.covers(stream));
     html! {

@@ -48,6 +48,7 @@ pub(crate) async fn list(context: &RequestContext) -> Result<WebPage> {
     let columns = [&["Group", "Source"], &STATISTICS[..]].concat();
     let body = html! {
         #groups data-live {
+            @if let Err(problem) = &metrics { (parts::problem(problem)) }
             @if groups.is_empty() {
                 (empty(
                     "There are no consumer groups yet. A group distributes events among its consumers:",
@@ -93,6 +94,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     let timeout_seconds = f64::from(info.message_timeout_milliseconds) / 1e3;
     let body = html! {
         #group data-live {
+            @if let Err(problem) = &metrics { (parts::problem(problem)) }
             dl.card.facts {
                 (fact("Source", links::stream(source)))
                 @for (title, value) in STATISTICS.iter().zip(statistics(&info, &metrics)) {
@@ -167,19 +169,7 @@ pub(super) async fn parked_table(
     if let Some(problem) = context.parked_denied.get() {
         return parts::problem(problem);
     }
-    let query = Query {
-        stream: Some(stream.to_owned()),
-        after: context
-            .params
-            .text("after")
-            .parse()
-            .ok()
-            .map(Place::Revision),
-        limit: Some(ROWS as u64),
-        resolve_links: true,
-        ..Query::default()
-    };
-    match parked_page(context, &query, removed, buttons).await {
+    match parked_page(context, stream, removed, buttons).await {
         Ok(page) => page,
         Err(problem) if problem.status() == http::StatusCode::FORBIDDEN => {
             parts::problem(context.parked_denied.get_or_init(|| problem))
@@ -190,14 +180,21 @@ pub(super) async fn parked_table(
 
 async fn parked_page(
     context: &RequestContext,
-    query: &Query,
+    stream: &str,
     removed: &BTreeSet<u64>,
     buttons: &(dyn Fn(u64) -> Markup + Sync),
 ) -> Result<Markup> {
+    let query = Query {
+        stream: Some(stream.to_owned()),
+        after: context.params.number("after")?.map(Place::Revision),
+        limit: Some(ROWS as u64),
+        resolve_links: true,
+        ..Query::default()
+    };
     let mut rows = Vec::new();
     let mut next = None;
     let mut bytes = 0;
-    let entries = selection::read_resolved(&context.client, query).await?;
+    let entries = selection::read_resolved(&context.client, &query).await?;
     for (count, resolved) in (1..).zip(entries) {
         let Some(entry) = resolved.original().cloned() else {
             continue;
@@ -206,16 +203,16 @@ async fn parked_page(
         if !removed.contains(&entry.revision) {
             let event = if entry.event_type == connectors::PARKED_EVENT {
                 let event = link_target(context, &entry.data).await;
-                bytes += event
-                    .as_ref()
-                    .map_or(0, |event| event.data.len() + event.metadata.len());
+                if let Ok(Some(event)) = &event {
+                    bytes += event.data.len() + event.metadata.len();
+                }
                 event
             } else if entry.event_type == "$>" && resolved.link.is_none() {
-                None
+                Ok(None)
             } else {
-                resolved.event
+                Ok(resolved.event)
             };
-            rows.push(parked_row(&entry, event.as_ref(), &buttons(entry.revision)));
+            rows.push(parked_row(&entry, &event, &buttons(entry.revision)));
         }
         // Only a full page can have a next one.
         if count == ROWS || bytes > selection::PAGE_BYTES {
@@ -232,24 +229,32 @@ async fn parked_page(
 }
 
 /// Reads the event `revision@stream`. The node does not resolve the entries of a connector.
-async fn link_target(context: &RequestContext, link: &[u8]) -> Option<Recorded> {
-    let (revision, stream) = std::str::from_utf8(link).ok()?.split_once('@')?;
-    let revision = revision.parse().ok()?;
-    selection::at_revision(&context.client, stream, revision)
-        .await
-        .ok()?
+async fn link_target(context: &RequestContext, link: &[u8]) -> Result<Option<Recorded>> {
+    let Some((revision, stream)) = parse_link(link) else {
+        return Ok(None);
+    };
+    selection::at_revision(&context.client, stream, revision).await
 }
 
-/// `event` is `None` if the parked event was removed, or if the caller cannot read it.
-fn parked_row(entry: &Recorded, event: Option<&Recorded>, buttons: &Markup) -> Markup {
+fn parse_link(link: &[u8]) -> Option<(u64, &str)> {
+    let (revision, stream) = std::str::from_utf8(link).ok()?.split_once('@')?;
+    Some((revision.parse().ok()?, stream))
+}
+
+/// `event` is the result of reading the parked event. A removed event looks like one that the caller may not read.
+fn parked_row(entry: &Recorded, event: &Result<Option<Recorded>>, buttons: &Markup) -> Markup {
     html! {
         tr {
             td.name { (parked_link(entry)) }
-            @if let Some(event) = event {
-                td.name { b { (clip(&event.event_type, 80)) } }
-                td.excerpt { (excerpt(&event.data, 160)) }
-            } @else {
-                td.quiet colspan="2" { "Removed, or not readable" }
+            @match event {
+                Ok(Some(event)) => {
+                    td.name { b { (clip(&event.event_type, 80)) } }
+                    td.excerpt { (excerpt(&event.data, 160)) }
+                }
+                Err(problem) if problem.is_server_failure() => {
+                    td.prose colspan="2" { (parts::problem(problem)) }
+                }
+                _ => { td.quiet colspan="2" { "Removed, or not readable" } }
             }
             td { (time(entry.created)) }
             td.prose { (json_field(&entry.metadata, "reason").unwrap_or_default()) }
@@ -267,16 +272,17 @@ fn parked_link(entry: &Recorded) -> Markup {
     links::event(entry.position, &origin)
 }
 
-fn statistics(info: &SubscriptionInfo, metrics: &Scraped) -> [Markup; STATISTICS.len()] {
+fn statistics(info: &SubscriptionInfo, metrics: &Result<Scraped>) -> [Markup; STATISTICS.len()] {
     let labels = [
         ("source", info.event_source.as_str()),
         ("group", info.group_name.as_str()),
     ];
-    let lag_events = match metrics.sum("annals_group_lag_events", &labels) {
+    let metric = |name: &str| metrics.as_ref().ok()?.sum(name, &labels);
+    let lag_events = match metric("annals_group_lag_events") {
         Some(events) => html! { (count(events)) },
         None => html! { (NO_VALUE) },
     };
-    let age = |name: &str| match metrics.sum(name, &labels) {
+    let age = |name: &str| match metric(name) {
         Some(seconds) if seconds > 0.0 => html! { (duration(seconds)) },
         _ => html! { (NO_VALUE) },
     };
@@ -289,4 +295,27 @@ fn statistics(info: &SubscriptionInfo, metrics: &Scraped) -> [Markup; STATISTICS
         html! { span.badge[has_parked].warning[has_parked] { (count(info.parked_message_count)) } },
         age("annals_group_oldest_parked_seconds"),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_client::Error;
+
+    use super::*;
+    use crate::testing::event;
+
+    fn row_after(error: Error) -> String {
+        let entry = event("parked", connectors::PARKED_EVENT, "0@order-1");
+        parked_row(&entry, &Err(error.into()), &html! {}).0
+    }
+
+    #[test]
+    fn a_parked_event_whose_read_has_failed_is_not_shown_as_removed() {
+        let failed = row_after(tonic::Status::internal("disk error").into());
+        assert!(failed.contains("disk error"), "{failed}");
+        assert!(!failed.contains("Removed"), "{failed}");
+
+        let denied = row_after(Error::AccessDenied("order-1".to_owned()));
+        assert!(denied.contains("Removed, or not readable"), "{denied}");
+    }
 }

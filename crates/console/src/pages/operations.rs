@@ -16,7 +16,7 @@ use crate::view::format::{clip, count, duration, from_ticks, seconds_between, si
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
 use crate::view::markdown;
-use crate::view::parts::{empty, fact, param_field, select, table};
+use crate::view::parts::{self, empty, fact, param_field, select, table};
 use crate::view::throttling;
 
 /// The path segment and the label of each tab.
@@ -65,9 +65,6 @@ async fn maintenance(context: &RequestContext) -> Result<Markup> {
         .iter()
         .map(|node| async { (node.id, context.metrics_of(node.id).await) });
     let metrics = join_all(requests).await;
-    let local_metrics = metrics
-        .iter()
-        .find(|(node, _)| *node == context.status.node);
 
     let progress =
         html! { progress value=(scavenge.cursor) max=(scavenge.point) aria-label="Scavenge" {} };
@@ -92,14 +89,37 @@ async fn maintenance(context: &RequestContext) -> Result<Markup> {
                     (fact("Space reclaimed", size(scavenge.bytes)))
                 }
             }
-            h2 { "Throttling" }
-            (throttling::details(&metrics))
-            h2 { "Backups" }
-            @if let Some((_, metrics)) = local_metrics { (backups(metrics)) }
-            h2 { "Certificates" }
-            (certificates(&metrics))
+            (from_metrics(context.status.node, metrics))
         }
     })
+}
+
+/// Returns the sections that show the metrics of the members, after a notice for each failed request.
+fn from_metrics(this_node: u64, responses: Vec<(u64, Result<Scraped>)>) -> Markup {
+    let mut members = Vec::new();
+    let mut problems = Vec::new();
+    let mut backups_section = unknown();
+    for (node, response) in responses {
+        match &response {
+            Ok(metrics) if node == this_node => backups_section = backups(metrics),
+            Ok(_) => {}
+            Err(problem) => problems.push(parts::problem(problem)),
+        }
+        members.push((node, response.unwrap_or_default()));
+    }
+    html! {
+        @for problem in &problems { (problem) }
+        h2 { "Throttling" }
+        (throttling::details(&members))
+        h2 { "Backups" }
+        (backups_section)
+        h2 { "Certificates" }
+        @if problems.len() == members.len() { (unknown()) } @else { (certificates(&members)) }
+    }
+}
+
+fn unknown() -> Markup {
+    html! { p.empty { "Unknown, because the metrics could not be read." } }
 }
 
 /// Returns the time in a gauge of Unix seconds, unless it is missing, zero or out of range.
@@ -254,5 +274,26 @@ fn configuration(context: &RequestContext) -> Markup {
     html! {
         p.quiet { "The configuration of node " (context.status.node) " at startup." }
         (table("Options", &["Option", "Value", "Source"], &rows))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::problem::HttpProblem;
+
+    const CLAIMS: [&str; 2] = ["has no backup", "runs without TLS"];
+
+    #[test]
+    fn failed_metrics_are_not_shown_as_a_cluster_without_backups_and_tls() {
+        let problem = HttpProblem::no_metrics(1, "no response");
+        let failed = from_metrics(1, vec![(1, Err(problem))]).0;
+        assert!(failed.contains("node 1 could not be read"), "{failed}");
+
+        let answered = from_metrics(1, vec![(1, Ok(Scraped::default()))]).0;
+        for claim in CLAIMS {
+            assert!(!failed.contains(claim), "{failed}");
+            assert!(answered.contains(claim), "{answered}");
+        }
     }
 }

@@ -28,6 +28,8 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
         context.is_admin(),
     );
     let (metrics, issues) = join(metrics, issues).await;
+    // A member without metrics is shown as unreachable.
+    let metrics: Vec<Scraped> = metrics.into_iter().map(Result::unwrap_or_default).collect();
 
     let addresses: Vec<&str> = status
         .nodes

@@ -11,7 +11,7 @@ use crate::view::content::{self, ContentView};
 use crate::view::format::{clip, count, counted, duration, from_ticks, time};
 use crate::view::layout::WebPage;
 use crate::view::links::{self, action_button};
-use crate::view::parts::{ROWS, empty, fact, paged, table};
+use crate::view::parts::{self, ROWS, empty, fact, paged, table};
 
 pub(crate) async fn list(context: &RequestContext) -> Result<WebPage> {
     let mut projections = context.client.projections().list(Lifetimes::All).await?;
@@ -72,11 +72,16 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
         },
         Err(error) => return Err(error.into()),
     };
-    let metrics = context.named_metrics_of(details.node).await;
+    // Only the node that runs a projection has its counters.
+    let metrics = match details.node {
+        0 => Ok(Scraped::default()),
+        node => context.named_metrics_of(node).await,
+    };
 
     let body = html! {
         #progress data-live {
-            (facts(name, &info, &details, &metrics))
+            @if let Err(problem) = &metrics { (parts::problem(problem)) }
+            (facts(name, &info, &details, &metrics.unwrap_or_default()))
             (rebuild_notice(context, name, &details))
             @if !info.warning.is_empty() { p.notice.warning { "Warning: " (info.warning) "." } }
             (contents.failures)

@@ -61,7 +61,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
         h2 { "State" }
         (show(&reading, at))
     };
-    let is_stream = !partition.is_empty() && super::streams::has_events(context, partition).await;
+    let is_stream = !partition.is_empty() && super::streams::has_events(context, partition).await?;
     let actions = html! {
         @if is_stream {
             a.button href=(url(&links::path("streams", partition), &[("state", name)])) { "Show its history" }

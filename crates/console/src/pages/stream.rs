@@ -73,11 +73,11 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
 
     // A caller who may read the events may still lack the permission to read the metadata.
     let metadata = match context.client.metadata(name).await {
-        Ok(Some((_, metadata))) => Some(metadata),
-        Ok(None) => Some(Default::default()),
-        Err(_) => None,
+        Ok(Some((_, metadata))) => Ok(metadata),
+        Ok(None) => Ok(Default::default()),
+        Err(error) => Err(HttpProblem::from(error)),
     };
-    let is_deleted = metadata.as_deref().is_some_and(is_soft_deleted);
+    let is_deleted = metadata.as_deref().is_ok_and(is_soft_deleted);
     let tail = Place::Position(context.status.tail);
     let latest = context.client.events().locate(tail, Some(name)).await?;
 
@@ -142,11 +142,13 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
                 (action_button(context, "Metadata", "metadata", &target))
             }
             .card {
-                @if let Some(metadata) = &metadata {
-                    (describe_metadata(metadata))
-                    @if !metadata.is_empty() { (content::show(metadata, ContentView::Auto)) }
-                } @else {
-                    p.quiet { "The metadata of this stream cannot be read with your account." }
+                @match &metadata {
+                    Ok(metadata) => {
+                        (describe_metadata(metadata))
+                        @if !metadata.is_empty() { (content::show(metadata, ContentView::Auto)) }
+                    }
+                    Err(problem) if problem.is_server_failure() => { (parts::problem(problem)) }
+                    Err(_) => { p.quiet { "The metadata of this stream cannot be read with your account." } }
                 }
             }
         }

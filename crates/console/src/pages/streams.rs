@@ -10,7 +10,7 @@ use maud::{Markup, html};
 
 use crate::context::RequestContext;
 use crate::parameters::url;
-use crate::problem::Result;
+use crate::problem::{HttpProblem, Result};
 use crate::selection::{self, EventSelection};
 use crate::view::format::{clip, count, from_ticks, time};
 use crate::view::layout::WebPage;
@@ -163,39 +163,39 @@ async fn recently_changed(context: &RequestContext) -> Markup {
 
 /// `/search`: leads from the search box to a page.
 pub(crate) async fn search(context: &RequestContext) -> Result<Response> {
-    Ok(Redirect::to(&search_target(context).await).into_response())
+    Ok(Redirect::to(&search_target(context).await?).into_response())
 }
 
 /// Returns the URL of the page that best matches the input of the search box.
-async fn search_target(context: &RequestContext) -> String {
+async fn search_target(context: &RequestContext) -> Result<String> {
     let text = context.params.text("q").trim();
 
     // An exact name of a stream, a correlation, an event type or a tag.
-    if has_events(context, text).await {
-        return links::path("streams", text);
+    if has_events(context, text).await? {
+        return Ok(links::path("streams", text));
     }
-    if has_events(context, &format!("{}{text}", names::CORRELATION)).await {
-        return links::path("correlations", text);
+    if has_events(context, &format!("{}{text}", names::CORRELATION)).await? {
+        return Ok(links::path("correlations", text));
     }
     let type_index = format!("{}{text}", names::EVENT_TYPE);
-    if has_events(context, &type_index).await {
-        return links::path("streams", &type_index);
+    if has_events(context, &type_index).await? {
+        return Ok(links::path("streams", &type_index));
     }
 
     // Every position is a revision of a tag's index, so only a read shows whether it has events.
     let tag_index = format!("{}{text}", names::TAG);
-    if let Ok(Some(_)) = selection::last_event(&context.client, &tag_index).await {
-        return links::path("streams", &tag_index);
+    if is_found(selection::last_event(&context.client, &tag_index).await)? {
+        return Ok(links::path("streams", &tag_index));
     }
 
     // A position, which may have been copied with its thousands separators, or an event id.
     if let Ok(position) = text.replace(',', "").parse::<u64>()
         && position <= context.status.tail
     {
-        return format!("/events/{position}");
+        return Ok(format!("/events/{position}"));
     }
     if uuid::Uuid::parse_str(text).is_ok() {
-        return links::path("events", text);
+        return Ok(links::path("events", text));
     }
 
     // A part of a stream name. System streams are listed only for a prefix.
@@ -204,11 +204,21 @@ async fn search_target(context: &RequestContext) -> String {
     } else {
         "part"
     };
-    url("/streams", &[(param, text)])
+    Ok(url("/streams", &[(param, text)]))
 }
 
-pub(super) async fn has_events(context: &RequestContext, stream: &str) -> bool {
+pub(super) async fn has_events(context: &RequestContext, stream: &str) -> Result<bool> {
     let tail = Place::Position(context.status.tail);
     let latest = context.client.events().locate(tail, Some(stream)).await;
-    latest.is_ok_and(|latest| latest.revision.is_some())
+    let revision = latest.map(|latest| latest.revision);
+    is_found(revision.map_err(HttpProblem::from))
+}
+
+/// A name that is invalid, or that the caller may not read, counts as not found. A failure does not.
+fn is_found<T>(response: Result<Option<T>>) -> Result<bool> {
+    match response {
+        Ok(found) => Ok(found.is_some()),
+        Err(problem) if problem.is_server_failure() => Err(problem),
+        Err(_) => Ok(false),
+    }
 }
