@@ -18,6 +18,16 @@ fromCategory("%s").foreachStream().when({
 });
 """
 
+# Only the projection fails on `Odd`, because it may not emit. A query folds that event.
+FAILS_ONLY_LIVE = """
+options({ columns: { total: "bigint" }, onError: "%s" });
+fromCategory("%s").foreachStream().when({
+  $init: () => ({ total: 0 }),
+  Add: (state) => ({ total: state.total + 1 }),
+  Odd: (state) => { emit("elsewhere", "Seen", {}); return { total: state.total + 1000 }; },
+});
+"""
+
 
 @pytest.fixture(scope="module")
 def client(single):
@@ -31,6 +41,23 @@ def append(client, stream, *types):
 
 def create(single, name):
     single.annals("projection", "create", name, "--file", "-", stdin=SUMS % (name, 1))
+
+
+def answer(server, statement):
+    """Returns the rows of a statement, and its warnings as one string."""
+    warnings = []
+    with server.connect() as db:
+        db.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+        return db.execute(statement).fetchall(), "\n".join(warnings)
+
+
+def wait_for_totals(server, name, *totals):
+    def has_totals():
+        with server.connect() as db:
+            db.execute("SET annals.consistency = local")
+            return db.execute(f"SELECT total FROM {name} ORDER BY partition").fetchall() == [(n,) for n in totals]
+
+    wait_until(has_totals, f"{name} has the totals {totals}")
 
 
 def test_simultaneous_statements_wait_for_their_turn(single, single_sql, client):
@@ -64,6 +91,70 @@ def test_past_states_leave_out_a_failed_event_once_it_is_skipped(single, single_
     single.annals("projection", "parked", "drop", "skipping", "--partition", "skipping-1", "--yes")
     wait_until(lambda: single_sql.rows("SELECT total FROM skipping") == [(2,)], "the partition has caught up")
     assert single_sql.rows(past) == [(2,)]
+
+
+@pytest.mark.parametrize("on_error", ["skip", "isolate", "stop"])
+def test_past_states_leave_out_a_skipped_event_that_would_now_succeed(single, single_sql, client, on_error):
+    name = f"odd_{on_error}"
+    append(client, f"{name}-1", "Add", "Odd", "Add")
+    single.annals("projection", "create", name, "--file", "-", stdin=FAILS_ONLY_LIVE % (on_error, name))
+    past = f"SELECT total FROM {name} AS OF now()"
+    if on_error != "skip":
+        wait_until(lambda: "is blocked" in answer(single_sql, past)[1], "the event has failed")
+        partition = ["--partition", f"{name}-1"] if on_error == "isolate" else []
+        single.annals("projection", "parked", "drop", name, *partition, "--yes")
+    wait_for_totals(single_sql, name, 2)
+
+    rows, warnings = answer(single_sql, past)
+    assert rows == [(2,)]
+    assert "may differ" not in warnings
+    assert ("lack events" in warnings) == (on_error != "skip")
+
+
+def test_past_states_follow_an_update_that_repairs_a_partition(single, single_sql, client):
+    create(single, "repaired")
+    append(client, "repaired-1", "Add")
+    at_failure = append(client, "repaired-1", "Fail")
+    append(client, "repaired-1", "Add")
+    append(client, "repaired-2", "Add")
+    wait_for_totals(single_sql, "repaired", 1, 1)
+    repair = 'throw new Error("failed on purpose");', "return { total: 10 };"
+    single.annals("projection", "update", "repaired", "--file", "-", stdin=(SUMS % ("repaired", 100)).replace(*repair))
+    wait_for_totals(single_sql, "repaired", 110, 1)
+
+    for table, rows in [
+        ("repaired AS OF now()", [(110,), (1,)]),
+        ("repaired AS OF now() WHERE partition = 'repaired-1'", [(110,)]),
+        ("repaired AS OF now() WHERE partition = 'repaired-2'", [(1,)]),
+        (f"repaired AS OF {at_failure}", [(10,)]),
+    ]:
+        assert answer(single_sql, f"SELECT total FROM {table} ORDER BY partition") == (rows, ""), table
+
+
+def test_past_states_from_before_a_rebuild_have_a_warning(single, single_sql, client):
+    create(single, "rebuilt")
+    before = append(client, "rebuilt-1", "Add")
+    single.annals("projection", "rebuild", "rebuilt", "--file", "-", stdin=SUMS % ("rebuilt", 100))
+    wait_for_totals(single_sql, "rebuilt", 100)
+    assert "rebuilt or reset" in answer(single_sql, f"SELECT total FROM rebuilt AS OF {before}")[1]
+    assert answer(single_sql, "SELECT total FROM rebuilt AS OF annals_position()") == ([(100,)], "")
+
+
+def test_past_states_of_a_script_that_reads_the_clock_have_a_warning(single, single_sql, client):
+    script = 'fromCategory("clock").foreachStream().when({ Add: () => ({ at: Date.now() }) });'
+    single.annals("projection", "create", "clock", "--file", "-", stdin=script)
+    append(client, "clock-1", "Add")
+    assert "current time" in answer(single_sql, "SELECT state FROM clock AS OF now()")[1]
+
+
+def test_past_states_have_a_warning_if_an_erasure_used_another_script(single, single_sql, client):
+    create(single, "refolded")
+    append(client, "refolded-1", "Add", "Add")
+    wait_for_totals(single_sql, "refolded", 2)
+    single.annals("projection", "update", "refolded", "--file", "-", stdin=SUMS % ("refolded", 100))
+    single.annals("erasure", "create", "--event", "refolded-1@0", "--reason", "a test", "--yes", "--wait")
+    wait_for_totals(single_sql, "refolded", 100)
+    assert "an erasure" in answer(single_sql, "SELECT total FROM refolded AS OF now()")[1]
 
 
 def test_a_statement_sees_one_snapshot_of_a_busy_projection(single, single_sql, client):

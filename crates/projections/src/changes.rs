@@ -398,10 +398,11 @@ fn retry_partitions(
     for (partition, mut failure) in failed {
         let failed_event = failure.through.next();
         positions.push(failed_event);
+        failure.failed_with = None;
         if skips {
             failure.through = failed_event;
+            failure.failed_with = failures::SKIP_REQUESTED;
         }
-        failure.failed_with = None;
         failures.push((partition, failure));
     }
     let change = Change::Retry {
@@ -475,7 +476,9 @@ mod tests {
 
     #[test]
     fn a_retry_resumes_at_the_failed_event_and_a_skip_after_it() {
-        for (skips, through) in [(false, 9), (true, 10)] {
+        for (skips, through, failed_with) in
+            [(false, 9, None), (true, 10, failures::SKIP_REQUESTED)]
+        {
             let failure = failed_partition(9, Some(Revision::FIRST));
             let failed = BTreeMap::from([(partition("a"), failure)]);
             let (change, positions) = retry_partitions(&fixtures::projection(), failed, skips);
@@ -485,7 +488,7 @@ mod tests {
             };
             assert_eq!(
                 failures,
-                [(partition("a"), failed_partition(through, None))]
+                [(partition("a"), failed_partition(through, failed_with))]
             );
             assert_eq!(positions, [Position::new(10)]);
         }

@@ -1,8 +1,8 @@
 //! The policy for events that fail, and how their failures are recorded.
 
-use annals_core::projection::{Mode, OwnStream, Projection, Reason, RunStatus};
+use annals_core::projection::{FailedPartition, Mode, OwnStream, Projection, Reason, RunStatus};
 use annals_core::system_streams::metadata_keys::DEAD_LETTER;
-use annals_core::{Event, EventType, Position};
+use annals_core::{Event, EventType, Position, Revision};
 use annals_log::Failure;
 use annals_projector::messages::{self, OnError, Partitions, Source};
 use annals_store::Store;
@@ -11,6 +11,54 @@ use serde::Deserialize;
 use crate::lineage::{Charges, Ledger, Lineage, WriteKind};
 use crate::settings::{ProjectionsOnError, Settings};
 use crate::step;
+
+/// The [`FailedPartition::failed_with`] of a partition whose failed event an operator has skipped, until the runner
+/// has written the dead letter for that. No definition has this revision, so the partition is retried.
+pub(crate) const SKIP_REQUESTED: Option<Revision> = Some(Revision::TOMBSTONE);
+
+/// What a projection has done about a failed event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Disposal {
+    /// Its partition has stopped before it.
+    Stopped,
+    /// It is left out, as the script or an operator has requested.
+    Skipped,
+    /// It is left out, because it is to blame for its failure.
+    Rejected,
+}
+
+/// The metadata of a dead letter.
+#[derive(Deserialize)]
+pub(crate) struct DeadLetter {
+    /// `None` if the partition of the event is unknown.
+    pub(crate) partition: Option<String>,
+    /// The position of the failed event.
+    pub(crate) position: u64,
+    pub(crate) rejected: bool,
+    #[serde(default)]
+    pub(crate) skipped: bool,
+}
+
+impl DeadLetter {
+    pub(crate) fn parse(metadata: &[u8]) -> Option<DeadLetter> {
+        annals_json::from_slice(metadata).ok()
+    }
+
+    pub(crate) fn disposal(&self) -> Disposal {
+        if self.rejected {
+            Disposal::Rejected
+        } else if self.skipped {
+            Disposal::Skipped
+        } else {
+            Disposal::Stopped
+        }
+    }
+}
+
+/// Returns the position of the event that an operator has skipped, if no dead letter records that yet.
+pub(crate) fn pending_skip(failure: &FailedPartition) -> Option<Position> {
+    (failure.failed_with == SKIP_REQUESTED).then_some(failure.through)
+}
 
 /// Returns the effective policy for failed events, which is never [`OnError::Unset`].
 ///
@@ -85,11 +133,13 @@ pub(crate) fn dead_letter(
     event: &messages::Event,
     partition: Option<&str>,
     reason: &Reason,
-    is_rejected: bool,
+    disposal: Disposal,
 ) -> Option<(OwnStream, Event)> {
+    let is_rejected = disposal == Disposal::Rejected;
+    let is_skipped = disposal == Disposal::Skipped;
     let lineage = Lineage::of(event);
     let metadata = format!(
-        r#"{{"partition":{},"position":{},"reason":{},"rejected":{is_rejected},"{DEAD_LETTER}":true,{}}}"#,
+        r#"{{"partition":{},"position":{},"reason":{},"rejected":{is_rejected},"skipped":{is_skipped},"{DEAD_LETTER}":true,{}}}"#,
         serde_json::Value::from(partition),
         event.position,
         serde_json::Value::from(reason.as_str()),
@@ -136,12 +186,7 @@ pub fn last_rejection(store: &Store, projection: &Projection) -> Result<Option<u
 
 /// Returns the position of a dead letter's event, if that was rejected.
 fn rejected_position(metadata: &[u8]) -> Option<u64> {
-    #[derive(Deserialize)]
-    struct DeadLetter {
-        position: u64,
-        rejected: bool,
-    }
-    let letter: DeadLetter = annals_json::from_slice(metadata).ok()?;
+    let letter = DeadLetter::parse(metadata)?;
     letter.rejected.then_some(letter.position)
 }
 
@@ -194,18 +239,24 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_letter_shows_whether_its_event_was_rejected() {
-        for (is_rejected, position) in [(true, Some(42)), (false, None)] {
+    fn a_dead_letter_shows_what_became_of_its_event() {
+        for (disposal, position) in [
+            (Disposal::Rejected, Some(42)),
+            (Disposal::Skipped, None),
+            (Disposal::Stopped, None),
+        ] {
             let (_, letter) = dead_letter(
                 &fixtures::projection(),
                 &mut Ledger::default(),
                 &event_at(42),
                 None,
                 &Reason::new("why"),
-                is_rejected,
+                disposal,
             )
             .expect("a dead letter");
             assert_eq!(rejected_position(letter.metadata()), position);
+            let parsed = DeadLetter::parse(letter.metadata()).expect("valid metadata");
+            assert_eq!(parsed.disposal(), disposal);
         }
     }
 

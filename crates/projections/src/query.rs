@@ -3,8 +3,9 @@
 //! Its clock and its random numbers follow from the events, so the same query has the same result.
 //!
 //! A query for the past states of a projection repeats what the projection did: it folds each event with the
-//! script of that time, and leaves out the failed events that the projection has passed.
+//! script of that time, and leaves out the events that the projection has skipped or rejected (`history`).
 
+mod history;
 mod periods;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -15,10 +16,11 @@ use annals_background::Kind;
 use annals_core::Position;
 use annals_core::projection::{FailedPartition, Partition, Projection, Schema, View};
 use annals_log::{Caller, Failure, blocking};
-use annals_projector::messages::{Change, Define, Event, Fold, OnError, Only};
+use annals_projector::messages::{Change, Define, Event, Fold, Folded, OnError, Only};
 use bytes::Bytes;
 
-use self::periods::Period;
+pub use self::history::Caveat;
+use self::history::{History, Pass};
 use crate::blame::{BatchOutcome, EventFailure};
 use crate::changes::{check_categories, check_length};
 use crate::definition::Definition;
@@ -43,6 +45,8 @@ const LAST_MAX: usize = 100_000;
 /// The bytes that each state occupies in addition to its contents.
 const STATE_OVERHEAD: usize = 160;
 
+type FailedPartitions = BTreeMap<Partition, FailedPartition>;
+
 /// The permission to run one query.
 pub struct QueryTurn(EngineTurn);
 
@@ -56,50 +60,66 @@ impl QueryTurn {
 
 /// What a query folds.
 pub struct QuerySubject {
-    /// Oldest first. The last one has no end.
-    periods: Vec<Period>,
+    history: History,
     /// The current columns of the projection. `None`: those that the script declares.
     schema: Option<Arc<Schema>>,
-    failed_partitions: BTreeMap<Partition, FailedPartition>,
+    failed_partitions: FailedPartitions,
+    /// The projection has passed the events up to here, except in partitions that have failed.
+    checkpoint: Position,
+    /// The first event that the projection lacked when it passed it. The query may be able to fold it.
+    first_missing: Option<Position>,
     /// Unless it is 0, only this many of the latest events of the source are folded.
     last: usize,
 }
 
 impl QuerySubject {
     /// One script, over the `last` events of its source. 0 means all.
-    pub fn script(script: String, last: usize) -> QuerySubject {
+    pub fn script(script: &str, last: usize) -> QuerySubject {
         QuerySubject {
-            periods: vec![Period::whole_log(script)],
+            history: History {
+                passes: vec![Pass::whole_log(script)],
+                has_shared_state: false,
+                caveats: Vec::new(),
+            },
             schema: None,
             failed_partitions: BTreeMap::new(),
+            checkpoint: Position::START,
+            first_missing: None,
             last,
         }
     }
 
-    /// The past states of a projection whose current script is `script`.
+    /// The states of a projection as of a position.
     ///
     /// # Errors
     /// Its earlier scripts are not available, or it has just been rebuilt, reset or deleted.
     pub async fn past_states(
         projections: &Projections,
         projection: Arc<Projection>,
-        script: String,
+        as_of: Position,
     ) -> Result<QuerySubject, Failure> {
         let store = projections.log.store().clone();
         let load = move || -> Result<QuerySubject, Failure> {
+            let live = &projection.live;
             let mut failed_partitions = BTreeMap::new();
-            if projection.live.failed > 0 {
-                failed_partitions =
-                    store.failed_partitions(projection.id, projection.live.number)?;
+            if live.failed > 0 {
+                failed_partitions = store.failed_partitions(projection.id, live.number)?;
             }
             Ok(QuerySubject {
-                periods: periods::load(&store, &projection, script)?,
+                history: History::load(&store, &projection, &failed_partitions, as_of)?,
                 schema: Some(projection.schema.clone().unwrap_or_default()),
                 failed_partitions,
+                checkpoint: live.checkpoint.position,
+                first_missing: live.first_missing.filter(|first| *first <= as_of),
                 last: 0,
             })
         };
         blocking(load).await
+    }
+
+    /// Returns the reasons why the result may differ from the states that the projection had.
+    pub fn caveats(&self) -> &[Caveat] {
+        &self.history.caveats
     }
 }
 
@@ -108,50 +128,91 @@ struct Setup {
     projections: Arc<Projections>,
     reader: Reader,
     engine: Vec<Arc<EngineHost>>,
-    /// The only partition to fold. It is `None` with several scripts, because a later one may need all states.
+    /// The only partition to fold. It is `None` if one of several scripts needs all states.
     only: Option<String>,
 }
 
-/// The fold of one [`Period`].
+/// The fold of one [`Pass`].
 struct Stage {
     folder: Folder,
     feed: Feed,
-    options: Fold,
-    through: Position,
-    settled_through: Position,
+    /// The partitions to fold. `None`: all.
+    only: Option<Only>,
+    /// It ends at the position of the query at the latest.
+    pass: Pass,
+}
+
+impl Stage {
+    fn position(&self) -> Position {
+        self.feed.position().min(self.pass.through)
+    }
+
+    fn is_done(&self) -> bool {
+        self.position() == self.pass.through
+    }
+
+    /// Folds pending events, up to the next one that is left out or at which a partition stops.
+    async fn fold(&mut self, states: StateSource<'_>) -> Result<BatchOutcome<Folded>, Failure> {
+        let pending = self.feed.pending();
+        let first = Position::new(pending[0].position);
+        let end = self.pass.next_exception(first);
+        let events = &pending[..pending.partition_point(|event| event.position < end.get())];
+        let options = Fold {
+            only: self.only.clone(),
+            blocked: self.pass.stopped_at(first),
+            ..Fold::default()
+        };
+        Ok(self.folder.fold(events, &options, states).await?)
+    }
+
+    /// Omits the first pending event, as the projection did. It counts as missing, unless the script skips
+    /// failed events or its partition is not folded.
+    async fn leave_out(&mut self) -> Result<(), Failure> {
+        let mut is_missing = self.folder.source().on_error() != OnError::Skip;
+        if is_missing && let Some(only) = &self.only {
+            let partition = self.folder.partition_of(&self.feed.pending()[0]).await?;
+            is_missing = partition.is_none_or(|name| only.after.contains_key(&name));
+        }
+        if is_missing {
+            self.feed.reject_next();
+        }
+        self.feed.consume(1);
+        Ok(())
+    }
 }
 
 impl Setup {
-    /// Loads the script of a period, and opens its source after a position, or at its `last` events.
-    async fn open(
-        &self,
-        period: Period,
-        mut after: Position,
-        as_of: Position,
-        last: usize,
-    ) -> Result<Stage, Failure> {
+    /// Loads the script of a pass, and opens its source at the start of the pass, or at its `last` events.
+    async fn open(&self, mut pass: Pass, as_of: Position, last: usize) -> Result<Stage, Failure> {
         let projections = &self.projections;
-        let (folder, definition) = self.load(period.script).await?;
+        let (folder, definition) = self.load(pass.script.to_string()).await?;
+        pass.through = pass.through.min(as_of);
         if last > 0 {
-            after = before_last(projections, &self.reader, &definition, as_of, last).await?;
+            pass.after = before_last(projections, &self.reader, &definition, as_of, last).await?;
         }
-        let feed = self.open_feed(&definition, after).await?;
+        let feed = self.open_feed(&definition, pass.after).await?;
 
         // Fold only the requested partition, unless a shared state needs the events of all.
-        let mut options = Fold::default();
-        if let Some(name) = &self.only
+        let mut only = None;
+        if let Some(resumed) = &pass.resumed {
+            let after = resumed
+                .iter()
+                .filter(|(name, _)| self.only.as_ref().is_none_or(|only| only == *name))
+                .map(|(name, through)| (name.clone(), through.get()))
+                .collect();
+            only = Some(Only { after });
+        } else if let Some(name) = &self.only
             && !folder.source().bi_state
         {
-            options.only = Some(Only {
+            only = Some(Only {
                 after: [(name.clone(), 0)].into(),
             });
         }
         Ok(Stage {
             folder,
             feed,
-            options,
-            through: period.through.min(as_of),
-            settled_through: period.settled_through,
+            only,
+            pass,
         })
     }
 
@@ -196,13 +257,14 @@ impl Setup {
 pub struct LiveQuery {
     stage: Stage,
     setup: Setup,
-    /// The periods after that of `stage`.
-    later: VecDeque<Period>,
+    /// The passes after that of `stage`.
+    later: VecDeque<Pass>,
     /// The first missing event of the earlier stages, and the time that they waited for the budget.
     earlier_missing: Option<Position>,
     earlier_throttled: Duration,
     schema: Option<Arc<Schema>>,
-    failed_partitions: BTreeMap<Partition, FailedPartition>,
+    failed_partitions: FailedPartitions,
+    checkpoint: Position,
     partition: Option<String>,
     as_of: Position,
     views: BTreeMap<String, View>,
@@ -225,21 +287,20 @@ impl LiveQuery {
         partition: Option<String>,
         as_of: Position,
     ) -> Result<LiveQuery, Failure> {
-        let mut later = VecDeque::from(subject.periods);
-        let first = later.pop_front().expect("a subject has a period");
+        let mut later = VecDeque::from(subject.history.passes);
+        let first = later.pop_front().expect("a subject has a pass");
+        later.retain(|pass| pass.after < pass.through.min(as_of));
         let mut setup = Setup {
             projections: projections.clone(),
             reader: Reader::of_query(caller),
             engine: turn.0.engine(),
             only: None,
         };
-        if first.through >= as_of {
+        if !subject.history.has_shared_state {
             setup.only.clone_from(&partition);
         }
 
-        let stage = setup
-            .open(first, Position::START, as_of, subject.last)
-            .await?;
+        let stage = setup.open(first, as_of, subject.last).await?;
         let schema = match subject.schema {
             Some(schema) => Some(schema),
             None => stage.folder.schema()?.map(Arc::new),
@@ -248,10 +309,11 @@ impl LiveQuery {
             stage,
             setup,
             later,
-            earlier_missing: None,
+            earlier_missing: subject.first_missing,
             earlier_throttled: Duration::ZERO,
             schema,
             failed_partitions: subject.failed_partitions,
+            checkpoint: subject.checkpoint,
             partition,
             as_of,
             views: BTreeMap::new(),
@@ -266,16 +328,20 @@ impl LiveQuery {
         self.schema.as_deref()
     }
 
-    /// Returns the position up to which everything is folded.
+    /// Returns the position up to which everything is folded. The query is done when that is its `as_of`.
     pub fn position(&self) -> Position {
-        self.stage.feed.position().min(self.stage.through)
+        if self.stage.is_done() && self.later.is_empty() {
+            return self.as_of;
+        }
+        let starts = self.later.iter().map(|pass| pass.after);
+        starts.fold(self.stage.position(), Position::min)
     }
 
     /// Returns the first event so far that is not in the states because it no longer exists, or was rejected or
     /// skipped by an operator.
     pub fn first_missing(&self) -> Option<Position> {
-        let missing = self.stage.feed.first_missing(self.position());
-        self.earlier_missing.or(missing)
+        let missing = self.stage.feed.first_missing(self.stage.position());
+        missing.into_iter().chain(self.earlier_missing).min()
     }
 
     /// Folds the next batch.
@@ -287,18 +353,19 @@ impl LiveQuery {
         if is_out_of_time(self.started, throttled)? {
             return Err(self.limit_exceeded(&format!("takes more than {} s", TIME_MAX.as_secs())));
         }
-        if self.position() == self.stage.through {
+        if self.stage.is_done() {
             return self.start_next_stage().await;
         }
         let stage = &mut self.stage;
-        stage.feed.fill(stage.through).await?;
-        if stage.feed.pending().is_empty() {
+        stage.feed.fill(stage.pass.through).await?;
+        let Some(next) = stage.feed.pending().first() else {
             return Ok(());
+        };
+        if stage.pass.left_out.contains(&Position::new(next.position)) {
+            return stage.leave_out().await;
         }
 
-        let states = StateSource::Memory(&self.views);
-        let events = stage.feed.pending();
-        let outcome = stage.folder.fold(events, &stage.options, states).await?;
+        let outcome = stage.fold(StateSource::Memory(&self.views)).await?;
         match outcome {
             BatchOutcome::Done(folded) => {
                 self.stage.feed.consume(folded.outcomes.len());
@@ -311,36 +378,37 @@ impl LiveQuery {
         }
     }
 
-    /// Continues with the next script, on the states of the previous one.
+    /// Continues with the next pass, on the states of the previous one.
     async fn start_next_stage(&mut self) -> Result<(), Failure> {
-        let Some(period) = self.later.pop_front() else {
+        let Some(pass) = self.later.pop_front() else {
             return Ok(());
         };
         self.earlier_missing = self.first_missing();
         self.earlier_throttled += self.stage.feed.throttled();
-        let after = self.stage.through;
-        self.stage = self.setup.open(period, after, self.as_of, 0).await?;
+        self.stage = self.setup.open(pass, self.as_of, 0).await?;
         Ok(())
     }
 
     /// Omits the first pending event if it may be skipped or rejected. Otherwise the query fails.
     async fn handle_failed_event(&mut self, failure: &EventFailure) -> Result<(), Failure> {
         let event = self.stage.feed.pending()[0].clone();
-        if self.stage.folder.source().on_error() != OnError::Skip {
-            let is_rejected = self.stage.folder.should_reject(&event, failure);
-            if !is_rejected && !self.was_left_out(&event).await? {
-                return Err(self.cannot_fold(&event, failure));
-            }
+        let is_skipped = self.stage.folder.source().on_error() == OnError::Skip;
+        let is_rejected = !is_skipped && self.stage.folder.should_reject(&event, failure);
+
+        // No record says that the projection left this event out. If it has passed it, it may have folded it.
+        if is_rejected || self.was_passed(&event).await? {
             self.stage.feed.reject_next();
+        } else if !is_skipped {
+            return Err(cannot_fold(&event, failure));
         }
         self.stage.feed.consume(1);
         Ok(())
     }
 
-    /// True if the projection has continued after an event on which its script fails.
-    async fn was_left_out(&mut self, event: &Event) -> Result<bool, Failure> {
+    /// True if the partition of an event has continued after it in the projection.
+    async fn was_passed(&mut self, event: &Event) -> Result<bool, Failure> {
         let position = Position::new(event.position);
-        if position > self.stage.settled_through {
+        if position > self.checkpoint {
             return Ok(false);
         }
 
@@ -351,19 +419,6 @@ impl LiveQuery {
             may_own_event && failed.through < position
         });
         Ok(!is_blocked)
-    }
-
-    fn cannot_fold(&self, event: &Event, failure: &EventFailure) -> Failure {
-        let message = format!(
-            "{}@{} at position {} cannot be folded: {}",
-            event.revision, event.stream, event.position, failure.reason
-        );
-        if self.later.is_empty() {
-            return Failure::invalid("query", message);
-        }
-        Failure::ProjectionRejected(format!(
-            "Rebuild the projection to read these past states. With the script that it had before an update, {message}"
-        ))
     }
 
     /// Replaces the view of a partition, within the memory limit.
@@ -403,6 +458,14 @@ impl LiveQuery {
             "The query {limit}, at position {position} of {end}. A one-time projection has no such limit."
         ))
     }
+}
+
+fn cannot_fold(event: &Event, failure: &EventFailure) -> Failure {
+    let message = format!(
+        "{}@{} at position {} cannot be folded: {}",
+        event.revision, event.stream, event.position, failure.reason
+    );
+    Failure::invalid("query", message)
 }
 
 /// Returns the position before the last events of a source. Sources are read forwards only, so this reads

@@ -397,7 +397,7 @@ fn deletion(record: &Record) -> Option<(StreamName, EventKind)> {
 }
 
 /// Converts a record to the form in which the engine receives it.
-fn event(record: &Record, kind: EventKind) -> Event {
+pub(crate) fn event(record: &Record, kind: EventKind) -> Event {
     // Scripts receive the properties of a v2 event as JSON.
     let metadata = if record.properties().is_struct() {
         custom_metadata(record).into_owned().into()

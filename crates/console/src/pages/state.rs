@@ -39,6 +39,8 @@ struct StateReading {
     is_not_updated: bool,
     /// True if the state was computed with other permissions than those of the projection's owner.
     has_other_permissions: bool,
+    /// The other reasons why a past state may differ from the one that the projection had.
+    caveats: Vec<String>,
 }
 
 /// `/projections/<name>/state`.
@@ -205,6 +207,7 @@ async fn read_stored(
         first_missing: page.first_missing,
         is_not_updated: !page.running,
         has_other_permissions: false,
+        caveats: Vec::new(),
     })
 }
 
@@ -220,6 +223,7 @@ async fn compute(
         .await?;
     let mut reading = StateReading {
         has_other_permissions: responses.has_other_permissions(),
+        caveats: responses.caveats().to_vec(),
         ..StateReading::default()
     };
     while let Some(response) = responses.next().await? {
@@ -238,6 +242,9 @@ fn show(reading: &StateReading, at: Option<Place>) -> Markup {
         @if reading.first_missing > 0 { (parts::incomplete_states(reading.first_missing)) }
         @if reading.is_not_updated {
             p.notice.warning { "The projection is not running, so this state is not updated." }
+        }
+        @for caveat in &reading.caveats {
+            p.notice.warning { "This state may differ from the one that the projection had: " (caveat) "." }
         }
         @if reading.has_other_permissions {
             p.notice.warning {

@@ -1,161 +1,258 @@
-//! The scripts that have folded the live states of a projection, each with its range of the log.
+//! Works out which script has folded which events, from the registry's entries and the dead letters.
 //!
-//! An update keeps the states, so the current script alone does not reproduce them. The registry's events
-//! have the checkpoint at which each script took over.
+//! An update keeps the states, so the current script alone does not reproduce them. A script folds the events
+//! up to the checkpoint at which it is replaced, with two exceptions. It leaves out the events that are skipped
+//! or rejected. And a partition that is stopped at the update is left to the next script, from its failed event.
 
-use annals_core::projection::{Projection, REGISTRY};
-use annals_core::{Position, Revision, StreamName};
-use annals_log::Failure;
-use annals_store::Store;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::definition::Definition;
+use annals_core::projection::Projection;
+use annals_core::{Position, Revision};
+
+use crate::failures::{DeadLetter, Disposal};
 use crate::feed::NO_END;
 
-/// The maximum number of scripts that one query loads.
-const PERIODS_MAX: usize = 32;
+/// For each of some partitions, the position up to which its events are folded, inclusive.
+pub(super) type Lagging = BTreeMap<String, Position>;
 
-/// A script and its range of the log, which starts after that of the previous period.
+/// Something that the log has recorded about a generation.
+pub(super) enum Fact {
+    /// The registry's entry after a change.
+    Entry(Box<Projection>),
+    Failure(DeadLetter),
+}
+
+/// The work of one definition. Its range of the log starts after that of the previous period.
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Period {
-    pub(super) script: String,
+    pub(super) definition: Revision,
     /// The end of the range, inclusive.
     pub(super) through: Position,
-    /// The projection has left out the events up to here on which the script fails, except in partitions that
-    /// have failed.
-    pub(super) settled_through: Position,
+    /// The events that were skipped or rejected.
+    pub(super) left_out: BTreeSet<Position>,
+    /// The partitions that were stopped at the end.
+    pub(super) stopped: Lagging,
+    /// True if the records do not determine `stopped`.
+    pub(super) is_uncertain: bool,
 }
 
 impl Period {
-    /// Returns the period of a script that folds the whole log, and for which no event was skipped.
-    pub(super) fn whole_log(script: String) -> Period {
+    fn of(definition: Revision) -> Period {
         Period {
-            script,
+            definition,
             through: NO_END,
-            settled_through: Position::START,
+            left_out: BTreeSet::new(),
+            stopped: Lagging::new(),
+            is_uncertain: false,
         }
     }
 }
 
-/// An update that has replaced a definition and kept the states.
-#[derive(Debug, PartialEq, Eq)]
-struct Update {
-    replaced: Revision,
-    checkpoint: Position,
-    has_failed_partitions: bool,
-}
-
-/// Returns the periods of the live generation, oldest first. The last one has no end. Blocking.
-///
-/// # Errors
-/// [`Failure::ProjectionRejected`]: an earlier script no longer exists, or there are too many.
-pub(super) fn load(
-    store: &Store,
-    projection: &Projection,
-    current_script: String,
-) -> Result<Vec<Period>, Failure> {
-    let mut periods = Vec::new();
-    for update in updates(&entries(store, projection)?) {
-        let definition = Definition::load(store, &projection.name, update.replaced)?;
-        if definition.is_empty() || periods.len() == PERIODS_MAX {
-            return Err(Failure::ProjectionRejected(format!(
-                "The past states of projection '{}' cannot be computed: it was updated too often, or an \
-                 earlier script no longer exists. Rebuild it.",
-                projection.name
-            )));
-        }
-
-        // The next script has retried the failed partitions, so their events were not left out.
-        let settled_through = if update.has_failed_partitions {
-            Position::START
-        } else {
-            update.checkpoint
-        };
-        let period = Period {
-            script: definition.query,
-            through: update.checkpoint,
-            settled_through,
-        };
-        push(&mut periods, period);
-    }
-
-    let current = Period {
-        settled_through: projection.live.checkpoint.position,
-        ..Period::whole_log(current_script)
+/// Returns the periods of a generation, oldest first, except those in which nothing was folded. The last one has
+/// no end. `first` is the entry with which the generation became live, and `facts` are the later ones, in order.
+pub(super) fn periods(first: &Projection, facts: Vec<Fact>) -> Vec<Period> {
+    let mut walk = Walk {
+        ended: Vec::new(),
+        current: Period::of(first.definition),
+        entry: first.clone(),
+        has_run: first.is_running(),
+        maybe_retried: BTreeSet::new(),
     };
-    push(&mut periods, current);
-    Ok(periods)
-}
-
-/// Appends a period. If the last one has the same script, the new one covers both ranges.
-fn push(periods: &mut Vec<Period>, period: Period) {
-    periods.pop_if(|last| last.script == period.script);
-    periods.push(period);
-}
-
-/// Returns the registry's entries for the live generation up to its current definition, oldest first. Blocking.
-fn entries(store: &Store, projection: &Projection) -> Result<Vec<Projection>, Failure> {
-    let mut entries: Vec<Projection> = Vec::new();
-    if projection.definition == Revision::FIRST {
-        return Ok(entries);
+    for fact in facts {
+        match fact {
+            Fact::Entry(entry) => walk.add_entry(*entry),
+            Fact::Failure(letter) => walk.add_failure(letter),
+        }
     }
-    let stream = StreamName::new(REGISTRY).expect("our own names are valid");
-    let end = Revision::after(store.head(&stream)?.last);
-    for revision in (0..end.get()).map(Revision::saturating) {
-        let Some(record) = store.record_at(&stream, revision)? else {
-            continue;
+    walk.current.stopped.clear();
+    walk.ended.push(walk.current);
+    walk.ended
+}
+
+/// The state of [`periods`] between two facts.
+struct Walk {
+    ended: Vec<Period>,
+    current: Period,
+    /// The latest entry.
+    entry: Projection,
+    /// True if the projection has been running with the current definition.
+    has_run: bool,
+    /// The stopped partitions that a retry may have resumed. A retry that succeeds leaves no record.
+    maybe_retried: BTreeSet<String>,
+}
+
+impl Walk {
+    fn add_failure(&mut self, letter: DeadLetter) {
+        let position = Position::new(letter.position);
+        let disposal = letter.disposal();
+        if disposal != Disposal::Stopped {
+            self.current.left_out.insert(position);
+        }
+        let Some(partition) = letter.partition else {
+            return;
         };
-        let entry = Projection::decode(record.data())
-            .map_err(|error| Failure::broken("reading the registry", &error))?;
-        if entry.id != projection.id || entry.live.number != projection.live.number {
-            continue;
-        }
-        let is_current = entry.definition == projection.definition;
-        entries.push(entry);
-        if is_current {
-            break;
+        if disposal == Disposal::Stopped {
+            self.maybe_retried.remove(&partition);
+            let through = Position::new(letter.position.saturating_sub(1));
+            self.current.stopped.insert(partition, through);
+        } else {
+            self.current.stopped.remove(&partition);
+            self.maybe_retried.remove(&partition);
         }
     }
-    Ok(entries)
-}
 
-/// Returns the updates between the entries of one generation, except those of a script that has folded nothing.
-fn updates(entries: &[Projection]) -> Vec<Update> {
-    let mut updates = Vec::new();
-    let mut folded_through = Position::START;
-    for (before, after) in entries.iter().zip(entries.iter().skip(1)) {
-        let checkpoint = after.live.checkpoint.position;
-        if before.definition != after.definition && checkpoint > folded_through {
-            folded_through = checkpoint;
-            updates.push(Update {
-                replaced: before.definition,
-                checkpoint,
-                has_failed_partitions: after.live.failed > 0,
-            });
+    fn add_entry(&mut self, entry: Projection) {
+        let checkpoint = entry.live.checkpoint.position;
+        let failed_event = self.entry.live.checkpoint.position.next();
+        if entry.live.failed == 0 {
+            self.current.stopped.clear();
+            self.maybe_retried.clear();
         }
+
+        if entry.definition != self.entry.definition {
+            self.end_period(&entry);
+        } else if self.entry.is_faulted() && entry.is_running() && checkpoint == failed_event {
+            // An operator has skipped the event at which the projection was faulted.
+            self.current.left_out.insert(failed_event);
+        } else if entry.status == self.entry.status {
+            // The entry of a retry does not name its partitions.
+            self.maybe_retried = self.current.stopped.keys().cloned().collect();
+        }
+        self.has_run |= entry.is_running();
+        self.entry = entry;
     }
-    updates
+
+    /// Ends the current period at an update.
+    fn end_period(&mut self, update: &Projection) {
+        let mut period = std::mem::replace(&mut self.current, Period::of(update.definition));
+        period.through = update.live.checkpoint.position;
+        let maybe_retried = std::mem::take(&mut self.maybe_retried);
+        let has_run = std::mem::take(&mut self.has_run);
+
+        let previous = self.ended.last();
+        let after = previous.map_or(Position::START, |previous| previous.through);
+        let has_retried = has_run && previous.is_some_and(|previous| !previous.stopped.is_empty());
+        if period.through <= after && !has_retried {
+            return;
+        }
+
+        // The entry has the number of failed partitions. If those without a retry account for it, all others
+        // had caught up.
+        let failed = update.live.failed as usize;
+        if period.stopped.len() - maybe_retried.len() == failed {
+            period
+                .stopped
+                .retain(|partition, _| !maybe_retried.contains(partition));
+        } else {
+            period.is_uncertain = true;
+        }
+        self.ended.push(period);
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use annals_core::projection::{Reason, RunStatus};
+
     use super::*;
     use crate::fixtures;
 
+    fn entry_with(status: RunStatus, definition: u64, checkpoint: u64, failed: u32) -> Fact {
+        let mut entry = fixtures::projection();
+        entry.status = status;
+        entry.definition = Revision::saturating(definition);
+        entry.live.checkpoint.position = Position::new(checkpoint);
+        entry.live.failed = failed;
+        Fact::Entry(Box::new(entry))
+    }
+
+    fn entry(definition: u64, checkpoint: u64, failed: u32) -> Fact {
+        entry_with(RunStatus::Running, definition, checkpoint, failed)
+    }
+
+    fn failure(partition: &str, position: u64, skipped: bool) -> Fact {
+        Fact::Failure(DeadLetter {
+            partition: Some(partition.to_owned()),
+            position,
+            rejected: false,
+            skipped,
+        })
+    }
+
+    fn walk(facts: Vec<Fact>) -> Vec<Period> {
+        periods(&fixtures::projection(), facts)
+    }
+
+    fn ends(periods: &[Period]) -> Vec<(u64, u64)> {
+        let end = |period: &Period| (period.definition.get(), period.through.get());
+        periods.iter().map(end).collect()
+    }
+
+    fn lagging(partition: &str, through: u64) -> Lagging {
+        Lagging::from([(partition.to_owned(), Position::new(through))])
+    }
+
     #[test]
     fn a_script_ends_at_the_checkpoint_of_the_update_that_replaces_it() {
-        let entry = |(definition, checkpoint): (u64, u64)| {
-            let mut entry = fixtures::projection();
-            entry.definition = Revision::saturating(definition);
-            entry.live.checkpoint.position = Position::new(checkpoint);
-            entry
-        };
-        let update = |(replaced, checkpoint): (u64, u64)| Update {
-            replaced: Revision::saturating(replaced),
-            checkpoint: Position::new(checkpoint),
-            has_failed_partitions: false,
-        };
+        // The first entry is no update, and definition 1 has folded nothing.
+        let facts = vec![
+            entry(0, 5, 0),
+            entry(1, 10, 0),
+            entry(2, 10, 0),
+            entry(3, 20, 0),
+        ];
+        assert_eq!(ends(&walk(facts)), [(0, 10), (2, 20), (3, u64::MAX)]);
+    }
 
-        // The second entry is no update, and definition 1 has folded nothing.
-        let entries = [(0, 0), (0, 5), (1, 10), (2, 10), (3, 20)].map(entry);
-        assert_eq!(updates(&entries), [(0, 10), (2, 20)].map(update));
+    #[test]
+    fn only_skipped_events_are_left_out() {
+        let faulted = || RunStatus::Faulted(Reason::new(""));
+        let periods = walk(vec![
+            failure("retried", 3, false),
+            failure("dropped", 4, false),
+            failure("dropped", 4, true),
+            entry_with(faulted(), 0, 9, 0),
+            entry(0, 9, 0),
+            entry_with(faulted(), 0, 19, 0),
+            entry(0, 20, 0),
+        ]);
+        assert_eq!(periods[0].left_out, [4, 20].map(Position::new).into());
+    }
+
+    #[test]
+    fn a_stopped_partition_is_left_to_the_next_script() {
+        // The second script gets further, without moving the checkpoint.
+        let periods = walk(vec![
+            failure("a", 4, false),
+            entry(1, 10, 1),
+            failure("a", 7, false),
+            entry(2, 10, 1),
+        ]);
+        assert_eq!(ends(&periods), [(0, 10), (1, 10), (2, u64::MAX)]);
+        assert_eq!(periods[0].stopped, lagging("a", 3));
+        assert_eq!(periods[1].stopped, lagging("a", 6));
+        assert!(periods.iter().all(|period| !period.is_uncertain));
+    }
+
+    #[test]
+    fn a_partition_that_has_caught_up_is_not_left_to_the_next_script() {
+        let periods = walk(vec![
+            failure("retried", 4, false),
+            entry(0, 5, 1),
+            failure("stopped", 7, false),
+            entry(1, 10, 1),
+        ]);
+        assert_eq!(periods[0].stopped, lagging("stopped", 6));
+        assert!(!periods[0].is_uncertain);
+    }
+
+    #[test]
+    fn an_update_during_a_retry_is_uncertain() {
+        let periods = walk(vec![
+            failure("a", 4, false),
+            entry(0, 5, 1),
+            entry(1, 10, 1),
+        ]);
+        assert!(periods[0].is_uncertain);
     }
 }

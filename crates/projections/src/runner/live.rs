@@ -9,7 +9,7 @@ use annals_log::{Failure, blocking};
 
 use super::pipeline::Pipeline;
 use super::proposer::Proposer;
-use super::retry::Retrier;
+use super::retry::{self, Retrier};
 use super::{Interruption, Turn};
 use crate::feed::NO_END;
 use crate::results::{self, ResultCursor};
@@ -39,6 +39,7 @@ impl LiveGeneration {
         }
 
         let end = end_position(proposer).await?;
+        retry::record_skips(proposer, &mut pipeline).await?;
         let retrier = Retrier::start(proposer, &pipeline).await?;
         Ok(LiveGeneration {
             pipeline,

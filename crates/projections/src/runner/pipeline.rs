@@ -21,6 +21,7 @@ use super::proposer::{Proposer, REASON_NOT_LOGGED};
 use crate::blame::{BatchOutcome, EventFailure, FailureKind};
 use crate::definition::Definition;
 use crate::emitted::{self, RecentTargets};
+use crate::failures::Disposal;
 use crate::feed::Feed;
 use crate::folder::Folder;
 use crate::lineage::{Ledger, Lineage};
@@ -248,6 +249,13 @@ impl Pipeline {
         );
         let is_rejected = matches!(action, FailureAction::RejectOrFault)
             && self.should_reject(proposer, &event, failure);
+        let disposal = if is_rejected {
+            Disposal::Rejected
+        } else if action == FailureAction::Skip {
+            Disposal::Skipped
+        } else {
+            Disposal::Stopped
+        };
 
         // Prepare a step that moves past the event and writes a dead letter for it.
         let mut step = Step {
@@ -263,7 +271,7 @@ impl Pipeline {
                 &event,
                 partition_name,
                 &reason,
-                is_rejected,
+                disposal,
             );
             step.notes.extend(dead_letter);
         }

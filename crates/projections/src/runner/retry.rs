@@ -7,14 +7,16 @@
 use annals_background::Kind;
 use annals_core::projection::{FailedPartition, Partition, Reason, Step};
 use annals_core::{Position, Revision};
-use annals_projector::messages::{Fold, OnError, Only};
+use annals_log::{Failure, blocking};
+use annals_projector::messages::{EventKind, Fold, OnError, Only};
 
 use super::pipeline::{FailedPartitions, Pipeline};
 use super::proposer::Proposer;
 use super::{Interruption, Turn};
 use crate::blame::{BatchOutcome, EventFailure};
-use crate::failures;
+use crate::failures::{self, Disposal};
 use crate::feed::{Feed, THROTTLED_INTERVAL};
+use crate::source;
 
 /// The second read of the live generation's source. It uses the folder of that generation's pipeline.
 pub(super) struct Retrier {
@@ -156,8 +158,15 @@ impl Retrier {
         // An event without a known partition would stop every retried partition, so it may be rejected.
         let is_rejected =
             event_partition.is_none() && pipeline.should_reject(proposer, event, failure);
+        let disposal = if is_rejected {
+            Disposal::Rejected
+        } else if pipeline.folder.source().on_error() == OnError::Skip {
+            Disposal::Skipped
+        } else {
+            Disposal::Stopped
+        };
 
-        // Write a dead letter in either case.
+        // Write a dead letter in every case.
         let mut step = proposer.empty_step(pipeline.generation);
         step.notes.extend(failures::dead_letter(
             proposer.projection(),
@@ -165,14 +174,14 @@ impl Retrier {
             event,
             event_partition.as_ref().map(Partition::as_str),
             &reason,
-            is_rejected,
+            disposal,
         ));
         if is_rejected {
             step.first_missing = Some(Position::new(event.position));
         }
 
         let definition = proposer.projection().definition;
-        let is_omitted = is_rejected || pipeline.folder.source().on_error() == OnError::Skip;
+        let is_omitted = disposal != Disposal::Stopped;
         let new_entry = if is_omitted {
             // The retry continues after the event. A partition without `failed_with` is still being retried.
             FailedPartition {
@@ -201,6 +210,44 @@ impl Retrier {
         }
         pipeline.commit(proposer, step).await
     }
+}
+
+/// Writes a dead letter for each event that an operator has skipped in a partition. Without it, a query for past
+/// states could not distinguish a skip from a retry that has succeeded.
+pub(super) async fn record_skips(
+    proposer: &mut Proposer,
+    pipeline: &mut Pipeline,
+) -> Result<(), Interruption> {
+    let reason = Reason::new("an operator has skipped the event");
+    let mut step = proposer.empty_step(pipeline.generation);
+    for (partition, failure) in pipeline.failed_partitions.clone() {
+        let Some(position) = failures::pending_skip(&failure) else {
+            continue;
+        };
+        let store = proposer.store().clone();
+        let record = blocking(move || Ok::<_, Failure>(store.stored_record(position)?)).await?;
+
+        // An event that no longer exists is never folded again.
+        if let Some(record) = record.filter(|record| !record.is_reclaimed()) {
+            step.notes.extend(failures::dead_letter(
+                proposer.projection(),
+                &mut pipeline.ledger,
+                &source::event(&record, EventKind::Recorded),
+                Some(partition.as_str()),
+                &reason,
+                Disposal::Skipped,
+            ));
+        }
+        let retried = FailedPartition {
+            failed_with: None,
+            ..failure
+        };
+        step.failures.push((partition, Some(retried)));
+    }
+    if step.failures.is_empty() {
+        return Ok(());
+    }
+    pipeline.commit(proposer, step).await
 }
 
 /// Returns the failed partitions that are being retried: because a user requested it, or because they

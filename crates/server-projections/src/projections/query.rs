@@ -29,6 +29,8 @@ use crate::context::Shared;
 const OPERATION: &str = "projections:query";
 /// The response header of a query by name whose caller may read other events than the owner.
 const OTHER_PERMISSIONS: &str = "annals-other-permissions";
+/// The response header with a reason why past states may differ from those that the projection had. It can repeat.
+const CAVEAT: &str = "annals-caveat";
 /// The size in bytes at which a query reply is ended. Clients accept it even if its last state has
 /// the maximum size.
 const QUERY_REPLY_BYTES: usize = 256 * 1024;
@@ -73,7 +75,7 @@ pub(super) async fn query(
     let mut has_other_permissions = false;
     let mut build = (0, 0);
     let subject = match of {
-        Some(query_request::Of::Script(script)) => QuerySubject::script(script, last as usize),
+        Some(query_request::Of::Script(script)) => QuerySubject::script(&script, last as usize),
         Some(query_request::Of::Name(name)) => {
             let projections = &context.projections;
             let current = changes::current(projections, &name);
@@ -85,9 +87,9 @@ pub(super) async fn query(
                 !permissions::reads_like_owner(projections, &caller, &definition)?;
             build = (projection.id.get(), projection.live.number);
             if point.is_some() && last == 0 {
-                QuerySubject::past_states(projections, projection, definition.query).await?
+                QuerySubject::past_states(projections, projection, as_of).await?
             } else {
-                QuerySubject::script(definition.query, last as usize)
+                QuerySubject::script(&definition.query, last as usize)
             }
         }
         None => {
@@ -97,6 +99,7 @@ pub(super) async fn query(
             ));
         }
     };
+    let caveats = subject.caveats().to_vec();
     let query = LiveQuery::begin(
         &context.projections,
         &caller,
@@ -128,8 +131,11 @@ pub(super) async fn query(
         let _ = replies.send(Err(reject_v1(&context, &failure))).await;
     });
     let mut response = Response::new(ReceiverStream::new(receiver));
+    let headers = response.metadata_mut();
+    for caveat in caveats {
+        headers.append(CAVEAT, MetadataValue::from_static(caveat.explanation()));
+    }
     if has_other_permissions {
-        let headers = response.metadata_mut();
         headers.insert(OTHER_PERMISSIONS, MetadataValue::from_static("true"));
     }
     Ok(response)

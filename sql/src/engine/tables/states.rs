@@ -13,6 +13,7 @@ use futures::{StreamExt, stream};
 
 use super::events::as_json;
 use super::predicate::{Predicate, Test};
+use super::restart::{KeptSelect, Restart, newer_states_error};
 use super::state_reads::StateCopy;
 use super::{Definition, Kind, Page, Pages, Pushed, Snapshot, bigint};
 use crate::engine::error::{Error, Result, code};
@@ -75,6 +76,13 @@ fn declared_columns(columns: &[select::Column]) -> Vec<(String, Type)> {
     columns.iter().filter_map(convert).collect()
 }
 
+/// Copies the current states for the rest of a statement. Returns their position, or 0 if they are too large.
+pub(crate) async fn copy_states(table: Arc<Definition>, snapshot: &Snapshot) -> Result<u64> {
+    let scan = StateScan::new(table, false);
+    scan.expect_repeated_reads();
+    Ok(scan.copy(snapshot).await?.map_or(0, |copy| copy.as_of))
+}
+
 /// For each projection whose current states a statement names, the flag `is_repeated` of its scans.
 #[derive(Debug, Default)]
 pub(crate) struct StateUses(HashMap<String, Arc<AtomicBool>>);
@@ -100,6 +108,10 @@ impl StateScan {
             partition: None,
             is_repeated: Arc::default(),
         }
+    }
+
+    pub(super) fn is_current(&self) -> bool {
+        !self.is_past
     }
 
     pub(super) fn expect_repeated_reads(&self) {
@@ -219,9 +231,21 @@ impl StateScan {
             return self.read_past(snapshot, position, indexes).await;
         }
         match self.copy(&snapshot).await? {
-            Some(copy) => Ok(self.read_copy(copy, indexes)),
+            Some(copy) if snapshot.accepts_states(copy.as_of) => Ok(self.read_copy(copy, indexes)),
+            Some(copy) => Err(self.end_attempt(&snapshot, copy.as_of, Vec::new())),
             None => self.read_from_node(&snapshot, indexes).await,
         }
+    }
+
+    /// Asks for an attempt at the position of newer states. Returns the error that ends this one.
+    fn end_attempt(
+        &self,
+        snapshot: &Snapshot,
+        position: u64,
+        to_copy: Vec<Arc<Definition>>,
+    ) -> Error {
+        snapshot.request_restart(Restart { position, to_copy });
+        newer_states_error(&format!("projection \"{}\"", self.table.name))
     }
 
     /// Returns the statement's copy of the states. The first of several reads makes it.
@@ -249,7 +273,7 @@ impl StateScan {
         if declared_columns(&selecting.summary().columns) != expected {
             return Ok(None);
         }
-        let copy = StateCopy::read(&mut selecting, snapshot.states.free_bytes()).await?;
+        let copy = StateCopy::read(&mut selecting, &snapshot.states.memory).await?;
         if copy.is_some() {
             self.record(snapshot, selecting.summary())?;
         }
@@ -278,6 +302,31 @@ impl StateScan {
     }
 
     async fn read_from_node(mut self, snapshot: &Snapshot, indexes: Vec<usize>) -> Result<Pages> {
+        self.request_columns(&indexes);
+        let states = &snapshot.states;
+        let (summary, pages) = match states.replay_select(&self.table.name, &self.query, &indexes) {
+            Some(kept) => kept,
+            None => self.clone().open(snapshot, indexes.clone()).await?,
+        };
+        self.record(snapshot, &summary)?;
+        if snapshot.accepts_states(summary.as_of) {
+            return Ok(pages);
+        }
+
+        // If a select was kept in vain, the next attempt may have other join keys again. A copy serves all keys.
+        let name = &self.table.name;
+        let as_of = summary.as_of;
+        if states.has_kept_select(name) && !states.has_tried_copy(name) {
+            return Err(self.end_attempt(snapshot, as_of, vec![Arc::clone(&self.table)]));
+        }
+        if snapshot.may_restart() {
+            let kept = KeptSelect::read(snapshot, self.query.clone(), indexes, (summary, pages));
+            states.keep_select(name, kept.await?);
+        }
+        Err(self.end_attempt(snapshot, as_of, Vec::new()))
+    }
+
+    fn request_columns(&mut self, indexes: &[usize]) {
         let declared = indexes
             .iter()
             .filter(|index| (PARTITION + 1..self.state_column()).contains(index));
@@ -288,9 +337,15 @@ impl StateScan {
         );
         self.query.with_state = indexes.contains(&self.state_column());
         self.query.count_only = indexes.is_empty() && self.query.order.is_empty();
+    }
 
+    async fn open(
+        self,
+        snapshot: &Snapshot,
+        indexes: Vec<usize>,
+    ) -> Result<(select::Summary, Pages)> {
         let selecting = self.select(snapshot, &self.query).await?;
-        self.record(snapshot, selecting.summary())?;
+        let summary = selecting.summary().clone();
         let pages = stream::try_unfold(
             (self, selecting, indexes, 0),
             |(scan, mut selecting, indexes, mut counted)| async move {
@@ -310,7 +365,7 @@ impl StateScan {
                 Ok(Some((page, (scan, selecting, indexes, counted))))
             },
         );
-        Ok(pages.boxed())
+        Ok((summary, pages.boxed()))
     }
 
     /// Starts the select, once the projection has reached the position that the settings require.
@@ -418,6 +473,12 @@ impl StateScan {
             Some(Place::Position(position)),
         );
         let replies = replies.await.map_err(past_error)?;
+        for caveat in replies.caveats() {
+            snapshot.warnings.add(format!(
+                "the past states of projection \"{}\" may differ from those that it had: {caveat}",
+                self.table.name
+            ));
+        }
         if replies.has_other_permissions() {
             snapshot.warnings.add(format!(
                 "the past states of projection \"{}\" were computed from the events that you may read; its owner may read others",

@@ -222,6 +222,9 @@ pub(super) async fn query(
     if first_missing > 0 {
         warn_incomplete_states(first_missing);
     }
+    for caveat in responses.caveats() {
+        eprintln!("warning: these states may differ from those that the projection had: {caveat}");
+    }
     if responses.has_other_permissions() {
         eprintln!(
             "warning: these states were computed from the events that you may read; the projection's owner may read others"
