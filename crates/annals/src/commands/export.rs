@@ -155,16 +155,12 @@ pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result
     let mut scavenged = scavenged_through(&client, after).await?;
 
     // The same for erasures and legal holds. A caller that may not read them gets no warning.
-    let last_redaction = if_offered(history::last_redaction(&client).await)?.flatten();
-    let erased = last_redaction.filter(|through| *through > after.unwrap_or(0));
+    let mut erased = erased_through(&client, after).await?;
     let holds = if_offered(history::holds_in_force(&client).await)?.unwrap_or_default();
     let end = last_position(&client).await.map(|last| last.min(until));
 
     // An export that is denied, or cannot reach a node, fails here and touches no file.
-    let mut ends = history::scavenged_ends(&client, &selection, after, until)
-        .await?
-        .into_iter();
-    let mut reader = Reader::new(client.with_placeholders(), selection, after);
+    let mut reader = Reader::for_export(&client, selection.clone(), after);
     let mut next = Ok(reader.next().await?);
 
     // Open the output. A resumed export appends to its file.
@@ -195,13 +191,21 @@ pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result
     let mut hash = Rolling::new(true);
     let mut events = 0_u64;
     let mut last = after.unwrap_or(0);
-    let mut is_at_end = false;
+    let mut ends = None;
     let result: Result<(), annals_backup::Error> = loop {
         let event = match next {
             Ok(Some(event)) if event.position <= until => event,
             Ok(Some(_) | None) => {
-                is_at_end = true;
-                let Some(stub) = ends.next() else {
+                if ends.is_none() {
+                    // The unread events of the reader can block its connection.
+                    let client = client.with_own_connection().at_least(reader.end());
+                    let through = reader.end().min(until);
+                    match history::scavenged_ends(&client, &selection, after, through).await {
+                        Ok(stubs) => ends = Some(stubs.into_iter()),
+                        Err(error) => break Err(error),
+                    }
+                }
+                let Some(stub) = ends.as_mut().and_then(Iterator::next) else {
                     break Ok(());
                 };
                 // The last line must have the position after which an export continues.
@@ -239,7 +243,7 @@ pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result
                 events as f64 / seconds.max(0.001)
             )
         });
-        next = if is_at_end {
+        next = if ends.is_some() {
             Ok(None)
         } else {
             reader.next().await
@@ -263,10 +267,11 @@ pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result
         }
     }
 
-    // A scavenge may have started meanwhile. The unread events of the reader can block its connection.
+    // A scavenge or an erasure may have started meanwhile. The unread events of the reader can block its connection.
     if result.is_ok() {
-        let latest = scavenged_through(&client.with_own_connection(), after).await?;
-        scavenged = scavenged.max(latest);
+        let client = client.with_own_connection();
+        scavenged = scavenged.max(scavenged_through(&client, after).await?);
+        erased = erased.max(erased_through(&client, after).await?);
     }
     match connection.format() {
         Format::Json => {
@@ -336,6 +341,12 @@ async fn scavenged_through(client: &Client, after: Option<u64>) -> Result<Option
     Ok(located
         .and_then(|located| located.scavenged)
         .filter(|through| *through > after.unwrap_or(0)))
+}
+
+/// Returns the position of the latest redaction, if it is beyond `after` and the caller may know it.
+async fn erased_through(client: &Client, after: Option<u64>) -> Result<Option<u64>, Failure> {
+    let last_redaction = if_offered(history::last_redaction(client).await)?.flatten();
+    Ok(last_redaction.filter(|through| *through > after.unwrap_or(0)))
 }
 
 /// Returns the result of a request, or `None` if the server does not offer it to this caller.

@@ -130,6 +130,8 @@ pub struct Reader {
     /// The conventions of the server. They are read only for a selection by correlation id.
     conventions: Conventions,
     after: Option<u64>,
+    /// See [`Reader::until`].
+    until: Option<u64>,
     /// True if the events are read from the log, and not from their streams.
     scans_log: bool,
     reading: Option<Reading>,
@@ -139,6 +141,10 @@ pub struct Reader {
     has_begun: bool,
     /// True if the server is asked only for stream metadata.
     reads_only_metadata: bool,
+    /// The position after which the current pass has started, in a [reader for an export](Reader::for_export).
+    pass_start: Option<u64>,
+    /// See [`Reader::end`].
+    end: u64,
 }
 
 impl Reader {
@@ -150,11 +156,41 @@ impl Reader {
             selection,
             conventions: Conventions::default(),
             after,
+            until: None,
             reading: None,
             named: None,
             failures: 0,
             has_begun: false,
             reads_only_metadata: false,
+            pass_start: None,
+            end: 0,
+        }
+    }
+
+    /// As [`Reader::new`], for events that are copied elsewhere. It also returns placeholders.
+    ///
+    /// A read includes hidden events, so only a scavenge or an erasure can take events from it while it runs. The
+    /// truncation or deletion that explains their absence may then be after its end. So if the range of a pass may lack
+    /// events, another pass reads what was written meanwhile. Whatever the result lacks was removed by its [end](Reader::end).
+    pub fn for_export(client: &Client, selection: EventSelection, after: Option<u64>) -> Reader {
+        Reader {
+            pass_start: Some(after.unwrap_or(0)),
+            ..Reader::new(client.with_placeholders(), selection, after)
+        }
+    }
+
+    /// Returns the position up to which it has read the log. Once [`Reader::next`] has returned `None`, that is the
+    /// position that an export reflects.
+    pub fn end(&self) -> u64 {
+        self.end
+    }
+
+    /// Returns the same reader, which scans the log only up to this position, inclusive. Annals only.
+    pub(crate) fn until(self, position: u64) -> Reader {
+        Reader {
+            until: Some(position),
+            scans_log: true,
+            ..self
         }
     }
 
@@ -176,6 +212,7 @@ impl Reader {
                 }
                 Ok(Some(event)) => {
                     self.after = Some(event.position);
+                    self.end = event.position;
                     self.failures = 0;
                     self.has_begun = true;
                     // The conventions may be set after the read has started.
@@ -203,6 +240,45 @@ impl Reader {
     }
 
     async fn step(&mut self) -> Result<Option<Recorded>, annals_client::Error> {
+        loop {
+            let event = self.next_of_pass().await?;
+            if event.is_some() || !self.prepare_next_pass().await? {
+                return Ok(event);
+            }
+        }
+    }
+
+    /// Ends a pass. Returns true if an export needs another one.
+    async fn prepare_next_pass(&mut self) -> Result<bool, annals_client::Error> {
+        let end = match (&self.named, &self.reading) {
+            (Some(named), _) => Some(named.end()),
+            (None, Some(reading)) => reading.as_of(),
+            (None, None) => None,
+        };
+        // Only Annals servers report a position.
+        let (Some(start), Some(end)) = (self.pass_start, end) else {
+            return Ok(false);
+        };
+        self.end = end;
+        if end <= start {
+            return Ok(false);
+        }
+        self.after = self.after.max(Some(end));
+        self.client = self.client.at_least(end);
+
+        self.pass_start = match self.client.events().locate(Place::Position(0), None).await {
+            Ok(located) if located.scavenged <= Some(start) => return Ok(false),
+            Ok(_) => Some(end),
+            Err(error) if self.client.can_resume_after(&error) => return Err(error),
+            // A caller that may not ask makes one more pass.
+            Err(_) => Some(u64::MAX),
+        };
+        self.reading = None;
+        self.named = None;
+        Ok(true)
+    }
+
+    async fn next_of_pass(&mut self) -> Result<Option<Recorded>, annals_client::Error> {
         if self.scans_log {
             return self.next_of_log().await;
         }
@@ -235,37 +311,49 @@ impl Reader {
     }
 
     async fn next_of_log(&mut self) -> Result<Option<Recorded>, annals_client::Error> {
-        let reading = match &mut self.reading {
-            Some(reading) => reading,
-            none @ None => {
-                if !self.selection.correlations.is_empty() {
-                    self.conventions = self.client.conventions().await?.conventions;
-                }
-                let from = self.after.map_or(Cursor::Start, Cursor::At);
-                let filter = if self.reads_only_metadata {
-                    Some(Filter::StreamPrefix(vec!["$$".to_owned()]))
-                } else {
-                    self.selection.filter()
-                };
-                let source = Source::All {
-                    from,
-                    filter,
-                    resolve_links: false,
-                };
-                let options = ReadOptions {
-                    source,
-                    direction: Direction::Forwards,
-                    count: u64::MAX,
-                };
-                none.insert(self.client.read(options).await?)
+        if self.reading.is_none() {
+            if !self.selection.correlations.is_empty() {
+                self.conventions = self.client.conventions().await?.conventions;
             }
-        };
+            self.reading = Some(self.read_log().await?);
+        }
+        let reading = self.reading.as_mut().expect("the read was started");
         while let Some(item) = reading.next().await? {
             if let Some(event) = original(item) {
                 return Ok(Some(event));
             }
         }
         Ok(None)
+    }
+
+    /// Starts a read of the rest of the log.
+    async fn read_log(&mut self) -> Result<Reading, annals_client::Error> {
+        let filter = if self.reads_only_metadata {
+            Some(Filter::StreamPrefix(vec!["$$".to_owned()]))
+        } else {
+            self.selection.filter()
+        };
+        if let Some(until) = self.until {
+            let query = Query {
+                filter,
+                after: self.after.map(Place::Position),
+                until: Some(Place::Position(until)),
+                ..Query::default()
+            };
+            return self.client.events().read(&query).await;
+        }
+
+        let source = Source::All {
+            from: self.after.map_or(Cursor::Start, Cursor::At),
+            filter,
+            resolve_links: false,
+        };
+        let options = ReadOptions {
+            source,
+            direction: Direction::Forwards,
+            count: u64::MAX,
+        };
+        self.client.read(options).await
     }
 }
 

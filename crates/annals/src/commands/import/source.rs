@@ -145,13 +145,13 @@ async fn send_history(
     sender: mpsc::Sender<Result<Incoming, Error>>,
 ) {
     let send = async {
-        let mut reader = Reader::new(client.with_placeholders(), selection.clone(), after);
+        let mut reader = Reader::for_export(&client, selection.clone(), after);
         while let Some(event) = reader.next().await? {
             send_recorded(event, &validator, &sender).await?;
         }
 
         // This starts at the beginning, because an earlier run may have ended before it got here.
-        for stub in history::scavenged_ends(&client, &selection, None, u64::MAX).await? {
+        for stub in history::scavenged_ends(&client, &selection, None, reader.end()).await? {
             send_recorded(stub, &validator, &sender).await?;
         }
         Ok::<(), Error>(())

@@ -82,6 +82,11 @@ impl NamedStreams {
         Ok(Some(read))
     }
 
+    /// Returns the position that the read reflects.
+    pub(super) fn end(&self) -> u64 {
+        self.end
+    }
+
     /// Returns the next event, or `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<Recorded>, Error> {
         let Some((position, event)) = self.buffer.pop_first() else {
