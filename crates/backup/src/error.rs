@@ -53,6 +53,26 @@ pub enum Error {
          If the source continues the same stream at its next revision, pass --append --same-history"
     )]
     Overlap(String),
+    /// An import has stopped, because its next batch would hide or replace what another writer has added to this stream.
+    #[error(
+        "another writer has written to stream {0:?} during the import, and the next events of the source would hide or \
+         replace that, so they were not written; import the stream under another name with --rename, or remove its \
+         metadata and deletion from the source"
+    )]
+    OtherWriter(String),
+    /// An import and another writer have hidden or replaced each other's events.
+    #[error(
+        "during the import, another writer has used {streams} of its streams, such as {stream:?}: it {effect}. Check \
+         these streams and their metadata before the next scavenge"
+    )]
+    Interference {
+        /// The number of streams.
+        streams: usize,
+        /// The first of them.
+        stream: String,
+        /// What the other writer has done to it, and the result.
+        effect: &'static str,
+    },
     /// A restore cannot apply the erasures of a backup. The string has the reason and the remedy.
     #[error("cannot apply the erasures: {0}")]
     Erasures(String),

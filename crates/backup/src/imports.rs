@@ -8,4 +8,5 @@ pub mod import;
 pub mod line;
 pub mod overlap;
 pub mod owned;
+pub mod races;
 pub mod stubs;

@@ -14,7 +14,7 @@
 //! Reading order: [`manifest`], [`segment`], [`place`]; then the operations [`create`], [`verify`]
 //! and [`restore`], which applies later [`erasures`].
 //! Export and import of single events are in [`history`], [`line`], [`admission`],
-//! [`gaps`], [`stubs`], [`overlap`] and [`import`].
+//! [`gaps`], [`stubs`], [`overlap`], [`races`] and [`import`].
 //! [`compatibility`] checks a KurrentDB cluster before it is imported.
 #![forbid(unsafe_code)]
 
@@ -26,7 +26,9 @@ mod imports;
 // The folders are private: other crates import these modules from the root.
 pub use backups::{access, create, erasures, restore, search, verify};
 pub use format::{manifest, place, segment};
-pub use imports::{admission, compatibility, gaps, history, import, line, overlap, owned, stubs};
+pub use imports::{
+    admission, compatibility, gaps, history, import, line, overlap, owned, races, stubs,
+};
 
 pub use annals_core::{Cut, Position, Timestamp, rfc3339};
 pub use error::Error;

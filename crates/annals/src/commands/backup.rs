@@ -697,6 +697,8 @@ impl From<Error> for Failure {
             | Error::Erasures(_)
             | Error::Deleted(_)
             | Error::Overlap(_)
+            | Error::OtherWriter(_)
+            | Error::Interference { .. }
             | Error::TooManyStubs { .. } => Code::Conflict,
             Error::Cluster(error) => Code::of(error),
             Error::Place { .. } | Error::Restore(_) | Error::Cancelled => Code::Failed,

@@ -17,9 +17,11 @@ mod validator;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use annals_backup::Error;
 use annals_backup::gaps::GapFinder;
 use annals_backup::import::{Import, Placing};
 use annals_backup::overlap::Overlap;
+use annals_backup::races::OtherWriters;
 use annals_client::Client;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -32,10 +34,9 @@ use self::erased::ErasedFilter;
 use self::preview::preview;
 use self::report::{Imported, check_complete, print_report, warn_about_read, warn_about_written};
 use self::source::{Source, SourceEvents};
-use self::state::{SAVE_INTERVAL, SavedState, StateWriter, load_state};
+use self::state::{SavedState, StateWriter, load_state};
 use self::validator::{EventValidator, Skipped};
 use crate::Connection;
-use crate::commands::last_position;
 use crate::failure::Failure;
 use crate::output::Format;
 use crate::progress::Progress;
@@ -105,14 +106,16 @@ async fn prepare<'a>(
     };
 
     // In this order, an erasure is either known to the filter or after the start.
-    let checked_at = last_position(&target.linearizable()).await;
-    let target_start = state.target_start.or(checked_at).unwrap_or(0);
+    let run_start = target.linearizable().events().end().await?;
+    let target_start = state.target_start.unwrap_or(run_start);
+    let unchecked_after = state.unchecked_after.unwrap_or(run_start);
     let conventions = ConventionsFilter::for_target(target).await?;
     let erased = ErasedFilter::for_target(target, placing, arguments.allow_erased_ids).await?;
     let validator = EventValidator::new(arguments, state.after, conventions, erased)?;
     state.source = source.name();
     state.appends |= arguments.append;
     state.target_start = Some(target_start);
+    state.unchecked_after = Some(unchecked_after);
 
     // Validate the whole source before anything is written, unless it is a pipe.
     let overlap = Overlap {
@@ -133,10 +136,8 @@ async fn prepare<'a>(
         GapFinder::new(target, overlap)
     };
 
-    let mut import = Import::new(target, placing, state.moved.clone(), gaps);
-    if let Some(position) = checked_at {
-        import.set_checked_at(position);
-    }
+    let others = OtherWriters::new(target, run_start, unchecked_after);
+    let mut import = Import::new(target, placing, state.moved.clone(), gaps, others);
     if arguments.allow_new_times {
         import.allow_new_times();
     }
@@ -178,8 +179,12 @@ async fn execute(
     let mut state_writer = StateWriter {
         path: arguments.state.clone(),
         state,
-        due: Instant::now() + SAVE_INTERVAL,
+        due: Instant::now(),
     };
+    if arguments.resume {
+        // If this run is killed, the next one must know where it has started.
+        state_writer.write(&import)?;
+    }
     let before = state_writer.state.events;
     let mut progress = Progress::new();
     let report = import.run(incoming, !arguments.no_verify, |import, events, place| {
@@ -202,19 +207,42 @@ async fn execute(
     let has_written = state_writer.state.events > before;
     warn_about_read(&validator, source, has_written, result.as_ref().err());
 
-    // A failed import may have written erased events too.
+    // A failed import may have hidden events, or written erased ones, too.
+    let other_writers = check_other_writers(&mut import, &mut state_writer).await;
     let later_erasures = later_erasures::check(target, target_start).await;
-    if result.is_err()
-        && let Err(failure) = &later_erasures
-    {
-        eprintln!(
-            "warning: the check for erasures during the import has failed: {}",
-            failure.text()
-        );
+    if result.is_err() {
+        warn_about_check("other writers", &other_writers);
+    }
+    if result.is_err() || other_writers.is_err() {
+        warn_about_check("erasures", &later_erasures);
     }
 
     let report = result?;
     print_report(&report, resumed, skipped, format)?;
+    other_writers?;
     later_erasures?;
     check_complete(arguments, &report, skipped)
+}
+
+/// Checks that the import has not collided with another writer. Unless the check has a result, a resumed run repeats it.
+async fn check_other_writers(
+    import: &mut Import<'_>,
+    state_writer: &mut StateWriter,
+) -> Result<(), Failure> {
+    let checked = import.check_other_writers().await;
+    if matches!(checked, Ok(()) | Err(Error::Interference { .. })) {
+        state_writer.state.unchecked_after = None;
+        state_writer.write(import)?;
+    }
+    Ok(checked?)
+}
+
+/// Reports the failure of a check when the command ends with another error.
+fn warn_about_check(subject: &str, checked: &Result<(), Failure>) {
+    if let Err(failure) = checked {
+        eprintln!(
+            "warning: the check for {subject} during the import has failed: {}",
+            failure.text()
+        );
+    }
 }

@@ -142,6 +142,11 @@ impl<'a> GapFinder<'a> {
         &self.overlap.owned
     }
 
+    /// See [`OverlapCheck::target_has`].
+    pub(crate) async fn target_has(&self, event: &PortableEvent) -> Result<bool, Error> {
+        self.overlap.target_has(event).await
+    }
+
     /// Returns the stubs that the events so far need.
     pub fn stubs(&self) -> &Stubs {
         &self.stubs

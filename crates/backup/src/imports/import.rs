@@ -8,6 +8,8 @@
 //! the start. An import that is resumed, or that appends to existing streams, lets the cluster assign
 //! revisions. In both cases, [stubs](crate::stubs) take the revisions of events that the source lacks.
 //!
+//! A batch that can hide or replace events waits for the check of [`crate::races`].
+//!
 //! For verification, one rolling hash covers the events that were sent, in the order of their
 //! acknowledgements. Another covers what the cluster returns for the same streams afterwards.
 
@@ -29,9 +31,9 @@ use crate::gaps::{GapFinder, subject_of, truncation_or_deletion};
 use crate::history::{EventSelection, Reader};
 pub use crate::line::Incoming;
 use crate::line::{PortableEvent, Rolling, TOMBSTONE, snapshot_parts};
-use crate::overlap::Shown;
 pub use crate::overlap::{Moved, Placing};
-use crate::owned::{Acknowledged, Owned, event_at};
+use crate::owned::{Acknowledged, Owned};
+use crate::races::{OtherWriters, Unacknowledged, streams_at_risk};
 use crate::stubs::Upcoming;
 
 /// The maximum size of a batch, in events and in bytes.
@@ -85,8 +87,6 @@ pub struct Found {
     pub hash: Rolling,
     /// True if they have their original timestamps.
     pub times_kept: bool,
-    /// The streams of the import that hide an event which another writer has appended during the run.
-    pub hiding_streams: Vec<String>,
 }
 
 impl Report {
@@ -106,6 +106,8 @@ struct StreamProgress {
     /// The first and the last revision of the imported events in the target.
     bounds: Option<(u64, u64)>,
     ended: bool,
+    /// The position of the latest acknowledged batch with one of its events.
+    position: u64,
 }
 
 /// The imported events whose `$tags` is not indexed completely. An append would reject them, but an
@@ -137,8 +139,9 @@ pub struct Import<'a> {
     moved: Moved,
     owned: Owned,
     acknowledged: Option<Acknowledged>,
-    /// See [`Import::set_checked_at`].
-    checked_at: Option<u64>,
+    others: OtherWriters,
+    /// What was in flight when [`Import::run`] failed.
+    unacknowledged: Unacknowledged,
     /// The number of links to each stream, if the cluster assigns the revisions.
     links: HashMap<String, u64>,
     /// The latest event of the source and the stubs before it, as far as they are not in a batch yet.
@@ -165,14 +168,21 @@ pub struct Import<'a> {
 impl<'a> Import<'a> {
     /// An import without events yet. `moved` comes from an earlier part of the same import. `gaps`
     /// must be for the same client and placing, and must not have seen an event.
-    pub fn new(client: &'a Client, placing: Placing, moved: Moved, gaps: GapFinder<'a>) -> Self {
+    pub fn new(
+        client: &'a Client,
+        placing: Placing,
+        moved: Moved,
+        gaps: GapFinder<'a>,
+        others: OtherWriters,
+    ) -> Self {
         Import {
             client,
             placing,
             allows_new_times: false,
             owned: gaps.owned().clone(),
             acknowledged: None,
-            checked_at: None,
+            others,
+            unacknowledged: Unacknowledged::new(),
             gaps,
             streams: HashMap::new(),
             moved,
@@ -197,12 +207,6 @@ impl<'a> Import<'a> {
     /// ends the import, and nothing of its batch is written.
     pub fn allow_new_times(&mut self) {
         self.allows_new_times = true;
-    }
-
-    /// Sets the end of the target's log before a preview. Verification looks for other writers from there on, instead
-    /// of from the start of [`Import::run`].
-    pub fn set_checked_at(&mut self, position: u64) {
-        self.checked_at = Some(position);
     }
 
     /// Returns the revisions that the cluster has acknowledged to this and earlier runs. A resumed run needs them.
@@ -244,7 +248,8 @@ impl<'a> Import<'a> {
     }
 
     /// Imports the incoming events. `on_progress` is called whenever events are durable, with the total
-    /// number so far and the place of the last one in the source.
+    /// number so far and the place of the last one in the source. Whatever the result, call
+    /// [`Import::check_other_writers`] afterwards.
     ///
     /// # Errors
     /// [`Error`]. All events that were reported to `on_progress` are in the cluster. An error from the
@@ -256,14 +261,20 @@ impl<'a> Import<'a> {
         mut on_progress: impl FnMut(&Import<'_>, u64, u64) -> Result<(), Error>,
     ) -> Result<Report, Error> {
         let begun = Instant::now();
-        let before = self.client.cluster().status().await?.tail;
         let mut pending: VecDeque<Pending> = VecDeque::new();
+        let mut gathered: Vec<Incoming> = Vec::new();
         let mut is_done = false;
         let mut failures = 0;
-        while !is_done || !pending.is_empty() {
+        while !is_done || !pending.is_empty() || !gathered.is_empty() {
             let answered = self.events + self.stubs;
             let failed = self
-                .run_once(&mut incoming, &mut pending, &mut is_done, &mut on_progress)
+                .run_once(
+                    &mut incoming,
+                    &mut pending,
+                    &mut gathered,
+                    &mut is_done,
+                    &mut on_progress,
+                )
                 .await;
             let Err(error) = failed else { continue };
             failures = if self.events + self.stubs > answered {
@@ -278,7 +289,12 @@ impl<'a> Import<'a> {
                     self.client.backups().disconnect().await;
                     tokio::time::sleep(PAUSE * failures).await;
                 }
-                error => return Err(error),
+                error => {
+                    let events = pending.into_iter().flat_map(|batch| batch.events);
+                    let ids = events.map(|sent| (sent.event.stream, sent.event.id));
+                    self.unacknowledged.extend(ids);
+                    return Err(error);
+                }
             }
         }
         if let Some(error) = self.stopped.take() {
@@ -287,7 +303,7 @@ impl<'a> Import<'a> {
         self.gaps.finish().await?;
         let took = begun.elapsed();
         let found = if verify {
-            Some(self.compare(self.checked_at.unwrap_or(before)).await?)
+            Some(self.compare().await?)
         } else {
             None
         };
@@ -305,11 +321,28 @@ impl<'a> Import<'a> {
         })
     }
 
-    /// Runs over one connection, until it is lost or all events are acknowledged.
+    /// Checks that this run, and earlier ones that lack this check, have not collided with another writer.
+    ///
+    /// # Errors
+    /// [`Error::Interference`]. After any other error, the check is still to be made.
+    pub async fn check_other_writers(&mut self) -> Result<(), Error> {
+        if self.sequence == 0 && !self.others.has_unchecked_run() {
+            return Ok(());
+        }
+        self.others
+            .catch_up(&mut self.owned, &self.unacknowledged)
+            .await?;
+        let written = |stream: &str| self.streams.get(stream).map(|known| known.position);
+        self.others.check(&self.owned, written).await
+    }
+
+    /// Runs over one connection, until it is lost or all events are acknowledged. `gathered` has the events of the
+    /// next batch.
     async fn run_once(
         &mut self,
         incoming: &mut mpsc::Receiver<Result<Incoming, Error>>,
         pending: &mut VecDeque<Pending>,
+        gathered: &mut Vec<Incoming>,
         is_done: &mut bool,
         on_progress: &mut impl FnMut(&Import<'_>, u64, u64) -> Result<(), Error>,
     ) -> Result<(), Error> {
@@ -324,8 +357,7 @@ impl<'a> Import<'a> {
             // the reason.
             let _ = batches.send(waiting.batch.clone()).await;
         }
-        let mut gathered: Vec<Incoming> = Vec::new();
-        let mut bytes = 0;
+        let mut bytes: usize = gathered.iter().map(|next| next.event.size()).sum();
         while !*is_done || !pending.is_empty() || !gathered.is_empty() {
             // Gather the latest event of the source, and the stubs before it, as far as a batch has room.
             while self.awaits_revisions.is_none()
@@ -352,6 +384,7 @@ impl<'a> Import<'a> {
                     .and_then(|next| self.hides_other_events(&next.event))
                 {
                     self.stopped = Some(error);
+                    gathered.clear();
                     *is_done = true;
                     return Ok(());
                 }
@@ -366,8 +399,15 @@ impl<'a> Import<'a> {
             if has_room
                 && !gathered.is_empty()
                 && (is_full || is_waiting || is_in_gap || *is_done || incoming.is_empty())
+                && (pending.is_empty() || !can_hide_or_replace(gathered))
             {
-                let batch = self.batch(std::mem::take(&mut gathered));
+                if let Err(error) = self.spare_other_writers(gathered).await {
+                    self.stopped = Some(error);
+                    gathered.clear();
+                    *is_done = true;
+                    return Ok(());
+                }
+                let batch = self.batch(std::mem::take(gathered));
                 bytes = 0;
                 let _ = batches.send(batch.batch.clone()).await;
                 pending.push_back(batch);
@@ -379,22 +419,10 @@ impl<'a> Import<'a> {
             let can_take_event = !is_full && !is_waiting && !*is_done && !is_in_gap;
             tokio::select! {
                 answer = answers.next(), if !pending.is_empty() => {
-                    let answered = match answer {
-                        Ok(Some(answer)) => self.answered(pending, &answer),
-                        Ok(None) => Err(broken()),
-                        Err(error) => Err(error.into()),
-                    };
-                    match answered {
-                        Ok(0) => {}
-                        Ok(place) => on_progress(self, self.events, place)?,
-                        Err(error) => {
-                            // Queue the gathered events, so that the next connection sends them.
-                            if !gathered.is_empty() {
-                                let batch = self.batch(gathered);
-                                pending.push_back(batch);
-                            }
-                            return Err(error);
-                        }
+                    let answer = answer?.ok_or_else(broken)?;
+                    let place = self.answered(pending, &answer)?;
+                    if place > 0 {
+                        on_progress(self, self.events, place)?;
                     }
                 }
                 next = incoming.recv(), if can_take_event => match next {
@@ -440,6 +468,25 @@ impl<'a> Import<'a> {
             return Some(Error::Truncation(described.to_owned()));
         }
         None
+    }
+
+    /// Fails if a batch would hide or replace what another writer has added during this run. If it
+    /// [can do so](can_hide_or_replace), all earlier events must have been acknowledged.
+    async fn spare_other_writers(&mut self, batch: &[Incoming]) -> Result<(), Error> {
+        if !can_hide_or_replace(batch) {
+            return Ok(());
+        }
+        self.others
+            .catch_up(&mut self.owned, &self.unacknowledged)
+            .await?;
+        for Incoming { event, .. } in batch {
+            if let Some(stream) = self.others.endangered_by(event, &self.owned)
+                && !self.gaps.target_has(event).await?
+            {
+                return Err(Error::OtherWriter(stream.to_owned()));
+            }
+        }
+        Ok(())
     }
 
     /// See [`GapFinder::has_unrelated_events`]. All earlier events must have been acknowledged.
@@ -596,6 +643,7 @@ impl<'a> Import<'a> {
                 continue;
             }
             let known = self.streams.entry(event.stream.clone()).or_default();
+            known.position = known.position.max(answer.position);
             if event.is_tombstone() {
                 known.ended = true;
             } else {
@@ -622,15 +670,16 @@ impl<'a> Import<'a> {
         }
         self.position = self.position.max(answer.position);
         self.repeated_some |= answer.repeated_some;
+        self.others.acknowledge(answer);
         Ok(place)
     }
 
     /// Reads what the cluster shows of the streams, in its order.
-    async fn compare(&self, before: u64) -> Result<Found, Error> {
+    async fn compare(&self) -> Result<Found, Error> {
         let after = if self.repeated_some {
             None
         } else {
-            Some(before).filter(|before| *before > 0)
+            Some(self.others.run_start()).filter(|before| *before > 0)
         };
         let everything = EventSelection {
             system: true,
@@ -640,15 +689,9 @@ impl<'a> Import<'a> {
         let mut hash = Rolling::new(false);
         let mut with_times = Rolling::new(true);
         let mut events = 0;
-        let mut first_raced = BTreeMap::new();
         while let Some(event) = reader.next().await? {
             if event.position > self.position {
                 break;
-            }
-            if event.position > before && self.is_of_other_writer(&event) {
-                first_raced
-                    .entry(event.stream.clone())
-                    .or_insert(event.revision);
             }
             if !self.is_ours(&event) {
                 continue;
@@ -659,33 +702,11 @@ impl<'a> Import<'a> {
             with_times.add(&event, revision);
             events += 1;
         }
-
-        // A batch has no condition, so another writer can append after the checks. Retention hides the oldest first.
-        let mut hiding_streams = Vec::new();
-        for (stream, revision) in first_raced {
-            let shown = event_at(self.client, &stream, revision, Shown::Visible).await?;
-            if shown.is_none() {
-                hiding_streams.push(stream);
-            }
-        }
         Ok(Found {
-            hiding_streams,
             events,
             hash,
             times_kept: with_times == self.sent_with_times,
         })
-    }
-
-    /// Returns true for an unrelated application event in a stream whose events or metadata this run has written.
-    fn is_of_other_writer(&self, event: &Recorded) -> bool {
-        let stream = &event.stream;
-        if stream.starts_with('$')
-            || event.revision == TOMBSTONE
-            || self.owned.contains(stream, event.revision)
-        {
-            return false;
-        }
-        self.streams.contains_key(stream) || self.streams.contains_key(&format!("$${stream}"))
     }
 
     fn is_ours(&self, event: &Recorded) -> bool {
@@ -698,6 +719,12 @@ impl<'a> Import<'a> {
             None => false,
         }
     }
+}
+
+/// Returns true if a batch has metadata, a tombstone or another event that can hide or replace other events.
+fn can_hide_or_replace(batch: &[Incoming]) -> bool {
+    let mut streams = batch.iter().flat_map(|next| streams_at_risk(&next.event));
+    streams.next().is_some()
 }
 
 /// Returns true for a snapshot, and for metadata that truncates or deletes a stream. They refer to
@@ -732,7 +759,8 @@ mod tests {
             moved: Moved::new(),
         };
         let gaps = GapFinder::new(&client, overlap);
-        let mut import = Import::new(&client, Placing::Next, Moved::new(), gaps);
+        let others = OtherWriters::new(&client, 0, 0);
+        let mut import = Import::new(&client, Placing::Next, Moved::new(), gaps, others);
 
         // The stream `added` had five events before.
         let events = vec![

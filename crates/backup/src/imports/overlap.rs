@@ -139,10 +139,15 @@ impl OverlapCheck {
         }
 
         // Metadata that the target already has changes nothing.
-        if !event.is_tombstone() && self.ids_from(event).await?.is_some() {
+        if self.target_has(event).await? {
             return Ok(());
         }
         Err(Error::Overlap(subject.to_owned()))
+    }
+
+    /// Returns true if the target has an event other than a tombstone.
+    pub(crate) async fn target_has(&self, event: &PortableEvent) -> Result<bool, Error> {
+        Ok(!event.is_tombstone() && self.ids_from(event).await?.is_some())
     }
 
     /// Returns the first of these revisions at which the target has an unrelated event.

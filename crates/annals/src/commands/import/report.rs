@@ -107,32 +107,16 @@ pub(super) fn warn_about_read(
     }
 }
 
-/// Fails if the verification has found hidden events of another writer, or a difference.
-fn check_verified(report: &Report) -> Result<(), Failure> {
-    if let Some(found) = &report.found
-        && let Some(first) = found.hiding_streams.first()
-    {
-        let error = anyhow::anyhow!(
-            "another writer has appended to {} streams during the import, such as {first:?}, and its events are now \
-             hidden: check the metadata of these streams before the next scavenge",
-            found.hiding_streams.len()
-        );
-        return Err(Failure::new(Code::Conflict, error));
-    }
-    if !report.is_equal() {
-        let error = anyhow::anyhow!("the imported events differ from those of the source");
-        return Err(Failure::new(Code::Conflict, error));
-    }
-    Ok(())
-}
-
 /// Fails with exit code 4 if the target lacks events of the source, or has others.
 pub(super) fn check_complete(
     arguments: &Arguments,
     report: &Report,
     skipped: u64,
 ) -> Result<(), Failure> {
-    check_verified(report)?;
+    if !report.is_equal() {
+        let error = anyhow::anyhow!("the imported events differ from those of the source");
+        return Err(Failure::new(Code::Conflict, error));
+    }
     if let Some(path) = &arguments.skip_rejected
         && skipped > 0
     {
@@ -213,37 +197,4 @@ pub(super) fn print_report(
         })?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use annals_backup::import::Found;
-    use annals_backup::line::Rolling;
-
-    use super::*;
-
-    #[test]
-    fn hidden_events_of_another_writer_fail_an_import_that_is_equal() {
-        let report = |hiding_streams| Report {
-            events: 0,
-            streams: 0,
-            repeated_some: false,
-            position: 0,
-            moved_links: 0,
-            stubs: 0,
-            placeholders: 0,
-            took: Duration::ZERO,
-            sent: Rolling::new(false),
-            found: Some(Found {
-                events: 0,
-                hash: Rolling::new(false),
-                times_kept: true,
-                hiding_streams,
-            }),
-        };
-        assert!(check_verified(&report(Vec::new())).is_ok());
-        assert!(check_verified(&report(vec!["order-1".to_owned()])).is_err());
-    }
 }

@@ -15,7 +15,7 @@ use super::arguments::Arguments;
 use crate::failure::Failure;
 
 /// The minimum interval between writes of the state file.
-pub(super) const SAVE_INTERVAL: Duration = Duration::from_secs(1);
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The file grows with the number of streams, so the next write also waits this many times as long as the last took.
 const PAUSE_FACTOR: u32 = 20;
@@ -39,6 +39,9 @@ pub(super) struct SavedState {
     /// The end of the target's log when the import first started.
     #[serde(default)]
     pub(super) target_start: Option<u64>,
+    /// The end of the target's log before the first run that still lacks [`Import::check_other_writers`].
+    #[serde(default)]
+    pub(super) unchecked_after: Option<u64>,
     /// The value of [`Import::owned`].
     pub(super) owned: Owned,
     /// The latest value of [`Import::acknowledged`], which ties the file to its target.

@@ -1,0 +1,334 @@
+//! Finds the other writers of an import's streams.
+//!
+//! The cluster checks the revision of an imported event in its own stream, but it has no condition on the stream that
+//! metadata or a tombstone acts on. So the importer follows what others add to the log. It does not send an event that
+//! would hide or replace one of theirs. Another writer can still come between that check and the write, or be pushed out
+//! of a `$maxCount`, so every run also checks what it has done.
+//!
+//! # Invariants
+//! - Every event after the start is examined once, unless the cluster has reported that this run wrote it.
+
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::ops::Range;
+
+use annals_client::{Client, Place, Recorded};
+use annals_core::Metadata;
+use annals_core::system_streams::{StreamKind, kind_of};
+use annals_proto::annals::v1::ImportAnswer;
+use uuid::Uuid;
+
+use crate::error::Error;
+use crate::gaps::subject_of;
+use crate::history::{EventSelection, Reader};
+use crate::line::{PortableEvent, TOMBSTONE};
+use crate::overlap::Shown;
+use crate::owned::{Owned, event_at};
+
+/// What others have written to the target while an import ran. It needs 16 bytes for each of their events.
+pub struct OtherWriters {
+    target: Client,
+    /// The end of the log before this run checked its source.
+    run_start: u64,
+    has_unchecked_run: bool,
+    /// The position up to which the log was examined, inclusive.
+    examined: u64,
+    /// The positions after `examined` that this run has written, in ascending order.
+    written: VecDeque<Range<u64>>,
+    /// The import has written nothing after this position.
+    written_through: u64,
+    /// The events that were not known to be the import's when they were examined, in the order of the log.
+    events: BTreeMap<String, Vec<OtherEvent>>,
+    /// The position of the first soft deletion among them, by the name of the deleted stream.
+    deletions: HashMap<String, u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct OtherEvent {
+    revision: u64,
+    position: u64,
+}
+
+/// The stream and the id of each event that was sent, and may or may not have been written.
+pub(crate) type Unacknowledged = HashSet<(String, Uuid)>;
+
+impl OtherWriters {
+    /// `run_start` is the end of the target's log before the source is checked against it. `unchecked_after` is that
+    /// of an earlier run which has ended without its final check, or else the same.
+    pub fn new(target: &Client, run_start: u64, unchecked_after: u64) -> Self {
+        OtherWriters {
+            target: target.clone(),
+            run_start,
+            has_unchecked_run: unchecked_after < run_start,
+            examined: unchecked_after.min(run_start),
+            written: VecDeque::new(),
+            written_through: run_start,
+            events: BTreeMap::new(),
+            deletions: HashMap::new(),
+        }
+    }
+
+    /// Returns the end of the target's log before this run.
+    pub(crate) fn run_start(&self) -> u64 {
+        self.run_start
+    }
+
+    /// True if an earlier run has ended without its final check.
+    pub(crate) fn has_unchecked_run(&self) -> bool {
+        self.has_unchecked_run
+    }
+
+    /// Records the positions of a batch, so that they are not read back.
+    pub(crate) fn acknowledge(&mut self, answer: &ImportAnswer) {
+        self.written_through = self.written_through.max(answer.position);
+        if answer.repeated_some {
+            return;
+        }
+        let end = answer.position + 1;
+        let start = end.saturating_sub(answer.revisions.len() as u64);
+        match self.written.back_mut() {
+            Some(last) if last.end == start => last.end = end,
+            Some(_) | None => self.written.push_back(start..end),
+        }
+    }
+
+    /// Examines the log up to its end. The events of `unacknowledged` that it finds are added to `owned`.
+    pub(crate) async fn catch_up(
+        &mut self,
+        owned: &mut Owned,
+        unacknowledged: &Unacknowledged,
+    ) -> Result<(), Error> {
+        let end = self.target.linearizable().events().end().await?;
+        while let Some(until) = self.next_unknown_range(end) {
+            let everything = EventSelection {
+                system: true,
+                ..EventSelection::default()
+            };
+            let target = self.target.at_least(until);
+            let mut reader = Reader::new(target, everything, Some(self.examined)).until(until);
+            while let Some(event) = reader.next().await? {
+                self.examine(event, owned, unacknowledged);
+            }
+            self.examined = until;
+        }
+        Ok(())
+    }
+
+    /// Skips what this run has written, and returns the position up to which the log must be read next.
+    fn next_unknown_range(&mut self, end: u64) -> Option<u64> {
+        while let Some(written) = self.written.front()
+            && written.start <= self.examined + 1
+        {
+            self.examined = self.examined.max(written.end - 1);
+            self.written.pop_front();
+        }
+        if self.examined >= end {
+            return None;
+        }
+        let before_written = self.written.front().map(|written| written.start - 1);
+        Some(before_written.unwrap_or(end).min(end))
+    }
+
+    fn examine(&mut self, event: Recorded, owned: &mut Owned, unacknowledged: &Unacknowledged) {
+        self.examined = event.position;
+        let is_tombstone = event.revision == TOMBSTONE;
+        if !is_tombstone && unacknowledged.contains(&(event.stream.clone(), event.id)) {
+            owned.add(&event.stream, event.revision);
+        }
+
+        // A tombstone counts as the import's. After that of another writer, the cluster rejects the import.
+        if is_tombstone || owned.contains(&event.stream, event.revision) {
+            self.written_through = self.written_through.max(event.position);
+            return;
+        }
+        if let Some(described) = event.stream.strip_prefix("$$")
+            && event.position > self.run_start
+            && Metadata::parse(&event.data).hides_everything()
+        {
+            let deletion = self.deletions.entry(described.to_owned());
+            deletion.or_insert(event.position);
+        }
+        let events = self.events.entry(event.stream).or_default();
+        events.push(OtherEvent {
+            revision: event.revision,
+            position: event.position,
+        });
+    }
+
+    /// Returns the stream in which an event would hide or replace what another writer has added during this run.
+    pub(crate) fn endangered_by<'e>(
+        &self,
+        event: &'e PortableEvent,
+        owned: &Owned,
+    ) -> Option<&'e str> {
+        streams_at_risk(event).find(|stream| {
+            let mut events = self.events_of(stream, owned);
+            events.any(|other| other.position > self.run_start)
+        })
+    }
+
+    /// Checks the result of the import. `written` has the streams to which this run has sent events, with the position
+    /// of the latest batch that the cluster has acknowledged for each.
+    ///
+    /// # Errors
+    /// [`Error::Interference`], or the target fails.
+    pub(crate) async fn check(
+        &self,
+        owned: &Owned,
+        written: impl Fn(&str) -> Option<u64>,
+    ) -> Result<(), Error> {
+        let mut found = Vec::new();
+        for stream in self.events.keys() {
+            let is_written = written(stream).is_some() || written(&format!("$${stream}")).is_some();
+            if let Some(effect) = self.effect_on(stream, owned, is_written).await? {
+                found.push((stream, effect));
+            }
+        }
+        for (stream, position) in &self.deletions {
+            if written(stream) > Some(*position) {
+                found.push((stream, "has deleted it, which hides the imported events"));
+            }
+        }
+
+        let Some((stream, effect)) = found.first().copied() else {
+            return Ok(());
+        };
+        Err(Error::Interference {
+            streams: found.len(),
+            stream: stream.clone(),
+            effect,
+        })
+    }
+
+    /// Describes what the import has done to the events of other writers in a stream, if anything.
+    async fn effect_on(
+        &self,
+        stream: &str,
+        owned: &Owned,
+        is_written: bool,
+    ) -> Result<Option<&'static str>, Error> {
+        if !is_written && !owned.includes(stream) {
+            return Ok(None);
+        }
+        let Some(first) = self.first_racing(stream, owned, is_written).await? else {
+            return Ok(None);
+        };
+        if has_only_latest_in_force(stream) {
+            let own_end = owned.span(stream).map_or(0, |own| own.end);
+            if own_end > first.revision {
+                return Ok(Some("has changed it, and the import has replaced that"));
+            }
+        } else if !stream.starts_with('$') {
+            // Retention hides the oldest events first.
+            let shown = event_at(&self.target, stream, first.revision, Shown::Visible).await?;
+            if shown.is_none() {
+                return Ok(Some("has appended to it, and its events are now hidden"));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the first event that another writer has added to a stream while a run may have been writing it.
+    async fn first_racing(
+        &self,
+        stream: &str,
+        owned: &Owned,
+        is_written: bool,
+    ) -> Result<Option<OtherEvent>, Error> {
+        for other in self.events_of(stream, owned) {
+            if other.position > self.run_start {
+                if is_written && other.position < self.written_through {
+                    return Ok(Some(other));
+                }
+                break;
+            }
+
+            // A run that was killed has not recorded its last events.
+            let events = self.target.at_least(other.position).events();
+            let located = events.locate(Place::Position(other.position), None).await?;
+            if !located.is_imported {
+                return Ok(Some(other));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the examined events of a stream, except those that the source has repeated since.
+    fn events_of(&self, stream: &str, owned: &Owned) -> impl Iterator<Item = OtherEvent> {
+        let events = self.events.get(stream).into_iter().flatten().copied();
+        events.filter(move |other| !owned.contains(stream, other.revision))
+    }
+}
+
+/// Returns the streams in which an event hides or replaces other events.
+pub(crate) fn streams_at_risk(event: &PortableEvent) -> impl Iterator<Item = &str> {
+    let subject = subject_of(event).filter(|subject| !subject.starts_with('$'));
+    let replaced = Some(event.stream.as_str()).filter(|stream| has_only_latest_in_force(stream));
+    subject.into_iter().chain(replaced)
+}
+
+/// True for metadata, accounts, `$settings` and `$policies`.
+fn has_only_latest_in_force(stream: &str) -> bool {
+    stream.starts_with("$$")
+        || matches!(
+            kind_of(stream),
+            Some(StreamKind::Account | StreamKind::Settings)
+        )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::line::tests::event;
+
+    fn after(position: u64) -> OtherWriters {
+        let client =
+            Client::from_connection_string("kurrentdb://127.0.0.1:1?tls=false").expect("valid");
+        OtherWriters::new(&client, position, position)
+    }
+
+    #[test]
+    fn only_the_positions_that_the_import_has_not_written_are_read() {
+        let mut others = after(10);
+        for (position, repeated_some) in [(12, false), (14, false), (19, false), (21, true)] {
+            others.acknowledge(&ImportAnswer {
+                position,
+                revisions: vec![0, 1],
+                repeated_some,
+                ..ImportAnswer::default()
+            });
+        }
+
+        let mut read = Vec::new();
+        while let Some(until) = others.next_unknown_range(25) {
+            read.push((others.examined, until));
+            others.examined = until;
+        }
+        assert_eq!(read, [(14, 17), (19, 25)]);
+    }
+
+    #[test]
+    fn metadata_endangers_the_events_and_the_metadata_of_other_writers() {
+        let mut others = after(10);
+        for stream in ["a", "$$b"] {
+            let other = OtherEvent {
+                revision: 3,
+                position: 11,
+            };
+            others.events.insert(stream.to_owned(), vec![other]);
+        }
+        let mut owned = Owned::default();
+        for (stream, expected) in [
+            ("$$a", Some("a")),
+            ("$$b", Some("$$b")),
+            ("$$c", None),
+            ("a", None),
+        ] {
+            let sent = event(stream, "$metadata", "{}");
+            assert_eq!(others.endangered_by(&sent, &owned), expected, "{stream}");
+        }
+
+        owned.add("a", 3);
+        let sent = event("$$a", "$metadata", "{}");
+        assert_eq!(others.endangered_by(&sent, &owned), None);
+    }
+}
