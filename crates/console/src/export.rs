@@ -5,17 +5,19 @@
 //! - An export reflects one log position, which is in the header `annals-position`.
 //! - An export that fails after its first byte cannot be taken for a complete one: the response is
 //!   aborted, and its last line has a quote that is never closed.
-//! - An export of a stream fails if a truncation overtakes it, which would leave a gap.
+//! - An export has every event that was visible at its position and is not erased, or fails ([`completeness`]).
 //! - An export of a scan fails if it omits matches for a reason that its headers do not report.
 //! - An export holds one chunk at a time, which is charged to the budget. Once its response has begun,
 //!   it waits for that memory.
+
+mod completeness;
 
 use std::io;
 use std::sync::Arc;
 
 use annals_client::scan::ScanSnapshot;
 use annals_client::select::{Selecting, StateHealth, StateQuery};
-use annals_client::{Client, Direction, Place, csv};
+use annals_client::{Client, Place, csv};
 use annals_quota::Guard;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -24,6 +26,7 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio_util::task::AbortOnDropHandle;
 
+use self::completeness::Completeness;
 use crate::api::{mark_incomplete, mark_omissions, mark_states};
 use crate::budget::render_blocking;
 use crate::context::Console;
@@ -55,13 +58,6 @@ impl EventSource {
         match self {
             EventSource::Read(selection) => selection.page(client, limit).await,
             EventSource::Scan(selection) => selection.page(client, limit).await,
-        }
-    }
-
-    fn is_forwards(&self) -> bool {
-        match self {
-            EventSource::Read(selection) => !selection.backwards,
-            EventSource::Scan(selection) => selection.query.direction == Direction::Forwards,
         }
     }
 
@@ -106,6 +102,7 @@ pub(crate) async fn first_events(
         source,
         left: limit,
         previous_bytes: None,
+        completeness: None,
     };
 
     // Read the first chunk before responding, so that a rejection gets its own status.
@@ -126,16 +123,7 @@ pub(crate) async fn first_events(
         let Some(export) = export else {
             return Ok(None);
         };
-        let is_forwards = export.source.is_forwards();
         let chunk = export.next_chunk().await?;
-        // A stream loses its oldest events first. Backwards, the export just ends where the stream
-        // begins now. Forwards, it would have a gap. One after the start of a chunk is from an import.
-        if is_forwards && chunk.lacks_start {
-            return Err(HttpProblem::not_found(format!(
-                "the event at position {} was truncated or has expired during the export",
-                chunk.first_missing
-            )));
-        }
         if chunk.omissions.has_unreadable && !omissions.has_unreadable {
             return Err(HttpProblem::not_found(
                 "an event with these tags became unreadable during the export",
@@ -157,13 +145,14 @@ struct EventExport {
     left: usize,
     /// The size of the previous chunk. `None` until the response has begun.
     previous_bytes: Option<usize>,
+    /// The check of a read, once that has begun. A scan has a snapshot instead.
+    completeness: Option<Completeness>,
 }
 
 struct EventChunk {
     text: Bytes,
     as_of: u64,
     first_missing: u64,
-    lacks_start: bool,
     omissions: Omissions,
     rest: Option<EventExport>,
 }
@@ -175,7 +164,7 @@ struct RenderedPage {
     as_of: u64,
     snapshot: Option<ScanSnapshot>,
     first_missing: Option<u64>,
-    lacks_start: bool,
+    completeness: Option<Completeness>,
     omissions: Omissions,
 }
 
@@ -199,11 +188,15 @@ impl EventExport {
             }
             None => {
                 let _slot = budget.response_slot(&self.client).await;
+                if let EventSource::Read(selection) = &mut self.source {
+                    self.completeness = Some(Completeness::begin(&self.client, selection).await?);
+                }
                 let (text, page) = self.read_lines().await?;
                 (budget.hold(&self.client, text)?, page)
             }
         };
         self.left -= page.events;
+        self.completeness = page.completeness;
         self.previous_bytes = Some(text.len());
 
         let rest = match page.next {
@@ -217,7 +210,6 @@ impl EventExport {
             text,
             as_of: page.as_of,
             first_missing: page.first_missing.unwrap_or(0),
-            lacks_start: page.lacks_start,
             omissions: page.omissions,
             rest,
         })
@@ -227,13 +219,19 @@ impl EventExport {
     async fn read_lines(&self) -> Result<(String, RenderedPage)> {
         let limit = self.left.min(CHUNK_EVENTS_MAX);
         let page = self.source.page(&self.client, limit).await?;
+        let mut completeness = None;
+        if let EventSource::Read(selection) = &self.source
+            && let Some(check) = self.completeness.clone()
+        {
+            completeness = Some(check.check(&self.client, selection, &page).await?);
+        }
         let rendered = RenderedPage {
             events: page.events.len(),
             next: page.next,
             snapshot: page.snapshot,
             as_of: page.as_of,
             first_missing: page.first_missing,
-            lacks_start: page.lacks_start,
+            completeness,
             omissions: page.omissions,
         };
         let events = page.events;

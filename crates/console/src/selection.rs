@@ -31,6 +31,10 @@ pub(crate) const PAGE_BYTES: usize = 4 * 1024 * 1024;
 pub(crate) const PAGE_TIME: Duration = Duration::from_secs(1);
 /// The size of the largest event as JSON: its data as base64, plus some overhead.
 const RENDERED_BYTES_MAX: usize = 22 * 1024 * 1024;
+/// A page also ends after it has examined this many entries, because it lists them.
+const PAGE_ENTRIES_MAX: usize = 50_000;
+/// No revision and stream name are longer together.
+const LINK_BYTES_MAX: usize = 1024;
 
 /// Describes which events to read from a stream, an index or the log.
 #[derive(Clone, Default)]
@@ -102,6 +106,39 @@ pub(crate) struct EventPage {
     pub(crate) omissions: Omissions,
     /// The snapshot of a scan.
     pub(crate) snapshot: Option<ScanSnapshot>,
+    /// The entries of a read that the page covers, whether or not they were selected.
+    pub(crate) examined: Vec<ExaminedEntry>,
+}
+
+/// An event, a link or an entry of an index that a read has returned.
+pub(crate) struct ExaminedEntry {
+    pub(crate) number: u64,
+    pub(crate) position: u64,
+    /// The revision and the stream that a link names, if it does not resolve.
+    pub(crate) unresolved: Option<(u64, String)>,
+}
+
+impl ExaminedEntry {
+    fn new(number: u64, resolved: &Resolved) -> Self {
+        let unresolved = match (&resolved.event, &resolved.link) {
+            (None, Some(link)) => link_target(&link.data),
+            (Some(_), _) | (None, None) => None,
+        };
+        ExaminedEntry {
+            number,
+            position: resolved.original().map_or(0, |original| original.position),
+            unresolved,
+        }
+    }
+}
+
+/// Returns the revision and the stream that the data of a link name.
+fn link_target(data: &[u8]) -> Option<(u64, String)> {
+    if data.len() > LINK_BYTES_MAX {
+        return None;
+    }
+    let (revision, stream) = std::str::from_utf8(data).ok()?.split_once('@')?;
+    Some((revision.parse().ok()?, stream.to_owned()))
 }
 
 /// The reasons why a scan has omitted matches, as far as the caller may know them.
@@ -417,8 +454,6 @@ struct PageBuilder<'a> {
     state: PageState,
     /// The size of the events on the page.
     bytes: usize,
-    /// The number of events that were read, whether selected or not.
-    examined: u64,
 }
 
 #[derive(Debug, PartialEq)]
@@ -442,7 +477,6 @@ impl<'a> PageBuilder<'a> {
             page: EventPage::default(),
             state,
             bytes: 0,
-            examined: 0,
         }
     }
 
@@ -480,7 +514,11 @@ impl<'a> PageBuilder<'a> {
             return;
         }
 
-        self.examined += 1;
+        let entry = ExaminedEntry::new(number, &resolved);
+        if let Some((_, stream)) = &entry.unresolved {
+            self.bytes += stream.len();
+        }
+        self.page.examined.push(entry);
         if let Some(mut selected) = self.selection.select(resolved) {
             let event = &mut selected.event;
             self.bytes += event.data.len() + event.metadata.len();
@@ -493,7 +531,8 @@ impl<'a> PageBuilder<'a> {
         }
 
         let is_full = self.page.events.len() == self.limit
-            || self.examined == self.examined_max()
+            || self.page.examined.len() as u64 == self.examined_max()
+            || self.page.examined.len() == PAGE_ENTRIES_MAX
             || self.bytes > PAGE_BYTES
             || elapsed > PAGE_TIME;
         if !is_full {
