@@ -1,0 +1,275 @@
+"""Imports and exports while others write: the result is right, or there is an error."""
+
+import base64
+import contextlib
+import csv
+import http.client
+import io
+import json
+import signal
+import subprocess
+import uuid
+
+import launcher
+import pytest
+from support import PASSWORD, SERVER, TIMEOUT, Deployment
+
+EXIT_CONFLICT = 4
+TOMBSTONE = 2**63 - 1
+EXPORTER = "exporter"
+
+# Together these are more than the buffers of the node and of a connection can hold.
+LARGE_EVENTS = 32
+LARGE = "x" * 900_000
+
+# An ordinary account that may read everything.
+CLOSED = {"$r": [], "$w": [], "$d": [], "$mr": [], "$mw": []}
+POLICIES = {
+    "streamPolicies": {"closed": CLOSED, "readable": CLOSED | {"$r": [EXPORTER], "$mr": [EXPORTER]}},
+    "streamRules": [{"startsWith": prefix, "policy": "readable"} for prefix in ("$all", "$ce-", "$et-", "$tag-")],
+    "defaultStreamRules": {"userStreams": "readable", "systemStreams": "closed"},
+}
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    """Has its own log, because these tests scavenge it."""
+    directory = tmp_path_factory.mktemp("races")
+    with launcher.Cluster.create(SERVER, directory / "cluster", 1, tls=True) as cluster:
+        cluster.start()
+        node = Deployment(cluster)
+        node.annals("user", "create", EXPORTER, "--password-stdin", stdin=PASSWORD.encode())
+        (directory / "policies.json").write_text(json.dumps(POLICIES))
+        node.annals("auth", "policy", "apply", directory / "policies.json")
+        yield node
+
+
+@pytest.fixture
+def name():
+    """Returns a stream name in a category of its own."""
+    return f"c{uuid.uuid4().hex}-1"
+
+
+def line(stream, event_type="Imported", data=None, **fields):
+    event = {"stream": stream, "id": str(uuid.uuid4()), "type": event_type, "data": data or {}} | fields
+    return json.dumps(event).encode() + b"\n"
+
+
+def metadata_line(stream, metadata):
+    return line(f"$${stream}", "$metadata", metadata)
+
+
+def append(node, stream):
+    node.annals("stream", "append", stream, "--type", "Raced", "--data", "{}")
+
+
+def set_metadata(node, stream, metadata):
+    node.annals("stream", "meta", "set", stream, json.dumps(metadata), "--yes")
+
+
+def types_in(node, stream):
+    output = node.run("stream", "read", stream, "-o", "json").stdout
+    return [json.loads(event)["type"] for event in output.splitlines()]
+
+
+@contextlib.contextmanager
+def started(node, *arguments, user="admin"):
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen([SERVER, *map(str, arguments)], env=node.environment(user), bufsize=0, **pipes) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+@contextlib.contextmanager
+def importing(node, stream, lines, *flags):
+    """Yields an import from standard input that has written these lines, the last of which is for the stream."""
+    with started(node, "log", "import", "--file", "-", "--no-verify", *flags) as process:
+        process.stdin.write(lines)
+        node.wait_until(lambda: "Imported" in types_in(node, stream), "the first lines are imported")
+        yield process
+
+
+def finish(process, lines):
+    """Returns the exit code and the standard error of an import."""
+    _, errors = process.communicate(lines, timeout=TIMEOUT)
+    return process.returncode, errors.decode()
+
+
+HIDING_LINES = {
+    "expiry": lambda stream: metadata_line(stream, {"$maxAge": 1}),
+    "deletion": lambda stream: metadata_line(stream, {"$tb": TOMBSTONE}),
+    "tombstone": lambda stream: line(stream, "$streamDeleted", revision=TOMBSTONE),
+}
+
+
+@pytest.mark.parametrize("kind", HIDING_LINES)
+def test_an_import_stops_before_it_hides_the_event_of_another_writer(node, name, kind, tmp_path):
+    # The import reports the stub when it has checked the file. The other lines then keep it busy.
+    other = f"{name}0"
+    lines = [line(other, revision=1), *(line(other) for _ in range(10_000)), HIDING_LINES[kind](name)]
+    (tmp_path / "events").write_bytes(b"".join(lines))
+    with started(node, "log", "import", "--file", tmp_path / "events", "--no-verify") as process:
+        assert b"1 stubs" in process.stderr.readline()
+        process.send_signal(signal.SIGSTOP)
+        append(node, name)
+        process.send_signal(signal.SIGCONT)
+        code, errors = finish(process, b"")
+    assert code == EXIT_CONFLICT and "another writer" in errors, errors
+    assert types_in(node, name) == ["Raced"]
+
+
+def test_an_import_stops_before_it_replaces_the_metadata_of_another_writer(node, name):
+    with importing(node, name, metadata_line(name, {"by": "import"}) + line(name), "--append") as process:
+        set_metadata(node, name, {"by": "other"})
+        code, errors = finish(process, metadata_line(name, {"by": "import"}))
+    assert code == EXIT_CONFLICT and "another writer" in errors, errors
+    assert b"other" in node.annals("stream", "read", f"$${name}", "-o", "json")
+
+
+def test_a_writer_of_other_streams_does_not_fail_an_import(node, name):
+    with importing(node, name, line(name)) as process:
+        append(node, f"{name}0")
+        set_metadata(node, f"{name}0", {"$tb": 1})
+        code, errors = finish(process, metadata_line(name, {"$maxCount": 1}))
+    assert code == 0, errors
+
+
+@pytest.mark.parametrize("ending", [b"", b"not an event\n"], ids=["complete", "failing"])
+def test_an_import_reports_an_event_that_it_has_pushed_out_of_its_stream(node, name, ending):
+    with importing(node, name, metadata_line(name, {"$maxCount": 1}) + line(name), "--append") as process:
+        append(node, name)
+        code, errors = finish(process, line(name) + ending)
+    assert code != 0 and "its events are now hidden" in errors and name in errors, errors
+
+
+def test_an_import_reports_that_its_stream_was_deleted(node, name):
+    with importing(node, name, line(name)) as process:
+        node.annals("stream", "delete", name, "--yes")
+        code, errors = finish(process, line(name))
+    assert code == EXIT_CONFLICT and "has deleted it" in errors, errors
+
+
+def test_a_resumed_import_reports_what_a_killed_one_has_hidden(node, name, tmp_path):
+    state = tmp_path / "state.json"
+    lines = [metadata_line(name, {"$maxCount": 1}), line(name), line(name, "Later")]
+    with importing(node, name, b"".join(lines[:2]), "--append", "--state", state) as process:
+        append(node, name)
+        process.stdin.write(lines[2])
+        node.wait_until(lambda: types_in(node, name) == ["Later"] and state.exists(), "the event is hidden")
+
+    resume = ["log", "import", "--file", "-", "--no-verify", "--append", "--state", state, "--resume"]
+    result = node.run(*resume)
+    assert result.returncode == EXIT_CONFLICT and b"its events are now hidden" in result.stderr, result.stderr
+    node.annals(*resume)
+
+
+def write_large(node, stream):
+    metadata = {"$tags": [stream]}
+    lines = [line(stream, data={"text": LARGE}, metadata=metadata) for _ in range(LARGE_EVENTS)]
+    node.annals("log", "import", "--file", "-", "--no-verify", stdin=b"".join(lines))
+
+
+def scavenge(node):
+    node.annals("log", "scavenge", "start", "--wait")
+
+
+def export_around(node, selection, change):
+    """Returns the events and the standard error of an export that is blocked while `change` runs."""
+    with started(node, "log", "export", *selection, user=EXPORTER) as process:
+        first = process.stdout.read(1)
+        change()
+        rest, errors = process.communicate(timeout=TIMEOUT)
+    assert process.returncode == 0, errors
+    return [json.loads(event) for event in (first + rest).splitlines()], errors.decode()
+
+
+def test_a_named_export_has_deletions_and_tombstones(node, name):
+    deleted = f"{name}-deleted"
+    ended = f"{name}-ended"
+    for stream in (deleted, ended):
+        append(node, stream)
+    node.annals("stream", "delete", deleted, "--yes")
+    node.annals("stream", "tombstone", ended, "--yes")
+
+    def exported():
+        output = node.annals("log", "export", "--stream", deleted, "--stream", ended, user=EXPORTER)
+        return [(event["stream"], event["type"]) for event in map(json.loads, output.splitlines())]
+
+    removals = [(f"$${deleted}", "$metadata"), (ended, "$streamDeleted")]
+    assert exported() == [(deleted, "Raced"), (ended, "Raced"), *removals]
+    scavenge(node)
+    assert exported() == [*removals, (deleted, "$scavenged")]
+
+
+@pytest.mark.parametrize("flag", ["--stream", "--prefix"])
+def test_an_export_keeps_the_events_that_are_deleted_while_it_runs(node, name, flag):
+    write_large(node, name)
+    events, _ = export_around(node, [flag, name], lambda: node.annals("stream", "tombstone", name, "--yes"))
+    assert [event["revision"] for event in events[:LARGE_EVENTS]] == list(range(LARGE_EVENTS))
+
+
+@pytest.mark.parametrize("flag", ["--stream", "--prefix"])
+def test_an_export_that_a_scavenge_overtakes_has_the_deletion_and_the_last_revision(node, name, flag):
+    def change():
+        node.annals("stream", "delete", name, "--yes")
+        scavenge(node)
+
+    write_large(node, name)
+    events, errors = export_around(node, [flag, name], change)
+    assert [event["type"] for event in events[-2:]] == ["$metadata", "$scavenged"]
+    assert events[-1]["revision"] == LARGE_EVENTS - 1
+    assert "warning" in errors
+
+
+def csv_around(node, path, change, **parameters):
+    """Returns the rows of a CSV export that is blocked while `change` runs, or None if it fails."""
+    with node.open(path, user=EXPORTER, format="csv", **parameters) as response:
+        assert response.status == 200, response.read()
+        change()
+        try:
+            body = response.read()
+        except (http.client.IncompleteRead, OSError):
+            return None
+    csv.field_size_limit(2**31 - 1)
+    return list(csv.DictReader(io.StringIO(body.decode(), newline="")))
+
+
+@pytest.fixture(scope="module")
+def linked(node):
+    """Returns a stream of large events, to each of which `links-1` has a link."""
+    stream = "linked-1"
+    write_large(node, stream)
+    lines = []
+    for revision in range(LARGE_EVENTS):
+        target = base64.b64encode(f"{revision}@{stream}".encode()).decode()
+        lines.append(json.dumps({"type": "$>", "dataBase64": target}) + "\n")
+    node.annals("stream", "append", "links-1", stdin="".join(lines).encode())
+    return stream
+
+
+@pytest.mark.parametrize("direction", ["forwards", "backwards"])
+@pytest.mark.parametrize("source", ["linked-1", "$ce-linked", "$tag-linked-1", "links-1", "$ce-links"])
+def test_a_csv_export_fails_if_a_truncation_overtakes_it(node, linked, source, direction):
+    path = f"/api/streams/{source}"
+
+    # An earlier truncation is no reason to fail.
+    set_metadata(node, linked, {"$tb": 1})
+    assert len(csv_around(node, path, lambda: None, direction=direction)) == LARGE_EVENTS - 1
+
+    def truncate():
+        set_metadata(node, linked, {"$tb": LARGE_EVENTS - 1})
+
+    assert csv_around(node, path, truncate, direction=direction) is None
+
+
+def test_a_csv_export_of_the_log_fails_if_a_scavenge_overtakes_it(node, name):
+    def change():
+        node.annals("stream", "delete", name, "--yes")
+        scavenge(node)
+
+    write_large(node, name)
+    start = json.loads(node.annals("stream", "read", name, "--limit", 1, "-o", "json"))["position"]
+    assert csv_around(node, "/api/all", change, prefix=name, since=start) is None
+    assert csv_around(node, "/api/all", lambda: None, prefix=name, since=start) == []
