@@ -141,7 +141,11 @@ fn plan(context: &Shared, caller: &Caller, mut query: ScanQuery) -> Result<Plann
         None => Snapshot::take(store, &scope),
     };
     let (range, partial_append) = resolve(store, &query.span, snapshot.position)?;
-    snapshot.position = snapshot.position.max(range.as_of);
+    if range.as_of > snapshot.position {
+        // The caller may have had permissions there that it had neither in its snapshot nor now.
+        snapshot.position = range.as_of;
+        snapshot.admit(store, &scope)?;
+    }
     query.conditions.snapshot = Some(snapshot);
 
     let mut caveats = Caveats {
