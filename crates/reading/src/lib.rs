@@ -23,6 +23,7 @@
 //! and starts no threads. The caller decides when, where and how much to read.
 #![forbid(unsafe_code)]
 
+mod access_state;
 mod cursor;
 mod delegation;
 mod error;

@@ -9,7 +9,8 @@ use annals_core::{Permission, Principal, State, StreamName};
 use annals_store::Store;
 
 use crate::Error;
-use crate::delegation::acts_for;
+use crate::access_state::{AccessState, Claim};
+use crate::delegation::acts_for_in;
 
 /// The streams that a reader may read.
 #[derive(Clone, Debug)]
@@ -115,6 +116,17 @@ pub fn verdict(
     permission: Permission,
     stream: &StreamName,
 ) -> Result<Verdict, Error> {
+    verdict_in(AccessState::present(store), principal, permission, stream)
+}
+
+/// As [`verdict`], for the present or for an earlier position. Blocking.
+pub(crate) fn verdict_in(
+    state: AccessState<'_>,
+    principal: &Principal,
+    permission: Permission,
+    stream: &StreamName,
+) -> Result<Verdict, Error> {
+    let store = state.store;
     if access::is_implied(principal, stream, permission) {
         return Ok(Verdict {
             is_allowed: true,
@@ -123,11 +135,11 @@ pub fn verdict(
         });
     }
     let (stream, permissions) = access::needed(principal, stream, permission);
-    let head = store.head(&stream)?;
+    let acl = state.acl(&stream)?;
     let policies = store.policies()?;
     let guarded = Guarded {
         stream: &stream,
-        acl: head.metadata.acl.as_deref(),
+        acl: acl.as_deref(),
         policies: Applicable::with_category(policies.as_deref(), &stream, || store.category_rule()),
     };
     let judge = |permission| {
@@ -140,7 +152,7 @@ pub fn verdict(
         .expect("every operation needs a permission");
     let verdict = judge(asked)?;
     if asked == Permission::Read && stream.as_str().starts_with(projection::STREAMS) {
-        return verdict_through_projections(store, principal, guarded, verdict);
+        return verdict_through_projections(state, principal, guarded, verdict);
     }
     if verdict.is_allowed {
         for &other in others {
@@ -190,7 +202,7 @@ pub fn indexing_verdict(
 /// Decides a read of a stream that may belong to a projection. `plain` is the verdict if it belongs to none.
 /// The reason for a denial does not depend on whether the projection exists.
 fn verdict_through_projections(
-    store: &Store,
+    state: AccessState<'_>,
     principal: &Principal,
     guarded: Guarded<'_>,
     plain: Verdict,
@@ -199,7 +211,7 @@ fn verdict_through_projections(
         return Ok(plain);
     }
     let stream_acl = guarded.policies.effective(guarded.acl);
-    let permitted = permits_through_projections(store, principal, guarded.stream, stream_acl)?;
+    let permitted = permits_through_projections(state, principal, guarded.stream, stream_acl)?;
     let is_allowed = permitted.unwrap_or(plain.is_allowed);
 
     let is_specific = matches!(plain.source, Source::Rule(_) | Source::StreamAcl);
@@ -218,80 +230,26 @@ fn verdict_through_projections(
 /// permission on all of them, including deleted ones. `None` if no deleted one forbids the read and
 /// there is no other such projection, or if the stream has results and its own list of readers.
 fn permits_through_projections(
-    store: &Store,
+    state: AccessState<'_>,
     principal: &Principal,
     stream: &StreamName,
     stream_acl: Option<&Acl>,
 ) -> Result<Option<bool>, Error> {
     let has_own_readers = stream_acl.is_some_and(|acl| acl.names(Permission::Read).is_some());
-    if !has_own_readers && is_closed_by_deleted_projection(store, principal, stream)? {
-        return Ok(Some(false));
-    }
-
     let mut permitted = None;
-    for projection in store
-        .projections()
-        .iter()
-        .filter(|projection| projection.name.has_stream(stream))
-    {
-        if has_own_readers && *stream != projection.name.definitions() {
+    for claim in state.claims(stream)? {
+        let is_script = !claim.is_deleted && *stream == claim.name.definitions();
+        if has_own_readers && !is_script {
             continue;
         }
-        if !may_read_projection(store, principal, projection)? {
+        if !is_reader_in(state, principal, &claim.name)? && !owns_in(state, principal, &claim)? {
             return Ok(Some(false));
         }
-        permitted = Some(true);
+        if !claim.is_deleted {
+            permitted = Some(true);
+        }
     }
     Ok(permitted)
-}
-
-/// True if a stream may have been left by a deleted projection that the principal neither owned nor
-/// may read. The stream of definitions outlives a projection, and has its last owner and its
-/// readers. The stub of a definition still names the owner. Blocking.
-fn is_closed_by_deleted_projection(
-    store: &Store,
-    principal: &Principal,
-    stream: &StreamName,
-) -> Result<bool, Error> {
-    let Some(rest) = stream.as_str().strip_prefix(projection::STREAMS) else {
-        return Ok(false);
-    };
-    let registry = store.projections();
-
-    // The name of a projection ends at a hyphen, or with the name of the stream.
-    let name_ends = rest
-        .match_indices('-')
-        .map(|(at, _)| at)
-        .chain(std::iter::once(rest.len()));
-    for end in name_ends {
-        let Ok(name) = Name::new(&rest[..end]) else {
-            continue;
-        };
-        if !name.has_stream(stream) || registry.named(name.as_str()).is_some() {
-            continue;
-        }
-
-        // A stream with this name may also hold the results of another projection.
-        let definitions = name.definitions();
-        let Some(last) = store.head(&definitions)?.last else {
-            continue;
-        };
-        let Some(record) = store.stored_record_at(&definitions, last)? else {
-            continue;
-        };
-        if record.event_type() != projection::UPDATED {
-            continue;
-        }
-
-        let was_owner = match owner_in(record.data_slice()) {
-            Some(owner) => acts_for(store, principal, &owner)?,
-            None => false,
-        };
-        if !was_owner && !is_projection_reader(store, principal, &name)? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// True if a principal may read the states, results, failure reasons and scripts of a projection.
@@ -319,12 +277,17 @@ pub fn is_projection_reader(
     principal: &Principal,
     name: &Name,
 ) -> Result<bool, Error> {
+    is_reader_in(AccessState::present(store), principal, name)
+}
+
+fn is_reader_in(state: AccessState<'_>, principal: &Principal, name: &Name) -> Result<bool, Error> {
+    let store = state.store;
     let stream = name.definitions();
-    let head = store.head(&stream)?;
+    let acl = state.acl(&stream)?;
     let policies = store.policies()?;
     let mut guarded = Guarded {
         stream: &stream,
-        acl: head.metadata.acl.as_deref(),
+        acl: acl.as_deref(),
         policies: Applicable::of(policies.as_deref(), &stream),
     };
 
@@ -350,19 +313,24 @@ pub fn owns_projection(
     principal: &Principal,
     projection: &Projection,
 ) -> Result<bool, Error> {
-    let stream = projection.name.definitions();
-    let rebuilt = projection
-        .rebuild
-        .as_ref()
-        .map(|rebuild| rebuild.definition);
-    for revision in std::iter::once(projection.definition).chain(rebuilt) {
-        let owner = store
+    owns_in(
+        AccessState::present(store),
+        principal,
+        &Claim::of(projection),
+    )
+}
+
+fn owns_in(state: AccessState<'_>, principal: &Principal, claim: &Claim) -> Result<bool, Error> {
+    let stream = claim.name.definitions();
+    for &revision in &claim.definitions {
+        let owner = state
+            .store
             .stored_record_at(&stream, revision)?
             .and_then(|record| owner_in(record.data_slice()));
         let Some(owner) = owner else {
             return Ok(false);
         };
-        if !acts_for(store, principal, &owner)? {
+        if !acts_for_in(state, principal, &owner)? {
             return Ok(false);
         }
     }

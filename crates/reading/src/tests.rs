@@ -4,6 +4,7 @@ mod erased;
 mod scan;
 mod scope;
 mod skip;
+mod system_scan;
 
 use std::sync::Arc;
 

@@ -11,14 +11,15 @@
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use annals_core::access::policies::Applicable;
-use annals_core::access::{self, Grant, Guarded};
-use annals_core::{Head, Metadata, Permission, Position, Revision, State};
+use annals_core::access;
+use annals_core::projection::{self, Name};
+use annals_core::{Head, Permission, Position, Revision, State};
 use annals_core::{StreamName, Timestamp, query};
 use annals_store::{Store, StreamView};
 
 use super::visibility::RESTRICTED_STREAMS_MAX;
-use crate::scope::defaults;
+use crate::access_state::{AccessState, has_grown, has_new_metadata, metadata_at};
+use crate::scope::verdict_in;
 use crate::{Error, ReadScope, Remaining, remaining, view};
 
 /// A call that starts within this time after its snapshot returns the events that were hidden since.
@@ -67,6 +68,27 @@ impl Snapshot {
             return Ok(());
         }
         let moment = Moment::new(store, Some(self))?;
+
+        // An ACL also decides who may read the metadata of its stream.
+        let mut streams = Vec::new();
+        for stream in self.streams_with_new_metadata(store)? {
+            streams.extend([stream.metastream(), stream]);
+        }
+        // The streams of a projection have the readers of its definitions, who include its owner.
+        streams.extend(self.projections(store)?.iter().map(Name::definitions));
+
+        for stream in streams {
+            if moment.access(store, scope, &stream)? == Access::Lost
+                && store.stream_len_at(&stream, self.position)? > 0
+            {
+                return Err(Error::Overtaken);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the streams that have got new metadata or a tombstone since the snapshot.
+    fn streams_with_new_metadata(self, store: &Store) -> Result<Vec<StreamName>, Error> {
         let mut names = Vec::new();
         let is_complete = store.visit_restricted_streams(RESTRICTED_STREAMS_MAX, |name| {
             names.push(String::from_utf8_lossy(name).into_owned());
@@ -74,15 +96,37 @@ impl Snapshot {
         if !is_complete {
             return Err(Error::Overtaken);
         }
+
+        let mut streams = Vec::new();
         for name in names {
             if let Ok(stream) = StreamName::new(name)
-                && moment.access(store, scope, &stream)? == Access::Lost
-                && store.stream_len_at(&stream, self.position)? > 0
+                && has_new_metadata(store, &stream, self.position)?
             {
-                return Err(Error::Overtaken);
+                streams.push(stream);
             }
         }
-        Ok(())
+        Ok(streams)
+    }
+
+    /// Returns the projections that have existed at some time since the snapshot.
+    fn projections(self, store: &Store) -> Result<BTreeSet<Name>, Error> {
+        let registry = store.projections();
+        let mut names: BTreeSet<Name> = registry.iter().map(|it| it.name.clone()).collect();
+
+        // This stream has the name of each projection that was created or deleted.
+        let list = StreamName::new(projection::ALL).expect("our own names are valid");
+        let first = store.stream_len_at(&list, self.position)?;
+        let end = store.stream_len_at(&list, store.tail())?;
+        if end.saturating_sub(first) > RESTRICTED_STREAMS_MAX as u64 {
+            return Err(Error::Overtaken);
+        }
+        for revision in first..end {
+            let record = store.record_at(&list, Revision::saturating(revision))?;
+            let record = record.ok_or(Error::Overtaken)?;
+            let name = String::from_utf8_lossy(record.data_slice()).into_owned();
+            names.extend(Name::new(name).ok());
+        }
+        Ok(names)
     }
 
     /// Checks the permissions that do not belong to one stream. Call it after reading, so that it also detects a
@@ -239,17 +283,15 @@ impl Moment {
 
         let now = aged(view(store, stream, self.time)?, self.started);
         let (then, is_exact) = self.rewind(store, &now)?;
-        // The earlier permissions on a system stream are not known, and a tombstone may have widened them.
-        let is_permission_known = !stream.is_system() || !scope.is_limited();
         Ok(Some(PastStream {
             then: aged(then, self.time),
             now,
             is_certain: is_exact && access == Access::Granted,
-            may_restore: self.is_recent && is_permission_known,
+            may_restore: self.is_recent,
         }))
     }
 
-    /// Relies on [`Snapshot::check_permissions`] for everything but the stream's own ACL.
+    /// Relies on [`Snapshot::check_permissions`] for the groups, the defaults and the policies.
     fn access(
         self,
         store: &Store,
@@ -257,8 +299,9 @@ impl Moment {
         stream: &StreamName,
     ) -> Result<Access, Error> {
         let is_granted_now = scope.includes(store, stream)?;
+        // The permission on a system stream can depend on other streams.
         let may_differ =
-            scope.is_limited() && !stream.is_system() && self.precedes_metadata(store, stream)?;
+            scope.is_limited() && (stream.is_system() || self.precedes_metadata(store, stream)?);
         let was_granted = if may_differ {
             self.was_granted(store, scope, stream)?
         } else {
@@ -271,7 +314,7 @@ impl Moment {
         })
     }
 
-    /// Judges a read of an application stream by its ACL at this moment. `None` if that is scavenged.
+    /// Judges a read of a stream as at this moment. `None` if an ACL that decides it is scavenged.
     fn was_granted(
         self,
         store: &Store,
@@ -281,21 +324,12 @@ impl Moment {
         let Some(principal) = scope.principal() else {
             return Ok(Some(true));
         };
-        let Some(metadata) = metadata_at(store, stream, self.position)? else {
-            return Ok(None);
-        };
-        let policies = store.policies()?;
-        let guarded = Guarded {
-            stream,
-            acl: metadata.acl.as_deref(),
-            policies: Applicable::with_category(policies.as_deref(), stream, || {
-                store.category_rule()
-            }),
-        };
-        let settings = || defaults(store);
-        let grant = Grant::AclOrDefaults;
-        let verdict = access::judge(principal, guarded, Permission::Read, grant, settings)?;
-        Ok(Some(verdict.is_allowed))
+        let state = AccessState::at(store, self.position);
+        match verdict_in(state, principal, Permission::Read, stream) {
+            Ok(verdict) => Ok(Some(verdict.is_allowed)),
+            Err(Error::Overtaken) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// Undoes the changes since this moment. Also returns false if the result may show too many events.
@@ -345,19 +379,8 @@ impl Moment {
 
     /// True if a stream has got new metadata or a tombstone since this moment.
     fn precedes_metadata(self, store: &Store, stream: &StreamName) -> Result<bool, Error> {
-        if store.head(stream)?.tombstoned {
-            return Ok(store.position_at(stream, Revision::TOMBSTONE)? > Some(self.position));
-        }
-        has_grown(store, &stream.metastream(), self.position)
+        has_new_metadata(store, stream, self.position)
     }
-}
-
-/// True if a stream has an event after a position. Blocking.
-fn has_grown(store: &Store, stream: &StreamName, since: Position) -> Result<bool, Error> {
-    let Some(last) = store.head(stream)?.last else {
-        return Ok(false);
-    };
-    Ok(store.position_at(stream, last)? > Some(since))
 }
 
 /// Applies `$maxAge` as of a time. The store would advance that to the time of its latest event.
@@ -373,28 +396,4 @@ pub(super) fn first_shown(store: &Store, view: &StreamView) -> Result<Option<Rev
         State::Live(_) => Ok(Some(store.first_shown(view)?)),
         State::Empty | State::SoftDeleted(_) | State::Tombstoned => Ok(None),
     }
-}
-
-/// Returns the metadata that a stream had at a position. `None` if a scavenge has removed it.
-fn metadata_at(
-    store: &Store,
-    stream: &StreamName,
-    at: Position,
-) -> Result<Option<Metadata>, Error> {
-    if stream.is_metastream() {
-        return Ok(Some(Metadata::default()));
-    }
-    let metastream = stream.metastream();
-    let Some(revision) = store.stream_len_at(&metastream, at)?.checked_sub(1) else {
-        return Ok(Some(Metadata::default()));
-    };
-
-    // The head keeps the latest metadata, even if its event is gone.
-    let head = store.head(stream)?;
-    let revision = Revision::saturating(revision);
-    if !head.tombstoned && store.head(&metastream)?.last == Some(revision) {
-        return Ok(Some(head.metadata));
-    }
-    let record = store.record_at(&metastream, revision)?;
-    Ok(record.map(|record| Metadata::parse(record.data_slice())))
 }
