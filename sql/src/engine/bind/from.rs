@@ -25,34 +25,40 @@ pub(crate) struct Source {
 
 /// Renames the first fields, as an alias with columns does.
 pub(crate) fn rename(fields: &mut [Field], alias: &ast::TableAlias) -> Result<String> {
-    let ast::TableAlias {
-        explicit: _,
-        name,
-        columns,
-        at: None,
-    } = alias
-    else {
-        return Err(unsupported(alias));
-    };
-    let name = unreserved_name(name)?;
-    if columns
-        .iter()
-        .any(|ast::TableAliasColumnDef { name: _, data_type }| data_type.is_some())
-    {
-        return Err(unsupported(alias));
-    }
-    if alias.columns.len() > fields.len() {
-        let message = format!(
-            "table \"{name}\" has {} columns available but {} columns specified",
-            fields.len(),
-            alias.columns.len()
-        );
-        return Err(Error::new(code::INVALID_COLUMN_REFERENCE, message));
-    }
+    let name = alias_name(alias)?;
+    check_column_count(&name, fields.len(), alias.columns.len())?;
     for (field, column) in fields.iter_mut().zip(&alias.columns) {
         field.name = unreserved_name(&column.name)?;
     }
     Ok(name)
+}
+
+/// Returns the name of an alias. Its columns must not have types.
+fn alias_name(alias: &ast::TableAlias) -> Result<String> {
+    match alias {
+        ast::TableAlias {
+            explicit: _,
+            name,
+            columns,
+            at: None,
+        } if !columns.iter().any(has_type) => unreserved_name(name),
+        _ => Err(unsupported(alias)),
+    }
+}
+
+fn has_type(column: &ast::TableAliasColumnDef) -> bool {
+    let ast::TableAliasColumnDef { name: _, data_type } = column;
+    data_type.is_some()
+}
+
+fn check_column_count(table: &str, available: usize, specified: usize) -> Result<()> {
+    if specified > available {
+        let message = format!(
+            "table \"{table}\" has {available} columns available but {specified} columns specified"
+        );
+        return Err(Error::new(code::INVALID_COLUMN_REFERENCE, message));
+    }
+    Ok(())
 }
 
 fn source(
@@ -102,21 +108,21 @@ fn shared_names(constraint: &JoinConstraint, left: &Scope, right: &Scope) -> Res
     match constraint {
         JoinConstraint::None | JoinConstraint::On(_) => Ok(Vec::new()),
         JoinConstraint::Using(written) => using_names(written),
-        JoinConstraint::Natural => {
-            let is_shared = |name: &String| right.fields.iter().any(|field| field.name == *name);
-            let names = left.fields.iter().map(|field| field.name.clone());
-            Ok(names.filter(is_shared).collect())
-        }
+        JoinConstraint::Natural => Ok(natural_names(left, right)),
     }
+}
+
+/// Returns the names that both sides have, in the order of the left one.
+fn natural_names(left: &Scope, right: &Scope) -> Vec<String> {
+    let is_shared = |name: &String| right.fields.iter().any(|field| field.name == *name);
+    let names = left.fields.iter().map(|field| field.name.clone());
+    names.filter(is_shared).collect()
 }
 
 fn using_names(written: &[ast::ObjectName]) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for path in written {
-        let [ast::ObjectNamePart::Identifier(name)] = &path.0[..] else {
-            return Err(syntax_error(path));
-        };
-        let name = unreserved_name(name)?;
+        let name = unqualified_name(path)?;
         if names.contains(&name) {
             let message = format!("column name \"{name}\" appears more than once in USING clause");
             return Err(Error::new(code::DUPLICATE_COLUMN, message));
@@ -124,6 +130,13 @@ fn using_names(written: &[ast::ObjectName]) -> Result<Vec<String>> {
         names.push(name);
     }
     Ok(names)
+}
+
+fn unqualified_name(path: &ast::ObjectName) -> Result<String> {
+    match &path.0[..] {
+        [ast::ObjectNamePart::Identifier(name)] => unreserved_name(name),
+        _ => Err(syntax_error(path)),
+    }
 }
 
 fn shared_column(side: &Scope, name: &str) -> Result<Expr> {
@@ -148,6 +161,54 @@ fn schema_of(path: &[String], table: &Definition) -> String {
         [.., schema, _] => schema.clone(),
         _ if table.is_of_catalog() => "pg_catalog".to_owned(),
         _ => "public".to_owned(),
+    }
+}
+
+fn undefined_table(path: &[String]) -> Error {
+    let message = format!("relation \"{}\" does not exist", path.join("."));
+    Error::new(code::UNDEFINED_TABLE, message)
+}
+
+/// Returns the point in time of `AS OF`, and rejects the version clauses of other databases.
+fn as_of_clause<'q>(
+    version: Option<&'q ast::TableVersion>,
+    table: &TableFactor,
+) -> Result<Option<&'q ast::Expr>> {
+    match version {
+        None => Ok(None),
+        Some(ast::TableVersion::ForSystemTimeAsOf(as_of)) => Ok(Some(as_of)),
+        Some(_) => Err(unsupported(table)),
+    }
+}
+
+/// Rejects a `WITH` query of which two copies could return different rows, or would share a work table.
+fn check_repeatable(query: &Plan) -> Result<()> {
+    if query.is_volatile() || query.any(&|node| matches!(node, Node::Recursive { .. })) {
+        return Err(Error::unsupported(
+            "a second use of this correlated WITH query",
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the columns of a function that names them, such as `json_each`.
+fn declared_columns(call: &Expr) -> Option<Vec<(String, Type)>> {
+    let Op::Call(Function {
+        body: Body::Set(_, columns @ [_, ..]),
+        ..
+    }) = call.op
+    else {
+        return None;
+    };
+    let owned = columns.iter().map(|(name, ty)| ((*name).to_owned(), *ty));
+    Some(owned.collect())
+}
+
+/// The only column of a function has the name of the alias, or else that of the function.
+fn scalar_column_name(function: &str, alias: Option<&ast::TableAlias>) -> Result<String> {
+    match alias {
+        Some(alias) => name_of(&alias.name),
+        None => Ok(function.to_owned()),
     }
 }
 
@@ -276,16 +337,19 @@ impl Binder<'_> {
             }
         }
 
-        // A function needs no plan of its own for each row.
-        let is_function_call = right.is_function_call();
-        let joined = match &mut right.node {
-            Node::Expand { keeps_empty, .. } if is_function_call => {
-                *keeps_empty = kind == JoinKind::Left;
-                left.then(right.node)
-            }
-            _ => self.repeat_for_each(left, right, kind),
-        };
+        let joined = self.run_for_each_row(left, right, kind);
         self.then(joined, Node::Filter(conditions))
+    }
+
+    /// A function only expands the rows of the left side. Anything else needs a plan for each row.
+    fn run_for_each_row(&mut self, left: Plan, mut right: Plan, kind: JoinKind) -> Plan {
+        if right.is_function_call()
+            && let Node::Expand { keeps_empty, .. } = &mut right.node
+        {
+            *keeps_empty = kind == JoinKind::Left;
+            return left.then(right.node);
+        }
+        self.repeat_for_each(left, right, kind)
     }
 
     fn factor(&mut self, factor: &TableFactor, earlier: &Scope) -> Result<Source> {
@@ -303,28 +367,16 @@ impl Binder<'_> {
                 sample: None,
                 index_hints,
             } if with_hints.is_empty() && partitions.is_empty() && index_hints.is_empty() => {
-                match (args, version) {
-                    (
-                        Some(ast::TableFunctionArgs {
-                            args,
-                            settings: None,
-                        }),
-                        None,
-                    ) => {
-                        let arguments =
-                            self.within(earlier.clone(), |binder| binder.arguments(args))?;
-                        self.table_function(
-                            &builtin_name(name)?,
-                            arguments,
-                            *with_ordinality,
-                            alias.as_ref(),
-                        )
+                let alias = alias.as_ref();
+                match args {
+                    None if !with_ordinality => {
+                        self.table(name, as_of_clause(version.as_ref(), factor)?, alias)
                     }
-                    (None, None) if !with_ordinality => self.table(name, None, alias.as_ref()),
-                    (None, Some(ast::TableVersion::ForSystemTimeAsOf(as_of)))
-                        if !with_ordinality =>
-                    {
-                        self.table(name, Some(as_of), alias.as_ref())
+                    Some(ast::TableFunctionArgs {
+                        args,
+                        settings: None,
+                    }) if version.is_none() => {
+                        self.function_source(name, args, *with_ordinality, alias, earlier)
                     }
                     _ => Err(unsupported(factor)),
                 }
@@ -335,15 +387,7 @@ impl Binder<'_> {
                 args,
                 with_ordinality,
                 alias,
-            } => {
-                let arguments = self.within(earlier.clone(), |binder| binder.arguments(args))?;
-                self.table_function(
-                    &builtin_name(name)?,
-                    arguments,
-                    *with_ordinality,
-                    alias.as_ref(),
-                )
-            }
+            } => self.function_source(name, args, *with_ordinality, alias.as_ref(), earlier),
             TableFactor::UNNEST {
                 alias,
                 array_exprs,
@@ -366,15 +410,36 @@ impl Binder<'_> {
             TableFactor::NestedJoin {
                 table_with_joins,
                 alias,
-            } => {
-                let nested = self.joined(table_with_joins, earlier)?;
-                if alias.is_none() {
-                    return Ok(nested);
-                }
-                source(nested.plan, nested.scope.fields, "", alias.as_ref(), false)
-            }
+            } => self.nested_join(table_with_joins, alias.as_ref(), earlier),
             other => Err(unsupported(other)),
         }
+    }
+
+    /// Binds a call whose arguments can use the names in `earlier`.
+    fn function_source(
+        &mut self,
+        name: &ast::ObjectName,
+        arguments: &[ast::FunctionArg],
+        has_ordinality: bool,
+        alias: Option<&ast::TableAlias>,
+        earlier: &Scope,
+    ) -> Result<Source> {
+        let arguments = self.within(earlier.clone(), |binder| binder.arguments(arguments))?;
+        self.table_function(&builtin_name(name)?, arguments, has_ordinality, alias)
+    }
+
+    /// Binds a join in brackets. An alias hides the names of its tables.
+    fn nested_join(
+        &mut self,
+        join: &ast::TableWithJoins,
+        alias: Option<&ast::TableAlias>,
+        earlier: &Scope,
+    ) -> Result<Source> {
+        let nested = self.joined(join, earlier)?;
+        if alias.is_none() {
+            return Ok(nested);
+        }
+        source(nested.plan, nested.scope.fields, "", alias, false)
     }
 
     /// Binds a subquery. A lateral one sees the names of the earlier items.
@@ -458,11 +523,15 @@ impl Binder<'_> {
         scan.register(&mut self.state_uses);
 
         // Each iteration of a recursive query may read the table.
-        let mut steps = self.steps.iter();
-        if steps.any(|step| matches!(step.kind, StepKind::WorkTable { .. })) {
+        if self.has_recursive_query() {
             scan.expect_repeated_reads();
         }
         Ok(Plan::of_scan(scan))
+    }
+
+    fn has_recursive_query(&self) -> bool {
+        let mut steps = self.steps.iter();
+        steps.any(|step| matches!(step.kind, StepKind::WorkTable { .. }))
     }
 
     /// Returns a plan for the rows of a `WITH` query.
@@ -479,19 +548,21 @@ impl Binder<'_> {
         // A query that uses an outer row cannot run ahead of the statement, so each use gets a copy.
         let copy = query.inlined(columns);
         if !is_first_use {
-            if copy.is_volatile() || copy.any(&|node| matches!(node, Node::Recursive { .. })) {
-                return Err(Error::unsupported(
-                    "a second use of this correlated WITH query",
-                ));
-            }
-            for plan in copy.walk() {
-                self.count_relation()?;
-                let expressions = plan.node.expressions().into_iter();
-                self.count_operations(expressions.flat_map(Expr::walk).count())?;
-                self.count_use(&plan.node);
-            }
+            check_repeatable(&copy)?;
+            self.count_copy(&copy)?;
         }
         Ok(copy)
+    }
+
+    /// Counts the copy of a plan against the limits of the statement, as if it had been written twice.
+    fn count_copy(&mut self, copy: &Plan) -> Result<()> {
+        for plan in copy.walk() {
+            self.count_relation()?;
+            let expressions = plan.node.expressions().into_iter();
+            self.count_operations(expressions.flat_map(Expr::walk).count())?;
+            self.count_use(&plan.node);
+        }
+        Ok(())
     }
 
     /// Counts another use of the `WITH` query that an operator reads, so that it is not inlined.
@@ -507,32 +578,33 @@ impl Binder<'_> {
         if let Some(table) = self.catalog_table(path)? {
             return Ok(table);
         }
-        let undefined = || {
-            Error::new(
-                code::UNDEFINED_TABLE,
-                format!("relation \"{}\" does not exist", path.join(".")),
-            )
-        };
-        let (schema, name) = match path {
-            [name] => ("public", name),
-            [schema, name] => (schema.as_str(), name),
-            [database, schema, name] if *database == self.settings.database => {
-                (schema.as_str(), name)
-            }
-            _ => return Err(undefined()),
-        };
-        match (schema, Definition::builtin(name)) {
-            ("public", Some(table)) => return Ok(table),
-            ("public" | "projections", _) => {}
-            _ => return Err(undefined()),
-        }
 
+        // In `public`, a built-in table hides a projection of the same name.
+        let (schema, name) = self.schema_and_name(path)?;
+        match (schema, Definition::builtin(name)) {
+            ("public", Some(table)) => Ok(table),
+            ("public" | "projections", _) => self.projection_table(name, path),
+            _ => Err(undefined_table(path)),
+        }
+    }
+
+    fn schema_and_name<'p>(&self, path: &'p [String]) -> Result<(&'p str, &'p str)> {
+        match path {
+            [name] => Ok(("public", name)),
+            [schema, name] => Ok((schema, name)),
+            [database, schema, name] if *database == self.settings.database => Ok((schema, name)),
+            _ => Err(undefined_table(path)),
+        }
+    }
+
+    /// Fails if the projections have not been fetched yet. The statement is then bound again.
+    fn projection_table(&mut self, name: &str, path: &[String]) -> Result<Arc<Definition>> {
         self.needs_projections = true;
         let projections = self.projections.unwrap_or_default();
-        let found = projections.iter().find(|table| table.name == *name);
-        found
-            .cloned()
-            .ok_or_else(|| undefined().with_hint(table_hint(projections, name)))
+        match projections.iter().find(|table| table.name == name) {
+            Some(table) => Ok(Arc::clone(table)),
+            None => Err(undefined_table(path).with_hint(table_hint(projections, name))),
+        }
     }
 
     fn table_function(
@@ -551,24 +623,18 @@ impl Binder<'_> {
         if name == "unnest" && arguments.len() > 1 {
             return self.unnest_several(arguments, has_ordinality, alias);
         }
+
+        // Name the columns of the result.
         let call = self.call(name, arguments)?;
-        let mut columns = match call.op {
-            Op::Call(Function {
-                body: Body::Set(_, columns @ [_, ..]),
-                ..
-            }) => columns
-                .iter()
-                .map(|(name, ty)| ((*name).to_owned(), *ty))
-                .collect(),
-            _ => vec![(
-                alias.map_or(Ok(name.to_owned()), |alias| name_of(&alias.name))?,
-                call.ty,
-            )],
+        let mut columns = match declared_columns(&call) {
+            Some(columns) => columns,
+            None => vec![(scalar_column_name(name, alias)?, call.ty)],
         };
         if has_ordinality {
             columns.push(("ordinality".to_owned(), Type::Int8));
         }
 
+        // The function expands a table of one row.
         let (mut ids, fields) = self.define_all(&columns);
         let ordinality = if has_ordinality { ids.pop() } else { None };
         let node = Node::Expand {
@@ -621,15 +687,18 @@ impl Binder<'_> {
 
 /// Rejects `AS OF '2013'`, which could mean a year or a log position.
 fn reject_quoted_number(as_of: &ast::Expr) -> Result<()> {
-    let ast::Expr::Value(literal) = as_of else {
-        return Ok(());
-    };
-    match &literal.value {
-        ast::Value::SingleQuotedString(text) if text.trim().parse::<u64>().is_ok() => {
-            Err(Error::new(code::INVALID_PARAMETER, format!("ambiguous point in time: \"{text}\"")).with_hint(
-                "Write a log position without quotes, or a timestamp such as '2026-01-31T10:15:00Z'.",
-            ))
-        }
-        _ => Ok(()),
+    if let ast::Expr::Value(literal) = as_of
+        && let ast::Value::SingleQuotedString(text) = &literal.value
+        && text.trim().parse::<u64>().is_ok()
+    {
+        return Err(ambiguous_point_in_time(text));
     }
+    Ok(())
+}
+
+fn ambiguous_point_in_time(text: &str) -> Error {
+    let message = format!("ambiguous point in time: \"{text}\"");
+    Error::new(code::INVALID_PARAMETER, message).with_hint(
+        "Write a log position without quotes, or a timestamp such as '2026-01-31T10:15:00Z'.",
+    )
 }
