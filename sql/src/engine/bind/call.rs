@@ -114,11 +114,7 @@ impl<'q> Call<'q> {
                 clauses,
             }) => (Form::Arguments(args), *duplicate_treatment, &clauses[..]),
         };
-        let order_by = match clauses {
-            [] => &[][..],
-            [ast::FunctionArgumentClause::OrderBy(items)] => items,
-            _ => return Err(unsupported(written)),
-        };
+        let order_by = sort_clause(clauses).ok_or_else(|| unsupported(written))?;
         let name = builtin_name(path)?;
         Ok(Call {
             written,
@@ -156,6 +152,15 @@ impl<'q> Call<'q> {
     }
 }
 
+/// Returns the `ORDER BY` after the arguments of a call, or `None` if there is another clause.
+fn sort_clause(clauses: &[ast::FunctionArgumentClause]) -> Option<&[ast::OrderByExpr]> {
+    match clauses {
+        [] => Some(&[]),
+        [ast::FunctionArgumentClause::OrderBy(items)] => Some(items),
+        _ => None,
+    }
+}
+
 /// A call whose overload is chosen.
 struct Resolved {
     name: &'static str,
@@ -165,6 +170,21 @@ struct Resolved {
 }
 
 impl Resolved {
+    /// With `DISTINCT`, the rows can only be sorted by what is left of them.
+    fn check_distinct_order(&self, fold: Fold) -> Result<()> {
+        let is_argument = |(key, _): &(Expr, Direction)| self.arguments.contains(key);
+        if fold.is_ordered_set() || !self.order.iter().all(is_argument) {
+            let message =
+                "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
+            return Err(Error::new(code::INVALID_COLUMN_REFERENCE, message));
+        }
+        Ok(())
+    }
+
+    fn has_volatile_order(&self) -> bool {
+        self.order.iter().any(|(key, _)| key.is_volatile())
+    }
+
     /// Returns the call of an aggregate. Its inputs are the arguments, followed by the sort keys.
     fn into_aggregate(self, fold: Fold, is_distinct: bool, filter: Expr) -> Expr {
         let Resolved {
@@ -197,6 +217,31 @@ fn is_fixed(expr: &Expr) -> bool {
     expr.columns().is_empty() && !expr.is_volatile()
 }
 
+fn untyped_argument(function: &str) -> Error {
+    let message = format!("an argument of {function} needs a type cast");
+    Error::new(code::DATATYPE_MISMATCH, message)
+}
+
+fn misplaced_function(name: &str) -> Error {
+    Error::new(code::GROUPING_ERROR, format!("{name} is not allowed here"))
+}
+
+fn forbid_nested_sets(arguments: &[Expr]) -> Result<()> {
+    let place = "the arguments of a set-returning function";
+    for argument in arguments {
+        forbid(argument, &[Special::SetReturning], place)?;
+    }
+    Ok(())
+}
+
+/// True if PostgreSQL has an `=` for the value of `nullif` as it is. `compared` is its type in ours.
+fn nullif_keeps_type(value: Type, compared: Type) -> bool {
+    let has_operator = compared.is_integer()
+        || matches!(value, Type::Float4 | NAME)
+        || matches!(compared, Type::Timestamp | Type::Timestamptz);
+    has_operator && value != Type::Unknown
+}
+
 impl Binder<'_> {
     /// Chooses an overload, and converts the arguments to its parameters.
     fn overload(
@@ -214,10 +259,7 @@ impl Binder<'_> {
                 Type::Any | Type::AnyArray
                     if argument.ty == Type::Unknown && !function.takes_untyped() =>
                 {
-                    return Err(Error::new(
-                        code::DATATYPE_MISMATCH,
-                        format!("an argument of {name} needs a type cast"),
-                    ));
+                    return Err(untyped_argument(name));
                 }
                 Type::Any | Type::AnyArray => {
                     self.polymorphic_argument(function, index, argument)?
@@ -234,21 +276,8 @@ impl Binder<'_> {
         let (function, arguments, ty) = self.overload(name, arguments)?;
         match function.body {
             Body::Scalar(_) => self.uses_log |= name == "annals_position",
-            Body::Set(..) => {
-                for argument in &arguments {
-                    forbid(
-                        argument,
-                        &[Special::SetReturning],
-                        "the arguments of a set-returning function",
-                    )?;
-                }
-            }
-            _ => {
-                return Err(Error::new(
-                    code::GROUPING_ERROR,
-                    format!("{name} is not allowed here"),
-                ));
-            }
+            Body::Set(..) => forbid_nested_sets(&arguments)?,
+            _ => return Err(misplaced_function(name)),
         }
         Ok(Expr::new(Op::Call(function), arguments, ty))
     }
@@ -369,8 +398,7 @@ impl Binder<'_> {
         // Choose the overload.
         let order = self.call_order(call, &mut arguments)?;
         if let ("lag" | "lead", [value, _, default]) = (name, &mut arguments[..]) {
-            let (unified, _) = self.unify(name, vec![value.clone(), default.clone()])?;
-            [*value, *default] = unified.try_into().expect("two values were unified");
+            self.unify_with_default(name, value, default)?;
         }
         let (function, arguments, ty) = self.overload(name, arguments)?;
 
@@ -392,6 +420,18 @@ impl Binder<'_> {
             }
             _ => Err(unsupported(call.written)),
         }
+    }
+
+    /// Converts the value and the default of `lag` or `lead` to their common type.
+    fn unify_with_default(
+        &mut self,
+        name: &str,
+        value: &mut Expr,
+        default: &mut Expr,
+    ) -> Result<()> {
+        let (unified, _) = self.unify(name, vec![value.clone(), default.clone()])?;
+        [*value, *default] = unified.try_into().expect("two values were unified");
+        Ok(())
     }
 
     /// Binds the order of an aggregate's rows. The sorted value of `WITHIN GROUP` becomes the first argument.
@@ -435,10 +475,7 @@ impl Binder<'_> {
         if call.is_distinct() {
             self.check_distinct_arguments(fold, &mut resolved)?;
         }
-        let filter = match call.filter {
-            Some(filter) => self.condition(filter, "FILTER")?,
-            None => Expr::bool(true),
-        };
+        let filter = self.aggregate_filter(call)?;
         let aggregate = resolved.into_aggregate(fold, call.is_distinct(), filter);
         match call.over {
             Some(window) => self.window_aggregate(aggregate, window),
@@ -446,21 +483,22 @@ impl Binder<'_> {
         }
     }
 
+    /// Binds the `FILTER` clause. Without one, all rows pass.
+    fn aggregate_filter(&mut self, call: &Call<'_>) -> Result<Expr> {
+        match call.filter {
+            Some(filter) => self.condition(filter, "FILTER"),
+            None => Ok(Expr::bool(true)),
+        }
+    }
+
     fn check_distinct_arguments(&mut self, fold: Fold, call: &mut Resolved) -> Result<()> {
         for argument in &mut call.arguments {
             *argument = self.comparable(argument.clone())?;
         }
-        let sorts_by_arguments = call
-            .order
-            .iter()
-            .all(|(key, _)| call.arguments.contains(key));
-        if fold.is_ordered_set() || !sorts_by_arguments {
-            let message =
-                "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
-            return Err(Error::new(code::INVALID_COLUMN_REFERENCE, message));
-        }
+        call.check_distinct_order(fold)?;
+
         // The key would be evaluated apart from the argument that it stands for.
-        if call.order.iter().any(|(key, _)| key.is_volatile()) {
+        if call.has_volatile_order() {
             return Err(Error::unsupported("random() in this place"));
         }
         Ok(())
@@ -475,13 +513,17 @@ impl Binder<'_> {
             )?;
         }
         // In PostgreSQL, an aggregate of nothing but outer columns belongs to the outer query.
-        let columns = aggregate.columns();
-        if !columns.is_empty() && columns.is_disjoint(&self.local_columns()) {
+        if self.uses_only_outer_columns(&aggregate) {
             return Err(Error::unsupported(
                 "an aggregate of the columns of an outer query",
             ));
         }
         Ok(aggregate)
+    }
+
+    fn uses_only_outer_columns(&self, expr: &Expr) -> bool {
+        let columns = expr.columns();
+        !columns.is_empty() && columns.is_disjoint(&self.local_columns())
     }
 
     /// Returns the columns of the tables of the innermost query.
@@ -501,38 +543,10 @@ impl Binder<'_> {
             ("grouping", [_, ..]) if arguments.len() < 32 => {
                 Expr::new(Op::Grouping, arguments, Type::Int4)
             }
-            ("coalesce", [_, ..]) => {
-                let (arguments, ty) = self.unify("COALESCE", arguments)?;
-                Expr::new(Op::Coalesce, arguments, ty)
-            }
-            ("greatest" | "least", [_, ..]) => {
-                comparison_type(
-                    Comparison::Less,
-                    arguments.iter().map(|argument| argument.ty),
-                )?;
-                let (arguments, ty) = self.unify(name, arguments)?;
-                let wanted = if name == "least" {
-                    Ordering::Less
-                } else {
-                    Ordering::Greater
-                };
-                Expr::new(Op::Extreme(wanted), arguments, ty)
-            }
-            ("nullif", [value, other]) => {
-                // The value is converted only if PostgreSQL has no `=` for the two types as they are.
-                let is_equal = self.compare(value.clone(), Comparison::Equal, other.clone())?;
-                let compared = &is_equal.args[0];
-                let keeps_type = compared.ty.is_integer()
-                    || matches!(value.ty, Type::Float4 | NAME)
-                    || matches!(compared.ty, Type::Timestamp | Type::Timestamptz);
-                let result = self.copy(if keeps_type && value.ty != Type::Unknown {
-                    value
-                } else {
-                    compared
-                })?;
-                let ty = result.ty;
-                Expr::new(Op::Case, vec![is_equal, Expr::null(ty), result], ty)
-            }
+            ("coalesce", [_, ..]) => self.coalesce(arguments)?,
+            ("greatest", [_, ..]) => self.extreme(name, Ordering::Greater, arguments)?,
+            ("least", [_, ..]) => self.extreme(name, Ordering::Less, arguments)?,
+            ("nullif", [value, other]) => self.nullif(value, other)?,
             _ => {
                 return Err(Error::new(
                     code::SYNTAX_ERROR,
@@ -542,5 +556,34 @@ impl Binder<'_> {
         };
         forbid(&bound, &[Special::SetReturning], name)?;
         Ok(bound)
+    }
+
+    fn coalesce(&mut self, arguments: Vec<Expr>) -> Result<Expr> {
+        let (arguments, ty) = self.unify("COALESCE", arguments)?;
+        Ok(Expr::new(Op::Coalesce, arguments, ty))
+    }
+
+    /// Binds `greatest` or `least`, whose arguments must have an order.
+    fn extreme(&mut self, name: &str, wanted: Ordering, arguments: Vec<Expr>) -> Result<Expr> {
+        comparison_type(Comparison::Less, types(&arguments))?;
+        let (arguments, ty) = self.unify(name, arguments)?;
+        Ok(Expr::new(Op::Extreme(wanted), arguments, ty))
+    }
+
+    /// Binds `nullif` as `CASE WHEN value = other THEN NULL ELSE value END`.
+    fn nullif(&mut self, value: &Expr, other: &Expr) -> Result<Expr> {
+        let is_equal = self.compare(value.clone(), Comparison::Equal, other.clone())?;
+        let compared = &is_equal.args[0];
+        let result = if nullif_keeps_type(value.ty, compared.ty) {
+            self.copy(value)?
+        } else {
+            self.copy(compared)?
+        };
+        let ty = result.ty;
+        Ok(Expr::new(
+            Op::Case,
+            vec![is_equal, Expr::null(ty), result],
+            ty,
+        ))
     }
 }

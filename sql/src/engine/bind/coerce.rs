@@ -22,11 +22,7 @@ fn widest(types: impl IntoIterator<Item = Type>) -> Result<Type, (Type, Type)> {
             _ => return Err((widest, ty)),
         };
     }
-    Ok(if widest == Type::Unknown {
-        Type::Text
-    } else {
-        widest
-    })
+    Ok(or_text(widest))
 }
 
 /// Returns the type of a construct that combines values, such as `CASE` or `UNION`.
@@ -38,11 +34,7 @@ pub(crate) fn common_type(construct: &str, types: impl IntoIterator<Item = Type>
             Error::new(code::DATATYPE_MISMATCH, message)
         })?;
     }
-    Ok(if common == Type::Unknown {
-        Type::Text
-    } else {
-        common
-    })
+    Ok(or_text(common))
 }
 
 /// PostgreSQL keeps the earlier type, unless only the later one can be reached by an implicit cast.
@@ -120,6 +112,29 @@ pub(super) fn keeps_values(source: Type, target: Type) -> bool {
     }
 }
 
+fn inconsistent_parameter(index: usize) -> Error {
+    let message = format!("inconsistent types deduced for parameter ${}", index + 1);
+    Error::new(code::AMBIGUOUS_PARAMETER, message)
+}
+
+fn undefined_cast(source: Type, target: Type) -> Error {
+    // PostgreSQL has more casts of the catalog's types than are implemented here.
+    if source.is_system() || target.is_system() {
+        return Error::unsupported(format!("the cast from {source} to {target}"));
+    }
+    let message = format!("cannot cast type {source} to {target}");
+    let error = Error::new(code::CANNOT_COERCE, message);
+    match source {
+        Type::Json => error.with_hint("Extract text with ->> first."),
+        _ => error,
+    }
+}
+
+/// Values that are all untyped become text.
+fn or_text(ty: Type) -> Type {
+    if ty == Type::Unknown { Type::Text } else { ty }
+}
+
 impl Binder<'_> {
     /// Converts an expression, as an explicit cast does.
     pub(super) fn cast(&mut self, mut expr: Expr, target: Type) -> Result<Expr> {
@@ -134,38 +149,25 @@ impl Binder<'_> {
                 expr.op = Op::Constant(self.catalog.parse(text.str(), target, zone)?);
             }
             Op::Parameter(index) if expr.ty == Type::Unknown => {
-                let inferred = &mut self.parameters[*index];
-                if *inferred != Type::Unknown && *inferred != target {
-                    let message =
-                        format!("inconsistent types deduced for parameter ${}", index + 1);
-                    return Err(Error::new(code::AMBIGUOUS_PARAMETER, message));
-                }
-                *inferred = target;
-                return Ok(parameter(*index, target));
+                return self.infer_parameter(*index, target);
             }
             _ if cast::exists(expr.ty, target) => {
                 return Ok(Expr::new(Op::Cast(Modifier::None), vec![expr], target));
             }
-            _ if expr.ty.is_system() || target.is_system() => {
-                return Err(Error::unsupported(format!(
-                    "the cast from {} to {target}",
-                    expr.ty
-                )));
-            }
-            _ => {
-                let error = Error::new(
-                    code::CANNOT_COERCE,
-                    format!("cannot cast type {} to {target}", expr.ty),
-                );
-                return Err(if expr.ty == Type::Json {
-                    error.with_hint("Extract text with ->> first.")
-                } else {
-                    error
-                });
-            }
+            _ => return Err(undefined_cast(expr.ty, target)),
         }
         expr.ty = target;
         Ok(expr)
+    }
+
+    /// Gives a parameter the type that its place needs. All its uses must agree.
+    fn infer_parameter(&mut self, index: usize, ty: Type) -> Result<Expr> {
+        let inferred = &mut self.parameters[index];
+        if *inferred != Type::Unknown && *inferred != ty {
+            return Err(inconsistent_parameter(index));
+        }
+        *inferred = ty;
+        Ok(parameter(index, ty))
     }
 
     /// Converts an expression implicitly, for a place that needs this type.
