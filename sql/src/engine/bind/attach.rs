@@ -21,23 +21,36 @@ fn differs(condition: &Expr, truth: bool) -> Expr {
     Expr::test(Op::IsDistinct, vec![condition.clone(), Expr::bool(truth)])
 }
 
+fn all_differ(conditions: &[Expr], truth: bool) -> Vec<Expr> {
+    conditions.iter().map(|it| differs(it, truth)).collect()
+}
+
+fn is_true(condition: &Expr) -> Expr {
+    differs(condition, true).negated_if(true)
+}
+
+fn is_null(value: &Expr) -> Expr {
+    Expr::test(Op::IsNull, vec![value.clone()])
+}
+
 /// Returns the conditions under which an operation evaluates its argument with this index.
 fn conditions_to_reach(operation: &Expr, index: usize) -> Vec<Expr> {
     let earlier = &operation.args[..index];
-    let is_true = |condition: &Expr| differs(condition, true).negated_if(true);
-    let is_null = |value: &Expr| Expr::test(Op::IsNull, vec![value.clone()]);
     match operation.op {
-        Op::And => earlier.iter().map(|it| differs(it, false)).collect(),
-        Op::Or => earlier.iter().map(|it| differs(it, true)).collect(),
+        Op::And => all_differ(earlier, false),
+        Op::Or => all_differ(earlier, true),
         Op::Coalesce => earlier.iter().map(is_null).collect(),
         Op::Aggregate(_) => earlier.iter().take(1).map(is_true).collect(),
-        Op::Case => {
-            let (skipped, own) = earlier.as_chunks::<2>();
-            let skipped = skipped.iter().map(|[when, _]| differs(when, true));
-            skipped.chain(own.iter().map(is_true)).collect()
-        }
+        Op::Case => conditions_to_reach_branch(earlier),
         _ => Vec::new(),
     }
+}
+
+/// `CASE` reaches an argument if no earlier branch was taken. A result also needs its own condition.
+fn conditions_to_reach_branch(earlier: &[Expr]) -> Vec<Expr> {
+    let (skipped, own) = earlier.as_chunks::<2>();
+    let skipped = skipped.iter().map(|[when, _]| differs(when, true));
+    skipped.chain(own.iter().map(is_true)).collect()
 }
 
 /// Returns the subqueries that are in more than one of the expressions, because an operand was copied.
@@ -148,9 +161,7 @@ impl Binder<'_> {
             .then(Node::Filter(conditions))
             .then(Node::Aggregate { keys, aggregates });
         if let Some(guard) = guard {
-            // A limit of 0 does not read its input.
-            let branches = vec![guard, Expr::int(1), Expr::int(0)];
-            inner = inner.limited(Expr::new(Op::Case, branches, Type::Int8));
+            inner = skipped_unless(inner, guard);
         }
         self.repeat_for_each(outer, inner, JoinKind::Left)
     }
@@ -169,6 +180,12 @@ impl Binder<'_> {
         let keeps_empty = kind == JoinKind::Left;
         outer.with(inner, Node::Lateral { keeps_empty })
     }
+}
+
+/// Returns a plan that runs only if the guard is true. A limit of 0 does not read its input.
+fn skipped_unless(single_row: Plan, guard: Expr) -> Plan {
+    let branches = vec![guard, Expr::int(1), Expr::int(0)];
+    single_row.limited(Expr::new(Op::Case, branches, Type::Int8))
 }
 
 fn is_plain_scan(plan: &Plan) -> bool {

@@ -83,8 +83,8 @@ impl Parts {
         self.conditions.push(condition);
     }
 
-    /// Removes `ORDER BY ... LIMIT 1` and the select list from the top of the inner plan.
-    fn take_results(&mut self) {
+    /// Removes `LIMIT 1` from the top of the inner plan.
+    fn take_limit(&mut self) {
         if let Node::Limit { count, .. } = &self.inner.node
             && count.as_constant() == Some(&Value::Int(1))
             && self.inner.node.rows_needed() == Some(1)
@@ -92,10 +92,17 @@ impl Parts {
             self.is_limited = true;
             self.inner.remove_operator();
         }
+    }
+
+    fn take_order(&mut self) {
         if let Node::Sort(keys) = &mut self.inner.node {
             self.order = std::mem::take(keys);
             self.inner.remove_operator();
         }
+    }
+
+    /// Moves the expressions of the select list into the value and the order.
+    fn take_select_list(&mut self) {
         if let Node::Compute(definitions) = &self.inner.node {
             for (key, _) in &mut self.order {
                 key.substitute(definitions);
@@ -105,19 +112,50 @@ impl Parts {
         }
     }
 
-    /// Removes aggregates without `GROUP BY`, and the `WHERE` clause.
-    fn take_aggregates_and_conditions(&mut self) {
+    /// Removes aggregates without `GROUP BY`.
+    fn take_aggregates(&mut self) {
         if let Node::Aggregate { keys, aggregates } = &mut self.inner.node
             && keys.is_empty()
         {
             self.aggregates = Some(std::mem::take(aggregates));
             self.inner.remove_operator();
         }
+    }
+
+    fn take_conditions(&mut self) {
         if let Node::Filter(conditions) = &mut self.inner.node {
             self.conditions = conditions.drain(..).flat_map(Expr::conjuncts).collect();
             self.inner.remove_operator();
         }
     }
+
+    /// Moves the conditions that do not use the outer row back to the tables.
+    fn with_local_filter(mut self) -> Parts {
+        let inner_columns = self.inner.outputs();
+        let is_local = |condition: &mut Expr| condition.columns().is_subset(&inner_columns);
+        let local = self.conditions.extract_if(.., is_local).collect();
+        self.inner = self.inner.then(Node::Filter(local));
+        self
+    }
+}
+
+/// Returns the aggregate that is true if a test is true for some row.
+fn any(test: Expr) -> Expr {
+    let greatest = Fold::Extreme(Ordering::Greater);
+    test.folded("bool_or", greatest, Vec::new(), Type::Bool)
+}
+
+/// Returns the aggregate that picks the only value, and fails if there are several.
+fn only(value: Expr) -> Expr {
+    let ty = value.ty;
+    value.folded("only", Fold::Only, Vec::new(), ty)
+}
+
+/// `array_agg` of no rows is NULL, but the array of a subquery is empty.
+fn or_empty(array: Expr) -> Expr {
+    let ty = array.ty;
+    let empty = Expr::constant(Value::Array([].into()), ty);
+    Expr::new(Op::Coalesce, vec![array, empty], ty)
 }
 
 fn count_rows() -> Expr {
@@ -140,20 +178,22 @@ fn take_apart(plan: &Plan, value: &Expr) -> Option<Parts> {
     if plan.is_volatile() {
         return None;
     }
+
+    // Remove the operators from the top down, in the reverse order of their execution.
     let mut parts = Parts::whole(plan.clone(), value.clone());
-    parts.take_results();
-    parts.take_aggregates_and_conditions();
+    parts.take_limit();
+    parts.take_order();
+    parts.take_select_list();
+    parts.take_aggregates();
+    parts.take_conditions();
 
     if parts.inner.free_columns().is_empty() {
-        // The conditions that do not use the outer row stay with the tables.
-        let inner_columns = parts.inner.outputs();
-        let is_local = |condition: &mut Expr| condition.columns().is_subset(&inner_columns);
-        let local = parts.conditions.extract_if(.., is_local).collect();
-        parts.inner = parts.inner.then(Node::Filter(local));
-    } else if !parts.inner.is_function_call() {
-        return None;
+        Some(parts.with_local_filter())
+    } else if parts.inner.is_function_call() {
+        Some(parts)
+    } else {
+        None
     }
-    Some(parts)
 }
 
 impl Binder<'_> {
@@ -162,15 +202,12 @@ impl Binder<'_> {
         let value = only_column(&relation)?;
         self.subquery_names
             .insert(SubqueryId::of(query), relation.fields[0].name.clone());
-        let ty = value.ty;
+
+        // Two rows are enough to know that there is more than one.
         let outer = relation.plan.free_columns();
         if outer.is_empty() {
-            return self.step(
-                relation.plan.limited(Expr::int(2)),
-                value.folded("only", Fold::Only, Vec::new(), ty),
-            );
+            return self.step(relation.plan.limited(Expr::int(2)), only(value));
         }
-
         let mut parts = Parts::of_first_rows(relation.plan, value, 2);
         let result = self.single_value(&mut parts);
         Ok(self.correlated(parts, result, &outer, Vec::new()))
@@ -183,7 +220,7 @@ impl Binder<'_> {
         let picked = match parts.aggregates {
             Some(_) => return value,
             None if parts.is_limited => value.folded("first", Fold::First, parts.order.clone(), ty),
-            None => value.folded("only", Fold::Only, Vec::new(), ty),
+            None => only(value),
         };
         self.add_aggregate(parts, picked)
     }
@@ -192,8 +229,7 @@ impl Binder<'_> {
         let plan = self.typed_query(query)?.plan;
         let outer = plan.free_columns();
         if outer.is_empty() {
-            let count = self.step(plan.limited(Expr::int(1)), count_rows())?;
-            return Ok(count.compare(Comparison::Greater, Expr::int(0)));
+            return self.has_rows(plan);
         }
         let parts = Parts::of_first_rows(plan, Expr::bool(true), 1);
         if parts.aggregates.is_some() {
@@ -202,9 +238,15 @@ impl Binder<'_> {
         Ok(self.has_match(parts, &outer, Vec::new()))
     }
 
+    /// Returns the test that an uncorrelated subquery has a row.
+    fn has_rows(&mut self, plan: Plan) -> Result<Expr> {
+        let count = self.step(plan.limited(Expr::int(1)), count_rows())?;
+        Ok(count.compare(Comparison::Greater, Expr::int(0)))
+    }
+
     pub(super) fn array_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
         let relation = self.typed_query(query)?;
-        self.collect(relation, false)
+        self.collect(relation)
     }
 
     pub(super) fn quantified_subquery(
@@ -217,7 +259,7 @@ impl Binder<'_> {
         let relation = self.typed_query(query)?;
         let outer = relation.plan.free_columns();
         if outer.is_empty() {
-            let array = self.collect(relation, true)?;
+            let array = self.collect_distinct(relation)?;
             return self.quantified_array(value, comparison, is_all, array);
         }
         let (holds, argument) =
@@ -243,11 +285,6 @@ impl Binder<'_> {
 
     /// Returns whether a test holds for any row of a subquery, or for all.
     fn quantify(&mut self, parts: &mut Parts, holds: Expr, is_all: bool) -> Expr {
-        let any = |test: Expr| {
-            let greatest = Fold::Extreme(Ordering::Greater);
-            test.folded("bool_or", greatest, Vec::new(), Type::Bool)
-        };
-
         // One test that is true decides ANY, and one that is false decides ALL. Otherwise one that
         // is NULL makes the result NULL.
         let is_decided = self.add_aggregate(parts, any(holds.clone().negated_if(is_all)));
@@ -289,15 +326,13 @@ impl Binder<'_> {
     /// The result may be false where it should be NULL, so it is only for the conditions of `WHERE`.
     pub(super) fn in_condition(&mut self, value: &ast::Expr, query: &ast::Query) -> Result<Expr> {
         if let ast::Expr::Tuple(row) = value {
-            let (parts, arguments) = self.match_row(row, query)?;
-            let outer = parts.inner.free_columns();
-            return Ok(self.has_match(parts, &outer, arguments));
+            return self.row_in_condition(row, query);
         }
         let value = self.compared_value(value)?;
         let relation = self.typed_query(query)?;
         let outer = relation.plan.free_columns();
         if outer.is_empty() {
-            let array = self.collect(relation, true)?;
+            let array = self.collect_distinct(relation)?;
             return self.quantified_array(value, Comparison::Equal, false, array);
         }
         let (is_equal, argument) =
@@ -305,6 +340,12 @@ impl Binder<'_> {
         let mut parts = Parts::of_all_rows(relation.plan, is_equal);
         parts.require_value();
         Ok(self.has_match(parts, &outer, vec![argument]))
+    }
+
+    fn row_in_condition(&mut self, row: &[ast::Expr], query: &ast::Query) -> Result<Expr> {
+        let (parts, arguments) = self.match_row(row, query)?;
+        let outer = parts.inner.free_columns();
+        Ok(self.has_match(parts, &outer, arguments))
     }
 
     /// Returns the test that a correlated subquery has a row.
@@ -346,31 +387,42 @@ impl Binder<'_> {
     }
 
     /// Returns the values of a query as an array.
-    fn collect(&mut self, mut relation: Relation, is_distinct: bool) -> Result<Expr> {
-        let ty = only_column(&relation)?.ty.array()?;
-        let outer = relation.plan.free_columns();
-        let array = if outer.is_empty() {
-            if is_distinct {
-                relation = self.distinct(relation)?;
-            }
-            let values = only_column(&relation)?.folded("array_agg", Fold::Array, Vec::new(), ty);
-            self.step(relation.plan, values)?
+    fn collect(&mut self, relation: Relation) -> Result<Expr> {
+        let value = only_column(&relation)?;
+        let array = if relation.plan.free_columns().is_empty() {
+            self.array_step(relation.plan, value)?
         } else {
-            let value = only_column(&relation)?;
-            let mut parts = Parts::of_all_rows(relation.plan, value);
-            let values =
-                parts
-                    .value
-                    .clone()
-                    .folded("array_agg", Fold::Array, parts.order.clone(), ty);
-            let values = self.add_aggregate(&mut parts, values);
-            self.correlated(parts, values, &outer, Vec::new())
+            self.correlated_array(relation.plan, value)?
         };
-        Ok(Expr::new(
-            Op::Coalesce,
-            vec![array, Expr::constant(Value::Array([].into()), ty)],
-            ty,
-        ))
+        Ok(or_empty(array))
+    }
+
+    /// Returns the distinct values of an uncorrelated query as an array.
+    fn collect_distinct(&mut self, relation: Relation) -> Result<Expr> {
+        // A wrong number of columns, or a type without arrays, is reported first.
+        only_column(&relation)?.ty.array()?;
+        let relation = self.distinct(relation)?;
+        self.collect(relation)
+    }
+
+    fn array_step(&mut self, plan: Plan, value: Expr) -> Result<Expr> {
+        let ty = value.ty.array()?;
+        self.step(plan, value.folded("array_agg", Fold::Array, Vec::new(), ty))
+    }
+
+    fn correlated_array(&mut self, plan: Plan, value: Expr) -> Result<Expr> {
+        let ty = value.ty.array()?;
+        let outer = plan.free_columns();
+        let mut parts = Parts::of_all_rows(plan, value);
+
+        // The aggregate sorts the values, because the sort of the subquery was removed.
+        let order = parts.order.clone();
+        let aggregate = parts
+            .value
+            .clone()
+            .folded("array_agg", Fold::Array, order, ty);
+        let array = self.add_aggregate(&mut parts, aggregate);
+        Ok(self.correlated(parts, array, &outer, Vec::new()))
     }
 
     /// Adds a step that computes an aggregate over the rows of a plan.
@@ -438,23 +490,22 @@ impl Binder<'_> {
 
     /// Checks that a plan can be a step: it must not read the rows of an iteration.
     pub(super) fn check_runs_once(&self, plan: &Plan) -> Result<()> {
-        let reads_iteration = |node: &Node| {
-            let Node::Stored { step, .. } = node else {
-                return false;
-            };
-            let is_open = self
-                .named_queries
-                .iter()
-                .any(|query| query.step == Some(*step));
-            is_open && matches!(self.steps[*step].kind, StepKind::WorkTable { .. })
-        };
-        if plan.any(&reads_iteration) {
+        if plan.any(&|node| self.reads_iteration(node)) {
             return Err(Error::new(
                 code::INVALID_RECURSION,
                 "a recursive reference must not appear within a subquery",
             ));
         }
         Ok(())
+    }
+
+    /// True if an operator reads the work table of a recursive query that is still being bound.
+    fn reads_iteration(&self, node: &Node) -> bool {
+        let Node::Stored { step, .. } = *node else {
+            return false;
+        };
+        let is_open = self.named_queries.iter().any(|it| it.step == Some(step));
+        is_open && matches!(self.steps[step].kind, StepKind::WorkTable { .. })
     }
 }
 
