@@ -52,7 +52,7 @@ impl Grouping {
 
     /// Returns the index of a key, and adds the key if it is new.
     fn add_key(&mut self, key: Expr) -> Result<usize> {
-        let Some(index) = self.keys.iter().position(|known| *known == key) else {
+        let Some(index) = self.index_of(&key) else {
             self.keys.push(key);
             return Ok(self.keys.len() - 1);
         };
@@ -83,11 +83,7 @@ impl Grouping {
 
     /// Rejects the keys for which several sets could give another answer than PostgreSQL's.
     fn check_sets(&self, has_relabeling: bool) -> Result<()> {
-        if self
-            .keys
-            .iter()
-            .any(|key| key.columns().is_empty() || key.is_volatile())
-        {
+        if self.has_key_without_column() {
             return Err(Error::unsupported(
                 "a constant or random() in a grouping set",
             ));
@@ -95,12 +91,7 @@ impl Grouping {
 
         // A set may have one of two such keys and lack the other. Which of them an expression means
         // depends on conversions that PostgreSQL makes in other places than the binder.
-        let is_widened_key = |key: &Expr| {
-            self.keys
-                .iter()
-                .any(|other| other != key && is_widening(other, key))
-        };
-        if (self.repeats_key && has_relabeling) || self.keys.iter().any(is_widened_key) {
+        if (self.repeats_key && has_relabeling) || self.has_widened_key() {
             return Err(Error::unsupported(
                 "a value and its conversion as keys of grouping sets",
             ));
@@ -108,10 +99,34 @@ impl Grouping {
         Ok(())
     }
 
+    /// True if a key is constant or volatile, so that it is no function of the input's columns.
+    fn has_key_without_column(&self) -> bool {
+        let mut keys = self.keys.iter();
+        keys.any(|key| key.columns().is_empty() || key.is_volatile())
+    }
+
+    /// True if one key could be an implicit conversion of another.
+    fn has_widened_key(&self) -> bool {
+        let is_widened = |key: &Expr| {
+            let mut others = self.keys.iter().filter(|other| *other != key);
+            others.any(|other| is_widening(other, key))
+        };
+        self.keys.iter().any(is_widened)
+    }
+
+    /// Returns the index of a key.
+    fn index_of(&self, key: &Expr) -> Option<usize> {
+        self.keys.iter().position(|known| known == key)
+    }
+
+    /// Returns a test of the grouping set whose number is `set`.
+    fn test_set(&self, set: &Expr, test: impl Fn(&[usize]) -> bool) -> Result<Expr> {
+        self.by_set(set.clone(), Type::Bool, |keys| Value::Bool(test(keys)))
+    }
+
     /// Returns the index of the key that has the value of an expression.
     fn key_of(&self, expr: &Expr) -> Option<usize> {
-        let exact = self.keys.iter().position(|key| key == expr);
-        exact.or_else(|| {
+        self.index_of(expr).or_else(|| {
             self.keys
                 .iter()
                 .position(|key| is_widened_column(key, expr))
@@ -141,24 +156,49 @@ impl Groups {
 
     /// Returns the result of `grouping(arguments)`: a bit for each argument that the set lacks.
     fn missing_keys(&self, arguments: &[Expr]) -> Result<Expr> {
-        let index_of = |argument| self.grouping.keys.iter().position(|key| key == argument);
-        let keys: Option<KeySet> = arguments.iter().map(index_of).collect();
-        let Some(keys) = keys else {
-            return Err(Error::new(
-                code::GROUPING_ERROR,
-                "arguments to GROUPING must be grouping expressions",
-            ));
-        };
-        let mask = |set: &[usize]| {
-            keys.iter()
-                .fold(0, |mask, key| mask * 2 + i64::from(!set.contains(key)))
-        };
-        let set = self
-            .set_column
-            .map_or(Expr::int(1), |id| Expr::column(id, Type::Int8));
-        self.grouping
-            .by_set(set, Type::Int4, |set| Value::Int(mask(set)))
+        let keys = self.keys_among(arguments)?;
+        let mask = |set: &[usize]| Value::Int(missing_bits(&keys, set));
+        self.grouping.by_set(self.set_number(), Type::Int4, mask)
     }
+
+    /// Returns the key that each argument of `grouping` names.
+    fn keys_among(&self, arguments: &[Expr]) -> Result<KeySet> {
+        let message = "arguments to GROUPING must be grouping expressions";
+        let keys = arguments.iter().map(|it| self.grouping.index_of(it));
+        keys.collect::<Option<_>>()
+            .ok_or_else(|| Error::new(code::GROUPING_ERROR, message))
+    }
+
+    /// Returns the number of the grouping set of a group, counted from 1.
+    fn set_number(&self) -> Expr {
+        match self.set_column {
+            Some(id) => Expr::column(id, Type::Int8),
+            None => Expr::int(1),
+        }
+    }
+
+    /// Makes each key NULL in the rows of the sets that lack it.
+    fn hide_missing_keys(&mut self, set: &Expr) -> Result<()> {
+        for (index, (_, key)) in self.keys.iter_mut().enumerate() {
+            let is_in_set = self.grouping.test_set(set, |keys| keys.contains(&index))?;
+            *key = key.clone().only_if(&is_in_set);
+        }
+        Ok(())
+    }
+
+    /// Makes all aggregates skip the rows for which a condition is not true.
+    fn aggregate_only_if(&mut self, condition: &Expr) {
+        for (_, aggregate) in &mut self.aggregates {
+            let filter = &mut aggregate.args[0];
+            *filter = filter.clone().only_if(condition);
+        }
+    }
+}
+
+/// Returns a bit for each key, which is 1 if the set lacks it. The first key has the highest bit.
+fn missing_bits(keys: &[usize], set: &[usize]) -> i64 {
+    let add_bit = |mask, key| mask * 2 + i64::from(!set.contains(key));
+    keys.iter().fold(0, add_bit)
 }
 
 /// True if both are one column. An integer or a string changes to a wider type without a cast.
@@ -202,11 +242,22 @@ fn cube(units: &[KeySet]) -> Result<Vec<KeySet>> {
     if units.len() > SETS_MAX.ilog2() as usize {
         return Err(too_many_sets());
     }
-    let subset = |mask: usize| {
-        let chosen = (0..units.len()).filter(|unit| mask >> unit & 1 == 1);
-        chosen.flat_map(|unit| units[unit].clone()).collect()
-    };
-    Ok((0..1 << units.len()).rev().map(subset).collect())
+    let masks = (0..1 << units.len()).rev();
+    Ok(masks.map(|mask| subset(units, mask)).collect())
+}
+
+/// Returns the keys of the units whose bits are set. The first unit has the lowest bit.
+fn subset(units: &[KeySet], mask: usize) -> KeySet {
+    let chosen = (0..units.len()).filter(|unit| mask >> unit & 1 == 1);
+    chosen.flat_map(|unit| units[unit].clone()).collect()
+}
+
+/// Returns the items of the clause, and rejects the forms of other databases.
+fn items_of(clause: &ast::GroupByExpr) -> Result<&[ast::Expr]> {
+    match clause {
+        ast::GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => Ok(items),
+        other => Err(unsupported(other)),
+    }
 }
 
 impl Binder<'_> {
@@ -217,10 +268,7 @@ impl Binder<'_> {
         select_list: &[ast::SelectItem],
         fields: &mut [Field],
     ) -> Result<Option<Grouping>> {
-        let items = match clause {
-            ast::GroupByExpr::Expressions(items, modifiers) if modifiers.is_empty() => items,
-            other => return Err(unsupported(other)),
-        };
+        let items = items_of(clause)?;
         if items.is_empty() {
             return Ok(None);
         }
@@ -348,35 +396,21 @@ impl Binder<'_> {
     ) -> Result<Plan> {
         let (set_id, set) = self.define("grouping set", Type::Int8);
         let (is_row_id, is_row) = self.define("is_row", Type::Bool);
-        let grouping = &groups.grouping;
 
         // A set sees only its own keys.
-        for (index, (_, key)) in groups.keys.iter_mut().enumerate() {
-            let is_in_set = grouping.by_set(set.clone(), Type::Bool, |keys| {
-                Value::Bool(keys.contains(&index))
-            })?;
-            *key = key.clone().only_if(&is_in_set);
-        }
+        groups.hide_missing_keys(&set)?;
         groups.keys.push((set_column, set.clone()));
 
         // A set without keys has a group even if there are no rows. The outer join then pads it with a
         // row, which the aggregates must skip.
-        let is_counted = is_row.clone().compare(Comparison::Equal, Expr::bool(true));
-        for (_, aggregate) in &mut groups.aggregates {
-            let filter = &mut aggregate.args[0];
-            *filter = filter.clone().only_if(&is_counted);
-        }
-        let is_total = grouping.by_set(set, Type::Bool, |keys| Value::Bool(keys.is_empty()))?;
-        let marked = plan.then(Node::Compute(vec![(is_row_id, Expr::bool(true))]));
-        let join = Node::Join {
-            kind: JoinKind::Left,
-            conditions: Vec::new(),
-        };
-        let repeated = numbers(set_id, grouping.sets.len()).with(marked, join);
-        Ok(repeated.then(Node::Filter(vec![Expr::test(
-            Op::Or,
-            vec![is_row, is_total],
-        )])))
+        groups.aggregate_only_if(&is_row.clone().compare(Comparison::Equal, Expr::bool(true)));
+        let sets = numbers(set_id, groups.grouping.sets.len());
+        let repeated = pair_with_marked_rows(sets, plan, is_row_id);
+
+        // The other sets have no group without rows.
+        let is_total = groups.grouping.test_set(&set, <[usize]>::is_empty)?;
+        let is_kept = Expr::test(Op::Or, vec![is_row, is_total]);
+        Ok(repeated.then(Node::Filter(vec![is_kept])))
     }
 
     /// Replaces the keys and the aggregates within an expression by their columns.
@@ -401,6 +435,16 @@ impl Binder<'_> {
         }
         Ok(())
     }
+}
+
+/// Pairs each set with each row. If there are no rows, the sets stay, and `marker` is NULL instead of true.
+fn pair_with_marked_rows(sets: Plan, rows: Plan, marker: ColumnId) -> Plan {
+    let marked = rows.then(Node::Compute(vec![(marker, Expr::bool(true))]));
+    let join = Node::Join {
+        kind: JoinKind::Left,
+        conditions: Vec::new(),
+    };
+    sets.with(marked, join)
 }
 
 /// Returns a table with the numbers from 1 to `last`.

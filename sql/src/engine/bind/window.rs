@@ -11,6 +11,7 @@ use sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits};
 use super::expr::{Special, forbid};
 use super::{Binder, name_of, unsupported};
 use crate::engine::error::{Error, Result, code};
+use crate::engine::functions::aggregate::Aggregate;
 use crate::engine::functions::window::{Bound, Ranking, WindowCall, WindowFunction};
 use crate::engine::plan::{ColumnId, Direction, Expr, Node, Op, Plan, WindowUse};
 use crate::engine::types::{Type, Value};
@@ -101,10 +102,27 @@ impl Syntax {
         )
     }
 
+    /// Returns the clauses of an entry of the `WINDOW` clause.
+    fn of_definition(definition: &ast::NamedWindowExpr) -> Result<Syntax> {
+        if let ast::NamedWindowExpr::WindowSpec(specification) = definition
+            && let (syntax, None) = Syntax::of(specification)
+        {
+            return Ok(syntax);
+        }
+        Err(Error::unsupported(
+            "a named window that extends another one",
+        ))
+    }
+
+    /// True if these clauses would replace one of a named window. Only an order and a frame may be added.
+    fn overrides(&self, named: &Syntax) -> bool {
+        let overrides_order = !named.order_by.is_empty() && !self.order_by.is_empty();
+        overrides_order || named.frame.is_some() || !self.partition_by.is_empty()
+    }
+
     /// Completes a named window with the clauses of `OVER (name ORDER BY ...)`.
     fn extend(mut self, added: Syntax, name: &ast::Ident) -> Result<Syntax> {
-        let overrides_order = !self.order_by.is_empty() && !added.order_by.is_empty();
-        if overrides_order || self.frame.is_some() || !added.partition_by.is_empty() {
+        if added.overrides(&self) {
             let message = format!("cannot override a clause of window {name}");
             return Err(Error::new(code::WINDOWING_ERROR, message));
         }
@@ -150,22 +168,74 @@ fn check_frame(start: &WindowFrameBound, end: &WindowFrameBound) -> Result<()> {
 }
 
 fn check_offset(offset: &Expr, bound: &WindowFrameBound) -> Result<()> {
-    let is_negative = match offset.as_constant() {
-        Some(Value::Int(number)) => *number < 0,
-        Some(Value::Numeric(number)) => number.signum() < 0,
-        Some(Value::Interval(interval)) => interval.span() < 0,
-        _ => {
-            return Err(unsupported(bound)
-                .with_hint("The offset of a frame must be a number or an interval literal."));
-        }
-    };
-    if is_negative {
-        return Err(Error::new(
+    match is_negative(offset) {
+        Some(false) => Ok(()),
+        Some(true) => Err(Error::new(
             code::INVALID_FRAME_OFFSET,
             "the offset of a frame must not be negative",
+        )),
+        None => Err(unsupported(bound)
+            .with_hint("The offset of a frame must be a number or an interval literal.")),
+    }
+}
+
+/// Returns `None` unless the offset is a literal that has a sign.
+fn is_negative(offset: &Expr) -> Option<bool> {
+    match offset.as_constant()? {
+        Value::Int(number) => Some(*number < 0),
+        Value::Numeric(number) => Some(number.signum() < 0),
+        Value::Interval(interval) => Some(interval.span() < 0),
+        _ => None,
+    }
+}
+
+/// Returns the operator that leads from the key of a row to the limit of its `RANGE` frame.
+fn range_operator(is_preceding: bool, direction: Direction) -> &'static str {
+    if is_preceding == direction.descending {
+        "+"
+    } else {
+        "-"
+    }
+}
+
+/// Returns the aggregate of a call, if it can run over a window.
+fn plain_aggregate(call: &Expr) -> Result<&Aggregate> {
+    match &call.op {
+        Op::Aggregate(aggregate) if !aggregate.is_distinct && aggregate.order.is_empty() => {
+            Ok(aggregate)
+        }
+        _ => Err(Error::unsupported(
+            "DISTINCT or ORDER BY in the arguments of a window function",
+        )),
+    }
+}
+
+fn check_tile_count(count: &Expr) -> Result<()> {
+    if !count.columns().is_empty() || count.is_volatile() {
+        return Err(Error::unsupported(
+            "a column or random() as the argument of ntile",
         ));
     }
     Ok(())
+}
+
+fn duplicate_window(name: &str) -> Error {
+    let message = format!("window \"{name}\" is already defined");
+    Error::new(code::WINDOWING_ERROR, message)
+}
+
+fn undefined_window(name: &str) -> Error {
+    let message = format!("window \"{name}\" does not exist");
+    Error::new(code::UNDEFINED_OBJECT, message)
+}
+
+/// Returns the name for the column of a call that is moved into an operator.
+fn function_name(call: &Expr) -> &'static str {
+    match &call.op {
+        Op::Window(window) => window.call.name,
+        Op::Call(function) => function.name,
+        _ => "?column?",
+    }
 }
 
 impl Binder<'_> {
@@ -175,25 +245,19 @@ impl Binder<'_> {
         call: Expr,
         window: &ast::WindowType,
     ) -> Result<Expr> {
-        let aggregate = match &call.op {
-            Op::Aggregate(aggregate) if !aggregate.is_distinct && aggregate.order.is_empty() => {
-                aggregate
-            }
-            _ => {
-                return Err(Error::unsupported(
-                    "DISTINCT or ORDER BY in the arguments of a window function",
-                ));
-            }
-        };
+        let aggregate = plain_aggregate(&call)?;
+        let inputs = self.filtered_inputs(&call.args[0], &call.args[1..])?;
+        let function = WindowFunction::Aggregate(aggregate.clone());
+        self.window(aggregate.name, function, inputs, call.ty, window)
+    }
 
-        // The arguments are evaluated only for the rows that pass the filter.
-        let filter = &call.args[0];
+    /// Returns the filter, followed by arguments that are evaluated only for the rows that pass it.
+    fn filtered_inputs(&mut self, filter: &Expr, arguments: &[Expr]) -> Result<Vec<Expr>> {
         let mut inputs = vec![filter.clone()];
-        for argument in &call.args[1..] {
+        for argument in arguments {
             inputs.push(argument.clone().only_if(&self.copy(filter)?));
         }
-        let function = WindowFunction::Aggregate(aggregate.as_ref().clone());
-        self.window(aggregate.name, function, inputs, call.ty, window)
+        Ok(inputs)
     }
 
     pub(super) fn window_ranking(
@@ -204,13 +268,11 @@ impl Binder<'_> {
         ty: Type,
         window: &ast::WindowType,
     ) -> Result<Expr> {
-        if ranking == Ranking::Tile
-            && (!arguments[0].columns().is_empty() || arguments[0].is_volatile())
-        {
-            return Err(Error::unsupported(
-                "a column or random() as the argument of ntile",
-            ));
+        if ranking == Ranking::Tile {
+            check_tile_count(&arguments[0])?;
         }
+
+        // A ranking function has no `FILTER`, so all rows pass.
         arguments.insert(0, Expr::bool(true));
         self.window(
             name,
@@ -252,10 +314,7 @@ impl Binder<'_> {
             self.count_relation()?;
             let name = name_of(identifier)?;
             if names.contains(&name) {
-                return Err(Error::new(
-                    code::WINDOWING_ERROR,
-                    format!("window \"{name}\" is already defined"),
-                ));
+                return Err(duplicate_window(&name));
             }
             names.push(name);
             let syntax = self.named_window(identifier)?;
@@ -294,22 +353,11 @@ impl Binder<'_> {
             .into_iter()
             .flat_map(|scope| &scope.windows);
         for ast::NamedWindowDefinition(name, definition) in definitions {
-            if name_of(name)? != wanted {
-                continue;
+            if name_of(name)? == wanted {
+                return Syntax::of_definition(definition);
             }
-            if let ast::NamedWindowExpr::WindowSpec(specification) = definition
-                && let (syntax, None) = Syntax::of(specification)
-            {
-                return Ok(syntax);
-            }
-            return Err(Error::unsupported(
-                "a named window that extends another one",
-            ));
         }
-        Err(Error::new(
-            code::UNDEFINED_OBJECT,
-            format!("window \"{wanted}\" does not exist"),
-        ))
+        Err(undefined_window(&wanted))
     }
 
     /// Returns the start and the end of a frame. A `RANGE` offset adds an input, and may convert the key.
@@ -344,6 +392,7 @@ impl Binder<'_> {
         order: &mut [(Expr, Direction)],
         inputs: &mut Vec<Expr>,
     ) -> Result<Bound> {
+        // Bind the offset, if the bound has one.
         let (offset, is_preceding) = match bound {
             WindowFrameBound::Preceding(None) | WindowFrameBound::Following(None) => {
                 return Ok(Bound::Unbounded);
@@ -357,6 +406,7 @@ impl Binder<'_> {
         };
         check_offset(&offset, bound)?;
 
+        // `ROWS` counts rows. `RANGE` compares the only sort key with a limit, which becomes an input.
         match (units, offset.as_constant(), order) {
             (WindowFrameUnits::Rows, Some(Value::Int(rows)), _) => {
                 Ok(Bound::Rows(if is_preceding { -rows } else { *rows }))
@@ -364,11 +414,7 @@ impl Binder<'_> {
             (WindowFrameUnits::Range, _, [(key, direction)])
                 if key.ty.is_number() == offset.ty.is_number() =>
             {
-                let operator = if is_preceding == direction.descending {
-                    "+"
-                } else {
-                    "-"
-                };
+                let operator = range_operator(is_preceding, *direction);
                 let limit = self.range_limit(key, operator, offset)?;
                 inputs.push(limit.ok_or_else(|| unsupported(bound))?);
                 Ok(Bound::Key(inputs.len() - 1))
@@ -439,12 +485,7 @@ impl Binder<'_> {
 
     fn extract(&mut self, expr: &mut Expr, kind: Special, definitions: &mut Vec<(ColumnId, Expr)>) {
         if Special::of(expr) == Some(kind) {
-            let name = match &expr.op {
-                Op::Window(window) => window.call.name,
-                Op::Call(function) => function.name,
-                _ => "?column?",
-            };
-            *expr = self.define_as(name, expr.clone(), definitions);
+            *expr = self.define_as(function_name(expr), expr.clone(), definitions);
         }
         for argument in &mut expr.args {
             self.extract(argument, kind, definitions);
