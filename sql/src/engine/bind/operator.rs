@@ -20,6 +20,68 @@ fn symbol(operator: &BinaryOperator) -> String {
     }
 }
 
+fn is_comparison(expr: &ast::Expr) -> bool {
+    let ast::Expr::BinaryOp {
+        left: _,
+        op,
+        right: _,
+    } = expr
+    else {
+        return false;
+    };
+    Comparison::from_symbol(&op.to_string()).is_some()
+}
+
+/// `||` converts one operand to text if the other one is text, unless its type has a `||` of its own.
+fn concatenates_text(operands: &[Expr]) -> bool {
+    let is_text = |operand: &Expr| operand.ty.widens_to(Type::Text);
+    operands.iter().any(is_text) && !operands.iter().any(has_concatenation)
+}
+
+fn has_concatenation(operand: &Expr) -> bool {
+    matches!(
+        operand.ty.representation(),
+        Type::Array(_) | Type::Bytea | Type::Jsonb
+    )
+}
+
+/// Returns the comparison that is false for equal values, but otherwise the same.
+fn strict(comparison: Comparison) -> Comparison {
+    match comparison {
+        Comparison::LessOrEqual => Comparison::Less,
+        Comparison::GreaterOrEqual => Comparison::Greater,
+        other => other,
+    }
+}
+
+/// Returns the elements of an array of patterns, which the statement must list.
+fn listed_patterns(array: Expr) -> Result<Vec<Expr>> {
+    match array.op {
+        Op::Array => Ok(array.args),
+        Op::Constant(Value::Array(elements)) => Ok(elements.iter().map(text_constant).collect()),
+        _ => Err(
+            Error::unsupported("matching with a computed array of patterns")
+                .with_hint("List the patterns, as in ARRAY['a%', 'b%']."),
+        ),
+    }
+}
+
+fn text_constant(value: &Value<'static>) -> Expr {
+    Expr::constant(value.clone(), Type::Text)
+}
+
+/// Returns the type of the elements on the right side of `ANY` or `ALL`.
+fn element_type(array: Type) -> Result<Type> {
+    match array {
+        Type::Array(element) => Ok(*element),
+        Type::Unknown => Ok(Type::Unknown),
+        _ => Err(Error::new(
+            code::DATATYPE_MISMATCH,
+            "ANY and ALL require an array on the right side",
+        )),
+    }
+}
+
 impl Binder<'_> {
     pub(super) fn unary(&mut self, operator: &UnaryOperator, operand: &ast::Expr) -> Result<Expr> {
         match operator {
@@ -44,8 +106,7 @@ impl Binder<'_> {
         let symbol = symbol(operator);
         if let Some(comparison) = Comparison::from_symbol(&symbol) {
             // PostgreSQL does not chain comparisons, as in `a < b < c`.
-            if matches!(left, ast::Expr::BinaryOp { left: _, op, right: _ } if Comparison::from_symbol(&op.to_string()).is_some())
-            {
+            if is_comparison(left) {
                 return Err(syntax_error(symbol));
             }
             return self.compare_rows(left, comparison, right);
@@ -55,16 +116,7 @@ impl Binder<'_> {
         }
 
         let mut operands = self.exprs([left, right])?;
-        // `||` converts one operand to text if the other one is text.
-        let is_text = |operand: &Expr| operand.ty.widens_to(Type::Text);
-        let has_own_operator = |operand: &Expr| {
-            matches!(
-                operand.ty.representation(),
-                Type::Array(_) | Type::Bytea | Type::Jsonb
-            )
-        };
-        if symbol == "||" && operands.iter().any(is_text) && !operands.iter().any(has_own_operator)
-        {
+        if symbol == "||" && concatenates_text(&operands) {
             operands = self.cast_all(operands, Type::Text)?;
         }
         self.call(&symbol, operands)
@@ -120,40 +172,33 @@ impl Binder<'_> {
             }
             _ => (vec![self.expr(left)?], vec![self.expr(right)?]),
         };
-        let strict = match comparison {
-            Comparison::LessOrEqual => Comparison::Less,
-            Comparison::GreaterOrEqual => Comparison::Greater,
-            other => other,
-        };
 
         // The first pair that is not equal decides.
         let mut pairs = lefts.into_iter().zip(rights).rev();
         let (left, right) = pairs.next().ok_or_else(|| syntax_error("()"))?;
         let mut rest = self.compare(left, comparison, right)?;
         for (left, right) in pairs {
-            let decides = self.compare(left, strict, right)?;
+            let decides = self.compare(left, strict(comparison), right)?;
             rest = match comparison {
                 Comparison::Equal => Expr::test(Op::And, vec![decides, rest]),
                 Comparison::NotEqual => Expr::test(Op::Or, vec![decides, rest]),
-                _ => {
-                    let is_equal =
-                        Expr::test(Op::Compare(Comparison::Equal), self.copy(&decides)?.args);
-                    Expr::test(
-                        Op::Or,
-                        vec![decides, Expr::test(Op::And, vec![is_equal, rest])],
-                    )
-                }
+                _ => self.or_if_equal(decides, rest)?,
             };
         }
         Ok(rest)
     }
 
+    /// Turns `a < b` into `a < b OR (a = b AND rest)`.
+    fn or_if_equal(&mut self, decides: Expr, rest: Expr) -> Result<Expr> {
+        let operands = self.copy(&decides)?.args;
+        let is_equal = Expr::test(Op::Compare(Comparison::Equal), operands);
+        let otherwise = Expr::test(Op::And, vec![is_equal, rest]);
+        Ok(Expr::test(Op::Or, vec![decides, otherwise]))
+    }
+
     pub(super) fn in_list(&mut self, value: &ast::Expr, list: &[ast::Expr]) -> Result<Expr> {
         if matches!(value, ast::Expr::Tuple(_)) {
-            let equalities = list
-                .iter()
-                .map(|row| self.compare_rows(value, Comparison::Equal, row));
-            return Ok(Expr::test(Op::Or, equalities.collect::<Result<_>>()?));
+            return self.row_in_list(value, list);
         }
         let value = self.expr(value)?;
         let elements = self.exprs(list)?;
@@ -164,6 +209,13 @@ impl Binder<'_> {
         )?;
         let array = Expr::new(Op::Array, self.cast_all(elements, ty)?, ty.array()?);
         self.quantified_array(value, Comparison::Equal, false, array)
+    }
+
+    /// Binds `(a, b) IN ((1, 2), (3, 4))` as a comparison with each row.
+    fn row_in_list(&mut self, row: &ast::Expr, list: &[ast::Expr]) -> Result<Expr> {
+        let equals = |other| self.compare_rows(row, Comparison::Equal, other);
+        let equalities = list.iter().map(equals).collect::<Result<_>>()?;
+        Ok(Expr::test(Op::Or, equalities))
     }
 
     /// Binds `left op ANY (right)` or `left op ALL (right)`.
@@ -199,21 +251,10 @@ impl Binder<'_> {
         let value = self.expr(value)?;
         let array = self.expr(patterns)?;
         let array = self.coerce(array, Type::Text.array()?, operator)?;
-        let patterns = match array.op {
-            Op::Array => array.args,
-            Op::Constant(Value::Array(elements)) => elements
-                .iter()
-                .map(|element| Expr::constant(element.clone(), Type::Text))
-                .collect(),
-            _ => {
-                return Err(
-                    Error::unsupported("matching with a computed array of patterns")
-                        .with_hint("List the patterns, as in ARRAY['a%', 'b%']."),
-                );
-            }
-        };
+
+        // Each pattern becomes a test of its own.
         let mut tests = Vec::new();
-        for pattern in patterns {
+        for pattern in listed_patterns(array)? {
             let value = self.copy(&value)?;
             tests.push(self.call(operator, vec![value, pattern])?);
         }
@@ -233,16 +274,7 @@ impl Binder<'_> {
         array: Expr,
     ) -> Result<Expr> {
         let array = one_based(array);
-        let element = match array.ty {
-            Type::Array(element) => *element,
-            Type::Unknown => Type::Unknown,
-            _ => {
-                return Err(Error::new(
-                    code::DATATYPE_MISMATCH,
-                    "ANY and ALL require an array on the right side",
-                ));
-            }
-        };
+        let element = element_type(array.ty)?;
         let ty = comparison_type(comparison, [value.ty, element])?;
         let operands = vec![self.cast(value, ty)?, self.cast(array, ty.array()?)?];
         Ok(Expr::test(Op::Quantified { comparison, is_all }, operands))
