@@ -14,14 +14,17 @@ const ROWS_PER_CALL: u64 = 4;
 impl Plan {
     /// Returns the index of the input that a join reads first, and keeps in memory.
     pub(crate) fn kept_side(&self) -> usize {
-        let (first, second) = self.sides();
-
         // A subquery that may fail must not start before it is known that some row needs it.
-        let may_fail = |node: &Node| node.expressions().into_iter().any(Expr::may_fail);
-        if matches!(self.node, Node::GroupJoin { guard: Some(_), .. }) && second.any(&may_fail) {
+        if self.guards_failing_subquery() {
             return 0;
         }
+        let (first, second) = self.sides();
         usize::from(first.guess_rows() > second.guess_rows())
+    }
+
+    fn guards_failing_subquery(&self) -> bool {
+        let may_fail = |node: &Node| node.expressions().into_iter().any(Expr::may_fail);
+        matches!(self.node, Node::GroupJoin { guard: Some(_), .. }) && self.inputs[1].any(&may_fail)
     }
 
     pub(super) fn guess_rows(&self) -> u64 {
@@ -62,14 +65,17 @@ impl Plan {
         }
 
         // A join on an indexed column finds a known number of rows for each row of the smaller side.
-        let rows_per_key = larger.filtered_scan().and_then(|scan| {
-            let keys = conditions.iter().flat_map(KeyCondition::readings);
-            keys.filter_map(|key| scan.rows_per_key(key.column)).min()
-        });
-        match rows_per_key {
+        match larger.rows_per_key(conditions) {
             Some(rows) if self.drops_unmatched(larger) => many.min(few.saturating_mul(rows)),
             _ => many,
         }
+    }
+
+    /// Returns the rows for one key of the most selective index that the conditions of a join can use.
+    fn rows_per_key(&self, conditions: &[Expr]) -> Option<u64> {
+        let scan = self.filtered_scan()?;
+        let keys = conditions.iter().flat_map(KeyCondition::readings);
+        keys.filter_map(|key| scan.rows_per_key(key.column)).min()
     }
 
     /// Returns the scan of a plan that only filters one.

@@ -1,7 +1,5 @@
 //! The text of `EXPLAIN`: one line for each operator, indented below the one that reads it.
 
-use std::fmt::Write as _;
-
 use super::{ColumnId, Direction, Expr, Node, Op, Plan};
 use crate::engine::error::excerpt;
 use crate::engine::tables::Scan;
@@ -18,26 +16,19 @@ impl Explainer<'_> {
         let mut lines = Vec::new();
         let mut pending = vec![(0, plan)];
         while let Some((depth, plan)) = pending.pop() {
-            let scan = if let Node::Scan(scan) = &plan.node {
-                Some(&**scan)
-            } else {
-                None
-            };
-            lines.push((depth, self.node(&plan.node), scan));
+            lines.push((depth, self.node(&plan.node), scan_of(plan)));
             pending.extend(plan.inputs.iter().rev().map(|input| (depth + 1, input)));
         }
         lines
     }
 
     fn node(&self, node: &Node) -> String {
-        let definitions =
-            |columns: &[(ColumnId, Expr)]| self.list(columns.iter().map(|(_, expr)| expr), ", ");
         match node {
             Node::Scan(scan) => format!("Scan {}", scan.table.name),
             Node::Values { rows, .. } => format!("Values: rows={}", rows.len()),
             Node::Stored { step, .. } => format!("Rows of step {}", step + 1),
             Node::Filter(conditions) => format!("Filter: {}", self.list(conditions, " AND ")),
-            Node::Compute(columns) => format!("Compute: {}", definitions(columns)),
+            Node::Compute(columns) => format!("Compute: {}", self.definitions(columns)),
             Node::Join { conditions, .. } if conditions.is_empty() => {
                 "Join of all pairs".to_owned()
             }
@@ -49,42 +40,48 @@ impl Explainer<'_> {
             Node::GroupJoin { conditions, .. } => {
                 format!("Correlated subquery: {}", self.list(conditions, " AND "))
             }
-            Node::Aggregate { keys, aggregates } if keys.is_empty() => {
-                format!("Aggregate: {}", definitions(aggregates))
-            }
-            Node::Aggregate { keys, aggregates } if aggregates.is_empty() => {
-                format!("Group by {}", definitions(keys))
-            }
-            Node::Aggregate { keys, aggregates } => format!(
-                "Group by {}: {}",
-                definitions(keys),
-                definitions(aggregates)
-            ),
-            Node::Window(columns) => format!("Window: {}", definitions(columns)),
+            Node::Aggregate { keys, aggregates } => self.aggregation(keys, aggregates),
+            Node::Window(columns) => format!("Window: {}", self.definitions(columns)),
             Node::Expand { calls, .. } => format!(
                 "Expand: {}",
                 self.list(calls.iter().map(|(_, call)| call), ", ")
             ),
-            Node::Sort(keys) => {
-                let keys: Vec<_> = keys
-                    .iter()
-                    .map(|(key, direction)| self.expr(key) + suffix(*direction))
-                    .collect();
-                format!("Sort: {}", keys.join(", "))
-            }
+            Node::Sort(keys) => format!("Sort: {}", self.order(keys)),
             Node::Number(column) => format!("Number the rows: {}", self.columns[*column].0),
-            Node::Limit { offset, count } if offset.as_constant().is_some_and(Value::is_null) => {
-                format!("Limit: {}", self.expr(count))
-            }
-            Node::Limit { offset, count } => {
-                format!("Limit: {} after {}", self.expr(count), self.expr(offset))
-            }
+            Node::Limit { offset, count } => self.limit(offset, count),
             Node::Union { sources, .. } if sources.len() == 1 => "WITH query".to_owned(),
             Node::Union { .. } => "Union".to_owned(),
             Node::Recursive { work_table, .. } => {
                 format!("Recursive union: step {}", work_table + 1)
             }
         }
+    }
+
+    fn definitions(&self, columns: &[(ColumnId, Expr)]) -> String {
+        self.list(columns.iter().map(|(_, expr)| expr), ", ")
+    }
+
+    fn aggregation(&self, keys: &[(ColumnId, Expr)], aggregates: &[(ColumnId, Expr)]) -> String {
+        let calls = self.definitions(aggregates);
+        match (keys, aggregates) {
+            ([], _) => format!("Aggregate: {calls}"),
+            (_, []) => format!("Group by {}", self.definitions(keys)),
+            _ => format!("Group by {}: {calls}", self.definitions(keys)),
+        }
+    }
+
+    fn order(&self, keys: &[(Expr, Direction)]) -> String {
+        let texts = keys
+            .iter()
+            .map(|(key, direction)| self.expr(key) + suffix(*direction));
+        Vec::from_iter(texts).join(", ")
+    }
+
+    fn limit(&self, offset: &Expr, count: &Expr) -> String {
+        if offset.as_constant().is_some_and(Value::is_null) {
+            return format!("Limit: {}", self.expr(count));
+        }
+        format!("Limit: {} after {}", self.expr(count), self.expr(offset))
     }
 
     pub(crate) fn list<'e>(
@@ -104,14 +101,7 @@ impl Explainer<'_> {
             Op::Column(id) => self.columns[*id].0.clone(),
             Op::Constant(Value::Null) => "NULL".to_owned(),
             Op::Constant(Value::Bool(flag)) => flag.to_string(),
-            Op::Constant(value) => {
-                let text = excerpt(&value.to_text(self.zone).unwrap_or_default());
-                if expr.ty.is_number() {
-                    text
-                } else {
-                    format!("'{text}'")
-                }
-            }
+            Op::Constant(value) => self.literal(value, expr.ty),
             Op::Parameter(index) => format!("${}", index + 1),
             Op::Step(index) => format!("step {}", index + 1),
             Op::Fail(error) => format!("error {}", error.code),
@@ -139,17 +129,37 @@ impl Explainer<'_> {
             Op::Subscript => format!("{}[{}]", argument(0), argument(1)),
             Op::Slice => format!("{}[{}:{}]", argument(0), argument(1), argument(2)),
             Op::Key => argument(0),
-            Op::Aggregate(aggregate) => {
-                let mut text = format!("{}({})", aggregate.name, self.list(&expr.args[1..], ", "));
-                if expr.args[0].as_constant().is_none() {
-                    let _ = write!(text, " FILTER {}", argument(0));
-                }
-                text
-            }
+            Op::Aggregate(aggregate) => self.aggregate_call(aggregate.name, &expr.args),
             Op::Window(window) => format!("{}()", window.call.name),
             Op::Correlated(_) => call("subquery"),
             Op::Grouping => call("grouping"),
         }
+    }
+
+    /// Shortens a long value, and quotes it unless it is a number.
+    fn literal(&self, value: &Value<'_>, ty: Type) -> String {
+        let text = excerpt(&value.to_text(self.zone).unwrap_or_default());
+        if ty.is_number() {
+            text
+        } else {
+            format!("'{text}'")
+        }
+    }
+
+    /// The first input of an aggregate is its filter, which is left out if it is constant.
+    fn aggregate_call(&self, name: &str, inputs: &[Expr]) -> String {
+        let call = format!("{name}({})", self.list(&inputs[1..], ", "));
+        match inputs[0].as_constant() {
+            Some(_) => call,
+            None => format!("{call} FILTER {}", self.expr(&inputs[0])),
+        }
+    }
+}
+
+fn scan_of(plan: &Plan) -> Option<&Scan> {
+    match &plan.node {
+        Node::Scan(scan) => Some(scan),
+        _ => None,
     }
 }
 

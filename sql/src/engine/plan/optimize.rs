@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use super::{Comparison, Direction, Expr, Node, Op, Plan, Row, Step, StepKind};
+use super::{ColumnId, Comparison, Direction, Expr, Node, Op, Plan, Row, Step, StepKind};
 use crate::engine::functions::{Body, Context};
 use crate::engine::types::Value;
 
@@ -43,17 +43,21 @@ impl<'a> Optimizer<'a> {
 
     /// Inlines the `WITH` queries that are used once, and computes constants.
     fn resolve(&self, plan: &mut Plan) {
-        if let Node::Stored { step, columns } = &plan.node
-            && let Some(step) = self.steps.get(*step)
-            && step.kind == (StepKind::Table { uses: 1 })
-        {
-            *plan = step.inlined(columns.clone());
-        }
+        self.inline_single_use(plan);
         for expr in plan.node.expressions_mut() {
             self.fold(expr);
         }
         for input in &mut plan.inputs {
             self.resolve(input);
+        }
+    }
+
+    fn inline_single_use(&self, plan: &mut Plan) {
+        if let Node::Stored { step, columns } = &plan.node
+            && let Some(step) = self.steps.get(*step)
+            && step.kind == (StepKind::Table { uses: 1 })
+        {
+            *plan = step.inlined(columns.clone());
         }
     }
 
@@ -73,24 +77,30 @@ impl<'a> Optimizer<'a> {
         match expr.op {
             Op::Parameter(index) => Some(Op::Constant(self.parameters[index].clone())),
             Op::Step(index) => self.results.get(index)?.clone(),
-            _ if is_computable(expr) => {
-                // An expression that fails stays as it is: it may be in a branch that is never taken.
-                let value = expr.evaluate(&Row::empty(self.context)).ok()?;
-                Some(Op::Constant(value.into_owned()))
-            }
+            _ if is_computable(expr) => self.computed(expr),
             _ => None,
         }
+    }
+
+    /// An expression that fails stays as it is: it may be in a branch that is never taken.
+    fn computed(&self, expr: &Expr) -> Option<Op> {
+        let value = expr.evaluate(&Row::empty(self.context)).ok()?;
+        Some(Op::Constant(value.into_owned()))
     }
 }
 
 /// True for an operation on constants that always has the same, single result.
 fn is_computable(expr: &Expr) -> bool {
-    let is_pure = match expr.op {
+    is_pure(&expr.op) && expr.args.iter().all(|it| it.as_constant().is_some())
+}
+
+/// True if an operation computes one value from nothing but its arguments.
+fn is_pure(op: &Op) -> bool {
+    match op {
         Op::Column(_) | Op::Constant(_) | Op::Aggregate(_) | Op::Window(_) => false,
         Op::Call(function) => !function.is_volatile && matches!(function.body, Body::Scalar(_)),
         _ => true,
-    };
-    is_pure && expr.args.iter().all(|it| it.as_constant().is_some())
+    }
 }
 
 /// Turns `= ANY` and `<> ALL` of a constant array into a lookup in a set.
@@ -107,14 +117,19 @@ fn hash_constant_list(expr: &mut Expr) {
 /// Keeps expressions from being evaluated, and perhaps failing, for rows that a limit drops.
 fn limit_before_computing(plan: &mut Plan) {
     if matches!(plan.node, Node::Limit { .. }) && plan.inputs[0].keeps_row_count() {
-        let limit = plan.node.clone();
-        plan.remove_operator();
-        let input = plan.inputs.remove(0);
-        plan.inputs.insert(0, input.then(limit));
+        move_below_input(plan);
     }
     for input in plan.settled_inputs() {
         limit_before_computing(input);
     }
+}
+
+/// Exchanges an operator with its input, so that it applies to the first input of that.
+fn move_below_input(plan: &mut Plan) {
+    let node = plan.node.clone();
+    plan.remove_operator();
+    let input = plan.inputs.remove(0);
+    plan.inputs.insert(0, input.then(node));
 }
 
 /// Offers each sort and each limit to the scan below it, and removes the sorts that a scan takes.
@@ -159,11 +174,7 @@ fn offer(plan: &mut Plan, mut keys: Vec<(Expr, Direction)>, limit: Option<u64>) 
 fn release_orders(plan: &mut Plan, is_unobserved: bool) {
     let is_unobserved = match &mut plan.node {
         Node::Scan(scan) if is_unobserved => return scan.allow_any_order(),
-        Node::Aggregate { keys, aggregates } => {
-            // A group shows the first of equal keys such as 1.0 and 1.00.
-            let has_plain_keys = keys.iter().all(|(_, key)| !key.ty.needs_key());
-            has_plain_keys && !aggregates.iter().any(|(_, call)| call.observes_order())
-        }
+        Node::Aggregate { keys, aggregates } => ignores_order(keys, aggregates),
         Node::Filter(_)
         | Node::Compute(_)
         | Node::Expand { .. }
@@ -176,21 +187,30 @@ fn release_orders(plan: &mut Plan, is_unobserved: bool) {
     }
 }
 
+/// True if an aggregation has the same result for any order of its rows.
+fn ignores_order(keys: &[(ColumnId, Expr)], aggregates: &[(ColumnId, Expr)]) -> bool {
+    // A group shows the first of equal keys such as 1.0 and 1.00.
+    let has_plain_keys = keys.iter().all(|(_, key)| !key.ty.needs_key());
+    has_plain_keys && !aggregates.iter().any(|(_, call)| call.observes_order())
+}
+
+/// Returns the value of a constant `LIMIT` or `OFFSET`, unless it is NULL or negative.
+fn row_count(expr: &Expr) -> Option<u64> {
+    match expr.as_constant()? {
+        Value::Int(number) => u64::try_from(*number).ok(),
+        _ => None,
+    }
+}
+
 impl Node {
     /// Returns the number of input rows that a valid, constant limit needs.
     pub(crate) fn rows_needed(&self) -> Option<u64> {
         let Node::Limit { offset, count } = self else {
             return None;
         };
-        let number = |expr: &Expr| match expr.as_constant()? {
-            Value::Int(number) => u64::try_from(*number).ok(),
-            _ => None,
-        };
-        let offset = if offset.as_constant()?.is_null() {
-            0
-        } else {
-            number(offset)?
-        };
-        number(count)?.checked_add(offset)
+        if offset.as_constant()?.is_null() {
+            return row_count(count);
+        }
+        row_count(count)?.checked_add(row_count(offset)?)
     }
 }

@@ -42,24 +42,28 @@ impl Optimizer<'_> {
             _ => {}
         }
 
-        let mut pushed = take_for_inputs(&mut plan, &mut conditions).into_iter();
-        for input in plan.settled_inputs() {
-            let unfiltered = std::mem::replace(input, Plan::unit());
-            *input = self.push_conditions(unfiltered, pushed.next().unwrap_or_default());
-        }
+        let pushed = take_for_inputs(&mut plan, &mut conditions);
+        self.push_into_inputs(&mut plan, pushed);
 
         // Conditions that cannot fail come first, because they may protect the others.
         conditions.sort_by_key(Expr::may_fail);
         plan.then(Node::Filter(conditions))
     }
 
+    /// Optimizes each input with its list of conditions. The last inputs may have no list.
+    fn push_into_inputs(&self, plan: &mut Plan, conditions: Vec<Vec<Expr>>) {
+        let mut conditions = conditions.into_iter();
+        for input in plan.settled_inputs() {
+            let unfiltered = std::mem::replace(input, Plan::unit());
+            *input = self.push_conditions(unfiltered, conditions.next().unwrap_or_default());
+        }
+    }
+
     /// True if a condition cannot hold for a row whose subquery has aggregated no rows.
     fn fails_without_match(&self, condition: &Expr, aggregates: &[(ColumnId, Expr)]) -> bool {
         let mut condition = condition.clone();
         for (id, call) in aggregates {
-            let is_count = matches!(&call.op, Op::Aggregate(it) if it.fold == Fold::Count);
-            let result = if is_count { Value::Int(0) } else { Value::Null };
-            condition.replace_column(*id, &Op::Constant(result));
+            condition.replace_column(*id, &Op::Constant(result_without_rows(call)));
         }
         self.fold(&mut condition);
         condition
@@ -81,6 +85,14 @@ impl Optimizer<'_> {
             filtered.push(self.push_conditions(input, local));
         }
         join_in_order(filtered, conditions)
+    }
+}
+
+/// Returns the result of an aggregate over no rows.
+fn result_without_rows(call: &Expr) -> Value<'static> {
+    match &call.op {
+        Op::Aggregate(aggregate) if aggregate.fold == Fold::Count => Value::Int(0),
+        _ => Value::Null,
     }
 }
 
@@ -130,13 +142,15 @@ fn take_for_union(
     sources: &[Vec<ColumnId>],
 ) -> Vec<Vec<Expr>> {
     let movable = take_within(conditions, &columns.iter().copied().collect());
-    let mut pushed = vec![movable; sources.len()];
-    for (conditions, source) in pushed.iter_mut().zip(sources) {
-        for condition in conditions {
-            condition.rename(columns, source);
-        }
+    let for_input = |source: &Vec<ColumnId>| renamed(movable.clone(), columns, source);
+    sources.iter().map(for_input).collect()
+}
+
+fn renamed(mut conditions: Vec<Expr>, old: &[ColumnId], new: &[ColumnId]) -> Vec<Expr> {
+    for condition in &mut conditions {
+        condition.rename(old, new);
     }
-    pushed
+    conditions
 }
 
 /// A condition above the join may move to a side that is never padded with NULL. One of the join's
