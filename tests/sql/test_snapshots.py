@@ -3,7 +3,9 @@
 import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 
+import psycopg
 import pytest
 from kurrentdbclient import NewEvent, StreamState
 
@@ -96,3 +98,125 @@ def test_parallel_ranges_have_each_event_of_the_snapshot_once(single, single_sql
             client.delete_stream(stream, current_version=StreamState.ANY)
         append(client, "part-4")
         assert db.execute(sums).fetchall() == [("Part0", 4500, 9 * 249_500), ("Part1", 4500, 9 * 250_000)]
+
+
+COUNTS = """
+options({ columns: { seen: "bigint" }, indexes: [["seen"]] });
+fromCategory("%s").foreachStream().when({
+  $init: () => ({ seen: 0 }),
+  Seen: (state) => ({ seen: state.seen + 1, padding: "x".repeat(%d) }),
+});
+"""
+
+
+def create_counts(deployment, name, category, padding=0):
+    deployment.annals("projection", "create", name, "--file", "-", stdin=COUNTS % (category, padding))
+
+
+@contextmanager
+def appending(client, *streams):
+    """Appends to each stream until the block ends."""
+    stop = threading.Event()
+
+    def write(stream):
+        while not stop.is_set():
+            append(client, stream)
+
+    with ThreadPoolExecutor() as pool:
+        writers = [pool.submit(write, stream) for stream in streams]
+        try:
+            yield
+        finally:
+            stop.set()
+        for writer in writers:
+            writer.result()
+
+
+@pytest.fixture(scope="module")
+def busy(single):
+    """Two projections that count the events of each stream of the category `busy`."""
+    for name in ("busy", "busy_too"):
+        create_counts(single, name, "busy")
+    for number in range(4):
+        append(single.client(), f"busy-{number}")
+
+
+# Each row has a value from the states, and one that it must not exceed.
+NOT_NEWER = {
+    "join": """SELECT b.seen, count(*) FROM (SELECT partition, seen FROM busy ORDER BY seen DESC LIMIT 50) b
+                 JOIN events e ON e.stream = b.partition GROUP BY b.partition, 1""",
+    "position": "SELECT as_of, annals_position() FROM busy",
+    "subqueries": "SELECT (SELECT sum(seen) FROM busy), (SELECT count(*) FROM events WHERE category = 'busy')",
+    "two projections": """SELECT greatest(a.seen, b.seen), s.events FROM busy a JOIN busy_too b USING (partition)
+                            JOIN streams s ON s.stream = a.partition""",
+    "lateral": """SELECT b.seen, s.events FROM streams s,
+                    LATERAL (SELECT seen FROM busy WHERE partition = s.stream LIMIT 2) b""",
+    "changing keys": """SELECT b.as_of, annals_position() FROM busy b
+                         WHERE b.seen <> (SELECT max(position) + 1000000 FROM events WHERE category = 'busy')""",
+    "states after many rows": """SELECT 0, 0, repeat(n::text, 200) FROM generate_series(1, 9000) n
+                                 UNION ALL SELECT as_of, annals_position(), '' FROM busy""",
+}
+
+
+@pytest.mark.parametrize("name", NOT_NEWER)
+def test_states_are_not_newer_than_the_statement(single, single_sql, busy, name):
+    with appending(single.client(), "busy-0", "busy-1", "busy-2"), single_sql.connect() as db:
+        for begin in ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"] * 10:
+            db.execute(begin)
+            db.execute("SELECT count(*) FROM pg_namespace")
+            rows = db.execute(NOT_NEWER[name]).fetchall()
+            db.execute("COMMIT")
+            assert len(rows) in (1, 4, 9004)
+            assert [row for row in rows if row[0] > row[1]] == []
+
+
+def test_a_select_that_is_too_large_to_be_kept_continues_after_a_restart(single, single_sql):
+    client = single.client()
+    create_counts(single, "wide", "wide", padding=100_000)
+    for number in range(120):
+        append(client, f"wide-{number}")
+    statement = """SELECT count(*), min(length(state::text)) > 100000, max(as_of) <= annals_position(),
+                          sum(seen) <= (SELECT count(*) FROM events WHERE category = 'wide') FROM wide"""
+    with appending(client, "wide-0"), single_sql.connect() as db:
+        for _ in range(5):
+            assert db.execute(statement).fetchall() == [(120, True, True, True)]
+
+
+def test_a_transaction_that_has_used_its_position_does_not_read_newer_states(single, single_sql):
+    client = single.client()
+    create_counts(single, "fixed", "fixed")
+    append(client, "fixed-1")
+    seen = "SELECT seen FROM fixed"
+    with single_sql.connect() as db:
+        db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        assert db.execute(seen).fetchall() == [(1,)]
+        append(client, "fixed-1")
+        assert single_sql.rows(seen) == [(2,)]
+        assert db.execute(f"{seen} AS OF annals_position()").fetchall() == [(1,)]
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            db.execute(seen)
+
+
+def test_a_transaction_fails_if_it_loses_a_system_stream(cluster, sql):
+    admin = cluster.client()
+    password = "a password for the test"
+    for login in ("loser", "stranger"):
+        cluster.annals("user", "create", login, "--password-stdin", stdin=password)
+    create_counts(cluster, "lost", "lost")
+    scripts = "SELECT count(*) FROM system_events WHERE stream = '$projections-lost'"
+
+    def permit(reader):
+        admin.set_stream_metadata("$projections-lost", metadata={"$acl": {"$r": reader}})
+
+    permit("loser")
+    with sql.connect("loser", password) as loser, sql.connect("stranger", password) as stranger:
+        for db, count in [(loser, 1), (stranger, 0)]:
+            db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+            assert db.execute(scripts).fetchall() == [(count,)]
+        permit("$admins")
+        # A linearizable statement waits until its node has the change.
+        assert sql.rows(scripts, user="loser", password=password) == [(0,)]
+
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            loser.execute(scripts)
+        assert stranger.execute(scripts).fetchall() == [(0,)]

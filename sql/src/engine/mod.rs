@@ -7,6 +7,7 @@
 //!
 //! All tables of a statement are read as of one position, with the permissions of the session.
 
+mod attempts;
 mod bind;
 pub(crate) mod catalog;
 mod error;
@@ -30,12 +31,14 @@ use datafusion_execution::TaskContext;
 use datafusion_execution::config::SessionConfig;
 use datafusion_execution::memory_pool::FairSpillPool;
 use datafusion_execution::runtime_env::RuntimeEnvBuilder;
+use parking_lot::Mutex;
 use postgres_types::Type as WireType;
 use sqlparser::ast;
 pub(crate) use sqlparser::ast::Statement;
 use tokio::sync::{OnceCell, mpsc};
 use tokio::task::JoinHandle;
 
+use self::attempts::{Attempts, SharedPosition};
 use self::bind::Binder;
 use self::catalog::{Catalog, SessionState};
 pub(crate) use self::error::{Error, Warning};
@@ -68,7 +71,7 @@ pub(crate) struct Transaction {
     /// Microseconds since 1970.
     started: i64,
     is_repeatable_read: bool,
-    position: OnceCell<ScanSnapshot>,
+    position: OnceCell<Arc<SharedPosition>>,
 }
 
 impl Transaction {
@@ -89,15 +92,20 @@ impl Transaction {
     }
 
     /// Returns the position of the next statement.
-    async fn position(&self, connection: &Client, settings: &Settings) -> Result<ScanSnapshot> {
+    async fn position(
+        &self,
+        connection: &Client,
+        settings: &Settings,
+    ) -> Result<Arc<SharedPosition>> {
+        let fix = || async {
+            let fixed = tables::fix_position(connection, settings).await;
+            fixed.map(SharedPosition::new)
+        };
         if !self.is_repeatable_read {
-            return tables::fix_position(connection, settings).await;
+            return fix().await;
         }
-        let fixed = *self
-            .position
-            .get_or_try_init(|| tables::fix_position(connection, settings))
-            .await?;
-        let position = fixed.position;
+        let shared = self.position.get_or_try_init(fix).await?;
+        let position = shared.get().position;
         if settings.min_position > Some(position) {
             let message = format!(
                 "this transaction reads as of position {position}, which is before annals.min_position"
@@ -105,7 +113,7 @@ impl Transaction {
             return Err(Error::new(code::SERIALIZATION_FAILURE, message)
                 .with_hint("Start a new transaction."));
         }
-        Ok(fixed)
+        Ok(Arc::clone(shared))
     }
 }
 
@@ -135,7 +143,7 @@ struct Bound {
     uses_log: bool,
     catalog: Arc<Catalog>,
     /// The position, if it had to be fixed to find the projections.
-    position: Option<ScanSnapshot>,
+    position: Option<Arc<SharedPosition>>,
 }
 
 /// The most requests with which a statement reads one table at once.
@@ -143,10 +151,11 @@ const RANGES_MAX: usize = 8;
 
 /// The engine of one session.
 pub(crate) struct Engine {
-    connections: Connections,
+    connections: Arc<Connections>,
     /// The connection for the checks of all statements. No scan can fill its window.
     erasure_checks: Client,
     task: Arc<TaskContext>,
+    memory_bytes: usize,
     threads: usize,
 }
 
@@ -165,12 +174,13 @@ impl Engine {
             .with_sort_spill_reservation_bytes(limits.memory_bytes / 50);
         Ok(Engine {
             erasure_checks: client.with_own_connection(),
-            connections: Connections::new(client),
+            connections: Arc::new(Connections::new(client)),
             task: Arc::new(
                 TaskContext::default()
                     .with_session_config(config)
                     .with_runtime(runtime),
             ),
+            memory_bytes: limits.memory_bytes,
             threads: limits.threads.max(1),
         })
     }
@@ -303,12 +313,17 @@ impl Engine {
         }
 
         // A statement without tables needs no node, unless it fixes the position of its transaction.
-        let fixed = match bound.position {
+        let position = match bound.position {
             Some(position) => position,
             None if bound.uses_log || transaction.is_repeatable_read => {
                 transaction.position(&connection, settings).await?
             }
-            None => ScanSnapshot::default(),
+            None => SharedPosition::new(ScanSnapshot::default()),
+        };
+        let fixed = if bound.uses_log {
+            position.acquire()
+        } else {
+            position.get()
         };
         let latest = fixed.position;
         let warnings = Arc::<Warnings>::default();
@@ -320,6 +335,8 @@ impl Engine {
             catalog: bound.catalog,
             session: Some(session),
         };
+        let versions = Arc::clone(&position.versions);
+        let states = StateReads::new(self.task.memory_pool(), self.memory_bytes, versions);
         let mut snapshot = Snapshot {
             connection,
             fixed,
@@ -328,7 +345,8 @@ impl Engine {
             context,
             warnings: Arc::clone(&warnings),
             reads: Arc::clone(&reads),
-            states: StateReads::default(),
+            states: Arc::new(states),
+            newer_states: Mutex::default(),
             // Most of the work for a range is the node's, so even one thread can keep up with two.
             ranges_max: self.threads.clamp(2, RANGES_MAX),
         };
@@ -341,13 +359,19 @@ impl Engine {
 
         let is_canceled = Arc::<AtomicBool>::default();
         let statement = run::Statement {
-            program: bound.program,
+            program: Arc::new(bound.program),
             mode: bound.mode,
             parameters,
             snapshot: Arc::new(snapshot),
             task: Arc::clone(&self.task),
             threads: self.threads,
             is_canceled: Arc::clone(&is_canceled),
+        };
+        let attempts = Attempts {
+            statement,
+            position,
+            is_repeatable_read: transaction.is_repeatable_read,
+            connections: Arc::clone(&self.connections),
         };
 
         // Operators may compute for long without yielding, so the statement has a thread of its own.
@@ -357,7 +381,7 @@ impl Engine {
             runtime.block_on(async {
                 // Each of DataFusion's operators takes a unit of Tokio's budget before it polls its
                 // input. A plan that is deeper than the budget would yield forever.
-                let running = tokio::task::unconstrained(statement.run(&sender));
+                let running = tokio::task::unconstrained(attempts.run(&sender));
                 tokio::select! {
                     outcome = running => outcome,
                     () = sender.closed() => Ok(()),
@@ -435,7 +459,7 @@ async fn bind(
 ) -> Result<Bound> {
     let (query, mode) = classify(statement)?;
     let mut projections = None;
-    let mut position = None;
+    let mut position: Option<Arc<SharedPosition>> = None;
     let (program, binder) = loop {
         let mut binder = Binder::new(settings, projections.as_deref(), parameters.clone());
         let program = binder.bind(query);
@@ -445,7 +469,7 @@ async fn bind(
             break (program?, binder);
         }
         // The catalog alone needs no position. It lists what the node knows now.
-        let known = position.map_or(0, |fixed| fixed.position);
+        let known = position.as_ref().map_or(0, |shared| shared.get().position);
         projections = Some(tables::fetch_projections(connection, known).await?);
     };
 

@@ -11,6 +11,7 @@ mod flow;
 mod join;
 mod keys;
 mod lateral;
+mod output;
 mod program;
 mod stored;
 mod window;
@@ -28,6 +29,7 @@ use futures::{StreamExt, TryStreamExt, future, stream};
 use parking_lot::Mutex;
 
 use self::flow::{Batches, Flow, Layout};
+pub(crate) use self::output::Output;
 pub(crate) use self::program::{Mode, Statement};
 use self::stored::Stored;
 use super::error::{Error, Result, code};

@@ -9,10 +9,9 @@ use arrow::compute::cast;
 use datafusion_execution::TaskContext;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
 
-use super::Runner;
 use super::flow::Flow;
+use super::{Output, Runner};
 use crate::engine::error::{Error, Result};
 use crate::engine::functions::Context;
 use crate::engine::plan::{Explainer, KeyTransfer, Node, Op, Optimizer, Plan, Program, StepKind};
@@ -29,8 +28,9 @@ pub(crate) enum Mode {
 }
 
 /// A statement that is ready to run.
+#[derive(Clone)]
 pub(crate) struct Statement {
-    pub(crate) program: Program,
+    pub(crate) program: Arc<Program>,
     pub(crate) mode: Mode,
     pub(crate) parameters: Vec<Value<'static>>,
     pub(crate) snapshot: Arc<Snapshot>,
@@ -40,8 +40,8 @@ pub(crate) struct Statement {
 }
 
 impl Statement {
-    /// Sends the batches of the result. It returns `Ok` only if it has sent all, or nobody listens.
-    pub(crate) async fn run(self, output: &mpsc::Sender<RecordBatch>) -> Result<()> {
+    /// Sends the batches of the result. It returns `Ok` only if it has sent all, or the output has stopped it.
+    pub(crate) async fn run(self, output: &mut Output<'_>) -> Result<()> {
         let Statement {
             program,
             mode,

@@ -8,6 +8,7 @@ mod held;
 mod keys;
 mod predicate;
 mod ranges;
+mod restart;
 mod snapshot;
 mod state_reads;
 mod states;
@@ -23,10 +24,11 @@ use futures::{StreamExt, TryStreamExt};
 use self::events::EventScan;
 pub(crate) use self::held::{ErasureWatch, Reads};
 use self::predicate::Predicate;
+pub(crate) use self::restart::{NewerStates, Restart, newer_states_error};
 pub(crate) use self::snapshot::{Connections, Snapshot, Warnings, fetch_projections, fix_position};
-pub(crate) use self::state_reads::StateReads;
+pub(crate) use self::state_reads::{StateReads, StateVersions};
 use self::states::StateScan;
-pub(crate) use self::states::StateUses;
+pub(crate) use self::states::{StateUses, copy_states};
 use self::streams::StreamScan;
 use super::Settings;
 use super::catalog::Class;
@@ -247,6 +249,14 @@ impl Scan {
             _ => 50_000,
         };
         all >> (2 * self.exact.len()).min(16)
+    }
+
+    pub(crate) fn reads_current_states(&self) -> bool {
+        matches!(&self.request, Request::States(scan) if scan.is_current())
+    }
+
+    pub(crate) fn reset_received(&self) {
+        self.received.store(0, Ordering::Relaxed);
     }
 
     pub(crate) fn received(&self) -> u64 {

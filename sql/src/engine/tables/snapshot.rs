@@ -6,7 +6,7 @@ use annals_client::scan::{ScanQuery, ScanSnapshot, Scanning};
 use annals_client::{Client, Place};
 use parking_lot::Mutex;
 
-use super::{Definition, Reads, StateReads, states};
+use super::{Definition, NewerStates, Reads, StateReads, states};
 use crate::engine::error::{Result, Warning, code};
 use crate::engine::functions::Context;
 use crate::engine::settings::{Consistency, Settings};
@@ -84,7 +84,8 @@ pub(crate) struct Snapshot {
     pub(crate) context: Context,
     pub(crate) warnings: Arc<Warnings>,
     pub(crate) reads: Arc<Reads>,
-    pub(crate) states: StateReads,
+    pub(crate) states: Arc<StateReads>,
+    pub(crate) newer_states: Mutex<NewerStates>,
     /// The most ranges of the log that one scan reads at once.
     pub(crate) ranges_max: usize,
 }
@@ -93,6 +94,33 @@ impl Snapshot {
     /// Returns a client whose requests wait until the node has the statement's position.
     pub(super) fn client(&self) -> Client {
         self.connection.at_least(self.latest)
+    }
+
+    /// Returns the same view for another run of the statement, which may read the states again.
+    pub(crate) fn for_next_attempt(&self) -> Snapshot {
+        self.states.forget_versions();
+        Snapshot {
+            connection: Arc::clone(&self.connection),
+            context: self.context.clone(),
+            warnings: Arc::clone(&self.warnings),
+            reads: Arc::clone(&self.reads),
+            states: Arc::clone(&self.states),
+            newer_states: Mutex::default(),
+            ..*self
+        }
+    }
+
+    /// Moves to the present state of a node that has at least this position.
+    pub(crate) async fn advance(&mut self, position: u64) -> Result<()> {
+        assert_eq!(
+            self.position, self.latest,
+            "annals.as_of has no current states"
+        );
+        self.fixed = present(&self.connection.at_least(position)).await?;
+        self.latest = self.fixed.position;
+        self.position = self.latest;
+        self.context.position = Some(self.latest);
+        Ok(())
     }
 
     /// Returns the position of a point in time. A time in the future means the statement's position.
@@ -127,7 +155,11 @@ pub(crate) async fn fix_position(connection: &Client, settings: &Settings) -> Re
     if let Some(position) = settings.min_position {
         client = client.at_least(position);
     }
-    let snapshot = probe(&client, None).await?.snapshot();
+    present(&client).await
+}
+
+async fn present(client: &Client) -> Result<ScanSnapshot> {
+    let snapshot = probe(client, None).await?.snapshot();
     snapshot.ok_or_else(|| annals_client::Error::Protocol("a scan has no snapshot").into())
 }
 

@@ -8,26 +8,73 @@ use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use annals_client::select::{Column, Condition, Operator, Row, Selecting, StateQuery, Value};
+use annals_client::select::{
+    Column, Condition, Operator, Row, Selecting, StateQuery, Summary, Value,
+};
+use datafusion_execution::memory_pool::{MemoryConsumer, MemoryPool, MemoryReservation};
 use parking_lot::Mutex;
 
+use super::Pages;
+use super::restart::KeptSelect;
 use crate::engine::error::{Error, Result, code};
 
-/// The memory for all copies of one statement, in bytes.
+/// The memory for all states that one statement keeps, in bytes.
 const COPIES_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// They get at most this fraction of the memory for statements. Its operators need the rest.
+const COPIES_MEMORY_DIVISOR: usize = 4;
+
+/// The part of the session's memory that holds states.
+pub(super) struct StateMemory {
+    reservation: Mutex<MemoryReservation>,
+    bytes_max: usize,
+}
+
+impl StateMemory {
+    /// Returns false if the memory is not available.
+    pub(super) fn reserve(&self, bytes: usize) -> bool {
+        let reservation = self.reservation.lock();
+        reservation.size() + bytes <= self.bytes_max && reservation.try_grow(bytes).is_ok()
+    }
+
+    fn release(&self, bytes: usize) {
+        self.reservation.lock().shrink(bytes);
+    }
+}
+
+/// The position and the digest of the current states that were read, by the name of the projection.
+pub(crate) type StateVersions = Mutex<HashMap<String, (u64, u64)>>;
 
 /// What a statement has read of each projection, by name.
-#[derive(Debug, Default)]
 pub(crate) struct StateReads {
     /// The id and the generation, of current and of past states.
     builds: Mutex<HashMap<String, (u32, u32)>>,
-    /// The position and the digest of the current states.
-    versions: Mutex<HashMap<String, (u64, u64)>>,
+    /// The statements of a `REPEATABLE READ` transaction share them.
+    versions: Arc<StateVersions>,
     /// `None` if the states could not be copied.
     copies: Mutex<HashMap<String, Option<Arc<StateCopy>>>>,
+    /// The selects that were newer than the position of an earlier attempt.
+    selects: Mutex<HashMap<String, KeptSelect>>,
+    pub(super) memory: StateMemory,
 }
 
 impl StateReads {
+    pub(crate) fn new(
+        pool: &Arc<dyn MemoryPool>,
+        pool_bytes: usize,
+        versions: Arc<StateVersions>,
+    ) -> Self {
+        StateReads {
+            builds: Mutex::default(),
+            versions,
+            copies: Mutex::default(),
+            selects: Mutex::default(),
+            memory: StateMemory {
+                reservation: Mutex::new(MemoryConsumer::new("states").register(pool)),
+                bytes_max: COPIES_BYTES_MAX.min(pool_bytes / COPIES_MEMORY_DIVISOR),
+            },
+        }
+    }
+
     /// Records a read. Fails if an earlier one saw another build, whose script may differ.
     pub(super) fn record_build(&self, name: &str, id: u32, generation: u32) -> Result<()> {
         let build = (id, generation);
@@ -50,9 +97,18 @@ impl StateReads {
         {
             return Ok(());
         }
-        let message = format!("projection \"{name}\" changed between two reads of the statement");
+        let message = format!("projection \"{name}\" changed between two reads");
         Err(Error::new(code::SERIALIZATION_FAILURE, message)
-            .with_hint("Try again, or read it once, in a WITH query."))
+            .with_hint("Try again, read it once in a WITH query, or add AS OF annals_position()."))
+    }
+
+    pub(super) fn forget_versions(&self) {
+        self.versions.lock().clear();
+    }
+
+    /// True if this attempt has read the current states, or if a copy would not help to do so.
+    pub(crate) fn has_read(&self, name: &str) -> bool {
+        self.has_tried_copy(name) || self.versions.lock().contains_key(name)
     }
 
     /// True if the statement has tried to copy the states.
@@ -65,16 +121,34 @@ impl StateReads {
     }
 
     pub(super) fn keep_copy(&self, name: &str, copy: Option<StateCopy>) {
+        if copy.is_some() {
+            self.selects.lock().remove(name);
+        }
         self.copies
             .lock()
             .insert(name.to_owned(), copy.map(Arc::new));
     }
 
-    /// Returns the memory that is left for copies.
-    pub(super) fn free_bytes(&self) -> usize {
-        let copies = self.copies.lock();
-        let used: usize = copies.values().flatten().map(|copy| copy.bytes).sum();
-        COPIES_BYTES_MAX.saturating_sub(used)
+    pub(super) fn keep_select(&self, name: &str, select: KeptSelect) {
+        self.selects.lock().insert(name.to_owned(), select);
+    }
+
+    pub(super) fn has_kept_select(&self, name: &str) -> bool {
+        self.selects.lock().contains_key(name)
+    }
+
+    /// True if a kept select still occupies its connection.
+    pub(crate) fn has_open_select(&self) -> bool {
+        self.selects.lock().values().any(KeptSelect::is_open)
+    }
+
+    pub(super) fn replay_select(
+        &self,
+        name: &str,
+        query: &StateQuery,
+        indexes: &[usize],
+    ) -> Option<(Summary, Pages)> {
+        self.selects.lock().get_mut(name)?.replay(query, indexes)
     }
 }
 
@@ -83,29 +157,37 @@ impl StateReads {
 pub(super) struct StateCopy {
     pub(super) columns: Vec<Column>,
     pub(super) rows: Vec<Row>,
-    bytes: usize,
+    /// The position up to which the states reflect the log.
+    pub(super) as_of: u64,
     /// The rows in the order of each column, and last of `partition`. The first lookup sorts them.
     indexes: Vec<OnceLock<Vec<usize>>>,
 }
 
 impl StateCopy {
-    fn new(columns: Vec<Column>) -> Self {
+    fn new(columns: Vec<Column>, as_of: u64) -> Self {
         StateCopy {
             indexes: vec![OnceLock::new(); columns.len() + 1],
             columns,
             rows: Vec::new(),
-            bytes: 0,
+            as_of,
         }
     }
 
-    /// Reads all rows of a select. Returns `None` if they need more memory than `bytes_max`.
-    pub(super) async fn read(selecting: &mut Selecting, bytes_max: usize) -> Result<Option<Self>> {
-        let mut copy = StateCopy::new(selecting.summary().columns.clone());
+    /// Reads all rows of a select. Returns `None` if they need more memory than is available.
+    pub(super) async fn read(
+        selecting: &mut Selecting,
+        memory: &StateMemory,
+    ) -> Result<Option<Self>> {
+        let summary = selecting.summary();
+        let mut copy = StateCopy::new(summary.columns.clone(), summary.as_of);
+        let mut reserved = 0;
         while let Some(rows) = selecting.next().await? {
-            copy.bytes += rows.iter().map(memory_bytes).sum::<usize>();
-            if copy.bytes > bytes_max {
+            let bytes = rows.iter().map(memory_bytes).sum();
+            if !memory.reserve(bytes) {
+                memory.release(reserved);
                 return Ok(None);
             }
+            reserved += bytes;
             copy.rows.extend(rows);
         }
         Ok(Some(copy))
@@ -261,11 +343,28 @@ impl<'a> Key<'a> {
 
 #[cfg(test)]
 mod tests {
+    use datafusion_execution::memory_pool::FairSpillPool;
+
     use super::*;
+
+    fn pool() -> Arc<dyn MemoryPool> {
+        Arc::new(FairSpillPool::new(1000))
+    }
+
+    #[test]
+    fn kept_states_take_a_part_of_the_memory_until_the_statement_ends() {
+        let pool = pool();
+        let reads = StateReads::new(&pool, 1000, Arc::default());
+        assert!(reads.memory.reserve(200));
+        assert!(!reads.memory.reserve(200));
+        assert_eq!(pool.reserved(), 200);
+        drop(reads);
+        assert_eq!(pool.reserved(), 0);
+    }
 
     #[test]
     fn a_statement_does_not_read_two_builds_of_a_projection() {
-        let reads = StateReads::default();
+        let reads = StateReads::new(&pool(), 1000, Arc::default());
         assert!(reads.record_build("orders", 1, 1).is_ok());
         assert!(reads.record_build("carts", 2, 2).is_ok());
         assert!(reads.record_build("orders", 1, 1).is_ok());
@@ -279,7 +378,7 @@ mod tests {
 
     #[test]
     fn a_statement_does_not_read_two_versions_of_the_states() {
-        let reads = StateReads::default();
+        let reads = StateReads::new(&pool(), 1000, Arc::default());
         assert!(reads.record_version("orders", 10, 7).is_ok());
         assert!(reads.record_version("orders", 10, 7).is_ok());
         assert!(reads.record_version("orders", 11, 7).is_err());
@@ -288,10 +387,11 @@ mod tests {
 
     #[test]
     fn an_equality_examines_only_the_copied_rows_that_satisfy_it() {
-        let mut copy = StateCopy::new(vec![Column {
+        let column = Column {
             name: "gate".to_owned(),
             ..Column::default()
-        }]);
+        };
+        let mut copy = StateCopy::new(vec![column], 0);
         for (partition, gate) in [
             ("a", Value::BigInt(2)),
             ("b", Value::Null),
