@@ -103,3 +103,14 @@ SELECT 1 FROM generate_series(1, 5) k WINDOW w AS (ORDER BY sum(k));
 -- Forms next to those that are syntax errors.
 SELECT public.events.position AS fetch FROM events ORDER BY 1 OFFSET 1 ROW FETCH NEXT 2 ROWS ONLY;
 SELECT substring(CASE WHEN 1 IS DISTINCT FROM 2 THEN 'abc' END, 2, 1), substring('abc' FOR 2) FETCH FIRST ROW ONLY;
+
+-- Only the first 63 bytes of an identifier count
+SELECT 1 AS nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnab, 2 AS "nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnë";
+SELECT (SELECT nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnax
+          FROM (SELECT 1 AS nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnay) i)
+  FROM (SELECT 2 AS nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnax) o;
+SELECT (SELECT nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnax.c
+          FROM (SELECT 1 AS c) nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnay)
+  FROM (SELECT 2 AS c) nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnax;
+WITH nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnax AS (SELECT 1 AS c)
+SELECT to_json(nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnaz) FROM nnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnnay;

@@ -16,6 +16,7 @@ use crate::engine::functions::{Body, Function, record};
 use crate::engine::plan::{ColumnId, Comparison, Expr, JoinKind, Node, Op, Plan, StepKind};
 use crate::engine::tables::{Definition, Scan};
 use crate::engine::types::Type;
+use crate::engine::types::system::truncate_name;
 
 /// A part of a `FROM` clause.
 pub(crate) struct Source {
@@ -464,7 +465,8 @@ impl Binder<'_> {
         alias: Option<&ast::TableAlias>,
     ) -> Result<Source> {
         let path = path_of(name)?;
-        let is_named = |query: &NamedQuery| matches!(&path[..], [name] if *name == query.name);
+        let is_named =
+            |query: &NamedQuery| matches!(&path[..], [name] if truncate_name(name) == query.name);
         match self.named_queries.iter().rposition(is_named) {
             Some(_) if as_of.is_some() => Err(Error::unsupported("AS OF on a WITH query")),
             Some(index) => self.named_source(index, alias),

@@ -38,6 +38,7 @@ use super::parse::{keywords, too_complex};
 use super::plan::{ColumnId, Expr, Plan, Program, Step};
 use super::tables::{Definition, StateUses};
 use super::types::Type;
+use super::types::system::truncate_name;
 
 /// The depth of expressions and queries. The code that optimizes and runs them is recursive.
 const DEPTH_MAX: usize = 400;
@@ -249,8 +250,13 @@ impl<'a> Binder<'a> {
     }
 }
 
-/// Returns an identifier as PostgreSQL reads it.
+/// Returns an identifier as PostgreSQL reads it, which ignores all but the first 63 bytes.
 fn name_of(identifier: &ast::Ident) -> Result<String> {
+    Ok(truncate_name(&full_name_of(identifier)?).to_owned())
+}
+
+/// Like [`name_of`], for a place that can name a projection. Those can have longer names.
+fn full_name_of(identifier: &ast::Ident) -> Result<String> {
     let ast::Ident {
         value,
         quote_style,
@@ -279,8 +285,9 @@ fn without_brackets(mut expr: &ast::Expr) -> &ast::Expr {
 }
 
 fn path_of(name: &ast::ObjectName) -> Result<Vec<String>> {
-    let part =
-        |part: &ast::ObjectNamePart| name_of(part.as_ident().ok_or_else(|| syntax_error(part))?);
+    let part = |part: &ast::ObjectNamePart| {
+        full_name_of(part.as_ident().ok_or_else(|| syntax_error(part))?)
+    };
     name.0.iter().map(part).collect()
 }
 

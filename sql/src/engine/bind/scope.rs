@@ -2,9 +2,10 @@
 
 use sqlparser::ast;
 
-use super::{Binder, Field, name_of};
+use super::{Binder, Field, full_name_of};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::plan::{Expr, JoinKind};
+use crate::engine::types::system::truncate_name;
 
 /// The names that a `FROM` clause introduces.
 #[derive(Clone, Debug, Default)]
@@ -29,10 +30,18 @@ pub(crate) struct ScopeTable {
 }
 
 impl ScopeTable {
+    /// An alias has been truncated, but the name of a projection has not.
+    fn has_name(&self, written: &str) -> bool {
+        match self.schema {
+            Some(_) => self.name == written,
+            None => self.name == truncate_name(written),
+        }
+    }
+
     fn has_path(&self, path: &[String], database: &str) -> bool {
         match path {
-            [name] => self.name == *name,
-            [schema, name] => self.name == *name && self.schema.as_ref() == Some(schema),
+            [name] => self.has_name(name),
+            [schema, name] => self.has_name(name) && self.schema.as_ref() == Some(schema),
             [first, _, _] => first == database && self.has_path(&path[1..], database),
             _ => false,
         }
@@ -125,12 +134,12 @@ impl Binder<'_> {
 
     /// Returns the columns of a table if a name stands for its whole row.
     pub(super) fn whole_row(&self, name: &ast::Ident) -> Result<Option<Vec<Field>>> {
-        let name = name_of(name)?;
+        let name = full_name_of(name)?;
         let is_column = self
             .scopes
             .iter()
             .flat_map(|scope| &scope.fields)
-            .any(|field| field.name == name);
+            .any(|field| field.name == truncate_name(&name));
         match self.scope_table(&[name]) {
             Ok(table)
                 if !is_column
@@ -147,9 +156,10 @@ impl Binder<'_> {
     pub(super) fn column(&self, identifiers: &[ast::Ident]) -> Result<Expr> {
         let path = identifiers
             .iter()
-            .map(name_of)
+            .map(full_name_of)
             .collect::<Result<Vec<_>>>()?;
         let (name, qualifier) = path.split_last().expect("a name has a part");
+        let name = truncate_name(name);
         if !qualifier.is_empty() {
             let fields = &self.scope_table(qualifier)?.fields;
             let index = find(fields, name)?.ok_or_else(|| undefined_column(&path.join(".")))?;

@@ -14,6 +14,11 @@ use crate::engine::error::{Error, Result};
 /// The length of a `name` in bytes.
 const NAME_BYTES_MAX: usize = 63;
 
+/// Returns as much of a string as PostgreSQL keeps of an identifier or a `name`.
+pub(crate) fn truncate_name(name: &str) -> &str {
+    &name[..name.floor_char_boundary(NAME_BYTES_MAX)]
+}
+
 /// A type of the catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum System {
@@ -119,7 +124,7 @@ impl System {
         let parse_as = |text, ty| cast::parse(text, ty, Zone::default());
         let string = match self {
             System::Varchar => text,
-            System::Name => &text[..text.floor_char_boundary(NAME_BYTES_MAX)],
+            System::Name => truncate_name(text),
             System::Character if text.chars().count() == 1 && text != " " => text,
             // A backslash would start an octal number.
             System::Char if text.is_ascii() && !text.starts_with('\\') => {
