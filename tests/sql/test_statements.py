@@ -110,6 +110,7 @@ TWO_ORDERS = "(VALUES ('order-5'), ('order-9'), (NULL)) v(k)"
         ("(VALUES ('c1'), ('c2')) v(k) JOIN events e ON e.correlation_id = k", "correlation_id"),
         ("(VALUES ('order:2'), ('order:3')) v(k) JOIN events e ON k = ANY (e.tags)", "tags"),
         ("(VALUES ('order:2')) v(k) JOIN events e ON e.tags @> ARRAY[k]", "tags"),
+        ("(VALUES ('order:2')) v(k) JOIN events e ON e.tags && ARRAY[k]", "tags"),
         (f"events WHERE EXISTS (SELECT FROM {TWO_ORDERS} WHERE k = stream)", "stream"),
         ("events WHERE EXISTS (SELECT FROM unnest('{c1,c2}'::text[]) k WHERE k = correlation_id)", "correlation_id"),
         (f"events WHERE stream IN (SELECT k FROM {TWO_ORDERS} WHERE k <> type)", "stream"),
@@ -143,6 +144,23 @@ def test_states_joined_with_their_events_read_only_those_streams(db):
     assert rows_received(db, f"SELECT * FROM flights, LATERAL ({latest}) e WHERE gate = 'A1'") == 2 * states
     scalar = latest.replace("*", "data->>'status'")
     assert rows_received(db, f"SELECT ({scalar}) FROM flights WHERE gate = 'A1'") == 2 * states < states + events
+
+
+@pytest.mark.parametrize(
+    ("source", "count"),
+    [
+        ("v JOIN e ON k = ANY (tags)", 39_999),
+        ("e LEFT JOIN v ON tags @> ARRAY[k]", 39_999),
+        ("e JOIN e AS other ON e.tags && other.tags", 59_998),
+        ("v WHERE EXISTS (SELECT FROM e WHERE k = ANY (tags))", 20_000),
+        ("e WHERE NOT EXISTS (SELECT FROM v WHERE ARRAY[k + 9] <@ tags)", 8),
+    ],
+)
+def test_a_join_on_elements_does_not_test_all_pairs(db, source, count):
+    # Testing 400 million pairs would take minutes.
+    db.execute("SET statement_timeout = '20s'")
+    tables = "v AS (SELECT generate_series(1, 20000) AS k), e AS (SELECT ARRAY[k, k + 1, k] AS tags FROM v)"
+    assert rows(db, f"WITH {tables} SELECT count(*) FROM {source}") == [(count,)]
 
 
 def test_a_lateral_subquery_runs_once_for_each_value(db):
@@ -203,6 +221,17 @@ def test_a_projection_whose_name_is_taken_is_in_the_schema_projections(single, c
     append(client, "streams-1", {"value": 7})
     assert rows(db, "SELECT partition, value FROM projections.streams") == [("streams-1", 7)]
     assert rows(db, "SELECT events FROM streams WHERE stream = 'streams-1'") == [(1,)]
+
+
+def test_the_name_of_a_projection_is_not_truncated(single, client, db):
+    short = "n" * 63
+    long = short + "x"
+    for value, name in enumerate([short, long]):
+        create_counters(single, name)
+        append(client, f"{name}-1", {"value": value})
+    assert rows(db, f"SELECT value FROM {short}") == [(0,)]
+    assert rows(db, f"SELECT {long}.value FROM {long}") == [(1,)]
+    assert sqlstate(db, f"SELECT value FROM {short}y") == "42P01"
 
 
 def test_past_states_and_events_equal_those_of_a_shorter_log(db, postgres):

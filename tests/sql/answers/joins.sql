@@ -90,3 +90,58 @@ SELECT k, (SELECT position FROM events WHERE stream = k ORDER BY revision DESC L
 
 -- The outer row of a subquery keeps its exact values
 SELECT k, r, (SELECT k), EXISTS (SELECT 1 WHERE r = 0) FROM (VALUES ('-0'::float8, '-0'::real), (0, 0), (NULL, NULL)) v(k, r);
+
+-- Joins on the elements of arrays, with NULL, empty arrays and repeated elements. Either side can be the smaller one.
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  JOIN (VALUES (1, 'a'), (1, 'a'), (4, 'b'), (2, NULL), (5, 'z')) v(j, k) ON k = ANY (x);
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  LEFT JOIN (VALUES (1, 'a'), (1, 'a'), (4, 'b'), (2, NULL), (5, 'z')) v(j, k) ON k = ANY (x);
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  LEFT JOIN (VALUES (1, 'a'), (1, 'a'), (4, 'b'), (2, NULL), (5, 'z'), (6, 'y'), (7, 'b')) v(j, k) ON k = ANY (x);
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  RIGHT JOIN (VALUES (1, 'a'), (1, 'a'), (4, 'b'), (2, NULL), (5, 'z')) v(j, k) ON k = ANY (x);
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  RIGHT JOIN (VALUES (1, 'a'), (1, 'a'), (4, 'b'), (2, NULL), (5, 'z'), (6, 'y'), (7, 'b')) v(j, k) ON k = ANY (x);
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  FULL JOIN (VALUES (1, 'a'), (1, 'a'), (4, 'b'), (2, NULL), (5, 'z')) v(j, k) ON i = j AND k = ANY (x);
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  LEFT JOIN (VALUES (1, '{b,a,b}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL}'), (5, '{b,NULL}'), (6, '{b,z}'), (7, '{b}')) b(j, y) ON x && y;
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  LEFT JOIN (VALUES (1, '{b,a,b}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL}'), (5, '{b,NULL}'), (6, '{b,z}'), (7, '{b}')) b(j, y) ON x @> y;
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  LEFT JOIN (VALUES (1, '{b,a,b}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL}'), (5, '{b,NULL}'), (6, '{b,z}'), (7, '{b}')) b(j, y) ON x <@ y;
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  LEFT JOIN (VALUES (1, '{b,a,b}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL}'), (5, '{b,NULL}'), (6, '{b,z}'), (7, '{b}')) b(j, y) ON x @> y AND i = j;
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  LEFT JOIN (VALUES (1, '{b,a,b}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL}'), (5, '{b,NULL}'), (6, '{b,z}'), (7, '{b}')) b(j, y) ON x && y AND i < j;
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  WHERE EXISTS (SELECT FROM (VALUES (1, 'a'), (1, 'a'), (4, 'b'), (2, NULL), (5, 'z')) v(j, k) WHERE k = ANY (x));
+SELECT *
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x)
+  WHERE NOT EXISTS (SELECT FROM (VALUES (1, 'a'), (1, 'a'), (4, 'b'), (2, NULL), (5, 'z')) v(j, k) WHERE k = ANY (x));
+SELECT *, ARRAY(SELECT j FROM (VALUES (1, '{b,a,b}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL}'), (5, '{b,NULL}'), (6, '{b,z}'), (7, '{b}')) b(j, y) WHERE x && y ORDER BY j)
+  FROM (VALUES (1, '{a,b,a}'::text[]), (2, '{}'), (3, NULL), (4, '{NULL,b}'), (5, '{c}'), (1, '{b,a}')) a(i, x);
+SELECT * FROM (VALUES (1.0), (2.5)) v(n) JOIN (VALUES (ARRAY[1.00, 1, 3])) a(x) ON n = ANY (x);
+SELECT * FROM (VALUES (1), (2), (3)) v(n) JOIN (VALUES (1, 1), (2, 3), (NULL, 1)) u(p, q) ON n IN (p, q);
+SELECT * FROM (SELECT 'a'::text WHERE false) v(k) RIGHT JOIN (VALUES ('{a}'::text[])) a(x) ON k = ANY (x);
+SELECT count(*), sum(a.position * b.position) FROM events a JOIN events b ON a.tags && b.tags;
+SELECT k, count(position) FROM (VALUES ('order:2'), ('user:ann'), ('none')) v(k) LEFT JOIN events ON tags && ARRAY[k] GROUP BY k;
+SELECT k, (SELECT count(*) FROM events WHERE ARRAY[k, 'user:ann'] <@ tags) FROM (VALUES ('order:2'), ('order:3'), (NULL)) v(k);
+
+-- Keys that cannot be computed for rows that have no match anyway
+SELECT k, (SELECT count(*) FROM (VALUES (1, '1'), (3, 'x')) u(j, s) WHERE j = k AND s::int = k) FROM (VALUES (1), (2)) t(k);
+SELECT k, (SELECT count(*) FROM (VALUES (1, 1), (3, 0), (4, 0)) u(j, d) WHERE j < k AND 2 / d = k) FROM (VALUES (1), (2)) t(k);
+SELECT * FROM (SELECT g FROM generate_series(1, 0) g) e JOIN (VALUES ('1'), ('x'), ('y'), ('z'), ('w')) u(s) ON s::int = g;
+SELECT * FROM (VALUES (1, '1'), (2, '5'), (3, NULL)) u(j, s) FULL JOIN (VALUES (1), (1), (2), (NULL)) t(k) ON s::int = k;

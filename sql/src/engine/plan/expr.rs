@@ -322,6 +322,14 @@ impl Expr {
         self.walk().any(|expr| expr.op.may_fail())
     }
 
+    /// Like [`Expr::may_fail`], but allows the operators with which keys are commonly made.
+    pub(crate) fn may_reject_values(&self) -> bool {
+        self.walk().any(|inner| match inner.op {
+            Op::Call(function) if matches!(function.name, "->" | "->>" | "||") => false,
+            _ => inner.op.may_fail(),
+        })
+    }
+
     /// Replaces each of the `old` columns by the one at the same place in `new`.
     pub(super) fn rename(&mut self, old: &[ColumnId], new: &[ColumnId]) {
         if let Some(place) = old.iter().position(|id| self.as_column() == Some(*id)) {

@@ -52,7 +52,7 @@ fn common_to_branches(condition: &Expr) -> Vec<Expr> {
     }
 
     // Within its branches, a condition that can fail may be protected by the ones before it.
-    common.retain(|candidate| !candidate.is_volatile() && !may_reject_values(candidate));
+    common.retain(|candidate| !candidate.is_volatile() && !candidate.may_reject_values());
     common
 }
 
@@ -63,14 +63,6 @@ fn implied_by(condition: &Expr) -> Vec<Expr> {
         Op::Or => common_to_branches(condition),
         _ => vec![condition.clone()],
     }
-}
-
-/// Like [`Expr::may_fail`], but allows the operators with which keys are commonly made.
-fn may_reject_values(expr: &Expr) -> bool {
-    expr.walk().any(|inner| match inner.op {
-        Op::Call(function) if matches!(function.name, "->" | "->>" | "||") => false,
-        _ => inner.op.may_fail(),
-    })
 }
 
 fn is_same(one: &Expr, other: &Expr) -> bool {

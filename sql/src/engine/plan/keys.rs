@@ -54,12 +54,26 @@ impl<'a> KeyCondition<'a> {
     }
 }
 
-/// Recognizes `element = ANY (array)` and `array @> ARRAY[element, ...]`.
+/// Returns the array and the element of a condition that holds only if the one contains the other.
 fn array_and_element(condition: &Expr) -> Option<(&Expr, &Expr)> {
     match (&condition.op, &condition.args[..]) {
         (op, [element, array]) if *op == EQUALS_ANY => Some((array, element)),
-        (Op::Call(function), [array, list]) if function.name == "@>" && list.op == Op::Array => {
-            Some((array, list.args.first()?))
+        (Op::Call(function), [list, array] | [array, list]) if list.op == Op::Array => {
+            let is_list_first = std::ptr::eq(list, &condition.args[0]);
+            Some((
+                array,
+                required_element(function.name, &list.args, is_list_first)?,
+            ))
+        }
+        _ => None,
+    }
+}
+
+/// Returns an element of `ARRAY[...]` that the other operand of an array operator must contain.
+fn required_element<'e>(operator: &str, list: &'e [Expr], is_list_first: bool) -> Option<&'e Expr> {
+    match (operator, is_list_first, list) {
+        ("@>", false, [element, ..]) | ("<@", true, [element, ..]) | ("&&", _, [element]) => {
+            Some(element)
         }
         _ => None,
     }

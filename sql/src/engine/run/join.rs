@@ -1,4 +1,4 @@
-//! Joins and correlated subqueries, on DataFusion's hash and nested loop joins.
+//! Joins and correlated subqueries, on DataFusion's hash and nested loop joins or on [our own](super::lookup_join).
 //!
 //! One side is kept in memory. It is read completely before the other one starts.
 
@@ -17,29 +17,28 @@ use datafusion_physical_plan::joins::{HashJoinExec, NestedLoopJoinExec, Partitio
 use futures::{StreamExt, TryStreamExt};
 
 use super::flow::{Flow, Layout};
+use super::join_keys::JoinKeys;
 use super::{Runner, and_used};
 use crate::engine::error::Result;
 use crate::engine::functions::aggregate::Fold;
-use crate::engine::plan::{
-    ColumnId, ColumnSet, Comparison, Direction, Expr, JoinKind, Node, Op, Plan,
-};
+use crate::engine::plan::{ColumnId, ColumnSet, Direction, Expr, JoinKind, Node, Op, Plan};
 use crate::engine::types::Type;
 
-/// Returns the two sides of `left = right`, if each uses the columns of one input.
-fn equality(condition: &Expr, left: &Layout, right: &Layout) -> Option<(Expr, Expr)> {
-    let is_of = |expr: &Expr, layout: &Layout| {
-        let columns = expr.columns();
-        !columns.is_empty()
-            && !expr.is_volatile()
-            && columns.iter().all(|id| layout.columns.contains(id))
-    };
-    match (&condition.op, &condition.args[..]) {
-        (Op::Compare(Comparison::Equal), [one, other] | [other, one])
-            if is_of(one, left) && is_of(other, right) =>
-        {
-            Some((one.clone().keyed(), other.clone().keyed()))
-        }
-        _ => None,
+/// Returns the kind of a join whose inputs are exchanged.
+fn mirrored(kind: JoinKind) -> JoinKind {
+    match kind {
+        JoinKind::Left => JoinKind::Right,
+        JoinKind::Right => JoinKind::Left,
+        JoinKind::Inner | JoinKind::Full => kind,
+    }
+}
+
+fn join_type(kind: JoinKind) -> JoinType {
+    match kind {
+        JoinKind::Inner => JoinType::Inner,
+        JoinKind::Left => JoinType::Left,
+        JoinKind::Right => JoinType::Right,
+        JoinKind::Full => JoinType::Full,
     }
 }
 
@@ -64,28 +63,37 @@ impl Runner {
         conditions: &[Expr],
         plan: &Plan,
     ) -> Result<Flow> {
-        // DataFusion keeps its left input in memory.
-        let swaps = plan.kept_side() == 1;
-        let (kept, streamed) = if swaps { (right, left) } else { (left, right) };
-        let join_type = match (kind, swaps) {
-            (JoinKind::Inner, _) => JoinType::Inner,
-            (JoinKind::Full, _) => JoinType::Full,
-            (JoinKind::Left, false) | (JoinKind::Right, true) => JoinType::Left,
-            (JoinKind::Right, false) | (JoinKind::Left, true) => JoinType::Right,
+        // All operators keep their left input in memory.
+        let (kept, streamed, kind) = match plan.kept_side() {
+            0 => (left, right, kind),
+            _ => (right, left, mirrored(kind)),
         };
 
-        let mut equalities = Vec::new();
-        let mut others = Vec::new();
-        for condition in conditions {
-            match equality(condition, &kept.layout, &streamed.layout) {
-                Some(sides) => equalities.push(sides),
-                None => others.push(condition.clone()),
-            }
+        // Conditions that cannot fail come first, because they may protect the others.
+        let mut conditions = conditions.to_vec();
+        conditions.sort_by_key(Expr::may_fail);
+
+        let keys = JoinKeys::of(&conditions, [&kept.layout, &streamed.layout]);
+        if keys.are_plain() {
+            return self.plain_join(kept, streamed, join_type(kind), keys);
         }
-        let (kept_keys, streamed_keys): (Vec<_>, Vec<_>) = equalities.into_iter().unzip();
-        let (kept, kept_keys) = self.materialize(self.with_a_column(kept), kept_keys);
-        let (streamed, streamed_keys) =
-            self.materialize(self.with_a_column(streamed), streamed_keys);
+        Ok(self.lookup_join(kept, streamed, kind, conditions, keys))
+    }
+
+    /// Runs DataFusion's hash join, or its nested loop join if there are no keys.
+    fn plain_join(
+        self: &Arc<Self>,
+        kept: Flow,
+        streamed: Flow,
+        join_type: JoinType,
+        keys: JoinKeys,
+    ) -> Result<Flow> {
+        let JoinKeys {
+            equalities, others, ..
+        } = keys;
+        let operands = |side: usize| equalities.iter().map(move |it| it[side].clone().keyed());
+        let (kept, kept_keys) = self.materialize(self.with_a_column(kept), operands(0));
+        let (streamed, streamed_keys) = self.materialize(self.with_a_column(streamed), operands(1));
         let mut keys = Vec::new();
         for (kept_key, streamed_key) in kept_keys.iter().zip(&streamed_keys) {
             keys.push((
