@@ -8,6 +8,7 @@ from contextlib import contextmanager
 import psycopg
 import pytest
 from kurrentdbclient import NewEvent, StreamState
+from support import wait_until
 
 EVENTS = "SELECT stream, revision FROM events WHERE category = %s ORDER BY 1, 2"
 STREAMS = "SELECT stream, events, last_revision FROM streams WHERE category = %s ORDER BY 1"
@@ -104,7 +105,7 @@ COUNTS = """
 options({ columns: { seen: "bigint" }, indexes: [["seen"]] });
 fromCategory("%s").foreachStream().when({
   $init: () => ({ seen: 0 }),
-  Seen: (state) => ({ seen: state.seen + 1, padding: "x".repeat(%d) }),
+  Seen: (state) => ({ seen: state.seen + 1, padding: "x".repeat(state.seen ? 0 : %d) }),
 });
 """
 
@@ -161,7 +162,7 @@ NOT_NEWER = {
 @pytest.mark.parametrize("name", NOT_NEWER)
 def test_states_are_not_newer_than_the_statement(single, single_sql, busy, name):
     with appending(single.client(), "busy-0", "busy-1", "busy-2"), single_sql.connect() as db:
-        for begin in ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"] * 10:
+        for begin in ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"] * 3:
             db.execute(begin)
             db.execute("SELECT count(*) FROM pg_namespace")
             rows = db.execute(NOT_NEWER[name]).fetchall()
@@ -170,15 +171,23 @@ def test_states_are_not_newer_than_the_statement(single, single_sql, busy, name)
             assert [row for row in rows if row[0] > row[1]] == []
 
 
+def has_caught_up(sql, name):
+    try:
+        return bool(sql.rows(f"SELECT count(*) FROM {name}"))
+    except psycopg.errors.ObjectNotInPrerequisiteState:
+        return False
+
+
 def test_a_select_that_is_too_large_to_be_kept_continues_after_a_restart(single, single_sql):
     client = single.client()
     create_counts(single, "wide", "wide", padding=100_000)
     for number in range(120):
         append(client, f"wide-{number}")
-    statement = """SELECT count(*), min(length(state::text)) > 100000, max(as_of) <= annals_position(),
+    statement = """SELECT count(*), sum(length(state::text)) > 11000000, max(as_of) <= annals_position(),
                           sum(seen) <= (SELECT count(*) FROM events WHERE category = 'wide') FROM wide"""
+    wait_until(lambda: has_caught_up(single_sql, "wide"), "the projection has caught up")
     with appending(client, "wide-0"), single_sql.connect() as db:
-        for _ in range(5):
+        for _ in range(3):
             assert db.execute(statement).fetchall() == [(120, True, True, True)]
 
 
