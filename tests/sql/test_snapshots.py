@@ -208,7 +208,7 @@ def test_a_transaction_that_has_used_its_position_does_not_read_newer_states(sin
 
 def test_a_transaction_fails_if_it_loses_a_system_stream(cluster, sql):
     admin = cluster.client()
-    password = "a password for the test"
+    password = "a-password-for-the-test"
     for login in ("loser", "stranger"):
         cluster.annals("user", "create", login, "--password-stdin", stdin=password)
     create_counts(cluster, "lost", "lost")
