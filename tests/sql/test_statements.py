@@ -232,6 +232,8 @@ def test_the_name_of_a_projection_is_not_truncated(single, client, db):
     assert rows(db, f"SELECT value FROM {short}") == [(0,)]
     assert rows(db, f"SELECT {long}.value FROM {long}") == [(1,)]
     assert sqlstate(db, f"SELECT value FROM {short}y") == "42P01"
+    assert sqlstate(db, f"WITH {short}y AS (SELECT 99 AS value) SELECT value FROM {long}") == "42P09"
+    assert sqlstate(db, f"SELECT (SELECT {long}.value FROM (SELECT 99 AS value) {short}y) FROM {long}") == "42P09"
 
 
 def test_past_states_and_events_equal_those_of_a_shorter_log(db, postgres):

@@ -54,6 +54,7 @@ pub(crate) mod code {
     pub(crate) const UNDEFINED_TABLE: &str = "42P01";
     pub(crate) const UNDEFINED_PARAMETER: &str = "42P02";
     pub(crate) const AMBIGUOUS_PARAMETER: &str = "42P08";
+    pub(crate) const AMBIGUOUS_ALIAS: &str = "42P09";
     pub(crate) const INVALID_COLUMN_REFERENCE: &str = "42P10";
     pub(crate) const INVALID_RECURSION: &str = "42P19";
     pub(crate) const WINDOWING_ERROR: &str = "42P20";

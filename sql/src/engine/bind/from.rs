@@ -6,7 +6,7 @@ use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
 use super::attach::has_correlated;
 use super::expr::{Special, forbid};
-use super::scope::{self, Scope};
+use super::scope::{self, Scope, ambiguous_long_name};
 use super::{
     Binder, Field, NamedQuery, builtin_name, name_of, path_of, syntax_error, unreserved_name,
     unsupported,
@@ -467,7 +467,15 @@ impl Binder<'_> {
         let path = path_of(name)?;
         let is_named =
             |query: &NamedQuery| matches!(&path[..], [name] if truncate_name(name) == query.name);
-        match self.named_queries.iter().rposition(is_named) {
+        let named = self.named_queries.iter().rposition(is_named);
+        if let [name] = &path[..]
+            && named.is_some()
+            && truncate_name(name) != name
+            && self.definition(&path).is_ok()
+        {
+            return Err(ambiguous_long_name(name));
+        }
+        match named {
             Some(_) if as_of.is_some() => Err(Error::unsupported("AS OF on a WITH query")),
             Some(index) => self.named_source(index, alias),
             None => self.table_source(&path, as_of, alias),

@@ -29,6 +29,14 @@ pub(crate) struct ScopeTable {
     pub(crate) is_padded: bool,
 }
 
+/// Returns the error for the name of a projection whose first 63 bytes are also an alias or a `WITH` query.
+pub(super) fn ambiguous_long_name(name: &str) -> Error {
+    let message = format!(
+        "table reference \"{name}\" is ambiguous, because another name starts with the same 63 bytes"
+    );
+    Error::new(code::AMBIGUOUS_ALIAS, message)
+}
+
 impl ScopeTable {
     /// An alias has been truncated, but the name of a projection has not.
     fn has_name(&self, written: &str) -> bool {
@@ -122,8 +130,16 @@ impl Binder<'_> {
 
     /// Finds a table by its name or alias, which may follow the name of a schema.
     pub(super) fn scope_table(&self, path: &[String]) -> Result<&ScopeTable> {
-        let mut tables = self.scopes.iter().rev().flat_map(|scope| &scope.tables);
-        let found = tables.find(|table| table.has_path(path, &self.settings.database));
+        let tables = self.scopes.iter().rev().flat_map(|scope| &scope.tables);
+        let mut matching = tables.filter(|table| table.has_path(path, &self.settings.database));
+        let found = matching.next();
+        if let Some(innermost) = found
+            && let Some(other) = matching.find(|table| table.name != innermost.name)
+        {
+            return Err(ambiguous_long_name(
+                other.name.as_str().max(&innermost.name),
+            ));
+        }
         found.ok_or_else(|| {
             Error::new(
                 code::UNDEFINED_TABLE,
