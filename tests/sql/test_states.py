@@ -96,8 +96,8 @@ def test_past_states_leave_out_a_failed_event_once_it_is_skipped(single, single_
 @pytest.mark.parametrize("on_error", ["skip", "isolate", "stop"])
 def test_past_states_leave_out_a_skipped_event_that_would_now_succeed(single, single_sql, client, on_error):
     name = f"odd_{on_error}"
-    append(client, f"{name}-1", "Add", "Odd", "Add")
     single.annals("projection", "create", name, "--file", "-", stdin=FAILS_ONLY_LIVE % (on_error, name))
+    append(client, f"{name}-1", "Add", "Odd", "Add")
     past = f"SELECT total FROM {name} AS OF now()"
     if on_error != "skip":
         wait_until(lambda: "is blocked" in answer(single_sql, past)[1], "the event has failed")
@@ -138,6 +138,30 @@ def test_past_states_from_before_a_rebuild_have_a_warning(single, single_sql, cl
     wait_for_totals(single_sql, "rebuilt", 100)
     assert "rebuilt or reset" in answer(single_sql, f"SELECT total FROM rebuilt AS OF {before}")[1]
     assert answer(single_sql, "SELECT total FROM rebuilt AS OF annals_position()") == ([(100,)], "")
+
+
+def test_past_states_from_before_a_projection_was_created_again_have_a_warning(single, single_sql, client):
+    create(single, "twice")
+    before = append(client, "twice-1", "Add")
+    single.annals("projection", "delete", "twice", "--yes")
+    create(single, "twice")
+    assert "created again" in answer(single_sql, f"SELECT total FROM twice AS OF {before}")[1]
+    assert answer(single_sql, "SELECT total FROM twice AS OF annals_position()") == ([(1,)], "")
+
+
+def test_past_states_of_a_pause_that_ended_with_an_update_have_a_warning(single, single_sql, client):
+    create(single, "paused")
+    before = append(client, "paused-1", "Add")
+    wait_for_totals(single_sql, "paused", 1)
+    single.annals("projection", "pause", "paused")
+    during = append(client, "paused-1", "Add")
+    single.annals("projection", "update", "paused", "--file", "-", stdin=SUMS % ("paused", 100))
+    single.annals("projection", "resume", "paused")
+    wait_for_totals(single_sql, "paused", 101)
+
+    assert "a later script" in answer(single_sql, f"SELECT total FROM paused AS OF {during}")[1]
+    assert answer(single_sql, f"SELECT total FROM paused AS OF {before}") == ([(1,)], "")
+    assert answer(single_sql, "SELECT total FROM paused AS OF annals_position()") == ([(101,)], "")
 
 
 def test_past_states_of_a_script_that_reads_the_clock_have_a_warning(single, single_sql, client):

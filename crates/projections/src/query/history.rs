@@ -9,6 +9,7 @@
 //! - Changes to an owner's permissions are not noticed.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 
 use annals_core::projection::{Mode, Projection, REGISTRY};
@@ -33,6 +34,8 @@ const DEAD_LETTERS_MAX: usize = 100_000;
 pub enum Caveat {
     /// The position is before the switch to the live generation.
     Replaced,
+    /// The projection was not running at the position, and got a new script before it continued.
+    LaterScript,
     /// A script may read the clock or random numbers.
     NotDeterministic,
     /// The projection has not got past an event that the query may fold.
@@ -50,7 +53,10 @@ impl Caveat {
     pub fn explanation(self) -> &'static str {
         match self {
             Caveat::Replaced => {
-                "it was rebuilt or reset after that position, and these are the states of the new build"
+                "it was rebuilt or reset after that position, or created again, and these are the states of the new build"
+            }
+            Caveat::LaterScript => {
+                "it was not running at that position, and a later script has folded the events that were waiting"
             }
             Caveat::NotDeterministic => {
                 "its script uses the current time or random numbers, which cannot be repeated"
@@ -159,12 +165,17 @@ impl History {
         let may_be_refolded = may_be_corrected || projection.live.recomputed_through.is_some();
         let is_plain_fold = scripts.len() == 1 && current.period.left_out.is_empty();
 
-        let is_replaced = projection.live.number > 1 && as_of < records.since;
+        let has_predecessor =
+            projection.live.number > 1 || records.first.definition > Revision::FIRST;
+        let is_replaced = has_predecessor && as_of < records.since;
+        let mut backlogs = records.backlogs.iter();
+        let has_later_script = backlogs.any(|backlog| backlog.contains(&as_of));
         let uses_chance = scripts.iter().any(|script| may_use_chance(&script.text));
         let mut owners = scripts.iter().flat_map(|script| &script.owners);
         let had_other_owner = owners.any(|owner| Some(owner) != current.owners.last());
         let conditions = [
             (Caveat::Replaced, is_replaced),
+            (Caveat::LaterScript, has_later_script),
             (Caveat::NotDeterministic, uses_chance),
             (Caveat::Blocked, is_blocked(projection, failed, as_of)),
             (Caveat::UnknownFailures, has_unknown_failures),
@@ -191,6 +202,8 @@ struct Records {
     lacks_dead_letters: bool,
     /// True if the version has moved without an entry: by an erasure, or by a step that kept the checkpoint.
     has_unlisted_changes: bool,
+    /// For each update of the projection while it was not running, the positions that it had yet to fold.
+    backlogs: Vec<Range<Position>>,
 }
 
 impl Records {
@@ -202,6 +215,7 @@ impl Records {
         };
         let changes = projection.version.wrapping_sub(first.version) as usize;
         let has_unlisted_changes = changes > entries.len();
+        let backlogs = backlogs(&first, &entries);
 
         let mut facts = Vec::new();
         for (position, entry) in entries {
@@ -215,8 +229,22 @@ impl Records {
             facts: facts.into_iter().map(|(_, fact)| fact).collect(),
             lacks_dead_letters: !is_complete,
             has_unlisted_changes,
+            backlogs,
         })
     }
+}
+
+/// Returns [`Records::backlogs`]. `entries` are the ones after `first`, newest first.
+fn backlogs(first: &Projection, entries: &[(Position, Projection)]) -> Vec<Range<Position>> {
+    let mut backlogs = Vec::new();
+    let mut previous = first;
+    for (position, entry) in entries.iter().rev() {
+        if entry.definition != previous.definition && !previous.is_running() {
+            backlogs.push(entry.live.checkpoint.position.next()..*position);
+        }
+        previous = entry;
+    }
+    backlogs
 }
 
 /// Returns the registry's entries for the live generation with their positions, newest first. If the projection
