@@ -397,7 +397,7 @@ async fn drop_parked(
     let group = group_name.group();
     let mut before = revision_after_oldest(client, &group, count).await?;
     if before.is_none() && !consent.is_given() {
-        before = revision_after_newest(client, group.parked()).await?;
+        before = revision_after_newest(client, &group).await?;
     }
     let scope = match (count, before) {
         (Some(count), _) => format!("the oldest {count} of the parked events"),
@@ -446,8 +446,15 @@ async fn warn_of_skipped_revisions(client: &Client, source: &str, first: u64) {
     if source == "$all" || kind_of(source) == Some(StreamKind::Index) {
         return;
     }
-    if let Ok(Some(next)) = revision_after_newest(client, source.to_owned()).await
-        && first > next
+    // Unlike a read, this also counts truncated and deleted events.
+    let events = client.events();
+    let located = async {
+        events
+            .locate(Place::Position(events.end().await?), Some(source))
+            .await
+    };
+    if let Ok(located) = located.await
+        && first > located.revision.map_or(0, |last| last + 1)
     {
         eprintln!(
             "warning: the group will skip the events before revision {first}, which {source:?} does not have yet"
@@ -534,10 +541,10 @@ async fn has_no_parked(client: &Client, group: &Group) -> bool {
     oldest.is_ok_and(|events| events.is_empty())
 }
 
-/// Returns the revision after the newest event of a stream. `None` if the caller may not read it.
-async fn revision_after_newest(client: &Client, stream: String) -> Result<Option<u64>, Failure> {
+/// Returns the revision after the newest parked message. `None` if the caller may not read them.
+async fn revision_after_newest(client: &Client, group: &Group) -> Result<Option<u64>, Failure> {
     let source = Source::Stream {
-        name: stream,
+        name: group.parked(),
         from: Cursor::End,
         resolve_links: false,
     };
