@@ -165,6 +165,54 @@ def test_a_resumed_import_reports_what_a_killed_one_has_hidden(node, name, tmp_p
     node.annals(*resume)
 
 
+def test_an_import_reports_that_it_has_added_events_under_the_retention_of_another_writer(node, name):
+    append(node, name)
+    with importing(node, name, line(name), "--append") as process:
+        set_metadata(node, name, {"$maxCount": 2})
+        code, errors = finish(process, line(name))
+    assert code == EXIT_CONFLICT and "set its retention" in errors, errors
+
+
+def test_an_import_reports_a_hidden_event_that_a_scavenge_has_removed(node, name):
+    with importing(node, name, metadata_line(name, {"$maxCount": 1}) + line(name), "--append") as process:
+        append(node, name)
+        process.stdin.write(line(name, "Later"))
+        node.wait_until(lambda: types_in(node, name) == ["Later"], "the event is hidden")
+        scavenge(node)
+        code, errors = finish(process, b"")
+    assert code == EXIT_CONFLICT and "has removed that" in errors and name in errors, errors
+
+
+def test_a_scavenge_of_other_events_does_not_fail_an_import(node, name):
+    ended = f"{name}1"
+    lines = [line(ended), line(ended, "$streamDeleted", revision=TOMBSTONE)]
+    lines += [metadata_line(name, {"$maxCount": 1}), line(name), line(name)]
+    with importing(node, name, b"".join(lines)) as process:
+        append(node, f"{name}0")
+        node.annals("stream", "delete", f"{name}0", "--yes")
+        scavenge(node)
+        code, errors = finish(process, line(name))
+    assert code == 0, errors
+
+
+def test_a_resumed_import_reports_a_deletion_during_a_killed_one(node, name, tmp_path):
+    state = tmp_path / "state.json"
+    lines = line(name)
+    with importing(node, name, lines, "--state", state) as process:
+        node.annals("stream", "delete", name, "--yes")
+        node.wait_until(state.exists, "the state is saved")
+        saved = state.read_bytes()
+
+        def is_saved_again():
+            process.stdin.write(line(name))
+            return state.read_bytes() != saved
+
+        node.wait_until(is_saved_again, "the state has later events")
+
+    result = node.run("log", "import", "--file", "-", "--no-verify", "--state", state, "--resume")
+    assert result.returncode == EXIT_CONFLICT and b"has deleted it" in result.stderr, result.stderr
+
+
 def write_large(node, stream):
     metadata = {"$tags": [stream]}
     lines = [line(stream, data={"text": LARGE}, metadata=metadata) for _ in range(LARGE_EVENTS)]

@@ -106,8 +106,6 @@ struct StreamProgress {
     /// The first and the last revision of the imported events in the target.
     bounds: Option<(u64, u64)>,
     ended: bool,
-    /// The position of the latest acknowledged batch with one of its events.
-    position: u64,
 }
 
 /// The imported events whose `$tags` is not indexed completely. An append would reject them, but an
@@ -332,8 +330,8 @@ impl<'a> Import<'a> {
         self.others
             .catch_up(&mut self.owned, &self.unacknowledged)
             .await?;
-        let written = |stream: &str| self.streams.get(stream).map(|known| known.position);
-        self.others.check(&self.owned, written).await
+        let is_sent = |stream: &str| self.streams.contains_key(stream);
+        self.others.check(&self.owned, is_sent).await
     }
 
     /// Runs over one connection, until it is lost or all events are acknowledged. `gathered` has the events of the
@@ -643,7 +641,6 @@ impl<'a> Import<'a> {
                 continue;
             }
             let known = self.streams.entry(event.stream.clone()).or_default();
-            known.position = known.position.max(answer.position);
             if event.is_tombstone() {
                 known.ended = true;
             } else {

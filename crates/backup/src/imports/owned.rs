@@ -54,6 +54,13 @@ impl Owned {
         Some(ranges.first()?.start..ranges.last()?.end)
     }
 
+    /// Returns the streams to which the import has written, and those whose metadata it has written.
+    pub(crate) fn streams_and_subjects(&self) -> impl Iterator<Item = &str> {
+        let subjects = self.0.keys().filter_map(|stream| stream.strip_prefix("$$"));
+        let only_described = subjects.filter(|subject| !self.0.contains_key(*subject));
+        self.0.keys().map(String::as_str).chain(only_described)
+    }
+
     /// True if the import has written to a stream or to its metadata.
     pub fn includes(&self, stream: &str) -> bool {
         self.0.contains_key(stream) || self.0.contains_key(&format!("$${stream}"))

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 
-use annals_client::{Client, Place, Recorded};
+use annals_client::{Client, Located, Place, Recorded};
 use annals_core::Metadata;
 use annals_core::system_streams::{StreamKind, kind_of};
 use annals_proto::annals::v1::ImportAnswer;
@@ -29,7 +29,8 @@ pub struct OtherWriters {
     target: Client,
     /// The end of the log before this run checked its source.
     run_start: u64,
-    has_unchecked_run: bool,
+    /// The position after which other writers count: `run_start`, or that of an earlier run without its final check.
+    start: u64,
     /// The position up to which the log was examined, inclusive.
     examined: u64,
     /// The positions after `examined` that this run has written, in ascending order.
@@ -38,8 +39,10 @@ pub struct OtherWriters {
     written_through: u64,
     /// The events that were not known to be the import's when they were examined, in the order of the log.
     events: BTreeMap<String, Vec<OtherEvent>>,
-    /// The position of the first soft deletion among them, by the name of the deleted stream.
-    deletions: HashMap<String, u64>,
+    /// The positions of those among them that set a retention or delete a stream, by the name of that stream.
+    retentions: HashMap<String, Vec<u64>>,
+    /// True if events were removed before they could be examined.
+    has_gaps: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,12 +61,13 @@ impl OtherWriters {
         OtherWriters {
             target: target.clone(),
             run_start,
-            has_unchecked_run: unchecked_after < run_start,
+            start: unchecked_after.min(run_start),
             examined: unchecked_after.min(run_start),
             written: VecDeque::new(),
             written_through: run_start,
             events: BTreeMap::new(),
-            deletions: HashMap::new(),
+            retentions: HashMap::new(),
+            has_gaps: false,
         }
     }
 
@@ -74,7 +78,7 @@ impl OtherWriters {
 
     /// True if an earlier run has ended without its final check.
     pub(crate) fn has_unchecked_run(&self) -> bool {
-        self.has_unchecked_run
+        self.start < self.run_start
     }
 
     /// Records the positions of a batch, so that they are not read back.
@@ -106,8 +110,10 @@ impl OtherWriters {
             let target = self.target.at_least(until);
             let mut reader = Reader::new(target, everything, Some(self.examined)).until(until);
             while let Some(event) = reader.next().await? {
+                self.has_gaps |= event.position > self.examined + 1;
                 self.examine(event, owned, unacknowledged);
             }
+            self.has_gaps |= self.examined < until;
             self.examined = until;
         }
         Ok(())
@@ -141,11 +147,10 @@ impl OtherWriters {
             return;
         }
         if let Some(described) = event.stream.strip_prefix("$$")
-            && event.position > self.run_start
-            && Metadata::parse(&event.data).hides_everything()
+            && Metadata::parse(&event.data).has_retention()
         {
-            let deletion = self.deletions.entry(described.to_owned());
-            deletion.or_insert(event.position);
+            let positions = self.retentions.entry(described.to_owned());
+            positions.or_default().push(event.position);
         }
         let events = self.events.entry(event.stream).or_default();
         events.push(OtherEvent {
@@ -166,37 +171,115 @@ impl OtherWriters {
         })
     }
 
-    /// Checks the result of the import. `written` has the streams to which this run has sent events, with the position
-    /// of the latest batch that the cluster has acknowledged for each.
+    /// Checks the result of the import. `is_sent` is true for the streams to which this run has sent events.
     ///
     /// # Errors
     /// [`Error::Interference`], or the target fails.
     pub(crate) async fn check(
         &self,
         owned: &Owned,
-        written: impl Fn(&str) -> Option<u64>,
+        is_sent: impl Fn(&str) -> bool,
     ) -> Result<(), Error> {
-        let mut found = Vec::new();
-        for stream in self.events.keys() {
-            let is_written = written(stream).is_some() || written(&format!("$${stream}")).is_some();
-            if let Some(effect) = self.effect_on(stream, owned, is_written).await? {
-                found.push((stream, effect));
+        let mut found: BTreeMap<&str, &'static str> = BTreeMap::new();
+        if self.may_lack_events().await? {
+            for stream in owned.streams_and_subjects() {
+                if self.has_unseen_event(stream, owned).await? {
+                    let effect = "has written to it, and a scavenge or an erasure has removed that";
+                    found.insert(stream, effect);
+                }
             }
         }
-        for (stream, position) in &self.deletions {
-            if written(stream) > Some(*position) {
-                found.push((stream, "has deleted it, which hides the imported events"));
+        for (stream, positions) in &self.retentions {
+            if self
+                .was_written_after_retention(stream, positions, owned)
+                .await?
+            {
+                let effect =
+                    "has deleted it or set its retention, and the import has then added events";
+                found.insert(stream, effect);
+            }
+        }
+        for stream in self.events.keys() {
+            let is_written = is_sent(stream) || is_sent(&format!("$${stream}"));
+            if let Some(effect) = self.effect_on(stream, owned, is_written).await? {
+                found.insert(stream, effect);
             }
         }
 
-        let Some((stream, effect)) = found.first().copied() else {
+        let Some((stream, effect)) = found.first_key_value() else {
             return Ok(());
         };
         Err(Error::Interference {
             streams: found.len(),
-            stream: stream.clone(),
+            stream: (*stream).to_owned(),
             effect,
         })
+    }
+
+    /// True if events of other writers may have been removed before they were examined.
+    async fn may_lack_events(&self) -> Result<bool, Error> {
+        if !self.has_gaps {
+            return Ok(false);
+        }
+        let located = self.locate(self.examined, None).await?;
+        Ok(located.scavenged > Some(self.start))
+    }
+
+    /// True if a stream has got a revision during the import that is neither the import's nor an examined event.
+    async fn has_unseen_event(&self, stream: &str, owned: &Owned) -> Result<bool, Error> {
+        let end = self.len_at(stream, self.written_through).await?;
+        if owned.first_other(stream, 0) >= end {
+            return Ok(false);
+        }
+        let seen = self.events_of(stream, owned).map(|other| other.revision);
+        let seen: HashSet<u64> = seen.collect();
+        let mut revision = owned.first_other(stream, self.len_at(stream, self.start).await?);
+        while revision < end && seen.contains(&revision) {
+            revision = owned.first_other(stream, revision + 1);
+        }
+        Ok(revision < end)
+    }
+
+    /// True if the import has added events to a stream after another writer's metadata at one of these positions.
+    async fn was_written_after_retention(
+        &self,
+        stream: &str,
+        positions: &[u64],
+        owned: &Owned,
+    ) -> Result<bool, Error> {
+        if owned.span(stream).is_none() {
+            return Ok(false);
+        }
+        for &position in positions {
+            if !self.locate(position, None).await?.is_imported {
+                return self.was_written_after(stream, position, owned).await;
+            }
+        }
+        Ok(false)
+    }
+
+    /// True if the import has an event in a stream after a position.
+    async fn was_written_after(
+        &self,
+        stream: &str,
+        position: u64,
+        owned: &Owned,
+    ) -> Result<bool, Error> {
+        match owned.span(stream) {
+            Some(own) => Ok(own.end > self.len_at(stream, position).await?),
+            None => Ok(false),
+        }
+    }
+
+    /// Returns the number of revisions that a stream had at a position, including those of removed events.
+    async fn len_at(&self, stream: &str, position: u64) -> Result<u64, Error> {
+        let located = self.locate(position, Some(stream)).await?;
+        Ok(located.revision.map_or(0, |last| last + 1))
+    }
+
+    async fn locate(&self, position: u64, stream: Option<&str>) -> Result<Located, Error> {
+        let events = self.target.at_least(position).events();
+        Ok(events.locate(Place::Position(position), stream).await?)
     }
 
     /// Describes what the import has done to the events of other writers in a stream, if anything.
@@ -223,6 +306,15 @@ impl OtherWriters {
             if shown.is_none() {
                 return Ok(Some("has appended to it, and its events are now hidden"));
             }
+            let metastream = format!("$${stream}");
+            if self
+                .was_written_after(&metastream, first.position, owned)
+                .await?
+            {
+                return Ok(Some(
+                    "has appended to it, and the import has then set its metadata",
+                ));
+            }
         }
         Ok(None)
     }
@@ -243,9 +335,7 @@ impl OtherWriters {
             }
 
             // A run that was killed has not recorded its last events.
-            let events = self.target.at_least(other.position).events();
-            let located = events.locate(Place::Position(other.position), None).await?;
-            if !located.is_imported {
+            if !self.locate(other.position, None).await?.is_imported {
                 return Ok(Some(other));
             }
         }
