@@ -213,6 +213,20 @@ def test_a_resumed_import_reports_a_deletion_during_a_killed_one(node, name, tmp
     assert result.returncode == EXIT_CONFLICT and b"has deleted it" in result.stderr, result.stderr
 
 
+def test_the_stubs_of_a_killed_import_are_not_taken_for_another_writer(node, name, tmp_path):
+    state = tmp_path / "state.json"
+    stubbed = f"{name}0"
+    lines = [line(name), line(stubbed, revision=3)]
+    with importing(node, name, lines[0], "--state", state) as process:
+        node.wait_until(state.exists, "the state is saved")
+        outdated = state.read_bytes()
+        process.stdin.write(lines[1])
+        node.wait_until(lambda: types_in(node, stubbed), "the stubs are written")
+    state.write_bytes(outdated)
+
+    node.annals("log", "import", "--file", "-", "--state", state, "--resume", stdin=b"".join(lines))
+
+
 def write_large(node, stream):
     metadata = {"$tags": [stream]}
     lines = [line(stream, data={"text": LARGE}, metadata=metadata) for _ in range(LARGE_EVENTS)]

@@ -234,10 +234,38 @@ impl OtherWriters {
         let seen = self.events_of(stream, owned).map(|other| other.revision);
         let seen: HashSet<u64> = seen.collect();
         let mut revision = owned.first_other(stream, self.len_at(stream, self.start).await?);
-        while revision < end && seen.contains(&revision) {
+        let mut position = self.start;
+        while revision < end {
+            // A run that was killed has not recorded its last events and stubs.
+            if !seen.contains(&revision) {
+                position = self.position_of(stream, revision, position).await?;
+                if position > self.run_start || !self.locate(position, None).await?.is_imported {
+                    return Ok(true);
+                }
+            }
             revision = owned.first_other(stream, revision + 1);
         }
-        Ok(revision < end)
+        Ok(false)
+    }
+
+    /// Returns the position of a revision that a stream got after `after`, and before the import's last write.
+    async fn position_of(&self, stream: &str, revision: u64, after: u64) -> Result<u64, Error> {
+        // Stubs are usually adjacent, so the search starts with a short range and doubles it.
+        let mut before = after;
+        let mut through = after + 1;
+        while through < self.written_through && self.len_at(stream, through).await? <= revision {
+            before = through;
+            through = (through + (through - after)).min(self.written_through);
+        }
+        while through - before > 1 {
+            let middle = before.midpoint(through);
+            if self.len_at(stream, middle).await? > revision {
+                through = middle;
+            } else {
+                before = middle;
+            }
+        }
+        Ok(through)
     }
 
     /// True if the import has added events to a stream after another writer's metadata at one of these positions.
