@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 
 use super::secure::Identity;
@@ -431,7 +431,7 @@ fn kill_children(parent: u32) {
     }
 }
 
-/// Sends a signal, such as `TERM` or `STOP`, to a process.
+/// Sends a signal, such as `TERM` or `STOP`, to a child process. After `STOP`, waits until all its threads have stopped.
 pub(crate) fn signal(pid: u32, name: &str) {
     let signal = match name {
         "ABRT" => Signal::ABORT,
@@ -444,7 +444,15 @@ pub(crate) fn signal(pid: u32, name: &str) {
         _ => panic!("unknown signal {name}"),
     };
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    kill_process(pid.expect("a process id"), signal).expect("the process exists");
+    let pid = pid.expect("a process id");
+    kill_process(pid, signal).expect("the process exists");
+
+    // The other threads keep responding until the one that gets the signal is scheduled.
+    if signal == Signal::STOP {
+        let stopped_or_ended = WaitIdOptions::STOPPED | WaitIdOptions::EXITED;
+        let options = stopped_or_ended | WaitIdOptions::NOWAIT;
+        waitid(WaitId::Pid(pid), options).expect("the process is a child");
+    }
 }
 
 /// Waits until a node without TLS reports that it is ready.
