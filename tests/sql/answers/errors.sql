@@ -110,3 +110,4 @@ SELECT "pg_catalog.abs"(1);
 SELECT grouping(k::int8) FROM (SELECT 1 k) t GROUP BY k;
 SELECT '1' GROUP BY 1 UNION SELECT 1;
 SELECT * FROM (VALUES (1, '1'), (2, 'x')) u(j, s) JOIN (VALUES (1), (2)) t(k) ON j = k AND s::int = k;
+SELECT trunc('1.5');

@@ -268,6 +268,11 @@ pub(crate) fn resolve(name: &str, arguments: &[Type]) -> Result<&'static Functio
     prefer_categories(&mut candidates, arguments);
     prefer_type_of_others(&mut candidates, arguments);
 
+    // PostgreSQL also has `trunc(macaddr)`, so it does not take an untyped argument for a number.
+    if name == "trunc" && arguments == [Type::Unknown] {
+        return Err(ambiguous(name, arguments));
+    }
+
     let function = match candidates[..] {
         [] => return Err(undefined(name, arguments)),
         [function] => function,
