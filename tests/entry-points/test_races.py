@@ -22,11 +22,13 @@ EXPORTER = "exporter"
 LARGE_EVENTS = 32
 LARGE = "x" * 900_000
 
-# An ordinary account that may read everything.
+# An ordinary account that may read everything but the streams with this prefix.
+CLOSED_PREFIX = "closed"
 CLOSED = {"$r": [], "$w": [], "$d": [], "$mr": [], "$mw": []}
 POLICIES = {
     "streamPolicies": {"closed": CLOSED, "readable": CLOSED | {"$r": [EXPORTER], "$mr": [EXPORTER]}},
-    "streamRules": [{"startsWith": prefix, "policy": "readable"} for prefix in ("$all", "$ce-", "$et-", "$tag-")],
+    "streamRules": [{"startsWith": prefix, "policy": "readable"} for prefix in ("$all", "$ce-", "$et-", "$tag-")]
+    + [{"startsWith": CLOSED_PREFIX, "policy": "closed"}],
     "defaultStreamRules": {"userStreams": "readable", "systemStreams": "closed"},
 }
 
@@ -263,6 +265,65 @@ def test_a_named_export_has_deletions_and_tombstones(node, name):
     assert exported() == [(deleted, "Raced"), (ended, "Raced"), *removals]
     scavenge(node)
     assert exported() == [*removals, (deleted, "$scavenged")]
+
+
+def export(node, *arguments):
+    return [json.loads(event) for event in node.annals("log", "export", *arguments, user=EXPORTER).splitlines()]
+
+
+def stubs_in(events):
+    return [(event["stream"], event["revision"]) for event in events if event["type"] == "$scavenged"]
+
+
+def expire(node, stream):
+    node.wait_until(lambda: not types_in(node, stream), "the events expire")
+    scavenge(node)
+
+
+@pytest.mark.parametrize("flag", ["--stream", "--prefix"])
+def test_an_export_in_parts_keeps_the_last_revision_of_a_stream_whose_metadata_is_in_the_first(node, name, flag):
+    set_metadata(node, name, {"$maxAge": 1})
+    append(node, name)
+    first = export(node, flag, name)
+    for _ in range(3):
+        append(node, name)
+    expire(node, name)
+    second = export(node, flag, name, "--after-position", first[-1]["position"])
+    assert stubs_in(second) == [(name, 3)]
+
+    # The repeated stub of a third part changes nothing.
+    third = export(node, flag, name, "--after-position", second[-1]["position"])
+    lines = "".join(json.dumps(event) + "\n" for event in first + second + third).encode()
+    node.annals("log", "import", "--file", "-", "--no-verify", "--rename", f"{name}=copy{name}", stdin=lines)
+    node.annals("stream", "append", f"copy{name}", "--type", "Next", "--data", "{}", "--expect", 3)
+
+
+def test_an_export_that_continues_an_interrupted_one_has_the_stubs_that_it_did_not_reach(node, name):
+    append(node, name)
+    node.annals("stream", "delete", name, "--yes")
+    scavenge(node)
+    append(node, f"{name}-later")
+    *before, stub = export(node, "--prefix", name)
+    assert export(node, "--prefix", name, "--after-position", before[-1]["position"]) == [stub]
+
+
+def test_an_export_until_a_position_has_the_revision_that_a_later_truncation_has_removed(node, name):
+    append(node, name)
+    append(node, name)
+    until = export(node, "--stream", name)[-1]["position"]
+    append(node, name)
+    set_metadata(node, name, {"$tb": 2})
+    scavenge(node)
+    assert stubs_in(export(node, "--stream", name, "--until", until)) == [(name, 1)]
+
+
+def test_an_export_warns_if_it_may_not_ask_for_the_last_revision_of_a_stream(node, name):
+    stream = f"{CLOSED_PREFIX}{name}"
+    append(node, stream)
+    node.annals("stream", "delete", stream, "--yes")
+    scavenge(node)
+    errors = node.run("log", "export", "--prefix", stream, user=EXPORTER).stderr.decode()
+    assert f'may not read 1 streams with metadata, such as "{stream}"' in errors
 
 
 @pytest.mark.parametrize("flag", ["--stream", "--prefix"])

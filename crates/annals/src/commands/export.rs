@@ -200,7 +200,7 @@ pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result
                     // The unread events of the reader can block its connection.
                     let client = client.with_own_connection().at_least(reader.end());
                     let through = reader.end().min(until);
-                    match history::scavenged_ends(&client, &selection, after, through).await {
+                    match final_stubs(&client, &selection, through).await {
                         Ok(stubs) => ends = Some(stubs.into_iter()),
                         Err(error) => break Err(error),
                     }
@@ -331,6 +331,23 @@ pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result
         }
     }
     Ok(result?)
+}
+
+/// Returns the stubs with which an export up to a position ends, and warns about those that it cannot have.
+pub(super) async fn final_stubs(
+    client: &Client,
+    selection: &EventSelection,
+    until: u64,
+) -> Result<Vec<Recorded>, annals_backup::Error> {
+    let ends = history::scavenged_ends(client, selection, until).await?;
+    if let Some(example) = ends.denied.first() {
+        eprintln!(
+            "warning: this account may not read {} streams with metadata, such as {example:?}. If a scavenge has removed \
+             the last event of one, it ends at an earlier revision after an import; use an account that may read them",
+            ends.denied.len()
+        );
+    }
+    Ok(ends.stubs)
 }
 
 /// Returns the position up to which scavenges may have removed events, if it is beyond `after`. Only Annals

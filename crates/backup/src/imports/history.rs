@@ -368,10 +368,19 @@ fn original(item: Item) -> Option<Recorded> {
     }
 }
 
-/// Returns a stub with the last revision of each selected stream whose last event a scavenge has removed. No
-/// event in the log shows where such a stream continues. The stubs have neither position nor time.
+/// The selected streams whose last event a scavenge has removed. No event in the log shows where they continue.
+#[derive(Debug, Default)]
+pub struct ScavengedEnds {
+    /// A stub with the last revision of each. The stubs have neither position nor time.
+    pub stubs: Vec<Recorded>,
+    /// The streams that may be among them, but that the caller may not read.
+    pub denied: Vec<String>,
+}
+
+/// Finds the streams whose last event up to the position `until` a scavenge has removed.
 ///
-/// It examines the streams that have metadata after the position `after` and up to `until`. The result is empty
+/// It always examines the log from its start. An export that continues another cannot know whether that one got as
+/// far as its stubs, and the metadata that removed an event can be anywhere before or after it. The result is empty
 /// for KurrentDB, whose scavenge keeps the last event of a stream.
 ///
 /// # Errors
@@ -379,9 +388,8 @@ fn original(item: Item) -> Option<Recorded> {
 pub async fn scavenged_ends(
     client: &Client,
     selection: &EventSelection,
-    after: Option<u64>,
     until: u64,
-) -> Result<Vec<Recorded>, Error> {
+) -> Result<ScavengedEnds, Error> {
     // Only Annals servers support this request.
     let scavenged = match client.events().locate(Place::Position(0), None).await {
         Ok(located) => located.scavenged.unwrap_or(0),
@@ -389,56 +397,65 @@ pub async fn scavenged_ends(
         Err(_) => 0,
     };
     let through = scavenged.min(until);
-    if through <= after.unwrap_or(0) {
-        return Ok(Vec::new());
+    let mut ends = ScavengedEnds::default();
+    if through == 0 {
+        return Ok(ends);
     }
 
     // Only a stream with metadata can lose its last event.
-    let mut reader = Reader::new(client.clone(), selection.clone(), after);
+    for stream in streams_with_metadata(client, selection).await? {
+        match scavenged_end(client, &stream, through, until).await {
+            Ok(Some(revision)) => ends.stubs.push(stub_at(stream, revision)),
+            Ok(None) | Err(annals_client::Error::StreamDeleted(_)) => {}
+            Err(annals_client::Error::AccessDenied(_)) => ends.denied.push(stream),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(ends)
+}
+
+/// Returns the selected application streams that have metadata.
+async fn streams_with_metadata(
+    client: &Client,
+    selection: &EventSelection,
+) -> Result<BTreeSet<String>, Error> {
+    let mut reader = Reader::new(client.clone(), selection.clone(), None);
     reader.reads_only_metadata = true;
+
     let mut streams = BTreeSet::new();
     while let Some(event) = reader.next().await? {
         if let Some(described) = event.stream.strip_prefix("$$")
-            && event.position <= until
             && !described.starts_with('$')
             && selection.includes(described)
         {
             streams.insert(described.to_owned());
         }
     }
-
-    let mut ends = Vec::new();
-    for stream in streams {
-        let revision = match scavenged_end(client, &stream, through).await {
-            Ok(Some(revision)) => revision,
-            Ok(None)
-            | Err(annals_client::Error::StreamDeleted(_) | annals_client::Error::AccessDenied(_)) =>
-            {
-                continue;
-            }
-            Err(error) => return Err(error.into()),
-        };
-        ends.push(Recorded {
-            id: stubs::id_of(&stream, revision),
-            stream,
-            revision,
-            position: 0,
-            event_type: SCAVENGED_EVENT_TYPE.to_owned(),
-            created: UNIX_EPOCH,
-            created_by: None,
-            content_type: annals_client::event::JSON.to_owned(),
-            metadata: Bytes::new(),
-            data: Bytes::from_static(b"{}"),
-        });
-    }
-    Ok(ends)
+    Ok(streams)
 }
 
-/// Returns the last revision that a stream had at a position, if no event from that one on is left.
+fn stub_at(stream: String, revision: u64) -> Recorded {
+    Recorded {
+        id: stubs::id_of(&stream, revision),
+        stream,
+        revision,
+        position: 0,
+        event_type: SCAVENGED_EVENT_TYPE.to_owned(),
+        created: UNIX_EPOCH,
+        created_by: None,
+        content_type: annals_client::event::JSON.to_owned(),
+        metadata: Bytes::new(),
+        data: Bytes::from_static(b"{}"),
+    }
+}
+
+/// Returns the last revision that a stream had at the position `through`, if no event from that one on is left up to
+/// the position `until`.
 async fn scavenged_end(
     client: &Client,
     stream: &str,
     through: u64,
+    until: u64,
 ) -> Result<Option<u64>, annals_client::Error> {
     let events = client.events();
     let located = events
@@ -450,6 +467,7 @@ async fn scavenged_end(
 
     let query = Query {
         stream: Some(stream.to_owned()),
+        until: Some(Place::Position(until)),
         direction: Direction::Backwards,
         limit: Some(1),
         hidden: true,

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use super::arguments::Arguments;
 use super::lock::lock;
 use super::validator::EventValidator;
-use crate::commands::export::if_offered;
+use crate::commands::export::{final_stubs, if_offered};
 use crate::commands::last_position;
 use crate::failure::{Code, Failure};
 
@@ -149,9 +149,7 @@ async fn send_history(
         while let Some(event) = reader.next().await? {
             send_recorded(event, &validator, &sender).await?;
         }
-
-        // This starts at the beginning, because an earlier run may have ended before it got here.
-        for stub in history::scavenged_ends(&client, &selection, None, reader.end()).await? {
+        for stub in final_stubs(&client, &selection, reader.end()).await? {
             send_recorded(stub, &validator, &sender).await?;
         }
         Ok::<(), Error>(())
