@@ -2,7 +2,7 @@
 //!
 //! A scan reads the shortest lists that contain all matching events ([`plan`]). Its sink checks every
 //! condition on each record, and then whether a read of the record's stream would return it
-//! ([`visibility`]).
+//! ([`visibility`]). If rows need no records, most of them come from indexes instead ([`indexed`]).
 //!
 //! # Invariants
 //! - The plan affects the cost of a scan, never its rows.
@@ -12,6 +12,7 @@
 
 mod conditions;
 mod held;
+mod indexed;
 mod past;
 mod plan;
 mod visibility;
@@ -24,6 +25,7 @@ use annals_store::{Direction, PageLimit, Record, Store};
 
 pub use self::conditions::Conditions;
 pub use self::held::{Checked, HeldEvents};
+use self::indexed::{Window, Windows};
 use self::past::Moment;
 pub use self::past::Snapshot;
 pub use self::plan::Plan;
@@ -61,6 +63,11 @@ pub trait Rows {
     /// Takes the next row. Returns false if there is no space for it. The step then ends, and the
     /// next one offers the row again.
     fn push(&mut self, record: &Record) -> bool;
+
+    /// As [`Rows::push`], for a row of a scan [without records](Scan::without_records).
+    fn push_entry(&mut self, _position: Position, _event_type: &str) -> bool {
+        unreachable!("these rows need their records")
+    }
 }
 
 /// A scan in progress. A clone continues from the same place.
@@ -79,6 +86,8 @@ pub struct Scan {
     /// The most entries of the next step.
     step_entries: usize,
     shortcut: Shortcut,
+    /// Replaces the cursor for as long as the rows can come from indexes.
+    windows: Option<Windows>,
     /// True if its lists have all matches of its tags and types.
     reports_unreadable: bool,
 }
@@ -129,6 +138,7 @@ impl Scan {
             is_at_end: plan.entries() == 0,
             is_end_withheld: false,
             shortcut: Shortcut::default(),
+            windows: None,
             reports_unreadable: plan.reports_unreadable,
             cursor: plan.into_cursor(store, range, direction)?,
             progress: Progress {
@@ -152,6 +162,23 @@ impl Scan {
     pub fn withholding_end(mut self) -> Scan {
         self.is_end_withheld = true;
         self
+    }
+
+    /// Returns the same scan for rows that need only their position and type. It may call [`Rows::push_entry`].
+    #[must_use]
+    pub fn without_records(mut self) -> Scan {
+        if self.direction == Direction::Forward {
+            let entries = self.entries_left().min(self.progress.rows_left);
+            self.windows = Windows::new(&self.conditions, self.range, entries);
+        }
+        self
+    }
+
+    fn entries_left(&self) -> u64 {
+        let Backlog::Counted { remaining, .. } = self.cursor.backlog() else {
+            unreachable!("a scan is a counted read");
+        };
+        remaining
     }
 
     /// Returns its conditions.
@@ -251,17 +278,61 @@ impl Scan {
         if self.is_done() {
             return Ok(());
         }
-        let Backlog::Counted { remaining, .. } = self.cursor.backlog() else {
-            unreachable!("a scan is a counted read");
+        let window = self.next_window(store, scope)?;
+        if !self.is_at_end {
+            let limit = self.next_limit(step);
+            self.examine(store, scope, window.as_deref(), limit, rows)?;
+        }
+        self.check_snapshot(store, scope)
+    }
+
+    /// Returns the window for the next step. If there are no more, moves the cursor to the rest of the range.
+    fn next_window(
+        &mut self,
+        store: &Store,
+        scope: &ReadScope,
+    ) -> Result<Option<Arc<Window>>, Error> {
+        let Some(windows) = &mut self.windows else {
+            return Ok(None);
         };
+        let rest = ScanRange {
+            after: self.progress.last_examined.unwrap_or(self.range.after),
+            ..self.range
+        };
+        let window = windows.advance(store, scope, &self.conditions.types, rest)?;
+        if window.is_none() {
+            let plan = Plan::shortest(store, scope, &self.conditions, rest)?;
+            let is_empty = plan.entries() == 0;
+            self.cursor = plan.into_cursor(store, rest, self.direction)?;
+            self.is_at_end = is_empty;
+            self.windows = None;
+        }
+        Ok(window)
+    }
+
+    fn next_limit(&mut self, step: PageLimit) -> PageLimit {
+        let remaining = self.entries_left();
         let entries_max = usize::try_from(remaining).unwrap_or(usize::MAX).max(1);
         let limit = PageLimit {
             records: self.step_entries.min(step.records).min(entries_max),
             bytes: STEP_MAX.bytes.min(step.bytes),
         };
         self.step_entries = STEP_MAX.records.min(self.step_entries * STEP_GROWTH);
-        if !self.conditions.system {
+        limit
+    }
+
+    /// Examines the next entries of the window, or else of the cursor.
+    fn examine(
+        &mut self,
+        store: &Store,
+        scope: &ReadScope,
+        window: Option<&Window>,
+        limit: PageLimit,
+        rows: &mut impl Rows,
+    ) -> Result<(), Error> {
+        if !self.conditions.system && window.is_none() {
             let examined = self.progress.examined;
+            let remaining = self.entries_left();
             self.shortcut.refresh(store, scope, examined, remaining)?;
         }
 
@@ -276,7 +347,7 @@ impl Scan {
             scope: scope.clone(),
         };
         let hidden = self.conditions.hidden;
-        let sink = Matching {
+        let mut sink = Matching {
             store,
             conditions: &self.conditions,
             category_rule: self.category_rule,
@@ -287,13 +358,19 @@ impl Scan {
             bytes: 0,
             rows,
         };
-        let mut page = Page::new(store, &options, None, limit, sink).within(limit);
-        match self.cursor.read(&mut page) {
-            Ok(step) => self.is_at_end = step.at_end,
+        let reached_end = if let Some(window) = window {
+            let read = window.read(limit, &mut sink);
+            read.map(|()| sink.progress.last_examined == Some(self.range.until))
+        } else {
+            let mut page = Page::new(store, &options, None, limit, sink).within(limit);
+            self.cursor.read(&mut page).map(|step| step.at_end)
+        };
+        match reached_end {
+            Ok(is_at_end) => self.is_at_end = is_at_end,
             Err(Stop::Full) => {}
             Err(Stop::Failed(error)) => return Err(error),
         }
-        self.check_snapshot(store, scope)
+        Ok(())
     }
 
     /// Fails if the last step may have departed from the snapshot.

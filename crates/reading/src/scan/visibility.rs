@@ -25,7 +25,7 @@ const LONG_SCAN_ENTRIES: u64 = 4_000;
 pub(super) const RESTRICTED_STREAMS_MAX: usize = 4_096;
 
 /// The list is made again after this time, so that new ACLs and erasures apply to a running scan.
-const LIST_LIFETIME: Duration = Duration::from_secs(1);
+pub(super) const LIST_LIFETIME: Duration = Duration::from_secs(1);
 
 /// What a scan knows about all application streams at once.
 #[derive(Clone, Debug, Default)]

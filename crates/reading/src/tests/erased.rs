@@ -38,7 +38,7 @@ fn erase(store: &Store, subject: erasure::Subject) {
     next(store, Change::Start(request).into());
 }
 
-fn redact(store: &Store, positions: &[u64]) {
+pub(super) fn redact(store: &Store, positions: &[u64]) {
     for chunk in positions.chunks(erasure::EVENTS_MAX) {
         let positions = chunk.iter().copied().map(Position::new).collect();
         erase(store, erasure::Subject::events(positions));
@@ -138,13 +138,12 @@ fn candidate(id: u128, event_type: &'static str, data: &'static str) -> Candidat
     }
 }
 
-#[test]
-fn an_imported_placeholder_is_a_redacted_event() {
-    let (store, _directory) = store(&["a-1"]);
+/// Imports a placeholder for the next revision of `a-1`.
+pub(super) fn import_placeholder(store: &Store, revision: u64) {
     let (stream_name, event) = candidate(77, "$erased", "{}").check().expect("valid");
     let imported = Imported {
         stream: stream_name,
-        revision: Revision::new(1),
+        revision: Revision::new(revision),
         created: Timestamp::from_ticks(1),
         event,
     };
@@ -152,7 +151,13 @@ fn an_imported_placeholder_is_a_redacted_event() {
         events: vec![imported],
         keeps_times: false,
     };
-    next(&store, Command::Import(import));
+    next(store, Command::Import(import));
+}
+
+#[test]
+fn an_imported_placeholder_is_a_redacted_event() {
+    let (store, _directory) = store(&["a-1"]);
+    import_placeholder(&store, 1);
 
     let read = records(counted(&store, stream("a-1")), &store);
     assert_eq!(read.len(), 2);
@@ -201,7 +206,7 @@ fn an_imported_stub_takes_a_revision_and_the_time_of_the_event_before_it() {
 }
 
 /// Imports a stub for the next revision of `a-1`, and appends an event after it. Returns the stub's position.
-fn import_gap(store: &Store, revision: u64) -> u64 {
+pub(super) fn import_gap(store: &Store, revision: u64) -> u64 {
     let (stream, event) = candidate(777, "$scavenged", "{}").check().expect("valid");
     let imported = Imported {
         stream,

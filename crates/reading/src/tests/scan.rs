@@ -1,5 +1,7 @@
 //! Scans, compared with reads of each stream.
 
+mod indexed;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::SystemTime;

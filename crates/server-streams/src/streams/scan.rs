@@ -92,11 +92,13 @@ async fn open(
     let may_read_log = context
         .log
         .has_permission(&caller, Permission::Read, &whole_log())?;
-    let scan = if may_read_log {
-        planned.scan
-    } else {
-        planned.scan.withholding_end()
-    };
+    let mut scan = planned.scan;
+    if !may_read_log {
+        scan = scan.withholding_end();
+    }
+    if fields.are_indexed() {
+        scan = scan.without_records();
+    }
     let producer = Producer {
         context: context.clone(),
         memory: memory.clone(),

@@ -7,6 +7,7 @@
 
 use std::borrow::Cow;
 
+use annals_core::Position;
 use annals_core::conventions::CategoryRule;
 use annals_log::Failure;
 use annals_proto::annals::v1::scan_request::Field;
@@ -220,6 +221,25 @@ impl Rows for Columns {
         }
         if fields.has(Field::IsJson) {
             values.is_json.push(record.is_json());
+        }
+        true
+    }
+
+    fn push_entry(&mut self, position: Position, event_type: &str) -> bool {
+        let event_type = self
+            .fields
+            .has(Field::Type)
+            .then_some(event_type.as_bytes());
+        let bytes = ROW_OVERHEAD + event_type.map_or(0, <[u8]>::len);
+        if !self.admit(bytes) {
+            return false;
+        }
+        self.bytes += bytes;
+
+        self.values.rows += 1;
+        self.values.types.push(event_type);
+        if self.fields.has(Field::Position) {
+            self.values.positions.push(position.get());
         }
         true
     }

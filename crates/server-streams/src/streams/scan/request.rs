@@ -59,6 +59,12 @@ impl Fields {
     pub(super) fn has(self, field: Field) -> bool {
         self.0 & (1 << field as u32) != 0
     }
+
+    /// True if the index of an event's type has all of them.
+    pub(super) fn are_indexed(self) -> bool {
+        let indexed = (1 << Field::Position as u32) | (1 << Field::Type as u32);
+        self.0 & !indexed == 0
+    }
 }
 
 impl ScanQuery {
