@@ -120,18 +120,20 @@ impl Conditions {
 
     /// True if a record meets the conditions that its stub can meet too. A stub has no author.
     pub(super) fn may_match(&self, record: &Record, rule: CategoryRule) -> bool {
-        let stream = record.stream();
+        // The name is decoded only for the conditions that need its text.
+        let stream = record.stream_slice();
         let is_among = |names: &BTreeSet<String>, name: Option<&str>| {
             name.is_some_and(|name| names.contains(name))
         };
         let has_tag = |wanted: &String| record.tags().any(|tag| tag == wanted);
         // The correlation id comes last, because finding it means parsing the metadata.
-        stream.starts_with('$') == self.system
-            && stream.starts_with(&self.stream_prefix)
+        stream.starts_with(b"$") == self.system
+            && stream.starts_with(self.stream_prefix.as_bytes())
             && self.revisions.contains(&record.revision().get())
-            && (self.streams.is_empty() || self.streams.contains(stream))
+            && (self.streams.is_empty() || self.streams.contains(record.stream()))
             && (self.types.is_empty() || self.types.contains(record.event_type()))
-            && (self.categories.is_empty() || is_among(&self.categories, rule.category_of(stream)))
+            && (self.categories.is_empty()
+                || is_among(&self.categories, rule.category_of(record.stream())))
             && self.tags.iter().all(has_tag)
             && (self.correlations.is_empty()
                 || is_among(&self.correlations, record.correlation_id().as_deref()))

@@ -52,6 +52,13 @@ pub(super) struct RestrictedStreams {
     listed_at: Instant,
 }
 
+impl RestrictedStreams {
+    fn may_include(&self, stream: &[u8]) -> bool {
+        let hash = || self.hasher.hash_one(stream);
+        !self.hashes.is_empty() && self.hashes.binary_search(&hash()).is_ok()
+    }
+}
+
 impl Shortcut {
     /// Lists the restricted streams if that is worthwhile, or if the list is too old. Blocking.
     pub(super) fn refresh(
@@ -109,8 +116,7 @@ impl Shortcut {
         let Shortcut::Listed(streams) = self else {
             return None;
         };
-        let hash = streams.hasher.hash_one(stream);
-        if stream.starts_with(b"$") || streams.hashes.binary_search(&hash).is_ok() {
+        if stream.starts_with(b"$") || streams.may_include(stream) {
             return None;
         }
         if let Some(policies) = &streams.policies
