@@ -174,6 +174,35 @@ def test_each_condition_on_tags_warns_of_unreadable_events(cluster, sql):
             assert outcome(tagger, statement.format("a")) == ([(1,)], []), condition
             assert outcome(administrator, statement.format("b")) == ([(2,)], []), condition
 
+        tagger.execute("SET annals.pushdown = off")
+        [warning] = outcome(tagger, "SELECT count(*) FROM events WHERE 'seat:b' = ANY (tags)")[1]
+        assert "may not read" in warning
+
+
+def test_each_join_on_tags_warns_of_unreadable_events(cluster, sql):
+    admin = cluster.client()
+    cluster.annals("user", "create", "joiner", "--password-stdin", stdin=PASSWORD)
+    admin.set_stream_metadata("desk-secret", metadata={"$acl": {"$r": "$admins"}})
+    for stream in ["desk-open", "desk-secret"]:
+        event = NewEvent("Booked", b"{}", metadata=json.dumps({"$tags": ["desk:1"]}).encode())
+        admin.append_to_stream(stream, current_version=StreamState.ANY, events=[event])
+
+    keys = "(SELECT 'desk:' || n AS tag FROM generate_series({}, {}) n) k"
+    join = f"SELECT count(*) FROM {keys} JOIN events e ON k.tag = ANY (e.tags)"
+    unchecked = [
+        join.format(1, 10_001),
+        join.format(1, 1) + " OR e.type = k.tag",
+        f"SELECT count(k.tag) FROM (SELECT tags AS t FROM events) e LEFT JOIN {keys} ON k.tag = ANY (t)".format(1, 1),
+    ]
+    with sql.connect("joiner", PASSWORD) as joiner, sql.connect() as administrator:
+        for statement in [join.format(1, 3), join.format(1, 201), *unchecked]:
+            rows, warnings = outcome(joiner, statement)
+            assert rows == [(1,)] and len(warnings) == 1, statement
+            assert "may not read" in warnings[0]
+            assert ("could not check" in warnings[0]) == (statement in unchecked), statement
+            assert outcome(administrator, statement) == ([(2,)], []), statement
+        assert outcome(joiner, join.format(2, 202)) == ([(0,)], [])
+
 
 @pytest.mark.long
 def test_states_that_lose_their_node_fail_instead_of_ending_early():

@@ -89,7 +89,7 @@ pub(crate) struct KeyTransfer {
     /// The indexes of the inputs that lead from the second side to the scan.
     path: Vec<usize>,
     key_type: Type,
-    is_tag: bool,
+    pub(crate) is_tag: bool,
     rows_per_key: u64,
     /// If only the first row of each key is used, the order that decides which that is.
     first_by: Option<Vec<(Expr, Direction)>>,
@@ -108,6 +108,43 @@ impl Plan {
             }
             _ => None,
         }
+    }
+
+    /// True if a condition of this join compares the tags of events with something.
+    pub(crate) fn compares_tags(&self) -> bool {
+        let (Node::Join { conditions, .. } | Node::GroupJoin { conditions, .. }) = &self.node
+        else {
+            return false;
+        };
+        let operations = conditions.iter().flat_map(Expr::walk);
+        let operands = operations
+            .filter(|operation| operation.args.len() > 1)
+            .flat_map(|operation| &operation.args);
+        operands
+            .filter(|operand| operand.ty == Type::Array(&Type::Text))
+            .filter_map(Expr::as_column)
+            .any(|column| self.is_tags(column))
+    }
+
+    /// True if a column has the tags of a scan in this plan, perhaps under another name.
+    fn is_tags(&self, column: ColumnId) -> bool {
+        self.walk().any(|plan| match &plan.node {
+            Node::Scan(scan) => scan.reads_events() && scan.column_name(column) == Some("tags"),
+            Node::Union { columns, sources } => {
+                let place = columns.iter().position(|id| *id == column);
+                let mut branches = plan.inputs.iter().zip(sources);
+                place.is_some_and(|at| branches.any(|(input, source)| input.is_tags(source[at])))
+            }
+            Node::Compute(definitions)
+            | Node::Aggregate {
+                keys: definitions, ..
+            } => {
+                let found = definitions.iter().find(|(id, _)| *id == column);
+                let source = found.and_then(|(_, definition)| definition.as_column());
+                source.is_some_and(|source| plan.inputs[0].is_tags(source))
+            }
+            _ => false,
+        })
     }
 
     /// For a filter of events, passes the names of an `IN` list that is too long for one request.
@@ -272,15 +309,19 @@ impl KeyTransfer {
             for_first.or_else(|| self.requests_by_names(scan, keys, zone))
         };
         match requests {
-            None => {}
             Some(mut inputs) if inputs.len() == 1 => *leaf = inputs.remove(0),
-            // Each request would have the order, but not their sequence.
-            Some(_) if is_ordered => {}
-            Some(inputs) => {
+            // Each request would have the scan's order, but not their sequence.
+            Some(inputs) if !is_ordered => {
                 let sources = vec![columns.clone(); inputs.len()];
                 let node = Node::Union { columns, sources };
                 *leaf = Plan { node, inputs };
             }
+            _ if self.is_tag => {
+                for tag in keys {
+                    scan.note_tags(&self.has_tag(tag));
+                }
+            }
+            _ => {}
         }
     }
 

@@ -30,6 +30,11 @@ impl Optimizer<'_> {
             Node::Scan(scan) if self.context.settings.pushdown => {
                 conditions.retain(|condition| !scan.push_condition(condition, self.context.zone()));
             }
+            Node::Scan(scan) => {
+                for condition in &conditions {
+                    scan.note_tags(condition);
+                }
+            }
             Node::GroupJoin {
                 aggregates,
                 requires_match,

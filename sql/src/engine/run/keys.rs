@@ -90,10 +90,14 @@ impl Runner {
         needed: &ColumnSet,
     ) -> Result<[Flow; 2]> {
         let kept_side = join.kept_side();
-        let kept = self.start(&join.inputs[kept_side], needed)?;
+        let mut kept = self.start(&join.inputs[kept_side], needed)?;
         let streamed = &join.inputs[1 - kept_side];
 
         let transfer = self.key_transfer(join);
+        let passes_tags = transfer.as_ref().is_some_and(|transfer| transfer.is_tag);
+        if !passes_tags && join.compares_tags() {
+            kept.batches = self.after_warning_of_tags(kept.batches);
+        }
         let mut sides = match key_source(join, transfer.as_ref()) {
             None => [kept, self.start(streamed, needed)?],
             Some(source) => {
@@ -103,6 +107,12 @@ impl Runner {
         };
         sides.swap(0, kept_side);
         Ok(sides)
+    }
+
+    fn after_warning_of_tags(&self, batches: Batches) -> Batches {
+        let snapshot = Arc::clone(&self.snapshot);
+        let warned = async move { snapshot.warn_of_unchecked_tags().await.map(|()| batches) };
+        stream::once(warned).try_flatten().boxed()
     }
 
     /// Collects the values of an expression while the rows of a flow pass.
@@ -150,6 +160,9 @@ impl Runner {
                 (Some(keys), Some(transfer)) => {
                     let keys = Vec::from_iter(keys.values.into_values());
                     transfer.restrict(&mut plan, &keys, runner.context().zone());
+                }
+                (None, Some(transfer)) if transfer.is_tag => {
+                    runner.snapshot.warn_of_unchecked_tags().await?;
                 }
                 _ => {}
             }

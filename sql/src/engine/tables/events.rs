@@ -201,6 +201,9 @@ impl EventScan {
 
     /// Warns if an event with a mentioned tag may not be read. Only a scan by that tag reports this.
     async fn check_mentioned_tags(&self, snapshot: &Snapshot, query: &ScanQuery) -> Result<()> {
+        if self.mentioned_tags.len() > TAGS_MAX && snapshot.may_read_everything().await? {
+            return Ok(());
+        }
         for tag in &self.mentioned_tags {
             let by_tag = ScanQuery {
                 tags: vec![tag.clone()],

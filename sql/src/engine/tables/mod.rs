@@ -186,10 +186,17 @@ impl Scan {
     /// Offers a condition. Returns true if every row of the scan now satisfies it.
     pub(crate) fn push_condition(&mut self, condition: &Expr, zone: Zone) -> bool {
         let is_exact = self.push_predicate(condition, zone);
-        if !is_exact && let Request::Events(scan) = &mut self.request {
-            scan.note_tags(condition, &self.columns);
+        if !is_exact {
+            self.note_tags(condition);
         }
         is_exact
+    }
+
+    /// Makes the scan warn of unreadable events with the tags in a condition that the node does not get.
+    pub(crate) fn note_tags(&mut self, condition: &Expr) {
+        if let Request::Events(scan) = &mut self.request {
+            scan.note_tags(condition, &self.columns);
+        }
     }
 
     fn push_predicate(&mut self, condition: &Expr, zone: Zone) -> bool {

@@ -123,6 +123,21 @@ impl Snapshot {
         Ok(())
     }
 
+    /// True for an administrator. No scan of the statement may be in progress.
+    pub(super) async fn may_read_everything(&self) -> Result<bool> {
+        let caller = self.connection.identities().who_am_i().await?;
+        Ok(caller.groups.iter().any(|group| group == "$admins"))
+    }
+
+    /// Warns that a join compares tags for whose unreadable events no node is asked.
+    pub(crate) async fn warn_of_unchecked_tags(&self) -> Result<()> {
+        if !self.may_read_everything().await? {
+            let message = "a join on tags omits events that you may not read, and could not check whether there are any";
+            self.warnings.add(message.to_owned());
+        }
+        Ok(())
+    }
+
     /// Returns the position of a point in time. A time in the future means the statement's position.
     pub(crate) async fn resolve(&self, point: Place) -> Result<u64> {
         let position = probe(&self.client(), Some(point)).await?.as_of();
