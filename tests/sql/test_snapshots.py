@@ -142,6 +142,23 @@ def busy(single):
         append(single.client(), f"busy-{number}")
 
 
+@pytest.fixture(scope="module")
+def flow_reader(cluster):
+    """The login of an ordinary account that may read two projections of the category `flow`."""
+    login = ("flow-reader", "a-password-for-the-test")
+    cluster.annals("user", "create", login[0], "--password-stdin", stdin=login[1])
+    for name in ("flows", "flows_too"):
+        create_counts(cluster, name, "flow")
+        cluster.annals("projection", "grant", name, login[0])
+    append(cluster.client(), "flow-1")
+    return login
+
+
+def wait_until_read(sql, projections):
+    """A linearizable statement waits until its projections have every acknowledged append."""
+    sql.rows(f"SELECT count(*) FROM {projections}")
+
+
 # Each row has a value from the states, and one that it must not exceed.
 NOT_NEWER = {
     "join": """SELECT b.seen, count(*) FROM (SELECT partition, seen FROM busy ORDER BY seen DESC LIMIT 50) b
@@ -169,6 +186,46 @@ def test_states_are_not_newer_than_the_statement(single, single_sql, busy, name)
             db.execute("COMMIT")
             assert len(rows) in (1, 4, 9004)
             assert [row for row in rows if row[0] > row[1]] == []
+
+
+@pytest.mark.parametrize(
+    "earlier",
+    [
+        "SELECT version(), attname FROM pg_attribute WHERE attrelid = 'flows'::regclass",
+        "EXPLAIN SELECT * FROM flows JOIN events ON stream = partition",
+        "SELECT * FROM flows WHERE 1 = 0",
+        "SELECT * FROM flows LIMIT 0",
+        "SELECT * FROM flows_too",
+    ],
+)
+def test_a_transaction_reads_each_busy_projection_once(cluster, sql, flow_reader, earlier):
+    client = cluster.client()
+    with appending(client, "flow-1"), sql.connect(*flow_reader) as db:
+        db.execute("BEGIN TRANSACTION ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        db.execute(earlier)
+        append(client, "flow-1")
+        wait_until_read(sql, "flows")
+        with db.cursor().copy("COPY (SELECT seen, as_of FROM flows) TO STDOUT") as copy:
+            [(seen, as_of)] = copy.rows()
+
+        events = "SELECT count(*), annals_position() FROM events WHERE stream = 'flow-1'"
+        count, position = db.execute(events).fetchone()
+        assert int(seen) <= count and int(as_of) <= position
+        append(client, "flow-1")
+        assert db.execute(events).fetchone() == (count, position)
+
+
+@pytest.mark.parametrize("earlier", ["flows_too", "events WHERE stream = 'flow-1'"])
+def test_moving_the_position_of_a_transaction_changes_no_earlier_result(cluster, sql, flow_reader, earlier):
+    with sql.connect(*flow_reader) as db:
+        db.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+        db.execute(f"SELECT * FROM {earlier}")
+        append(cluster.client(), "flow-1")
+        wait_until_read(sql, "flows, flows_too")
+        if earlier == "flows_too":
+            db.execute("SELECT * FROM flows")
+        with pytest.raises(psycopg.errors.SerializationFailure):
+            db.execute("SELECT * FROM flows_too")
 
 
 def has_caught_up(sql, name):

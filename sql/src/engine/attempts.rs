@@ -5,6 +5,8 @@
 //!
 //! # Invariants
 //! - All rows of a result are from one attempt.
+//! - The position of a transaction does not move after a result has depended on it. Current states do not,
+//!   because they may lag behind it.
 //! - Each restart keeps a select or a copy that is not newer than any later position. So the number of attempts
 //!   depends on the number of projections, and not on the writers.
 
@@ -35,13 +37,13 @@ pub(super) struct SharedPosition {
 #[derive(Debug)]
 struct PositionState {
     fixed: ScanSnapshot,
-    /// The statements that have started to read the log at this position.
-    readers: usize,
+    /// The number of statements whose result depends on this position.
+    pins: usize,
 }
 
 impl SharedPosition {
     pub(super) fn new(fixed: ScanSnapshot) -> Arc<Self> {
-        let state = PositionState { fixed, readers: 0 };
+        let state = PositionState { fixed, pins: 0 };
         Arc::new(SharedPosition {
             state: Mutex::new(state),
             versions: Arc::default(),
@@ -52,24 +54,27 @@ impl SharedPosition {
         self.state.lock().fixed
     }
 
-    /// Returns the position for a statement that reads the log.
-    pub(super) fn acquire(&self) -> ScanSnapshot {
+    /// Returns the position for a statement whose result depends on it. No other can move it afterwards.
+    pub(super) fn pin(&self) -> ScanSnapshot {
         let mut state = self.state.lock();
-        state.readers += 1;
+        state.pins += 1;
         state.fixed
     }
 
-    fn has_other_readers(&self) -> bool {
-        self.state.lock().readers > 1
+    fn is_pinned_by_others(&self, has_pin: bool) -> bool {
+        self.state.lock().pins > usize::from(has_pin)
     }
 
-    /// Moves the position, unless another statement has used it.
-    fn try_move(&self, to: ScanSnapshot) -> bool {
+    /// Moves the position to at least this one, unless another statement has pinned it.
+    fn try_move(&self, to: ScanSnapshot, has_pin: bool) -> bool {
         let mut state = self.state.lock();
-        if state.readers > 1 {
+        if state.pins > usize::from(has_pin) {
             return false;
         }
-        state.fixed = to;
+        // An open cursor may have moved it further.
+        if to.position >= state.fixed.position {
+            state.fixed = to;
+        }
         true
     }
 }
@@ -78,6 +83,8 @@ impl SharedPosition {
 pub(super) struct Attempts {
     pub(super) statement: Statement,
     pub(super) position: Arc<SharedPosition>,
+    /// True if the result depends on the position, which the statement has therefore pinned.
+    pub(super) has_pin: bool,
     pub(super) is_repeatable_read: bool,
     pub(super) connections: Arc<Connections>,
 }
@@ -106,9 +113,9 @@ impl Attempts {
     }
 
     fn policy(&self, attempts_left: usize) -> NewerStates {
-        if !self.is_repeatable_read && !depends_on_position(&self.statement.program) {
+        if !self.is_repeatable_read && !self.has_pin {
             NewerStates::Accept
-        } else if attempts_left == 0 || self.position.has_other_readers() {
+        } else if attempts_left == 0 || self.position.is_pinned_by_others(self.has_pin) {
             NewerStates::Reject
         } else {
             NewerStates::Restart(None)
@@ -129,7 +136,7 @@ impl Attempts {
         }
         if needed > next.latest {
             next.advance(needed).await?;
-            if !self.position.try_move(next.fixed) {
+            if !self.position.try_move(next.fixed, self.has_pin) {
                 return Err(tables::newer_states_error("a projection"));
             }
         }
@@ -165,7 +172,7 @@ fn current_projections(program: &Program) -> Vec<Arc<Definition>> {
 }
 
 /// False if any position gives the same result, because the statement reads only current states.
-fn depends_on_position(program: &Program) -> bool {
+pub(super) fn depends_on_position(program: &Program) -> bool {
     let is_at_position = |scan: &Scan| !scan.reads_current_states() && !scan.table.is_of_catalog();
     let is_position =
         |expr: &Expr| matches!(expr.op, Op::Call(function) if function.name == "annals_position");

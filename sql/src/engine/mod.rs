@@ -38,7 +38,7 @@ pub(crate) use sqlparser::ast::Statement;
 use tokio::sync::{OnceCell, mpsc};
 use tokio::task::JoinHandle;
 
-use self::attempts::{Attempts, SharedPosition};
+use self::attempts::{Attempts, SharedPosition, depends_on_position};
 use self::bind::Binder;
 use self::catalog::{Catalog, SessionState};
 pub(crate) use self::error::{Error, Warning};
@@ -320,8 +320,9 @@ impl Engine {
             }
             None => SharedPosition::new(ScanSnapshot::default()),
         };
-        let fixed = if bound.uses_log {
-            position.acquire()
+        let has_pin = bound.mode != Mode::Explain && depends_on_position(&bound.program);
+        let fixed = if has_pin {
+            position.pin()
         } else {
             position.get()
         };
@@ -370,6 +371,7 @@ impl Engine {
         let attempts = Attempts {
             statement,
             position,
+            has_pin,
             is_repeatable_read: transaction.is_repeatable_read,
             connections: Arc::clone(&self.connections),
         };

@@ -66,6 +66,10 @@ fn and_used<'a>(columns: &ColumnSet, exprs: impl IntoIterator<Item = &'a Expr>) 
         .collect()
 }
 
+fn is_never_true(condition: &Expr) -> bool {
+    condition.as_constant().is_some_and(|it| !it.is_true())
+}
+
 fn only_needed(definitions: &[(ColumnId, Expr)], needed: &ColumnSet) -> Vec<(ColumnId, Expr)> {
     definitions
         .iter()
@@ -133,6 +137,11 @@ impl Runner {
             Node::Scan(scan) => Ok(self.scan(scan, needed)),
             Node::Values { columns, rows } => Ok(self.values(columns, rows)),
             Node::Stored { step, columns } => self.read_stored(*step, self.layout(columns)),
+            // Tools ask for the columns of a table with `WHERE 1 = 0`.
+            Node::Filter(conditions) if conditions.iter().any(is_never_true) => Ok(Flow {
+                layout: self.layout(&Vec::from_iter(needed.iter().copied())),
+                batches: stream::empty().boxed(),
+            }),
             Node::Filter(conditions) => {
                 let input = self.start_filtered(plan, &and_used(needed, conditions))?;
                 Ok(self.filter(input, conditions.clone()))

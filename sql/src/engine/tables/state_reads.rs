@@ -5,7 +5,7 @@
 //! too large for that, the node evaluates each select, and the statement fails if they have changed in between.
 
 use std::cmp::Ordering;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
 use annals_client::select::{
@@ -41,8 +41,16 @@ impl StateMemory {
     }
 }
 
-/// The position and the digest of the current states that were read, by the name of the projection.
-pub(crate) type StateVersions = Mutex<HashMap<String, (u64, u64)>>;
+/// The current states that were read, by the name of the projection.
+pub(crate) type StateVersions = Mutex<HashMap<String, StateVersion>>;
+
+#[derive(Debug)]
+pub(crate) struct StateVersion {
+    as_of: u64,
+    digest: u64,
+    /// The number of statements that have read it, in an attempt that was not abandoned.
+    readers: usize,
+}
 
 /// What a statement has read of each projection, by name.
 pub(crate) struct StateReads {
@@ -50,6 +58,8 @@ pub(crate) struct StateReads {
     builds: Mutex<HashMap<String, (u32, u32)>>,
     /// The statements of a `REPEATABLE READ` transaction share them.
     versions: Arc<StateVersions>,
+    /// The projections for which this attempt counts as a reader in `versions`.
+    recorded: Mutex<HashSet<String>>,
     /// `None` if the states could not be copied.
     copies: Mutex<HashMap<String, Option<Arc<StateCopy>>>>,
     /// The selects that were newer than the position of an earlier attempt.
@@ -66,6 +76,7 @@ impl StateReads {
         StateReads {
             builds: Mutex::default(),
             versions,
+            recorded: Mutex::default(),
             copies: Mutex::default(),
             selects: Mutex::default(),
             memory: StateMemory {
@@ -87,14 +98,16 @@ impl StateReads {
 
     /// Records a read of the current states. Fails if an earlier one may have seen others.
     pub(super) fn record_version(&self, name: &str, as_of: u64, digest: u64) -> Result<()> {
-        let version = (as_of, digest);
-        if *self
-            .versions
-            .lock()
-            .entry(name.to_owned())
-            .or_insert(version)
-            == version
-        {
+        let mut versions = self.versions.lock();
+        let known = versions.entry(name.to_owned()).or_insert(StateVersion {
+            as_of,
+            digest,
+            readers: 0,
+        });
+        if known.as_of == as_of && known.digest == digest {
+            if self.recorded.lock().insert(name.to_owned()) {
+                known.readers += 1;
+            }
             return Ok(());
         }
         let message = format!("projection \"{name}\" changed between two reads");
@@ -102,8 +115,15 @@ impl StateReads {
             .with_hint("Try again, read it once in a WITH query, or add AS OF annals_position()."))
     }
 
+    /// Forgets the versions that only this attempt has read.
     pub(super) fn forget_versions(&self) {
-        self.versions.lock().clear();
+        let mut versions = self.versions.lock();
+        for name in self.recorded.lock().drain() {
+            if let Some(version) = versions.get_mut(&name) {
+                version.readers -= 1;
+            }
+        }
+        versions.retain(|_, version| version.readers > 0);
     }
 
     /// True if this attempt has read the current states, or if a copy would not help to do so.
@@ -383,6 +403,20 @@ mod tests {
         assert!(reads.record_version("orders", 10, 7).is_ok());
         assert!(reads.record_version("orders", 11, 7).is_err());
         assert!(reads.record_version("orders", 10, 8).is_err());
+    }
+
+    #[test]
+    fn a_restart_does_not_forget_what_another_statement_has_read() {
+        let versions = Arc::<StateVersions>::default();
+        let earlier = StateReads::new(&pool(), 1000, Arc::clone(&versions));
+        let later = StateReads::new(&pool(), 1000, versions);
+        assert!(earlier.record_version("orders", 10, 7).is_ok());
+        assert!(later.record_version("orders", 10, 7).is_ok());
+        assert!(later.record_version("carts", 12, 7).is_ok());
+
+        later.forget_versions();
+        assert!(later.record_version("carts", 13, 7).is_ok());
+        assert!(later.record_version("orders", 13, 7).is_err());
     }
 
     #[test]
