@@ -62,6 +62,24 @@ impl Snapshot {
         self.check_all_acls(store, scope)
     }
 
+    /// Returns this snapshot, moved to `as_of` if that is later. Blocking.
+    ///
+    /// # Errors
+    /// Those of [`Snapshot::admit`] at the new position.
+    pub fn covering(
+        mut self,
+        store: &Store,
+        scope: &ReadScope,
+        as_of: Position,
+    ) -> Result<Snapshot, Error> {
+        if as_of > self.position {
+            // The reader may have had permissions there that it had neither in its snapshot nor now.
+            self.position = as_of;
+            self.admit(store, scope)?;
+        }
+        Ok(self)
+    }
+
     /// Fails if the reader may have lost the permission on any stream, whatever the call asks for.
     fn check_all_acls(self, store: &Store, scope: &ReadScope) -> Result<(), Error> {
         if !scope.is_limited() {

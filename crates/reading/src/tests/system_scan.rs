@@ -159,3 +159,20 @@ fn a_snapshot_does_not_gain_system_streams() {
     let rows = count(&store, &bob, snapshot, "$users");
     assert_eq!(rows.expect("scanned"), 0);
 }
+
+#[test]
+fn a_snapshot_cannot_be_moved_to_a_permission_that_was_lost() {
+    let bob = scope_of("bob");
+    let (store, _directory) = store_with_system_streams();
+    let mut snapshot = Snapshot::take(&store, &bob);
+    snapshot.time = snapshot.time.minus_seconds(3_600);
+    write(&store, "$$$users", "", FOR_BOB);
+    let granted = store.tail();
+    write(&store, "$$$users", "", FOR_ANN);
+    snapshot.admit(&store, &bob).expect("nothing was lost");
+
+    let moved = snapshot.covering(&store, &bob, granted);
+    assert!(matches!(moved, Err(Error::Overtaken)), "{moved:?}");
+    let moved = snapshot.covering(&store, &bob, store.tail());
+    assert_eq!(moved.expect("nothing was lost").position, store.tail());
+}

@@ -138,16 +138,12 @@ fn plan(context: &Shared, caller: &Caller, mut query: ScanQuery) -> Result<Plann
 
     // Fix the snapshot first. Times are then resolved in a log that reaches at least as far.
     let scope = context.log.read_scope(caller)?;
-    let mut snapshot = match query.snapshot {
+    let snapshot = match query.snapshot {
         Some(requested) => admit_snapshot(store, &scope, requested)?,
         None => Snapshot::take(store, &scope),
     };
     let (range, partial_append) = resolve(store, &query.span, snapshot.position)?;
-    if range.as_of > snapshot.position {
-        // The caller may have had permissions there that it had neither in its snapshot nor now.
-        snapshot.position = range.as_of;
-        snapshot.admit(store, &scope)?;
-    }
+    let snapshot = snapshot.covering(store, &scope, range.as_of)?;
     query.conditions.snapshot = Some(snapshot);
 
     let mut caveats = Caveats {
