@@ -48,7 +48,7 @@ pub(crate) use self::parse::parse_one;
 use self::plan::Program;
 use self::run::Mode;
 pub(crate) use self::settings::Settings;
-use self::tables::{Connections, ErasureWatch, Reads, Snapshot, StateReads, Warnings};
+use self::tables::{Connections, Definition, ErasureWatch, Reads, Snapshot, StateReads, Warnings};
 pub(crate) use self::types::Zone;
 pub(crate) use self::types::arrays::{sendable, write_text};
 use self::types::{Type, Value, cast};
@@ -114,6 +114,23 @@ impl Transaction {
                 .with_hint("Start a new transaction."));
         }
         Ok(Arc::clone(shared))
+    }
+
+    /// Also fetches the projections. Neither request waits for the other.
+    async fn position_and_projections(
+        &self,
+        connection: &Client,
+        settings: &Settings,
+    ) -> Result<(Arc<SharedPosition>, Vec<Arc<Definition>>)> {
+        let client = match self.position.get() {
+            Some(shared) => connection.at_least(shared.get().position),
+            None => tables::with_consistency(connection, settings),
+        };
+        let (position, projections) = tokio::join!(
+            self.position(connection, settings),
+            tables::fetch_projections(&client)
+        );
+        Ok((position?, projections?))
     }
 }
 
@@ -466,13 +483,17 @@ async fn bind(
         let mut binder = Binder::new(settings, projections.as_deref(), parameters.clone());
         let program = binder.bind(query);
         if binder.needs_projections && position.is_none() {
-            position = Some(transaction.position(connection, settings).await?);
-        } else if !binder.needs_table_list || projections.is_some() {
+            let (fixed, found) = transaction
+                .position_and_projections(connection, settings)
+                .await?;
+            position = Some(fixed);
+            projections = Some(found);
+        } else if binder.needs_table_list && projections.is_none() {
+            // The catalog alone needs no position. It lists what the node knows now.
+            projections = Some(tables::fetch_projections(connection).await?);
+        } else {
             break (program?, binder);
         }
-        // The catalog alone needs no position. It lists what the node knows now.
-        let known = position.as_ref().map_or(0, |shared| shared.get().position);
-        projections = Some(tables::fetch_projections(connection, known).await?);
     };
 
     let column = |(name, id): &(String, usize)| Column {

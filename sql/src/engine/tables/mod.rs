@@ -25,7 +25,9 @@ use self::events::EventScan;
 pub(crate) use self::held::{ErasureWatch, Reads};
 use self::predicate::Predicate;
 pub(crate) use self::restart::{NewerStates, Restart, newer_states_error};
-pub(crate) use self::snapshot::{Connections, Snapshot, Warnings, fetch_projections, fix_position};
+pub(crate) use self::snapshot::{
+    Connections, Snapshot, Warnings, fetch_projections, fix_position, with_consistency,
+};
 pub(crate) use self::state_reads::{StateReads, StateVersions};
 use self::states::StateScan;
 pub(crate) use self::states::{StateUses, copy_states};

@@ -163,6 +163,11 @@ async fn probe(client: &Client, as_of: Option<Place>) -> Result<Scanning> {
 
 /// Returns the present state of the log, with the consistency that the settings ask for.
 pub(crate) async fn fix_position(connection: &Client, settings: &Settings) -> Result<ScanSnapshot> {
+    present(&with_consistency(connection, settings)).await
+}
+
+/// Returns a client whose reads have the consistency that the settings ask for.
+pub(crate) fn with_consistency(connection: &Client, settings: &Settings) -> Client {
     let mut client = match settings.consistency {
         Consistency::Linearizable => connection.linearizable(),
         Consistency::Local => connection.clone(),
@@ -170,7 +175,7 @@ pub(crate) async fn fix_position(connection: &Client, settings: &Settings) -> Re
     if let Some(position) = settings.min_position {
         client = client.at_least(position);
     }
-    present(&client).await
+    client
 }
 
 async fn present(client: &Client) -> Result<ScanSnapshot> {
@@ -178,12 +183,9 @@ async fn present(client: &Client) -> Result<ScanSnapshot> {
     snapshot.ok_or_else(|| annals_client::Error::Protocol("a scan has no snapshot").into())
 }
 
-/// Returns the projections whose states the caller may read, as of at least a position.
-pub(crate) async fn fetch_projections(
-    connection: &Client,
-    position: u64,
-) -> Result<Vec<Arc<Definition>>> {
-    let tables = connection.at_least(position).projections().tables().await?;
+/// Returns the projections whose states the caller may read.
+pub(crate) async fn fetch_projections(client: &Client) -> Result<Vec<Arc<Definition>>> {
+    let tables = client.projections().tables().await?;
     Ok(tables
         .into_iter()
         .map(|table| Arc::new(states::definition(table)))
