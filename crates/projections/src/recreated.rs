@@ -1,21 +1,22 @@
 //! Finds a projection that may repeat the events that a deleted one of the same name has emitted.
 //!
 //! A deletion always removes the checkpoint. A request of an official client can ask to keep it, and its response
-//! cannot carry a warning. So the status of the successor has one, until its script is changed.
+//! cannot carry a warning. So the status of the successor has one, from when it may emit until its script is changed.
 
-use annals_core::Revision;
 use annals_core::projection::{DELETED, Projection, REGISTRY};
+use annals_core::{Revision, StreamName};
 use annals_log::Failure;
 use annals_store::Store;
 
-/// Returns a warning if a projection emits, and so did the deleted one that it replaces. Blocking.
+/// The number of earlier events in a stream of definitions that one status examines.
+const CHANGES_MAX: usize = 256;
+
+/// Returns a warning if a projection emits, and so did a deleted one that it replaces. Blocking.
 ///
 /// # Errors
 /// The store cannot be read.
 pub fn warning(store: &Store, projection: &Projection) -> Result<Option<String>, Failure> {
-    let may_repeat =
-        projection.emits && predecessor(store, projection)?.is_some_and(|deleted| deleted.emits);
-    if !may_repeat {
+    if !projection.emits || !last_emitter_is_deleted(store, projection)? {
         return Ok(None);
     }
     Ok(Some(
@@ -25,24 +26,31 @@ pub fn warning(store: &Store, projection: &Projection) -> Result<Option<String>,
     ))
 }
 
-/// Returns the projection whose deletion directly precedes the live definition.
-fn predecessor(store: &Store, projection: &Projection) -> Result<Option<Projection>, Failure> {
-    let Some(previous) = projection.definition.get().checked_sub(1) else {
-        return Ok(None);
-    };
-    let stream = projection.name.definitions();
-    let Some(restatement) = store.stored_record_at(&stream, Revision::saturating(previous))? else {
-        return Ok(None);
-    };
-
-    // The restatement of a deletion may be reclaimed. The registry's event, which follows it, is permanent.
-    let Some(change) = store.stored_record(restatement.position().next())? else {
-        return Ok(None);
-    };
-    if change.stream() != REGISTRY || change.event_type() != DELETED {
-        return Ok(None);
+/// True if the last definition before the live one that could emit belongs to a deleted projection.
+fn last_emitter_is_deleted(store: &Store, projection: &Projection) -> Result<bool, Failure> {
+    let definitions = projection.name.definitions();
+    let registry = StreamName::new(REGISTRY).expect("our own names are valid");
+    let mut is_deleted = false;
+    for revision in (0..projection.definition.get()).rev().take(CHANGES_MAX) {
+        // A definition or a restatement may be reclaimed. The registry's event, which follows it, is permanent.
+        let Some(position) = store.position_at(&definitions, Revision::saturating(revision))?
+        else {
+            continue;
+        };
+        let next = Revision::saturating(store.stream_len_at(&registry, position)?);
+        let Some(change) = store.stored_record_at(&registry, next)? else {
+            continue;
+        };
+        if let Ok(entry) = Projection::decode(change.data())
+            && entry.name == projection.name
+        {
+            is_deleted |= change.event_type() == DELETED;
+            if entry.emits {
+                return Ok(is_deleted);
+            }
+        }
     }
-    Ok(Projection::decode(change.data()).ok())
+    Ok(false)
 }
 
 #[cfg(test)]
@@ -109,6 +117,22 @@ mod tests {
         assert!(!warns_after(recreate(true, false)));
         assert!(!warns_after(recreate(false, true)));
         assert!(!warns_after(vec![create(true)]));
+    }
+
+    #[test]
+    fn a_successor_has_the_warning_once_it_may_emit() {
+        let update = |emits| Change::Update {
+            name: name(),
+            definition: definition(),
+            emits,
+        };
+        let mut changes = recreate(true, false);
+        changes.extend([update(None), disable(), update(Some(true))]);
+        assert!(warns_after(changes.clone()));
+
+        changes.push(update(None));
+        assert!(!warns_after(changes));
+        assert!(!warns_after(vec![create(false), update(Some(true))]));
     }
 
     #[test]
