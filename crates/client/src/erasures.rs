@@ -164,19 +164,19 @@ impl Erasures {
     }
 
     /// Returns the reason why the job of a pending erasure does not run, which is a node's option `pause_work`. A
-    /// job that is suspended or cancelled has manual rows instead. Returns `None` also if the reason is unknown.
-    pub async fn halt_of(&self, report: &Report) -> Option<Halt> {
+    /// job that is suspended or cancelled has manual rows instead. Returns `None` for a filtered report.
+    ///
+    /// # Errors
+    /// The node could not be reached, or the caller is not an operator.
+    pub async fn halt_of(&self, report: &Report) -> Result<Option<Halt>, Error> {
         // Each call of an ordinary account would be denied, and audited.
         if report.job_finished || report.filtered {
-            return None;
+            return Ok(None);
         }
         let maintenance = self.client.maintenance();
         let name = report.id.to_string();
-        maintenance
-            .halt_of("erasure", &name)
-            .await
-            .ok()?
-            .filter(|halt| *halt == Halt::Paused)
+        let halt = maintenance.halt_of("erasure", &name).await?;
+        Ok(halt.filter(|halt| *halt == Halt::Paused))
     }
 
     /// Waits until no copy is pending, and returns the report. After `timeout`, or if the job
@@ -202,7 +202,8 @@ impl Erasures {
             }
             match result {
                 Ok(report) if report.state() == State::Pending => {
-                    if self.halt_of(&report).await.is_some() {
+                    // If this check fails, the job may well be running. The report stays the result.
+                    if let Ok(Some(_)) = self.halt_of(&report).await {
                         return Ok(report);
                     }
                     on_progress(&report);

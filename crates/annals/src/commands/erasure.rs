@@ -225,10 +225,15 @@ fn describe_progress(report: &Report) -> String {
 /// Turns the state of an erasure into the exit code.
 async fn require_done(erasures: &Erasures, report: &Report) -> Result<(), Failure> {
     let id = report.id;
-    if let Some(halt) = erasures.halt_of(report).await {
-        let remedy = work::remedy(halt, "erasure", &id.to_string());
-        let error = anyhow::anyhow!("erasure {id} is pending, and its job does not run; {remedy}");
-        return Err(Failure::new(Code::Unavailable, error));
+    match erasures.halt_of(report).await {
+        Ok(None) => {}
+        Ok(Some(halt)) => {
+            let remedy = work::remedy(halt, "erasure", &id.to_string());
+            let error =
+                anyhow::anyhow!("erasure {id} is pending, and its job does not run; {remedy}");
+            return Err(Failure::new(Code::Unavailable, error));
+        }
+        Err(error) => eprintln!("warning: cannot check whether the erasure is paused: {error}"),
     }
     match report.state() {
         State::Done => Ok(()),
