@@ -5,12 +5,15 @@
 
 use std::sync::Arc;
 
-use annals_core::access::{Acl, delegates_in};
+use annals_core::access::{Acl, account_stream, delegates_in};
 use annals_core::projection::{self, Name, Projection};
 use annals_core::{Metadata, Position, Revision, State, StreamName};
 use annals_store::Store;
 
 use crate::Error;
+
+/// The most creations and deletions of projections that one lookup examines.
+const LISTED_CHANGES_MAX: u64 = 256;
 
 /// The state of the log against which a permission is decided. All of its lookups are blocking.
 #[derive(Clone, Copy)]
@@ -71,7 +74,8 @@ impl<'a> AccessState<'a> {
     }
 
     /// Returns the groups that may act for an account. If its version at the position has expired, these are the
-    /// present ones, because a failure would reveal the account's projections to every reader.
+    /// present ones, because a failure here would reveal the account's projections to every reader. A scan rules
+    /// that case out with [`AccessState::lacks_delegates`].
     pub(crate) fn delegates(self, account: &StreamName) -> Result<Vec<String>, Error> {
         let store = self.store;
         let head = store.head(account)?;
@@ -91,6 +95,26 @@ impl<'a> AccessState<'a> {
         };
         let record = store.record_at(account, revision)?;
         Ok(record.map_or_else(Vec::new, |record| delegates_in(record.data_slice())))
+    }
+
+    /// True if the version that the account of a projection's owner had at the position has expired.
+    pub(crate) fn lacks_delegates(self, name: Name) -> Result<bool, Error> {
+        let store = self.store;
+        let Some((position, claim)) = self.position.zip(self.claim(name)?) else {
+            return Ok(false);
+        };
+        for definition in claim.definitions {
+            let record = store.stored_record_at(&claim.name.definitions(), definition)?;
+            let owner = record.and_then(|record| projection::owner_in(record.data_slice()));
+            if let Some(account) = owner.as_deref().and_then(account_stream)
+                && has_grown(store, &account, position)?
+                && let Some(revision) = revision_at(store, &account, position)?
+                && store.record_at(&account, revision)?.is_none()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the projections to which a stream may belong, including deleted ones.
@@ -121,7 +145,8 @@ impl<'a> AccessState<'a> {
 
         // The registry has no past. A projection that has changed since counts as existing, with its owner then.
         if let Some(position) = self.position
-            && has_grown(store, &stream, position)?
+            && (has_grown(store, &stream, position)?
+                || has_unstated_deletion(store, &name, position)?)
         {
             let Some(revision) = revision_at(store, &stream, position)? else {
                 return Ok(None);
@@ -147,6 +172,27 @@ impl<'a> AccessState<'a> {
             Some(_) | None => Ok(None),
         }
     }
+}
+
+/// True if a projection whose definitions are tombstoned may have been deleted after a position. Only the list of
+/// projections records that.
+fn has_unstated_deletion(store: &Store, name: &Name, since: Position) -> Result<bool, Error> {
+    if !store.head(&name.definitions())?.tombstoned {
+        return Ok(false);
+    }
+    let list = StreamName::new(projection::ALL).expect("our own names are valid");
+    let first = store.stream_len_at(&list, since)?;
+    let end = store.stream_len_at(&list, store.tail())?;
+    if end.saturating_sub(first) > LISTED_CHANGES_MAX {
+        return Ok(true);
+    }
+    for revision in first..end {
+        let record = store.record_at(&list, Revision::saturating(revision))?;
+        if record.is_none_or(|record| record.data_slice() == name.as_str().as_bytes()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// A stream with the name of a projection's definitions may also hold the results of another projection.

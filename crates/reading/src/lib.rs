@@ -23,6 +23,7 @@
 //! and starts no threads. The caller decides when, where and how much to read.
 #![forbid(unsafe_code)]
 
+mod access_changes;
 mod access_state;
 mod cursor;
 mod delegation;
@@ -45,6 +46,7 @@ mod tests;
 mod view;
 mod wakeup;
 
+pub use access_changes::may_have_read_others;
 pub use cursor::{Backlog, Cursor, Step};
 pub use delegation::acts_for;
 pub use error::Error;

@@ -1,5 +1,6 @@
 //! Reads of a small store, source by source.
 
+mod access_changes;
 mod erased;
 mod scan;
 mod scope;

@@ -80,6 +80,24 @@ impl Snapshot {
         Ok(self)
     }
 
+    /// Checks that it is still known for which owners of projections the reader could act. A scan of system streams
+    /// needs that. Blocking.
+    ///
+    /// # Errors
+    /// [`Error::Overtaken`], whatever the call asks for, or [`Error::Store`].
+    pub fn check_delegates(self, store: &Store, scope: &ReadScope) -> Result<(), Error> {
+        let has_groups = scope.principal().is_some_and(|it| !it.groups.is_empty());
+        if !scope.is_limited() || !has_groups || store.tail() == self.position {
+            return Ok(());
+        }
+        for name in self.projections(store)? {
+            if AccessState::at(store, self.position).lacks_delegates(name)? {
+                return Err(Error::Overtaken);
+            }
+        }
+        Ok(())
+    }
+
     /// Fails if the reader may have lost the permission on any stream, whatever the call asks for.
     fn check_all_acls(self, store: &Store, scope: &ReadScope) -> Result<(), Error> {
         if !scope.is_limited() {

@@ -144,6 +144,9 @@ fn plan(context: &Shared, caller: &Caller, mut query: ScanQuery) -> Result<Plann
     };
     let (range, partial_append) = resolve(store, &query.span, snapshot.position)?;
     let snapshot = snapshot.covering(store, &scope, range.as_of)?;
+    if query.conditions.system {
+        snapshot.check_delegates(store, &scope)?;
+    }
     query.conditions.snapshot = Some(snapshot);
 
     let mut caveats = Caveats {
