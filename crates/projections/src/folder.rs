@@ -557,6 +557,7 @@ fn merge_shard(all: &mut Folded, shard: Folded) -> Result<(), EventFailure> {
     all.changes.extend(shard.changes);
     all.log.extend(shard.log);
     all.cpu_micros += shard.cpu_micros;
+    all.has_used_chance |= shard.has_used_chance;
     Ok(())
 }
 

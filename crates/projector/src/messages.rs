@@ -390,6 +390,10 @@ pub struct Folded {
     /// True if each change of a result is in the [`Outcome`] of its event.
     #[prost(bool, tag = "6")]
     pub has_every_result: bool,
+    /// True if a [deterministic](Define::deterministic) script has read the clock or a random number: in this
+    /// batch, in an earlier one, or while it was defined.
+    #[prost(bool, tag = "7")]
+    pub has_used_chance: bool,
 }
 
 /// The outcome of one event.

@@ -111,13 +111,17 @@
   }
 
   if (settings.deterministic) {
+    const now = () => {
+      host.chanceUsed();
+      return time;
+    };
     const EventDate = function Date(...parts) {
-      if (new.target === undefined) return new MachineDate(time).toString();
-      return construct(MachineDate, parts.length === 0 ? [time] : parts, new.target);
+      if (new.target === undefined) return new MachineDate(now()).toString();
+      return construct(MachineDate, parts.length === 0 ? [now()] : parts, new.target);
     };
     EventDate.prototype = MachineDate.prototype;
     defineProperty(EventDate.prototype, "constructor", { value: EventDate, configurable: true, writable: true });
-    EventDate.now = () => time;
+    EventDate.now = now;
     EventDate.parse = MachineDate.parse;
     EventDate.UTC = MachineDate.UTC;
     global.Date = EventDate;
@@ -130,7 +134,10 @@
       mixed = (mixed + imul(mixed ^ (mixed >>> 7), 61 | mixed)) ^ mixed;
       return (mixed ^ (mixed >>> 14)) >>> 0;
     };
-    Math.random = () => (next() * 2097152 + (next() >>> 11)) / 9007199254740992;
+    Math.random = () => {
+      host.chanceUsed();
+      return (next() * 2097152 + (next() >>> 11)) / 9007199254740992;
+    };
   }
 
   // ---- Defining

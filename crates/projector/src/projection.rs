@@ -128,6 +128,7 @@ impl Projection {
         // The batch succeeded. Record its cost, and keep the script for the next one.
         let used = thread_cpu_time().saturating_sub(cpu_time);
         folded.cpu_micros = u64::try_from(used.as_micros()).unwrap_or(u64::MAX);
+        folded.has_used_chance = script.has_used_chance();
         self.script = Some(script);
         Ok(folded)
     }

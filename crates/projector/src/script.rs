@@ -94,6 +94,8 @@ struct ScriptHost {
     thrown_kind: Cell<Option<ProblemKind>>,
     /// True if the script has read `event.data` in this call, and that was null or undefined.
     lacks_data: Cell<bool>,
+    /// True if a deterministic script has ever read the clock or a random number.
+    has_used_chance: Cell<bool>,
 }
 
 /// The functions of `prelude.js`.
@@ -130,6 +132,7 @@ impl Script {
             cause: RefCell::default(),
             thrown_kind: Cell::new(None),
             lacks_data: Cell::new(false),
+            has_used_chance: Cell::new(false),
         });
         let context = new_context(&host)
             .map_err(|error| Problem::new(ProblemKind::Memory, error.to_string()))?;
@@ -307,6 +310,11 @@ impl Script {
             arguments.push_arg(state)?;
             arguments.push_arg(shared)
         })
+    }
+
+    /// True if the script is deterministic, and has read the clock or a random number.
+    pub(crate) fn has_used_chance(&self) -> bool {
+        self.host.has_used_chance.get()
     }
 
     /// Takes the side effects that have accumulated since the last call.
@@ -505,6 +513,9 @@ fn host_functions<'js>(ctx: &Ctx<'js>, host: &Rc<ScriptHost>) -> rquickjs::Resul
     let reading = Rc::clone(host);
     let data_missing = Function::new(ctx.clone(), move || reading.lacks_data.set(true))?;
     functions.set("dataMissing", data_missing)?;
+    let observing = Rc::clone(host);
+    let chance_used = Function::new(ctx.clone(), move || observing.has_used_chance.set(true))?;
+    functions.set("chanceUsed", chance_used)?;
     Ok(functions)
 }
 

@@ -205,3 +205,29 @@ fn a_deterministic_projection_derives_time_and_random_numbers_from_its_events() 
     numbers.dedup();
     assert_eq!(numbers.len(), 4, "{chance}");
 }
+
+#[test]
+fn a_deterministic_projection_reports_the_use_of_the_clock_and_of_random_numbers() {
+    let uses_chance = |definition: &str, value: &str| {
+        let mut caller = Caller::with(Define {
+            script: format!("{definition}; fromAll().when({{ A: () => ({{ value: {value} }}) }})"),
+            deterministic: true,
+            ..Define::default()
+        });
+        caller.fold(&events(&[("s", "A", "{}")])).has_used_chance
+    };
+    assert!(uses_chance("const { now } = Date", "now()"));
+    assert!(uses_chance("const { random } = Math", "random()"));
+    assert!(uses_chance(
+        "const Day = new Date(0).constructor",
+        "new Day()"
+    ));
+    assert!(uses_chance(
+        "const started = globalThis['Da' + 'te']()",
+        "started"
+    ));
+    assert!(!uses_chance(
+        "const unused = () => Date.now()",
+        "new Date(5)"
+    ));
+}
