@@ -111,6 +111,33 @@ def test_past_states_leave_out_a_skipped_event_that_would_now_succeed(single, si
     assert ("lack events" in warnings) == (on_error != "skip")
 
 
+def erase(single, event):
+    """Returns the report."""
+    return single.annals("erasure", "create", "--event", event, "--reason", "a test", "--yes", "--wait", "-o", "json")
+
+
+@pytest.mark.parametrize("on_error", ["skip", "isolate", "stop"])
+def test_an_erasure_does_not_bring_back_a_skipped_event(single, single_sql, client, on_error):
+    name = f"back_{on_error}"
+    single.annals("projection", "create", name, "--file", "-", stdin=FAILS_ONLY_LIVE % (on_error, name))
+    append(client, f"{name}-1", "Add", "Add", "Odd", "Add")
+    if on_error != "skip":
+        past = f"SELECT total FROM {name} AS OF now()"
+        wait_until(lambda: "is blocked" in answer(single_sql, past)[1], "the event has failed")
+        partition = ["--partition", f"{name}-1"] if on_error == "isolate" else []
+        single.annals("projection", "parked", "drop", name, *partition, "--yes")
+    wait_for_totals(single_sql, name, 3)
+
+    report = erase(single, f"{name}-1@0")
+    assert single_sql.rows(f"SELECT total FROM {name}") == [(2,)]
+    assert "had been skipped" not in report
+
+    # The first erasure has redacted the links whose reasons could quote the state.
+    assert "had been skipped" in erase(single, f"{name}-1@1")
+    if on_error != "skip":
+        assert single_sql.rows(f"SELECT total FROM {name}") == [(1,)]
+
+
 def test_past_states_follow_an_update_that_repairs_a_partition(single, single_sql, client):
     create(single, "repaired")
     append(client, "repaired-1", "Add")
@@ -171,6 +198,15 @@ def test_past_states_of_a_script_that_reads_the_clock_have_a_warning(single, sin
     assert "current time" in answer(single_sql, "SELECT state FROM clock AS OF now()")[1]
 
 
+def test_past_states_of_a_script_that_reads_random_numbers_through_an_alias_have_a_warning(single, single_sql, client):
+    script = 'const { random } = Math; fromCategory("alias").when({ Add: () => ({}), Stamp: () => ({ n: random() }) });'
+    single.annals("projection", "create", "aliased", "--file", "-", stdin=script)
+    before = append(client, "alias-1", "Add")
+    append(client, "alias-1", "Stamp")
+    assert "random numbers" in answer(single_sql, "SELECT state FROM aliased AS OF now() LIMIT 1")[1]
+    assert answer(single_sql, f"SELECT state FROM aliased AS OF {before}")[1] == ""
+
+
 def test_past_states_have_a_warning_if_an_erasure_used_another_script(single, single_sql, client):
     create(single, "refolded")
     append(client, "refolded-1", "Add", "Add")
@@ -179,6 +215,33 @@ def test_past_states_have_a_warning_if_an_erasure_used_another_script(single, si
     single.annals("erasure", "create", "--event", "refolded-1@0", "--reason", "a test", "--yes", "--wait")
     wait_for_totals(single_sql, "refolded", 100)
     assert "an erasure" in answer(single_sql, "SELECT total FROM refolded AS OF now()")[1]
+
+
+@pytest.mark.parametrize("change", ["acl", "groups"])
+def test_past_states_have_a_warning_if_the_permissions_of_the_owner_have_changed(cluster, sql, change):
+    admin = cluster.client()
+    name = f"changed_{change}"
+    password = "owner-password"
+    cluster.annals("user", "create", name, "--group", name + "_team", "--password-stdin", stdin=password)
+    cluster.annals("user", "delegates", name, "$admins")
+    cluster.annals("projection", "create", name, "--run-as", name, "--file", "-", stdin=SUMS % (name, 1))
+    admin.set_stream_metadata(f"{name}-1", metadata={"$acl": {"$r": name + "_team"}})
+    append(admin, f"{name}-1", "Add")
+
+    def count_and_warnings(table):
+        warnings = []
+        with sql.connect(user=name, password=password) as db:
+            db.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+            return db.execute(f"SELECT count(*) FROM {table}").fetchone()[0], "\n".join(warnings)
+
+    assert count_and_warnings(name) == (1, "")
+    assert count_and_warnings(f"{name} AS OF now()") == (1, "")
+    if change == "acl":
+        admin.set_stream_metadata(f"{name}-1", metadata={"$acl": {"$r": "$admins"}})
+    else:
+        cluster.annals("user", "update", name, "--no-groups")
+    wait_until(lambda: count_and_warnings(f"{name} AS OF now()")[0] == 0, "the permission is lost")
+    assert "permissions of its owner" in count_and_warnings(f"{name} AS OF now()")[1]
 
 
 def test_a_statement_sees_one_snapshot_of_a_busy_projection(single, single_sql, client):

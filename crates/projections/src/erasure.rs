@@ -223,6 +223,8 @@ pub async fn erase(
 }
 
 const DELETED: &str = "the projection was deleted with its states";
+const UNKNOWN_SKIPS: &str = ". The new states may include events that had been skipped, because the records of \
+                             failed events are incomplete";
 const UNAFFECTED: &str = "its current states were not folded from the events. If it was rebuilt since \
                           it read them, the states also lack all events that retention had removed";
 
@@ -341,20 +343,31 @@ async fn correct(
 
     // A rebuild has a higher number, and comes first: it may replace the live generation at any time.
     let mut first_missing = None;
+    let mut may_include_skipped = false;
     let mut obstacle = exposure.obstacle().map(str::to_owned);
     for (generation, reach) in exposure.states.iter().rev() {
         if obstacle.is_some() {
             break;
         }
         match refold::refold(projections, fenced.id, *generation, reach, inputs).await? {
-            Refolded::Done { first_missing: at } => first_missing = at.or(first_missing),
+            Refolded::Done {
+                first_missing: at,
+                has_unknown_skips,
+            } => {
+                first_missing = at.or(first_missing);
+                may_include_skipped |= has_unknown_skips;
+            }
             Refolded::Impossible(why) => obstacle = Some(why),
         }
     }
 
+    let mut detail = refolded_detail(exposure, "were", first_missing);
+    if may_include_skipped {
+        detail.push_str(UNKNOWN_SKIPS);
+    }
     match obstacle {
         None => Ok(Correction::Done {
-            detail: refolded_detail(exposure, "were", first_missing),
+            detail,
             clean_after: store.tail(),
         }),
         Some(why) if rebuild => rebuild::replace(projections, fenced.id, exposure, &why).await,
@@ -414,8 +427,8 @@ fn refolded_detail(exposure: &Exposure, verb: &str, first_missing: Option<Positi
     match first_missing {
         None => detail,
         Some(first) => format!(
-            "{detail}. The new states are incomplete: they also lack events that retention has removed \
-             or that the script fails on, the first at position {first}"
+            "{detail}. The new states are incomplete: they also lack events that retention has removed, \
+             that were skipped, or that the script fails on, the first at position {first}"
         ),
     }
 }

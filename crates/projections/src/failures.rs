@@ -16,6 +16,9 @@ use crate::step;
 /// has written the dead letter for that. No definition has this revision, so the partition is retried.
 pub(crate) const SKIP_REQUESTED: Option<Revision> = Some(Revision::TOMBSTONE);
 
+/// The reason in the dead letter of such a skip. It quotes nothing, so an erasure of other events can keep the letter.
+pub(crate) const SKIPPED_BY_OPERATOR: &str = "an operator has skipped the event";
+
 /// What a projection has done about a failed event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Disposal {

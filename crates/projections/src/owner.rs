@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
-use annals_core::Principal;
+use annals_access::Account;
+use annals_core::access::account_stream;
+use annals_core::{Position, Principal, Proof, Revision};
 use annals_log::{Caller, Failure, IdentityKind};
+use annals_store::Store;
 
 use crate::handle::Projections;
 
@@ -61,6 +64,59 @@ pub(crate) fn owner(
         Some(principal) => Ok(principal),
         None => Err(Failure::UserNotFound(name.to_owned())),
     }
+}
+
+/// True if, at some time after `since`, an account may have been able to read other events up to `through` than
+/// it can read now. Blocking.
+///
+/// # Errors
+/// The store cannot be read.
+pub(crate) fn may_have_read_others(
+    store: &Store,
+    login: &str,
+    since: Position,
+    through: Position,
+) -> Result<bool, Failure> {
+    let Some(versions) = principals_since(store, login, since)? else {
+        return Ok(true);
+    };
+    let Some(present) = versions.last() else {
+        return Ok(true);
+    };
+    if versions.iter().all(Principal::is_admin) {
+        return Ok(false);
+    }
+    Ok(versions.iter().any(|past| past.groups != present.groups)
+        || annals_reading::may_have_read_others(store, present, since, through)?)
+}
+
+/// Returns the principal of each version of an account from a position on, or `None` if one has expired.
+fn principals_since(
+    store: &Store,
+    login: &str,
+    since: Position,
+) -> Result<Option<Vec<Principal>>, Failure> {
+    let Some(stream) = account_stream(login) else {
+        return Ok(None);
+    };
+    let first = store.stream_len_at(&stream, since)?.saturating_sub(1);
+    let end = store.stream_len_at(&stream, store.tail())?;
+    let mut principals = Vec::new();
+    for revision in (first..end).map(Revision::saturating) {
+        let Some(record) = store.record_at(&stream, revision)? else {
+            return Ok(None);
+        };
+        let Ok(mut account) = annals_json::from_slice::<Account>(record.data_slice()) else {
+            return Ok(None);
+        };
+        account.groups.sort_unstable();
+        principals.push(Principal {
+            name: account.login_name,
+            groups: account.groups,
+            proof: Proof::Account(revision),
+        });
+    }
+    Ok(Some(principals))
 }
 
 /// Returns the reason for faulting a projection, if a failure concerns its owner's account or permissions.

@@ -20,6 +20,7 @@ use annals_projector::messages::{Change, Define, Event, Fold, Folded, OnError, O
 use bytes::Bytes;
 
 pub use self::history::Caveat;
+pub(crate) use self::history::Skips;
 use self::history::{History, Pass};
 use crate::blame::{BatchOutcome, EventFailure};
 use crate::changes::{check_categories, check_length};
@@ -115,11 +116,6 @@ impl QuerySubject {
             })
         };
         blocking(load).await
-    }
-
-    /// Returns the reasons why the result may differ from the states that the projection had.
-    pub fn caveats(&self) -> &[Caveat] {
-        &self.history.caveats
     }
 }
 
@@ -265,6 +261,7 @@ pub struct LiveQuery {
     schema: Option<Arc<Schema>>,
     failed_partitions: FailedPartitions,
     checkpoint: Position,
+    caveats: Vec<Caveat>,
     partition: Option<String>,
     as_of: Position,
     views: BTreeMap<String, View>,
@@ -314,6 +311,7 @@ impl LiveQuery {
             schema,
             failed_partitions: subject.failed_partitions,
             checkpoint: subject.checkpoint,
+            caveats: subject.history.caveats,
             partition,
             as_of,
             views: BTreeMap::new(),
@@ -344,6 +342,12 @@ impl LiveQuery {
         missing.into_iter().chain(self.earlier_missing).min()
     }
 
+    /// Returns the reasons why past states may differ from those that the projection had. They are complete only
+    /// when the query is done.
+    pub fn caveats(&self) -> &[Caveat] {
+        &self.caveats
+    }
+
     /// Folds the next batch.
     ///
     /// # Errors
@@ -369,6 +373,9 @@ impl LiveQuery {
         match outcome {
             BatchOutcome::Done(folded) => {
                 self.stage.feed.consume(folded.outcomes.len());
+                if folded.has_used_chance && !self.caveats.contains(&Caveat::NotDeterministic) {
+                    self.caveats.push(Caveat::NotDeterministic);
+                }
                 for change in folded.changes {
                     self.store_change(change)?;
                 }

@@ -4,8 +4,9 @@
 //! which it has folded. If the runner has moved on, the projection is fenced, which makes the runner
 //! pause, and only the new events of these partitions are folded before the next attempt.
 //!
-//! An event on which the script fails is left out and counts as missing. It may have been skipped the
-//! first time, or it may depend on the erased event. Neither must keep the content in the state.
+//! An event that the projection has skipped or rejected stays out, even if the script could now fold it.
+//! An event on which the script now fails is left out too: it may depend on the erased event, and must not
+//! keep the content in the state. Both count as missing, unless the script skips failed events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,8 +29,9 @@ use crate::blame::BatchOutcome;
 use crate::definition::Definition;
 use crate::folder::{FoldError, Folder};
 use crate::handle::Projections;
+use crate::query::Skips;
 use crate::states::{StateSource, bytes_of, view_of};
-use crate::{owner, step};
+use crate::{failures, owner, step};
 
 /// The limits of one correction. Only its last partition exceeds the bytes.
 const BATCH_PARTITIONS: usize = 256;
@@ -44,6 +46,8 @@ pub(super) enum Refolded {
     Done {
         /// The first event that a new state lacks, apart from erased ones.
         first_missing: Option<Position>,
+        /// True if a new state may include an event that had been skipped.
+        has_unknown_skips: bool,
     },
     /// It cannot be corrected in this way, for this reason.
     Impossible(String),
@@ -116,6 +120,7 @@ pub(super) async fn refold(
     }
     Ok(Refolded::Done {
         first_missing: progress.first_missing,
+        has_unknown_skips: progress.has_unknown_skips,
     })
 }
 
@@ -156,6 +161,7 @@ struct Progress {
     /// The number of streams that are done.
     streams: usize,
     first_missing: Option<Position>,
+    has_unknown_skips: bool,
 }
 
 /// A partition that is being folded.
@@ -174,6 +180,7 @@ struct Refolder<'p> {
     run_as: Option<String>,
     script: Arc<Script>,
     folder: Folder,
+    skips: Skips,
     /// The last redaction before the first event of the batch was read.
     last_redaction: Option<Position>,
     /// The new views of the batch.
@@ -217,6 +224,7 @@ impl<'p> Refolder<'p> {
             run_as: definition.run_as,
             script: Arc::new(script),
             folder,
+            skips: Skips::default(),
             last_redaction: None,
             views: BTreeMap::new(),
         })
@@ -233,7 +241,7 @@ impl<'p> Refolder<'p> {
             self.views.clear();
 
             // Fold partitions until the batch is full.
-            let failed = self.failed_partitions().await?;
+            let failed = self.read_failures().await?;
             let mut batch = Vec::new();
             let mut examined = 0;
             for (stream, received) in streams[progress.streams..].iter().take(BATCH_PARTITIONS) {
@@ -256,6 +264,8 @@ impl<'p> Refolder<'p> {
 
             if !batch.is_empty() {
                 self.commit(&mut batch, failed).await?;
+                let on_error = self.folder.source().on_error();
+                progress.has_unknown_skips |= self.skips.are_incomplete(on_error);
             }
             progress.streams += examined;
             let missing = first_missing_in(&batch).into_iter();
@@ -298,7 +308,7 @@ impl<'p> Refolder<'p> {
                 }
                 Some(_) => {
                     self.fence().await?;
-                    failed = self.failed_partitions().await?;
+                    failed = self.read_failures().await?;
                     for refolding in batch.iter_mut() {
                         self.catch_up(refolding, &failed).await?;
                     }
@@ -349,10 +359,25 @@ impl<'p> Refolder<'p> {
         };
         loop {
             let page = self.read(&mut refolding.reader, until).await?;
-            self.fold(refolding, &page.events).await?;
+            let mut events = Vec::with_capacity(page.events.len());
+            for event in page.events {
+                let position = Position::new(event.position);
+                if self.skips.positions.contains(&position) {
+                    self.leave_out(refolding, position);
+                } else {
+                    events.push(event);
+                }
+            }
+            self.fold(refolding, &events).await?;
             if page.at_end {
                 return Ok(());
             }
+        }
+    }
+
+    fn leave_out(&self, refolding: &mut Refolding, position: Position) {
+        if self.folder.source().on_error() != OnError::Skip {
+            refolding.reader.record_missing(position);
         }
     }
 
@@ -375,7 +400,8 @@ impl<'p> Refolder<'p> {
     }
 
     async fn fold(&mut self, refolding: &mut Refolding, mut events: &[Event]) -> Result<(), Stop> {
-        let name = refolding.partition.as_str();
+        let partition = refolding.partition.clone();
+        let name = partition.as_str();
         let options = Fold {
             only: Some(Only {
                 after: [(name.to_owned(), 0)].into(),
@@ -386,10 +412,7 @@ impl<'p> Refolder<'p> {
             let states = StateSource::Memory(&self.views);
             let BatchOutcome::Done(folded) = self.folder.fold(events, &options, states).await?
             else {
-                if self.folder.source().on_error() != OnError::Skip {
-                    let position = Position::new(first.position);
-                    refolding.reader.record_missing(position);
-                }
+                self.leave_out(refolding, Position::new(first.position));
                 events = &events[1..];
                 continue;
             };
@@ -431,10 +454,16 @@ impl<'p> Refolder<'p> {
 
             // The reason may quote the content. The runner retries the partition from the new view.
             if let Some(failure) = failed.get(partition) {
+                // The runner has yet to write the dead letter of a pending skip.
+                let is_skipped = failures::pending_skip(failure).is_some();
                 let retried = FailedPartition {
                     through: failure.through,
                     reason: Reason::new(""),
-                    failed_with: None,
+                    failed_with: if is_skipped {
+                        failures::SKIP_REQUESTED
+                    } else {
+                        None
+                    },
                 };
                 step.failures.push((partition.clone(), Some(retried)));
             }
@@ -476,13 +505,22 @@ impl<'p> Refolder<'p> {
         .await
     }
 
-    async fn failed_partitions(&self) -> Result<BTreeMap<Partition, FailedPartition>, Failure> {
+    /// Returns the failed partitions, and brings `skips` up to date.
+    async fn read_failures(&mut self) -> Result<BTreeMap<Partition, FailedPartition>, Failure> {
         let id = self.entry.id;
         let generation = self.generation;
-        with_store(self.projections, move |store| {
-            Ok(store.failed_partitions(id, generation)?)
+        let mut skips = std::mem::take(&mut self.skips);
+        let (failed, skips) = with_store(self.projections, move |store| {
+            // In this order, a skip is either still pending or has its dead letter.
+            let failed = store.failed_partitions(id, generation)?;
+            skips.update(store, id, generation)?;
+            let pending = failed.values().filter_map(failures::pending_skip);
+            skips.positions.extend(pending);
+            Ok((failed, skips))
         })
-        .await
+        .await?;
+        self.skips = skips;
+        Ok(failed)
     }
 
     fn empty_step(&self) -> Step {

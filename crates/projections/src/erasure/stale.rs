@@ -30,6 +30,7 @@ use super::scan::{Scanner, Visitor};
 use super::{Erased, with_store};
 use crate::definition::Definition;
 use crate::emitted::result_writer;
+use crate::failures::SKIPPED_BY_OPERATOR;
 use crate::feed::NO_END;
 use crate::handle::Projections;
 use crate::results::result_of;
@@ -265,9 +266,12 @@ impl StaleSearch {
 
     /// Adds the dead letters whose reason can quote an input or a state.
     fn add_dead_letters(&mut self, store: &Store) -> Result<(), Failure> {
-        #[derive(Deserialize)]
+        #[derive(Default, Deserialize)]
+        #[serde(default)]
         struct DeadLetter {
             partition: Option<String>,
+            position: u64,
+            reason: String,
         }
         let reach = Arc::clone(&self.reach);
         let stream = self.history.entry.name.failures();
@@ -275,10 +279,21 @@ impl StaleSearch {
             if record.is_reclaimed() || record.position() > self.clean_after {
                 return Ok(());
             }
-            let letter = annals_json::from_slice::<DeadLetter>(record.metadata_slice());
-            let partition = letter.ok().and_then(|letter| letter.partition);
+            let letter: DeadLetter =
+                annals_json::from_slice(record.metadata_slice()).unwrap_or_default();
+
+            // The next erasure needs the record of a skip. It names only the stream of an event that remains.
+            if reach.obstacle.is_none()
+                && letter.reason == SKIPPED_BY_OPERATOR
+                && let Some(event) = store.stored_record(Position::new(letter.position))?
+                && !event.is_reclaimed()
+                && !annals_reading::is_erased(store, &event)?
+            {
+                return Ok(());
+            }
             let is_unaffected = reach.obstacle.is_none()
-                && partition
+                && letter
+                    .partition
                     .and_then(|name| StreamName::new(name).ok())
                     .is_some_and(|stream| !reach.streams.contains_key(&stream));
             if !is_unaffected {

@@ -3,16 +3,12 @@
 //! Whether an event fails can depend on time, memory and permissions. The plan therefore follows the records of
 //! what happened, and not what happens when the event is folded again. Where the records are not enough, it has a
 //! [`Caveat`].
-//!
-//! # Limitations
-//! - The use of the clock and of random numbers is recognized from the text of a script.
-//! - Changes to an owner's permissions are not noticed.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use annals_core::projection::{Mode, Projection, REGISTRY};
+use annals_core::projection::{Id, Mode, Projection, REGISTRY};
 use annals_core::{Position, Revision, StreamName};
 use annals_log::Failure;
 use annals_projector::messages::{OnError, Partitions, Source};
@@ -21,8 +17,9 @@ use annals_store::{Author, Store};
 use super::FailedPartitions;
 use super::periods::{self, Fact, Lagging, Period};
 use crate::definition::Definition;
-use crate::failures::{self, DeadLetter};
+use crate::failures::{self, DeadLetter, Disposal};
 use crate::feed::NO_END;
+use crate::owner::may_have_read_others;
 
 /// The maximum number of scripts that one query loads.
 const SCRIPTS_MAX: usize = 32;
@@ -36,7 +33,7 @@ pub enum Caveat {
     Replaced,
     /// The projection was not running at the position, and got a new script before it continued.
     LaterScript,
-    /// A script may read the clock or random numbers.
+    /// A script has read the clock or random numbers.
     NotDeterministic,
     /// The projection has not got past an event that the query may fold.
     Blocked,
@@ -46,6 +43,8 @@ pub enum Caveat {
     Refolded,
     /// An earlier owner has read events, with other permissions than the current one.
     OtherOwner,
+    /// The owner's permissions may have changed since the generation started to read.
+    ChangedPermissions,
 }
 
 impl Caveat {
@@ -66,6 +65,9 @@ impl Caveat {
                 "it is not known for every failed event whether it was skipped, or by which script it was folded"
             }
             Caveat::OtherOwner => "it had another owner, who may have read other events",
+            Caveat::ChangedPermissions => {
+                "the permissions of its owner may have changed since it read the events"
+            }
             Caveat::Refolded => {
                 "an erasure or a restore may have folded partitions again, without earlier scripts and skips"
             }
@@ -140,7 +142,8 @@ impl History {
         failed: &FailedPartitions,
         as_of: Position,
     ) -> Result<History, Failure> {
-        let records = Records::load(store, projection)?;
+        let records = Records::load(store, projection)?.ok_or_else(|| unavailable(projection))?;
+        let was_quiet = records.was_quiet(projection);
         let mut periods = periods::periods(&records.first, records.facts);
         let current = periods.last_mut().expect("there is a current period");
         current.through = end_of(store, projection)?;
@@ -148,9 +151,6 @@ impl History {
         current.left_out.extend(pending_skips);
         let scripts = load_scripts(store, projection, periods)?;
 
-        // A rebuild writes no dead letters, and neither does a restored projection that catches up.
-        let was_quiet = records.first.live.checkpoint.position > Position::START
-            || projection.live.quiet_through > Position::START;
         let has_unknown_failures = records.lacks_dead_letters
             || scripts.iter().any(|script| {
                 script.period.is_uncertain
@@ -170,17 +170,23 @@ impl History {
         let is_replaced = has_predecessor && as_of < records.since;
         let mut backlogs = records.backlogs.iter();
         let has_later_script = backlogs.any(|backlog| backlog.contains(&as_of));
-        let uses_chance = scripts.iter().any(|script| may_use_chance(&script.text));
         let mut owners = scripts.iter().flat_map(|script| &script.owners);
         let had_other_owner = owners.any(|owner| Some(owner) != current.owners.last());
+        let has_changed_permissions = match current.owners.last() {
+            Some(Some(owner)) => {
+                let started = start_of(store, &records.first, records.since)?;
+                may_have_read_others(store, owner, started, as_of)?
+            }
+            Some(None) | None => false,
+        };
         let conditions = [
             (Caveat::Replaced, is_replaced),
             (Caveat::LaterScript, has_later_script),
-            (Caveat::NotDeterministic, uses_chance),
             (Caveat::Blocked, is_blocked(projection, failed, as_of)),
             (Caveat::UnknownFailures, has_unknown_failures),
             (Caveat::Refolded, may_be_refolded && !is_plain_fold),
             (Caveat::OtherOwner, had_other_owner),
+            (Caveat::ChangedPermissions, has_changed_permissions),
         ];
         let applicable = conditions.into_iter().filter(|(_, applies)| *applies);
         Ok(History {
@@ -207,11 +213,12 @@ struct Records {
 }
 
 impl Records {
-    fn load(store: &Store, projection: &Projection) -> Result<Records, Failure> {
+    /// Returns `None` if the registry has no entry for the generation.
+    fn load(store: &Store, projection: &Projection) -> Result<Option<Records>, Failure> {
         let mut end = store.tail();
         let mut entries = entries(store, projection, &mut end)?;
         let Some((since, first)) = entries.pop() else {
-            return Err(unavailable(projection));
+            return Ok(None);
         };
         let changes = projection.version.wrapping_sub(first.version) as usize;
         let has_unlisted_changes = changes > entries.len();
@@ -223,14 +230,94 @@ impl Records {
         }
         let is_complete = add_dead_letters(store, projection, since, end, &mut facts)?;
         facts.sort_by_key(|(position, _)| *position);
-        Ok(Records {
+        Ok(Some(Records {
             first,
             since,
             facts: facts.into_iter().map(|(_, fact)| fact).collect(),
             lacks_dead_letters: !is_complete,
             has_unlisted_changes,
             backlogs,
-        })
+        }))
+    }
+
+    /// A rebuild writes no dead letters, and neither does a restored projection that catches up.
+    fn was_quiet(&self, projection: &Projection) -> bool {
+        self.first.live.checkpoint.position > Position::START
+            || projection.live.quiet_through > Position::START
+    }
+}
+
+/// The events that a generation has skipped or rejected, for an erasure that folds its partitions again.
+#[derive(Default)]
+pub(crate) struct Skips {
+    pub(crate) positions: BTreeSet<Position>,
+    /// True if records that were written cannot be read.
+    lacks_records: bool,
+    /// True if the generation has folded events without writing dead letters.
+    was_quiet: bool,
+    /// The end of the log at the last update, and the length of the registry at that position.
+    read_through: Position,
+    registry_len: u64,
+}
+
+impl Skips {
+    /// Adds the skips that were recorded since the last call. Blocking.
+    pub(crate) fn update(&mut self, store: &Store, id: Id, generation: u32) -> Result<(), Failure> {
+        let tail = store.tail();
+        let stream = StreamName::new(REGISTRY).expect("our own names are valid");
+        let registry_len = store.stream_len_at(&stream, tail)?;
+        let registry = store.projections();
+        let Some(projection) = registry.get(id).filter(|it| it.live.number == generation) else {
+            self.was_quiet = true;
+            return Ok(());
+        };
+
+        // A fence pauses the runner only briefly, so the dead letters must not all be read again after each.
+        if registry_len == self.registry_len {
+            self.add_new_dead_letters(store, projection, tail)?;
+        } else {
+            self.add_all(store, projection)?;
+        }
+        self.read_through = tail;
+        self.registry_len = registry_len;
+        Ok(())
+    }
+
+    fn add_all(&mut self, store: &Store, projection: &Projection) -> Result<(), Failure> {
+        let Some(records) = Records::load(store, projection)? else {
+            self.lacks_records = true;
+            return Ok(());
+        };
+        self.lacks_records |= records.lacks_dead_letters;
+        self.was_quiet |= records.was_quiet(projection);
+        for period in periods::periods(&records.first, records.facts) {
+            self.positions.extend(period.left_out);
+        }
+        Ok(())
+    }
+
+    fn add_new_dead_letters(
+        &mut self,
+        store: &Store,
+        projection: &Projection,
+        through: Position,
+    ) -> Result<(), Failure> {
+        let mut facts = Vec::new();
+        let after = self.read_through;
+        self.lacks_records |= !add_dead_letters(store, projection, after, through, &mut facts)?;
+        for (_, fact) in facts {
+            if let Fact::Failure(letter) = fact
+                && letter.disposal() != Disposal::Stopped
+            {
+                self.positions.insert(Position::new(letter.position));
+            }
+        }
+        Ok(())
+    }
+
+    /// True if a script with this policy may have skipped other events too.
+    pub(crate) fn are_incomplete(&self, on_error: OnError) -> bool {
+        self.lacks_records || (self.was_quiet && on_error == OnError::Skip)
     }
 }
 
@@ -312,6 +399,16 @@ fn add_dead_letters(
         }
     }
     Ok(is_complete && length <= DEAD_LETTERS_MAX as u64)
+}
+
+/// Returns the position after which a generation has read its source. `first` is the entry with which it became
+/// live, at `since`. A rebuild starts earlier, at its definition.
+fn start_of(store: &Store, first: &Projection, since: Position) -> Result<Position, Failure> {
+    if first.live.checkpoint.position == Position::START {
+        return Ok(since);
+    }
+    let position = store.position_at(&first.name.definitions(), first.definition)?;
+    position.ok_or(Failure::Broken)
 }
 
 /// Returns the last position that a projection folds. One that is not continuous ends at its definition.
@@ -404,24 +501,6 @@ fn is_blocked(projection: &Projection, failed: &FailedPartitions, as_of: Positio
     failed_events.any(|position| position <= as_of)
 }
 
-/// True if the text of a script suggests that it reads the clock or random numbers.
-fn may_use_chance(script: &str) -> bool {
-    let is_in_name = |letter: char| letter.is_alphanumeric() || letter == '_';
-    let reads_clock = script.match_indices("Date").any(|(start, name)| {
-        let before = &script[..start];
-        let rest = script[start + name.len()..].trim_start();
-        if before.ends_with(is_in_name) {
-            return false;
-        }
-        match rest.strip_prefix('(') {
-            Some(arguments) => arguments.trim_start().starts_with(')'),
-            None if rest.starts_with('.') => rest.starts_with(".now"),
-            None => before.ends_with("new ") || before.ends_with("= "),
-        }
-    });
-    reads_clock || script.contains("Math.random")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -465,19 +544,5 @@ mod tests {
         assert_eq!([next(1), next(4), next(6)], [4, 6, u64::MAX]);
         assert!(pass.stopped_at(Position::new(3)).is_empty());
         assert_eq!(pass.stopped_at(Position::new(4)), ["a"]);
-    }
-
-    #[test]
-    fn only_the_current_time_and_random_numbers_are_chance() {
-        for code in ["Date.now()", "new Date( )", "+new Date;", "Math.random()"] {
-            assert!(may_use_chance(code), "{code}");
-        }
-        for code in [
-            "new Date(e.created)",
-            "Date.parse(e.data.dueDate)",
-            "at.getUTCDate()",
-        ] {
-            assert!(!may_use_chance(code), "{code}");
-        }
     }
 }

@@ -218,7 +218,7 @@ pub(super) async fn record_skips(
     proposer: &mut Proposer,
     pipeline: &mut Pipeline,
 ) -> Result<(), Interruption> {
-    let reason = Reason::new("an operator has skipped the event");
+    let reason = Reason::new(failures::SKIPPED_BY_OPERATOR);
     let mut step = proposer.empty_step(pipeline.generation);
     for (partition, failure) in pipeline.failed_partitions.clone() {
         let Some(position) = failures::pending_skip(&failure) else {

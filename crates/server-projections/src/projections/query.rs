@@ -11,7 +11,7 @@ use annals_log::audit::Decision;
 use annals_log::{Failure, blocking};
 use annals_projections::changes;
 use annals_projections::permissions;
-use annals_projections::query::{LiveQuery, QuerySubject, QueryTurn, TIME_MAX};
+use annals_projections::query::{Caveat, LiveQuery, QuerySubject, QueryTurn, TIME_MAX};
 use annals_proto::annals::v1::{PartitionState, QueryReply, QueryRequest, query_request};
 use annals_server_common::consistency::{Freshness, reject_v1};
 use annals_server_common::records::span;
@@ -73,6 +73,7 @@ pub(super) async fn query(
         Some(query_request::Of::Script(_)) | None => String::new(),
     };
     let mut has_other_permissions = false;
+    let mut is_past = false;
     let mut build = (0, 0);
     let subject = match of {
         Some(query_request::Of::Script(script)) => QuerySubject::script(&script, last as usize),
@@ -86,7 +87,8 @@ pub(super) async fn query(
             has_other_permissions =
                 !permissions::reads_like_owner(projections, &caller, &definition)?;
             build = (projection.id.get(), projection.live.number);
-            if point.is_some() && last == 0 {
+            is_past = point.is_some() && last == 0;
+            if is_past {
                 QuerySubject::past_states(projections, projection, as_of).await?
             } else {
                 QuerySubject::script(&definition.query, last as usize)
@@ -99,8 +101,7 @@ pub(super) async fn query(
             ));
         }
     };
-    let caveats = subject.caveats().to_vec();
-    let query = LiveQuery::begin(
+    let mut query = LiveQuery::begin(
         &context.projections,
         &caller,
         turn,
@@ -114,6 +115,20 @@ pub(super) async fn query(
         .log
         .audit_action(&caller, OPERATION, &audited_name, Decision::Allowed)
         .await;
+
+    // The caveats are headers, and only the fold shows whether a script reads the clock.
+    if is_past {
+        tokio::select! {
+            folded = fold(&mut query, as_of) => folded?,
+            () = context.stopping.cancelled() => return Err(Failure::ShuttingDown),
+        }
+    }
+    let mut caveats = query.caveats().to_vec();
+    // Such a caller has a warning already, and must not learn about the owner's permissions.
+    if has_other_permissions {
+        caveats.retain(|caveat| *caveat != Caveat::ChangedPermissions);
+    }
+
     // Run the query in a task of its own, which streams the replies.
     let (replies, receiver) = mpsc::channel(1);
     let context = context.clone();
@@ -161,6 +176,14 @@ async fn resolve(
         }
         None => Ok(wanted.linearizable().reach(context).await?.as_of),
     }
+}
+
+/// Folds a query without reporting its progress.
+async fn fold(query: &mut LiveQuery, as_of: Position) -> Result<(), Failure> {
+    while query.position() < as_of {
+        query.advance().await?;
+    }
+    Ok(())
 }
 
 /// Folds a query and sends its progress, then its states. `build` is the projection's id and generation.
