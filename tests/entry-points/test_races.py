@@ -355,8 +355,20 @@ def csv_around(node, path, change, **parameters):
             body = response.read()
         except (http.client.IncompleteRead, OSError):
             return None
+    return csv_rows(body)
+
+
+def csv_rows(body):
     csv.field_size_limit(2**31 - 1)
     return list(csv.DictReader(io.StringIO(body.decode(), newline="")))
+
+
+def link_to_large(node, links, stream):
+    lines = []
+    for revision in range(LARGE_EVENTS):
+        target = base64.b64encode(f"{revision}@{stream}".encode()).decode()
+        lines.append(json.dumps({"type": "$>", "dataBase64": target}) + "\n")
+    node.annals("stream", "append", links, stdin="".join(lines).encode())
 
 
 @pytest.fixture(scope="module")
@@ -364,11 +376,7 @@ def linked(node):
     """Returns a stream of large events, to each of which `links-1` has a link."""
     stream = "linked-1"
     write_large(node, stream)
-    lines = []
-    for revision in range(LARGE_EVENTS):
-        target = base64.b64encode(f"{revision}@{stream}".encode()).decode()
-        lines.append(json.dumps({"type": "$>", "dataBase64": target}) + "\n")
-    node.annals("stream", "append", "links-1", stdin="".join(lines).encode())
+    link_to_large(node, "links-1", stream)
     return stream
 
 
@@ -396,3 +404,99 @@ def test_a_csv_export_of_the_log_fails_if_a_scavenge_overtakes_it(node, name):
     start = json.loads(node.annals("stream", "read", name, "--limit", 1, "-o", "json"))["position"]
     assert csv_around(node, "/api/all", change, prefix=name, since=start) is None
     assert csv_around(node, "/api/all", lambda: None, prefix=name, since=start) == []
+
+
+def index_of(stream):
+    return "$ce-" + stream.split("-")[0]
+
+
+def truncate_large(node, stream):
+    set_metadata(node, stream, {"$tb": LARGE_EVENTS - 1})
+
+
+@pytest.mark.parametrize("removed", ["targets", "links"])
+def test_a_csv_export_of_an_index_fails_if_it_loses_the_rows_of_deleted_links(node, name, removed):
+    # An index lists a deleted link until a scavenge.
+    links = f"links{name}"
+    write_large(node, name)
+    link_to_large(node, links, name)
+    set_metadata(node, links, {"$tb": LARGE_EVENTS})
+    path = f"/api/streams/{index_of(links)}"
+    assert len(csv_around(node, path, lambda: None)) == LARGE_EVENTS
+
+    changes = {"targets": lambda: truncate_large(node, name), "links": lambda: scavenge(node)}
+    assert csv_around(node, path, changes[removed]) is None
+
+
+def test_a_csv_export_of_an_index_fails_if_it_loses_system_events(node, name):
+    # The stream of the metadata shows only its latest event.
+    event = json.dumps({"type": "$metadata", "data": {"text": LARGE}}).encode()
+    for number in range(LARGE_EVENTS):
+        node.annals("stream", "append", f"$${name}{number}", stdin=event)
+    set_metadata(node, name, {"version": 1})
+    path = "/api/streams/$et-$metadata"
+    assert csv_around(node, path, lambda: None, prefix=f"$${name}")[-1]["stream"] == f"$${name}"
+    assert csv_around(node, path, lambda: set_metadata(node, name, {"version": 2}), prefix=f"$${name}") is None
+
+
+def test_a_csv_export_of_an_index_fails_if_events_reappear(node, name):
+    other = f"{name}0"
+    append(node, other)
+    write_large(node, name)
+    append(node, other)
+    set_metadata(node, other, {"$tb": 2})
+    assert csv_around(node, f"/api/streams/{index_of(name)}", lambda: set_metadata(node, other, {})) is None
+
+
+def command_around(node, arguments, change):
+    """Returns the rows of a read with `-o csv` that is blocked while `change` runs, or None if it is overtaken."""
+    with started(node, *arguments, "-o", "csv", user=EXPORTER) as process:
+        first = process.stdout.read(1)
+        change()
+        rest, errors = process.communicate(timeout=TIMEOUT)
+    if process.returncode == EXIT_CONFLICT and b"overtaken" in errors:
+        return None
+    assert process.returncode == 0, errors
+    return csv_rows(first + rest)
+
+
+CSV_COMMANDS = {
+    "index": lambda stream: ["stream", "read", index_of(stream), "--resolve-links"],
+    "range": lambda stream: ["stream", "read", index_of(stream), "--resolve-links", "--since", "1h", "--backwards"],
+    "tag": lambda stream: ["stream", "read", f"$tag-{stream}", "--resolve-links"],
+    "query": lambda stream: ["log", "read", "--query", json.dumps({"items": [{"tags": [stream]}]})],
+    "stream": lambda stream: ["stream", "read", stream],
+    "log": lambda stream: ["log", "read", "--filter-stream", stream],
+}
+
+
+@pytest.mark.parametrize("source", CSV_COMMANDS)
+def test_a_read_as_csv_fails_if_it_loses_events(node, name, source):
+    def change():
+        truncate_large(node, name)
+        # Until a scavenge, the log and a read of a stream that has started still have the events.
+        if source in ("stream", "log"):
+            scavenge(node)
+
+    write_large(node, name)
+    assert command_around(node, CSV_COMMANDS[source](name), change) is None
+
+
+@pytest.mark.parametrize("source", CSV_COMMANDS)
+def test_other_writes_do_not_fail_a_read_as_csv(node, name, source):
+    def change():
+        other = f"other{name}"
+        append(node, name)
+        append(node, other)
+        node.annals("stream", "delete", other, "--yes")
+        if source in ("index", "range", "query", "stream"):
+            scavenge(node)
+
+    write_large(node, name)
+    assert len(command_around(node, CSV_COMMANDS[source](name), change)) == LARGE_EVENTS
+
+
+def test_a_read_as_csv_rejects_a_point_in_time_in_the_name(node, name):
+    append(node, name)
+    result = node.run("stream", "read", f"$at-1h..@{index_of(name)}", "-o", "csv", user=EXPORTER)
+    assert result.returncode != 0 and b"--at" in result.stderr, result.stderr

@@ -112,6 +112,11 @@ impl Events {
         &self.unmatched
     }
 
+    /// Returns true if the output is an export, which must reflect one position or fail.
+    pub(crate) fn is_export(&self) -> bool {
+        self.output == Output::Csv
+    }
+
     /// Returns true once the limit is reached.
     pub(crate) fn is_full(&self) -> bool {
         self.limit == Some(self.printed)

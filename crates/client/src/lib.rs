@@ -17,6 +17,7 @@ mod error_code;
 pub mod event;
 pub mod event_json;
 mod events;
+pub mod export;
 mod groups;
 pub mod identities;
 mod keys;

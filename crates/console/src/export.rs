@@ -5,16 +5,15 @@
 //! - An export reflects one log position, which is in the header `annals-position`.
 //! - An export that fails after its first byte cannot be taken for a complete one: the response is
 //!   aborted, and its last line has a quote that is never closed.
-//! - An export has every event that was visible at its position and is not erased, or fails ([`completeness`]).
+//! - An export has every event that was visible at its position and is not erased, or fails ([`ExportCheck`]).
 //! - An export of a scan fails if it omits matches for a reason that its headers do not report.
 //! - An export holds one chunk at a time, which is charged to the budget. Once its response has begun,
 //!   it waits for that memory.
 
-mod completeness;
-
 use std::io;
 use std::sync::Arc;
 
+use annals_client::export::ExportCheck;
 use annals_client::scan::ScanSnapshot;
 use annals_client::select::{Selecting, StateHealth, StateQuery};
 use annals_client::{Client, Place, csv};
@@ -26,7 +25,6 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio_util::task::AbortOnDropHandle;
 
-use self::completeness::Completeness;
 use crate::api::{mark_incomplete, mark_omissions, mark_states};
 use crate::budget::render_blocking;
 use crate::context::Console;
@@ -102,7 +100,7 @@ pub(crate) async fn first_events(
         source,
         left: limit,
         previous_bytes: None,
-        completeness: None,
+        check: None,
     };
 
     // Read the first chunk before responding, so that a rejection gets its own status.
@@ -146,7 +144,7 @@ struct EventExport {
     /// The size of the previous chunk. `None` until the response has begun.
     previous_bytes: Option<usize>,
     /// The check of a read, once that has begun. A scan has a snapshot instead.
-    completeness: Option<Completeness>,
+    check: Option<ExportCheck>,
 }
 
 struct EventChunk {
@@ -164,7 +162,7 @@ struct RenderedPage {
     as_of: u64,
     snapshot: Option<ScanSnapshot>,
     first_missing: Option<u64>,
-    completeness: Option<Completeness>,
+    check: Option<ExportCheck>,
     omissions: Omissions,
 }
 
@@ -188,15 +186,16 @@ impl EventExport {
             }
             None => {
                 let _slot = budget.response_slot(&self.client).await;
-                if let EventSource::Read(selection) = &mut self.source {
-                    self.completeness = Some(Completeness::begin(&self.client, selection).await?);
+                if let EventSource::Read(selection) = &self.source {
+                    let query = selection.query();
+                    self.check = Some(ExportCheck::begin(&self.client, &query).await?);
                 }
                 let (text, page) = self.read_lines().await?;
                 (budget.hold(&self.client, text)?, page)
             }
         };
         self.left -= page.events;
-        self.completeness = page.completeness;
+        self.check = page.check;
         self.previous_bytes = Some(text.len());
 
         let rest = match page.next {
@@ -219,11 +218,13 @@ impl EventExport {
     async fn read_lines(&self) -> Result<(String, RenderedPage)> {
         let limit = self.left.min(CHUNK_EVENTS_MAX);
         let page = self.source.page(&self.client, limit).await?;
-        let mut completeness = None;
-        if let EventSource::Read(selection) = &self.source
-            && let Some(check) = self.completeness.clone()
-        {
-            completeness = Some(check.check(&self.client, selection, &page).await?);
+        let mut check = self.check.clone();
+        if let Some(check) = &mut check {
+            let is_last = page.next.is_none();
+            check
+                .check(&self.client, page.as_of, &page.examined, is_last)
+                .await?;
+            check.continue_read();
         }
         let rendered = RenderedPage {
             events: page.events.len(),
@@ -231,7 +232,7 @@ impl EventExport {
             snapshot: page.snapshot,
             as_of: page.as_of,
             first_missing: page.first_missing,
-            completeness,
+            check,
             omissions: page.omissions,
         };
         let events = page.events;

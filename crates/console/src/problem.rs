@@ -87,16 +87,6 @@ impl HttpProblem {
         HttpProblem::new(StatusCode::NOT_FOUND, ErrorCode::NotFound, detail)
     }
 
-    /// An export cannot return the events of its position. As for an overtaken scan, there is no code.
-    pub(crate) fn overtaken() -> Self {
-        let detail = "the export was overtaken: since it started, events were truncated, deleted or scavenged, have \
-                      expired, or became unreadable. Repeat it from the start";
-        HttpProblem {
-            code: None,
-            ..HttpProblem::new(StatusCode::CONFLICT, ErrorCode::InvalidRequest, detail)
-        }
-    }
-
     pub(crate) fn forbidden(detail: impl Into<String>) -> Self {
         HttpProblem::new(StatusCode::FORBIDDEN, ErrorCode::AccessDenied, detail)
     }

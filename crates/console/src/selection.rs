@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use annals_client::conventions::CategoryRule;
 use annals_client::event_json::EventJson;
+use annals_client::export::Entry;
 use annals_client::scan::ScanSnapshot;
 use annals_client::system_streams::names;
 use annals_client::{
@@ -33,8 +34,6 @@ pub(crate) const PAGE_TIME: Duration = Duration::from_secs(1);
 const RENDERED_BYTES_MAX: usize = 22 * 1024 * 1024;
 /// A page also ends after it has examined this many entries, because it lists them.
 const PAGE_ENTRIES_MAX: usize = 50_000;
-/// No revision and stream name are longer together.
-const LINK_BYTES_MAX: usize = 1024;
 
 /// Describes which events to read from a stream, an index or the log.
 #[derive(Clone, Default)]
@@ -100,45 +99,12 @@ pub(crate) struct EventPage {
     pub(crate) as_of: u64,
     /// For a point-in-time read or a range, the position of the first event that has been removed since.
     pub(crate) first_missing: Option<u64>,
-    /// True if that event precedes all that the read has returned.
-    pub(crate) lacks_start: bool,
     /// The reasons why a scan has omitted matches.
     pub(crate) omissions: Omissions,
     /// The snapshot of a scan.
     pub(crate) snapshot: Option<ScanSnapshot>,
     /// The entries of a read that the page covers, whether or not they were selected.
-    pub(crate) examined: Vec<ExaminedEntry>,
-}
-
-/// An event, a link or an entry of an index that a read has returned.
-pub(crate) struct ExaminedEntry {
-    pub(crate) number: u64,
-    pub(crate) position: u64,
-    /// The revision and the stream that a link names, if it does not resolve.
-    pub(crate) unresolved: Option<(u64, String)>,
-}
-
-impl ExaminedEntry {
-    fn new(number: u64, resolved: &Resolved) -> Self {
-        let unresolved = match (&resolved.event, &resolved.link) {
-            (None, Some(link)) => link_target(&link.data),
-            (Some(_), _) | (None, None) => None,
-        };
-        ExaminedEntry {
-            number,
-            position: resolved.original().map_or(0, |original| original.position),
-            unresolved,
-        }
-    }
-}
-
-/// Returns the revision and the stream that the data of a link name.
-fn link_target(data: &[u8]) -> Option<(u64, String)> {
-    if data.len() > LINK_BYTES_MAX {
-        return None;
-    }
-    let (revision, stream) = std::str::from_utf8(data).ok()?.split_once('@')?;
-    Some((revision.parse().ok()?, stream.to_owned()))
+    pub(crate) examined: Vec<Entry>,
 }
 
 /// The reasons why a scan has omitted matches, as far as the caller may know them.
@@ -199,7 +165,6 @@ impl EventSelection {
         builder.page.as_of = reading.as_of().unwrap_or_default();
         if self.at.is_some() || self.since.is_some() || self.until.is_some() {
             builder.page.first_missing = reading.caveats().first_missing;
-            builder.page.lacks_start = builder.page.first_missing.is_some();
         }
 
         let started = Instant::now();
@@ -207,10 +172,6 @@ impl EventSelection {
             && let Some(item) = reading.next().await?
         {
             if let Item::Event(resolved) = item {
-                let position = resolved.original().map(|original| original.position);
-                if position < builder.page.first_missing {
-                    builder.page.lacks_start = false;
-                }
                 self.load_category_rule(client, &resolved).await?;
                 builder.add(*resolved, started.elapsed());
             }
@@ -412,7 +373,8 @@ impl EventSelection {
         }
     }
 
-    fn query(&self) -> Query {
+    /// Returns the read, to whose events the filters still have to be applied.
+    pub(crate) fn query(&self) -> Query {
         let mut query = Query {
             stream: self.stream.clone(),
             matching: self.matching.clone(),
@@ -514,10 +476,8 @@ impl<'a> PageBuilder<'a> {
             return;
         }
 
-        let entry = ExaminedEntry::new(number, &resolved);
-        if let Some((_, stream)) = &entry.unresolved {
-            self.bytes += stream.len();
-        }
+        let entry = Entry::new(&resolved);
+        self.bytes += entry.heap_bytes();
         self.page.examined.push(entry);
         if let Some(mut selected) = self.selection.select(resolved) {
             let event = &mut selected.event;

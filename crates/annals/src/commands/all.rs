@@ -6,7 +6,7 @@ use annals_client::{
 };
 
 use crate::Connection;
-use crate::commands::{cursor, follow, no_match, print, subscription_cursor};
+use crate::commands::{cursor, follow, no_match, print_query, print_read, subscription_cursor};
 use crate::event_query;
 use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::Failure;
@@ -218,8 +218,7 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
                     limit: events.read_limit(),
                     ..range.query()
                 };
-                let reading = client.events().read(&query).await?;
-                return print(reading, events).await.map(|_| ());
+                return print_query(&client, &query, events).await.map(|_| ());
             }
             if !range.is_everything() {
                 let query = selection.query(Query {
@@ -227,9 +226,7 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
                     limit: events.read_limit(),
                     ..range.query()
                 });
-                let reading = client.events().read(&query).await?;
-                super::warn_if_scavenged(&query, &reading);
-                return print(reading, events).await.map(|_| ());
+                return print_query(&client, &query, events).await.map(|_| ());
             }
             let from = match from.unwrap_or(default) {
                 // Backwards, the protocol excludes the position, but `--from` is always inclusive.
@@ -241,7 +238,7 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
                 direction,
                 count: events.read_limit().unwrap_or(u64::MAX),
             };
-            print(client.read(options).await?, events).await.map(|_| ())
+            print_read(&client, options, events).await
         }
         Command::Tail {
             selection,

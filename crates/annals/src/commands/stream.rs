@@ -14,7 +14,9 @@ use serde_json::{Map, Value};
 
 use self::append::{Append, append};
 use crate::Connection;
-use crate::commands::{cursor, follow, hold, known_names, no_match, print, subscription_cursor};
+use crate::commands::{
+    cursor, follow, hold, known_names, no_match, print_query, print_read, subscription_cursor,
+};
 use crate::consent::Consent;
 use crate::events::{Events, LocalFilter, Numbering};
 use crate::failure::{Code, Failure};
@@ -506,7 +508,7 @@ async fn read(client: &Client, command: Read, output: Output) -> Result<(), Fail
         direction,
         count: events.read_limit().unwrap_or(u64::MAX),
     };
-    print(client.read(options).await?, events).await.map(|_| ())
+    print_read(client, options, events).await
 }
 
 async fn diff(
@@ -554,12 +556,7 @@ async fn diff(
 /// explains why on standard error.
 async fn print_range(client: &Client, query: &Query, events: Events) -> Result<(), Failure> {
     let is_filtered = events.is_filtered();
-    let printed = async {
-        let reading = client.events().read(query).await?;
-        super::warn_if_scavenged(query, &reading);
-        print(reading, events).await
-    }
-    .await;
+    let printed = print_query(client, query, events).await;
     let is_empty = match &printed {
         Ok(count) => *count == 0 && !is_filtered,
         Err(failure) => failure.is_not_found(),
