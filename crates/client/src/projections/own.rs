@@ -32,19 +32,14 @@ pub enum QueryScript<'a> {
 pub struct QueryResponses {
     replies: Streaming<QueryReply>,
     has_other_permissions: bool,
-    caveats: Vec<String>,
 }
 
 impl QueryResponses {
     fn new(response: Response<Streaming<QueryReply>>) -> Self {
         let has_other_permissions = response.metadata().contains_key("annals-other-permissions");
-        let headers = response.metadata().get_all("annals-caveat");
-        let explanations = headers.iter().filter_map(|value| value.to_str().ok());
-        let caveats = explanations.map(str::to_owned).collect();
         QueryResponses {
             replies: response.into_inner(),
             has_other_permissions,
-            caveats,
         }
     }
 
@@ -52,11 +47,6 @@ impl QueryResponses {
     /// owner. The states can then differ from those that the projection had.
     pub fn has_other_permissions(&self) -> bool {
         self.has_other_permissions
-    }
-
-    /// Returns the other reasons why past states may differ from those that the projection had, for users.
-    pub fn caveats(&self) -> &[String] {
-        &self.caveats
     }
 
     /// Returns the next response, or `None` after the last.

@@ -223,11 +223,11 @@ async fn compute(
         .await?;
     let mut reading = StateReading {
         has_other_permissions: responses.has_other_permissions(),
-        caveats: responses.caveats().to_vec(),
         ..StateReading::default()
     };
     while let Some(response) = responses.next().await? {
         reading.first_missing = response.first_missing;
+        reading.caveats = response.caveats;
         for state in response.partitions {
             if state.partition == partition {
                 reading.found = Some(state);

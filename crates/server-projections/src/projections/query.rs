@@ -29,8 +29,6 @@ use crate::context::Shared;
 const OPERATION: &str = "projections:query";
 /// The response header of a query by name whose caller may read other events than the owner.
 const OTHER_PERMISSIONS: &str = "annals-other-permissions";
-/// The response header with a reason why past states may differ from those that the projection had. It can repeat.
-const CAVEAT: &str = "annals-caveat";
 /// The size in bytes at which a query reply is ended. Clients accept it even if its last state has
 /// the maximum size.
 const QUERY_REPLY_BYTES: usize = 256 * 1024;
@@ -73,7 +71,6 @@ pub(super) async fn query(
         Some(query_request::Of::Script(_)) | None => String::new(),
     };
     let mut has_other_permissions = false;
-    let mut is_past = false;
     let mut build = (0, 0);
     let subject = match of {
         Some(query_request::Of::Script(script)) => QuerySubject::script(&script, last as usize),
@@ -87,8 +84,7 @@ pub(super) async fn query(
             has_other_permissions =
                 !permissions::reads_like_owner(projections, &caller, &definition)?;
             build = (projection.id.get(), projection.live.number);
-            is_past = point.is_some() && last == 0;
-            if is_past {
+            if point.is_some() && last == 0 {
                 QuerySubject::past_states(projections, projection, as_of).await?
             } else {
                 QuerySubject::script(&definition.query, last as usize)
@@ -101,7 +97,7 @@ pub(super) async fn query(
             ));
         }
     };
-    let mut query = LiveQuery::begin(
+    let query = LiveQuery::begin(
         &context.projections,
         &caller,
         turn,
@@ -116,25 +112,12 @@ pub(super) async fn query(
         .audit_action(&caller, OPERATION, &audited_name, Decision::Allowed)
         .await;
 
-    // The caveats are headers, and only the fold shows whether a script reads the clock.
-    if is_past {
-        tokio::select! {
-            folded = fold(&mut query, as_of) => folded?,
-            () = context.stopping.cancelled() => return Err(Failure::ShuttingDown),
-        }
-    }
-    let mut caveats = query.caveats().to_vec();
-    // Such a caller has a warning already, and must not learn about the owner's permissions.
-    if has_other_permissions {
-        caveats.retain(|caveat| *caveat != Caveat::ChangedPermissions);
-    }
-
     // Run the query in a task of its own, which streams the replies.
     let (replies, receiver) = mpsc::channel(1);
     let context = context.clone();
     tokio::spawn(async move {
         let failure = tokio::select! {
-            sent = send(query, as_of, build, with_columns, &replies) => match sent {
+            sent = send(query, as_of, build, with_columns, has_other_permissions, &replies) => match sent {
                 Ok(()) => return,
                 Err(failure) => failure,
             },
@@ -146,11 +129,8 @@ pub(super) async fn query(
         let _ = replies.send(Err(reject_v1(&context, &failure))).await;
     });
     let mut response = Response::new(ReceiverStream::new(receiver));
-    let headers = response.metadata_mut();
-    for caveat in caveats {
-        headers.append(CAVEAT, MetadataValue::from_static(caveat.explanation()));
-    }
     if has_other_permissions {
+        let headers = response.metadata_mut();
         headers.insert(OTHER_PERMISSIONS, MetadataValue::from_static("true"));
     }
     Ok(response)
@@ -178,12 +158,15 @@ async fn resolve(
     }
 }
 
-/// Folds a query without reporting its progress.
-async fn fold(query: &mut LiveQuery, as_of: Position) -> Result<(), Failure> {
-    while query.position() < as_of {
-        query.advance().await?;
-    }
-    Ok(())
+/// Returns the explanations of the caveats so far. A caller with other permissions than the owner has a warning
+/// already, and must not learn whether those of the owner have changed.
+fn caveats(query: &LiveQuery, has_other_permissions: bool) -> Vec<String> {
+    let is_shown =
+        |caveat: &&Caveat| !has_other_permissions || **caveat != Caveat::ChangedPermissions;
+    let shown = query.caveats().iter().filter(is_shown);
+    shown
+        .map(|caveat| caveat.explanation().to_owned())
+        .collect()
 }
 
 /// Folds a query and sends its progress, then its states. `build` is the projection's id and generation.
@@ -192,6 +175,7 @@ async fn send(
     as_of: Position,
     build: (u32, u32),
     with_columns: bool,
+    has_other_permissions: bool,
     replies: &mpsc::Sender<Result<QueryReply, Status>>,
 ) -> Result<(), Failure> {
     let mut declared = Vec::new();
@@ -213,6 +197,7 @@ async fn send(
             columns: declared.clone(),
             projection_id: build.0,
             generation: build.1,
+            caveats: caveats(query, has_other_permissions),
         })
     };
 

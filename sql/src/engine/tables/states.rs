@@ -473,12 +473,6 @@ impl StateScan {
             Some(Place::Position(position)),
         );
         let replies = replies.await.map_err(past_error)?;
-        for caveat in replies.caveats() {
-            snapshot.warnings.add(format!(
-                "the past states of projection \"{}\" may differ from those that it had: {caveat}",
-                self.table.name
-            ));
-        }
         if replies.has_other_permissions() {
             snapshot.warnings.add(format!(
                 "the past states of projection \"{}\" were computed from the events that you may read; its owner may read others",
@@ -497,6 +491,11 @@ impl StateScan {
                     .record_build(name, reply.projection_id, reply.generation)?;
                 if first_missing == 0 {
                     scan.warn_of_missing_events(&snapshot, reply.first_missing);
+                }
+                for caveat in &reply.caveats {
+                    snapshot.warnings.add(format!(
+                        "the past states of projection \"{name}\" may differ from those that it had: {caveat}"
+                    ));
                 }
                 let rows = reply.partitions.into_iter().map(|state| select::Row {
                     partition: state.partition,

@@ -317,7 +317,7 @@ class QueryRequest(_message.Message):
     def __init__(self, script: _Optional[str] = ..., name: _Optional[str] = ..., partition: _Optional[str] = ..., as_of: _Optional[_Union[_events_pb2.Place, _Mapping]] = ..., last: _Optional[int] = ..., with_columns: bool = ...) -> None: ...
 
 class QueryReply(_message.Message):
-    __slots__ = ("as_of", "position", "partitions", "first_missing", "columns", "projection_id", "generation")
+    __slots__ = ("as_of", "position", "partitions", "first_missing", "columns", "projection_id", "generation", "caveats")
     AS_OF_FIELD_NUMBER: _ClassVar[int]
     POSITION_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
@@ -325,6 +325,7 @@ class QueryReply(_message.Message):
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
     PROJECTION_ID_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
+    CAVEATS_FIELD_NUMBER: _ClassVar[int]
     as_of: int
     position: int
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionState]
@@ -332,7 +333,8 @@ class QueryReply(_message.Message):
     columns: _containers.RepeatedCompositeFieldContainer[Column]
     projection_id: int
     generation: int
-    def __init__(self, as_of: _Optional[int] = ..., position: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., first_missing: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., projection_id: _Optional[int] = ..., generation: _Optional[int] = ...) -> None: ...
+    caveats: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, as_of: _Optional[int] = ..., position: _Optional[int] = ..., partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., first_missing: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., projection_id: _Optional[int] = ..., generation: _Optional[int] = ..., caveats: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class CreateAsRequest(_message.Message):
     __slots__ = ("run_as", "script", "continuous", "transient", "one_time")

@@ -206,9 +206,11 @@ pub(super) async fn query(
     let bar = progress_bar();
     let mut rows = Vec::new();
     let mut first_missing = 0;
+    let mut caveats = Vec::new();
     let mut is_empty = true;
     while let Some(response) = responses.next().await.map_err(rejected)? {
         first_missing = response.first_missing;
+        caveats = response.caveats;
         if response.position < response.as_of {
             bar.set_length(response.as_of);
             bar.set_position(response.position);
@@ -222,7 +224,7 @@ pub(super) async fn query(
     if first_missing > 0 {
         warn_incomplete_states(first_missing);
     }
-    for caveat in responses.caveats() {
+    for caveat in caveats {
         eprintln!("warning: these states may differ from those that the projection had: {caveat}");
     }
     if responses.has_other_permissions() {
