@@ -294,7 +294,8 @@ def test_an_export_in_parts_keeps_the_last_revision_of_a_stream_whose_metadata_i
     # The repeated stub of a third part changes nothing.
     third = export(node, flag, name, "--after-position", second[-1]["position"])
     lines = "".join(json.dumps(event) + "\n" for event in first + second + third).encode()
-    node.annals("log", "import", "--file", "-", "--no-verify", "--rename", f"{name}=copy{name}", stdin=lines)
+    flags = ["--no-verify", "--allow-new-times", "--rename", f"{name}=copy{name}"]
+    node.annals("log", "import", "--file", "-", *flags, stdin=lines)
     node.annals("stream", "append", f"copy{name}", "--type", "Next", "--data", "{}", "--expect", 3)
 
 

@@ -132,8 +132,9 @@ def test_an_erasure_does_not_bring_back_a_skipped_event(single, single_sql, clie
     assert single_sql.rows(f"SELECT total FROM {name}") == [(2,)]
     assert "had been skipped" not in report
 
-    # The first erasure has redacted the links whose reasons could quote the state.
-    assert "had been skipped" in erase(single, f"{name}-1@1")
+    # The first erasure has redacted the links whose reasons could quote the state. A fault writes none.
+    report = erase(single, f"{name}-1@1")
+    assert ("had been skipped" in report) == (on_error != "stop")
     if on_error != "skip":
         assert single_sql.rows(f"SELECT total FROM {name}") == [(1,)]
 
