@@ -264,7 +264,7 @@ def test_a_named_export_has_deletions_and_tombstones(node, name):
     removals = [(f"$${deleted}", "$metadata"), (ended, "$streamDeleted")]
     assert exported() == [(deleted, "Raced"), (ended, "Raced"), *removals]
     scavenge(node)
-    assert exported() == [*removals, (deleted, "$scavenged")]
+    assert exported() == [(deleted, "$scavenged"), *removals]
 
 
 def export(node, *arguments):
@@ -290,41 +290,52 @@ def test_an_export_in_parts_keeps_the_last_revision_of_a_stream_whose_metadata_i
     expire(node, name)
     second = export(node, flag, name, "--after-position", first[-1]["position"])
     assert stubs_in(second) == [(name, 3)]
+    assert export(node, flag, name, "--after-position", second[-1]["position"]) == []
 
-    # The repeated stub of a third part changes nothing.
-    third = export(node, flag, name, "--after-position", second[-1]["position"])
-    lines = "".join(json.dumps(event) + "\n" for event in first + second + third).encode()
+    lines = "".join(json.dumps(event) + "\n" for event in first + second).encode()
     flags = ["--no-verify", "--allow-new-times", "--rename", f"{name}=copy{name}"]
     node.annals("log", "import", "--file", "-", *flags, stdin=lines)
     node.annals("stream", "append", f"copy{name}", "--type", "Next", "--data", "{}", "--expect", 3)
 
 
-def test_an_export_that_continues_an_interrupted_one_has_the_stubs_that_it_did_not_reach(node, name):
-    append(node, name)
+@pytest.mark.parametrize("flag", ["--stream", "--prefix"])
+def test_an_export_can_be_split_at_any_line(node, name, flag):
+    other = f"{name}-other"
+    for stream in (other, name, name, other):
+        append(node, stream)
     node.annals("stream", "delete", name, "--yes")
     scavenge(node)
-    append(node, f"{name}-later")
-    *before, stub = export(node, "--prefix", name)
-    assert export(node, "--prefix", name, "--after-position", before[-1]["position"]) == [stub]
+
+    selection = [flag, name, flag, other]
+    whole = export(node, *selection)
+    assert [event["type"] for event in whole] == ["Raced", "$scavenged", "Raced", "$metadata"]
+    for number, event in enumerate(whole, 1):
+        assert export(node, *selection, "--until", event["position"]) == whole[:number]
+        assert export(node, *selection, "--after-position", event["position"]) == whole[number:]
 
 
-def test_an_export_until_a_position_has_the_revision_that_a_later_truncation_has_removed(node, name):
+@pytest.mark.parametrize("flag", ["--stream", "--prefix"])
+@pytest.mark.parametrize("removal", ["truncation", "tombstone"])
+def test_an_export_until_a_position_has_the_revision_of_events_that_were_removed_later(node, name, flag, removal):
     append(node, name)
     append(node, name)
-    until = export(node, "--stream", name)[-1]["position"]
+    until = export(node, flag, name)[-1]["position"]
     append(node, name)
-    set_metadata(node, name, {"$tb": 2})
+    if removal == "truncation":
+        set_metadata(node, name, {"$tb": 2})
+    else:
+        node.annals("stream", "tombstone", name, "--yes")
     scavenge(node)
-    assert stubs_in(export(node, "--stream", name, "--until", until)) == [(name, 1)]
+    assert stubs_in(export(node, flag, name, "--until", until)) == [(name, 1)]
 
 
-def test_an_export_warns_if_it_may_not_ask_for_the_last_revision_of_a_stream(node, name):
+@pytest.mark.parametrize("flag", ["--stream", "--prefix"])
+def test_an_export_has_the_last_revision_of_a_stream_that_it_may_read_only_in_the_log(node, name, flag):
     stream = f"{CLOSED_PREFIX}{name}"
     append(node, stream)
     node.annals("stream", "delete", stream, "--yes")
     scavenge(node)
-    errors = node.run("log", "export", "--prefix", stream, user=EXPORTER).stderr.decode()
-    assert f'may not read 1 streams with metadata, such as "{stream}"' in errors
+    assert stubs_in(export(node, flag, stream)) == [(stream, 0)]
 
 
 @pytest.mark.parametrize("flag", ["--stream", "--prefix"])
@@ -342,8 +353,8 @@ def test_an_export_that_a_scavenge_overtakes_has_the_deletion_and_the_last_revis
 
     write_large(node, name)
     events, errors = export_around(node, [flag, name], change)
-    assert [event["type"] for event in events[-2:]] == ["$metadata", "$scavenged"]
-    assert events[-1]["revision"] == LARGE_EVENTS - 1
+    assert [event["type"] for event in events[-2:]] == ["$scavenged", "$metadata"]
+    assert events[-2]["revision"] == LARGE_EVENTS - 1
     assert "warning" in errors
 
 

@@ -43,14 +43,16 @@ pub enum Error {
     #[error(
         "stream {0:?}: its metadata or deletion would also apply to the events in the stream that are not from this import; \
          import it under another name with --rename, or omit the metadata and set it with `annals stream meta set`. \
-         If the source continues the same stream at its next revision, pass --append --same-history"
+         If the source continues the same stream at its next revision, pass --append --same-history. If a scavenge \
+         has removed the events in between, import the earlier parts of the export and this one as a single file"
     )]
     Truncation(String),
     /// This stream has events in the target that the source of an import neither repeats nor continues.
     #[error(
         "stream {0:?} has events in this cluster that the source neither repeats nor continues, and the import would \
          replace them, hide them or mix with them; import it under another name with --rename, or remove it from the source. \
-         If the source continues the same stream at its next revision, pass --append --same-history"
+         If the source continues the same stream at its next revision, pass --append --same-history. If a scavenge \
+         has removed the events in between, import the earlier parts of the export and this one as a single file"
     )]
     Overlap(String),
     /// An import has stopped, because its next batch would hide or replace what another writer has added to this stream.

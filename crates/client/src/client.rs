@@ -136,7 +136,7 @@ impl Client {
     }
 
     /// Returns a client on the same connection whose reads of the log include the placeholders of redacted
-    /// events. Servers other than Annals ignore it.
+    /// events, and of each scavenged event that ends its stream. Servers other than Annals ignore it.
     #[must_use]
     pub fn with_placeholders(&self) -> Client {
         self.with_header("annals-placeholders", MetadataValue::from_static("true"))

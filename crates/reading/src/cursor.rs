@@ -25,7 +25,7 @@ pub use self::backlog::Backlog;
 use self::matching::Matching;
 use self::union::Union;
 pub(crate) use self::union::{Slice, tag_positions};
-use crate::event::{placeholder, reported_deletion};
+use crate::event::{placeholder, reported_deletion, scavenged_end};
 use crate::merged::{self, Part, Stretch};
 use crate::span::Bounds;
 use crate::start::number_from;
@@ -734,6 +734,11 @@ impl Cursor {
                 }
             } else if record.is_reclaimed() && !self.shows_stub(record) {
                 page.reclaimed(record);
+                if self.shows_scavenged_end(page, record)?
+                    && self.show(page, number, &scavenged_end(record))?
+                {
+                    self.left -= 1;
+                }
             } else if self.show(page, number, record)? {
                 self.left -= 1;
             }
@@ -765,6 +770,30 @@ impl Cursor {
                 | List::Union(_)
                 | List::Matching(_) => false,
             }
+    }
+
+    /// True if this is a read of the log with placeholders, and the stub is the last that it meets of an application's
+    /// stream. Nothing else would tell the reader at which revision that stream continues.
+    fn shows_scavenged_end<S: Sink>(
+        &self,
+        page: &Page<'_, S>,
+        stub: &Record,
+    ) -> Result<bool, Error> {
+        if !matches!(self.list, List::All { .. }) || !self.has_placeholders::<S>() {
+            return Ok(false);
+        }
+        let stream = stub.stream_name();
+        if stream.is_system() || stub.revision() == Revision::TOMBSTONE {
+            return Ok(false);
+        }
+        let next = Revision::saturating(stub.revision().get() + 1);
+        for later in [next, Revision::TOMBSTONE] {
+            let position = page.store.position_at(&stream, later)?;
+            if position.is_some_and(|position| position.get() < self.bounds.end) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// True if the entry of a reclaimed event is still shown.

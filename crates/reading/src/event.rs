@@ -4,7 +4,7 @@ use std::borrow::Borrow;
 
 use annals_core::decide::Placed;
 use annals_core::system_streams::metadata_keys::{DELETED, ORIGINAL_STREAM};
-use annals_core::system_streams::{ERASED_EVENT_TYPE, names};
+use annals_core::system_streams::{ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE, names};
 use annals_core::{
     Content, Event, EventId, EventType, Position, Properties, Revision, StreamName, Timestamp,
 };
@@ -222,9 +222,21 @@ impl Entry {
 /// Returns the event that stands for a redacted one in its stream. It has the id, the place and the time
 /// of that event.
 pub(crate) fn placeholder(stub: &Record) -> Record {
+    in_place_of(stub, stub.id(), ERASED_EVENT_TYPE)
+}
+
+/// Returns the event that stands for the scavenged last event of a stream. It has another id, because a retry with
+/// the real one could confirm a guess at the content.
+pub(crate) fn scavenged_end(stub: &Record) -> Record {
+    let id = entry_id(&stub.stream_name(), stub.revision().get());
+    let id = EventId::new(id).expect("custom ids are not nil");
+    in_place_of(stub, id, SCAVENGED_EVENT_TYPE)
+}
+
+fn in_place_of(stub: &Record, id: EventId, event_type: &'static str) -> Record {
     let event = Event::new(
-        stub.id(),
-        EventType::new(ERASED_EVENT_TYPE).expect("our own types are valid"),
+        id,
+        EventType::new(event_type).expect("our own types are valid"),
         Content::Json,
         Properties::Opaque,
         Bytes::new(),

@@ -27,7 +27,8 @@ pub struct Span {
     pub until: Option<Bound>,
     /// Also returns truncated, expired and deleted events, unless a scavenge has reclaimed them.
     pub hidden: bool,
-    /// A read of the log also returns the placeholders of redacted events, as a read of their streams does.
+    /// A read of the log also returns the placeholders of redacted events, as a read of their streams does. It
+    /// also returns one for each scavenged event that is the last of its stream within the span.
     pub placeholders: bool,
 }
 

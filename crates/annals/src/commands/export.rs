@@ -11,7 +11,7 @@ use annals_backup::line::{PortableEvent, Rolling};
 use annals_client::event_json::EventJson;
 use annals_client::printable;
 use annals_client::system_streams::{StreamKind, kind_of};
-use annals_client::{Client, Place, Recorded};
+use annals_client::{Client, Place};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -35,7 +35,7 @@ go to standard error.
 With --stream, --prefix or --correlation, only the events that match at least one of them are
 exported. Deleted, truncated and expired events are included until a scavenge removes them.
 An exported stream has a placeholder of the type $erased for each redacted event. If a scavenge
-has removed the last event of a stream, a final line of the type $scavenged has its revision.
+has removed the last event of a stream, a line of the type $scavenged has its revision.
 
 A new file is named FILE.partial until the export has succeeded. To resume an interrupted export
 or to extend a complete one, pass the position of the last line to --after-position; --to then
@@ -146,10 +146,11 @@ pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result
         Some(since) => Some(boundary(&client, since).await?),
         None => arguments.after_position,
     };
-    let until = match arguments.until {
-        Some(until) => boundary(&client, until).await?,
-        None => u64::MAX,
-    };
+    let mut until = None;
+    if let Some(at) = arguments.until {
+        let log_end = client.linearizable().events().end().await?;
+        until = Some(boundary(&client, at).await?.min(log_end));
+    }
 
     // Find out whether a scavenge affects the range.
     let mut scavenged = scavenged_through(&client, after).await?;
@@ -157,10 +158,16 @@ pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result
     // The same for erasures and legal holds. A caller that may not read them gets no warning.
     let mut erased = erased_through(&client, after).await?;
     let holds = if_offered(history::holds_in_force(&client).await)?.unwrap_or_default();
-    let end = last_position(&client).await.map(|last| last.min(until));
+    let end = match until {
+        Some(until) => Some(until),
+        None => last_position(&client).await,
+    };
 
     // An export that is denied, or cannot reach a node, fails here and touches no file.
-    let mut reader = Reader::for_export(&client, selection.clone(), after);
+    let mut reader = Reader::for_export(&client, selection, after);
+    if let Some(until) = until {
+        reader = reader.until(until);
+    }
     let mut next = Ok(reader.next().await?);
 
     // Open the output. A resumed export appends to its file.
@@ -191,29 +198,10 @@ pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result
     let mut hash = Rolling::new(true);
     let mut events = 0_u64;
     let mut last = after.unwrap_or(0);
-    let mut ends = None;
     let result: Result<(), annals_backup::Error> = loop {
         let event = match next {
-            Ok(Some(event)) if event.position <= until => event,
-            Ok(Some(_) | None) => {
-                if ends.is_none() {
-                    // The unread events of the reader can block its connection.
-                    let client = client.with_own_connection().at_least(reader.end());
-                    let through = reader.end().min(until);
-                    match final_stubs(&client, &selection, through).await {
-                        Ok(stubs) => ends = Some(stubs.into_iter()),
-                        Err(error) => break Err(error),
-                    }
-                }
-                let Some(stub) = ends.as_mut().and_then(Iterator::next) else {
-                    break Ok(());
-                };
-                // The last line must have the position after which an export continues.
-                Recorded {
-                    position: last,
-                    ..stub
-                }
-            }
+            Ok(Some(event)) => event,
+            Ok(None) => break Ok(()),
             Err(error) => break Err(error),
         };
         if !correlations_without_events.is_empty()
@@ -243,11 +231,7 @@ pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result
                 events as f64 / seconds.max(0.001)
             )
         });
-        next = if ends.is_some() {
-            Ok(None)
-        } else {
-            reader.next().await
-        };
+        next = reader.next().await;
     };
     drop(progress);
 
@@ -331,23 +315,6 @@ pub(crate) async fn run(arguments: Arguments, connection: &Connection) -> Result
         }
     }
     Ok(result?)
-}
-
-/// Returns the stubs with which an export up to a position ends, and warns about those that it cannot have.
-pub(super) async fn final_stubs(
-    client: &Client,
-    selection: &EventSelection,
-    until: u64,
-) -> Result<Vec<Recorded>, annals_backup::Error> {
-    let ends = history::scavenged_ends(client, selection, until).await?;
-    if let Some(example) = ends.denied.first() {
-        eprintln!(
-            "warning: this account may not read {} streams with metadata, such as {example:?}. If a scavenge has removed \
-             the last event of one, it ends at an earlier revision after an import; use an account that may read them",
-            ends.denied.len()
-        );
-    }
-    Ok(ends.stubs)
 }
 
 /// Returns the position up to which scavenges may have removed events, if it is beyond `after`. Only Annals

@@ -3,7 +3,7 @@
 
 mod named;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use annals_client::{
@@ -139,8 +139,6 @@ pub struct Reader {
     failures: u32,
     /// True once an event was received.
     has_begun: bool,
-    /// True if the server is asked only for stream metadata.
-    reads_only_metadata: bool,
     /// The position after which the current pass has started, in a [reader for an export](Reader::for_export).
     pass_start: Option<u64>,
     /// See [`Reader::end`].
@@ -161,13 +159,13 @@ impl Reader {
             named: None,
             failures: 0,
             has_begun: false,
-            reads_only_metadata: false,
             pass_start: None,
             end: 0,
         }
     }
 
-    /// As [`Reader::new`], for events that are copied elsewhere. It also returns placeholders.
+    /// As [`Reader::new`], for events that are copied elsewhere. It also returns placeholders, and a stub in place of
+    /// each scavenged event that is the last of its stream. So every range of the log keeps the revisions.
     ///
     /// A read includes hidden events, so only a scavenge or an erasure can take events from it while it runs. The
     /// truncation or deletion that explains their absence may then be after its end. So if the range of a pass may lack
@@ -185,11 +183,11 @@ impl Reader {
         self.end
     }
 
-    /// Returns the same reader, which scans the log only up to this position, inclusive. Annals only.
-    pub(crate) fn until(self, position: u64) -> Reader {
+    /// Returns the same reader, which ends at this position, inclusive. The log must have reached it. Annals only.
+    #[must_use]
+    pub fn until(self, position: u64) -> Reader {
         Reader {
             until: Some(position),
-            scans_log: true,
             ..self
         }
     }
@@ -260,7 +258,7 @@ impl Reader {
             return Ok(false);
         };
         self.end = end;
-        if end <= start {
+        if end <= start || self.until.is_some() {
             return Ok(false);
         }
         self.after = self.after.max(Some(end));
@@ -294,8 +292,9 @@ impl Reader {
         if self.named.is_none() {
             let streams = &self.selection.streams;
             let after = self.after.unwrap_or(0);
+            let has_stubs = self.pass_start.is_some();
             self.named =
-                NamedStreams::open(&self.client, streams, self.reads_only_metadata, after).await?;
+                NamedStreams::open(&self.client, streams, after, self.until, has_stubs).await?;
         }
         match &mut self.named {
             Some(named) => named.next().await,
@@ -319,20 +318,21 @@ impl Reader {
         }
         let reading = self.reading.as_mut().expect("the read was started");
         while let Some(item) = reading.next().await? {
-            if let Some(event) = original(item) {
-                return Ok(Some(event));
+            let Some(event) = original(item) else {
+                continue;
+            };
+            // KurrentDB does not reserve this type, but it does not report a position either.
+            if event.event_type == SCAVENGED_EVENT_TYPE && reading.as_of().is_some() {
+                return Ok(Some(stub_at(event.stream, event.revision, event.position)));
             }
+            return Ok(Some(event));
         }
         Ok(None)
     }
 
     /// Starts a read of the rest of the log.
     async fn read_log(&mut self) -> Result<Reading, annals_client::Error> {
-        let filter = if self.reads_only_metadata {
-            Some(Filter::StreamPrefix(vec!["$$".to_owned()]))
-        } else {
-            self.selection.filter()
-        };
+        let filter = self.selection.filter();
         if let Some(until) = self.until {
             let query = Query {
                 filter,
@@ -368,116 +368,19 @@ fn original(item: Item) -> Option<Recorded> {
     }
 }
 
-/// The selected streams whose last event a scavenge has removed. No event in the log shows where they continue.
-#[derive(Debug, Default)]
-pub struct ScavengedEnds {
-    /// A stub with the last revision of each. The stubs have neither position nor time.
-    pub stubs: Vec<Recorded>,
-    /// The streams that may be among them, but that the caller may not read.
-    pub denied: Vec<String>,
-}
-
-/// Finds the streams whose last event up to the position `until` a scavenge has removed.
-///
-/// It always examines the log from its start. An export that continues another cannot know whether that one got as
-/// far as its stubs, and the metadata that removed an event can be anywhere before or after it. The result is empty
-/// for KurrentDB, whose scavenge keeps the last event of a stream.
-///
-/// # Errors
-/// The server cannot be reached.
-pub async fn scavenged_ends(
-    client: &Client,
-    selection: &EventSelection,
-    until: u64,
-) -> Result<ScavengedEnds, Error> {
-    // Only Annals servers support this request.
-    let scavenged = match client.events().locate(Place::Position(0), None).await {
-        Ok(located) => located.scavenged.unwrap_or(0),
-        Err(error) if error.is_retryable() => return Err(error.into()),
-        Err(_) => 0,
-    };
-    let through = scavenged.min(until);
-    let mut ends = ScavengedEnds::default();
-    if through == 0 {
-        return Ok(ends);
-    }
-
-    // Only a stream with metadata can lose its last event.
-    for stream in streams_with_metadata(client, selection).await? {
-        match scavenged_end(client, &stream, through, until).await {
-            Ok(Some(revision)) => ends.stubs.push(stub_at(stream, revision)),
-            Ok(None) | Err(annals_client::Error::StreamDeleted(_)) => {}
-            Err(annals_client::Error::AccessDenied(_)) => ends.denied.push(stream),
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(ends)
-}
-
-/// Returns the selected application streams that have metadata.
-async fn streams_with_metadata(
-    client: &Client,
-    selection: &EventSelection,
-) -> Result<BTreeSet<String>, Error> {
-    let mut reader = Reader::new(client.clone(), selection.clone(), None);
-    reader.reads_only_metadata = true;
-
-    let mut streams = BTreeSet::new();
-    while let Some(event) = reader.next().await? {
-        if let Some(described) = event.stream.strip_prefix("$$")
-            && !described.starts_with('$')
-            && selection.includes(described)
-        {
-            streams.insert(described.to_owned());
-        }
-    }
-    Ok(streams)
-}
-
-fn stub_at(stream: String, revision: u64) -> Recorded {
+/// Returns the line of an export that says that a stream has reached a revision, whose event is gone. It has no time.
+fn stub_at(stream: String, revision: u64, position: u64) -> Recorded {
     Recorded {
         id: stubs::id_of(&stream, revision),
         stream,
         revision,
-        position: 0,
+        position,
         event_type: SCAVENGED_EVENT_TYPE.to_owned(),
         created: UNIX_EPOCH,
         created_by: None,
         content_type: annals_client::event::JSON.to_owned(),
         metadata: Bytes::new(),
         data: Bytes::from_static(b"{}"),
-    }
-}
-
-/// Returns the last revision that a stream had at the position `through`, if no event from that one on is left up to
-/// the position `until`.
-async fn scavenged_end(
-    client: &Client,
-    stream: &str,
-    through: u64,
-    until: u64,
-) -> Result<Option<u64>, annals_client::Error> {
-    let events = client.events();
-    let located = events
-        .locate(Place::Position(through), Some(stream))
-        .await?;
-    let Some(last) = located.revision.filter(|last| *last < TOMBSTONE) else {
-        return Ok(None);
-    };
-
-    let query = Query {
-        stream: Some(stream.to_owned()),
-        until: Some(Place::Position(until)),
-        direction: Direction::Backwards,
-        limit: Some(1),
-        hidden: true,
-        ..Query::default()
-    };
-    let read = async { events.read(&query).await?.collect().await };
-    match read.await {
-        Ok(left) if left.iter().any(|event| event.revision >= last) => Ok(None),
-        Ok(_) | Err(annals_client::Error::StreamNotFound(_)) => Ok(Some(last)),
-        Err(error) => Err(error),
     }
 }
 

@@ -39,7 +39,7 @@ const SINCE_SNAPSHOT: &str = "annals-since-snapshot";
 /// The request header with which a subscriber asks for `fell_behind` responses. Its value is `true`.
 const FELL_BEHIND: &str = "annals-fell-behind";
 
-/// The request header with which a read of the log asks for the placeholders of redacted events. Its value is `true`.
+/// The request header with which a read of the log asks for [placeholders](Span::placeholders). Its value is `true`.
 const PLACEHOLDERS: &str = "annals-placeholders";
 
 /// The messages of a read. Always empty: they travel as bytes ([`super::body`]).

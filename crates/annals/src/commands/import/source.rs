@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use super::arguments::Arguments;
 use super::lock::lock;
 use super::validator::EventValidator;
-use crate::commands::export::{final_stubs, if_offered};
+use crate::commands::export::if_offered;
 use crate::commands::last_position;
 use crate::failure::{Code, Failure};
 
@@ -145,12 +145,9 @@ async fn send_history(
     sender: mpsc::Sender<Result<Incoming, Error>>,
 ) {
     let send = async {
-        let mut reader = Reader::for_export(&client, selection.clone(), after);
+        let mut reader = Reader::for_export(&client, selection, after);
         while let Some(event) = reader.next().await? {
             send_recorded(event, &validator, &sender).await?;
-        }
-        for stub in final_stubs(&client, &selection, reader.end()).await? {
-            send_recorded(stub, &validator, &sender).await?;
         }
         Ok::<(), Error>(())
     };

@@ -15,7 +15,7 @@ use annals_client::{
 use annals_core::snapshot;
 use annals_core::system_streams::names;
 
-use super::{TOMBSTONE, TOMBSTONE_TYPE, original, snapshot_parts};
+use super::{TOMBSTONE, TOMBSTONE_TYPE, original, snapshot_parts, stub_at};
 
 /// A page ends after this many events, or with the event that reaches [`PAGE_BYTES`].
 const PAGE_EVENTS: u64 = 1_000;
@@ -36,48 +36,59 @@ pub(super) struct NamedStreams {
     buffer: BTreeMap<u64, Recorded>,
     /// The positions of the buffered events after which their stream has another page.
     page_ends: BTreeSet<u64>,
+    /// The streams that end with a stub if their last event was scavenged.
+    with_stubs: BTreeSet<String>,
 }
 
 impl NamedStreams {
-    /// Starts to read the events of application streams after a position, or only their metadata. Returns
-    /// `None` if only a scan of the log finds all of them.
+    /// Starts to read the events of application streams after a position, up to `until` or the end of the log.
+    /// Returns `None` if only a scan of the log finds all of them.
     pub(super) async fn open(
         client: &Client,
         streams: &[String],
-        only_metadata: bool,
         after: u64,
+        until: Option<u64>,
+        has_stubs: bool,
     ) -> Result<Option<NamedStreams>, Error> {
-        let end = client.events().end().await?;
+        let end = match until {
+            Some(until) => until,
+            None => client.events().end().await?,
+        };
         let mut read = NamedStreams {
             client: client.at_least(end),
             end,
             buffer: BTreeMap::new(),
             page_ends: BTreeSet::new(),
+            with_stubs: BTreeSet::new(),
         };
-
-        // Read the first page of everything that belongs to the streams.
+        if has_stubs {
+            read.with_stubs.extend(streams.iter().cloned());
+        }
         let Some(snapshot_names) = snapshot_names(&read.client).await? else {
             return Ok(None);
         };
         let streams = with_snapshots(streams, &snapshot_names);
-        for stream in &streams {
-            read.read_page(&format!("$${stream}"), after).await?;
-            if !only_metadata {
-                read.read_page(stream, after).await?;
-            }
-        }
 
         // A read of a stream never returns its tombstone.
         for stream in &streams {
-            if only_metadata || !is_tombstoned(&read.client, stream).await? {
+            if !is_tombstoned(&read.client, stream).await? {
                 continue;
             }
             let Some(tombstone) = tombstone_of(&read.client, stream).await? else {
                 return Ok(None);
             };
-            if after < tombstone.position && tombstone.position <= end {
-                read.buffer.insert(tombstone.position, tombstone);
+            if tombstone.position <= end {
+                read.with_stubs.remove(stream);
+                if after < tombstone.position {
+                    read.buffer.insert(tombstone.position, tombstone);
+                }
             }
+        }
+
+        // Read the first page of everything that belongs to the streams.
+        for stream in &streams {
+            read.read_page(&format!("$${stream}"), after).await?;
+            read.read_page(stream, after).await?;
         }
         Ok(Some(read))
     }
@@ -108,21 +119,65 @@ impl NamedStreams {
             hidden: true,
             ..Query::default()
         };
-        match self.buffer_page(&query).await {
-            Ok(()) | Err(Error::StreamNotFound(_)) => Ok(()),
-            Err(error) => Err(error),
+        let last = match self.buffer_page(&query).await {
+            Ok(last) => last.unwrap_or(after),
+            Err(Error::StreamNotFound(_)) => after,
+            Err(error) => return Err(error),
+        };
+        if !self.page_ends.contains(&last) && self.with_stubs.contains(stream) {
+            self.buffer_stub(stream, last).await?;
         }
+        Ok(())
     }
 
-    async fn buffer_page(&mut self, query: &Query) -> Result<(), Error> {
+    /// Buffers a stub if a stream had events after a position, of which a read has found none.
+    async fn buffer_stub(&mut self, stream: &str, after: u64) -> Result<(), Error> {
+        if after >= self.end {
+            return Ok(());
+        }
+        let Some(last) = self.revision_at(stream, self.end).await? else {
+            return Ok(());
+        };
+        if self.revision_at(stream, after).await? == Some(last) {
+            return Ok(());
+        }
+
+        // Find its position, which is above `low` and at most `high`.
+        let mut low = after;
+        let mut high = self.end;
+        while high - low > 1 {
+            let middle = low.midpoint(high);
+            if self.revision_at(stream, middle).await? == Some(last) {
+                high = middle;
+            } else {
+                low = middle;
+            }
+        }
+        self.buffer
+            .insert(high, stub_at(stream.to_owned(), last, high));
+        Ok(())
+    }
+
+    async fn revision_at(&self, stream: &str, position: u64) -> Result<Option<u64>, Error> {
+        let events = self.client.events();
+        let located = events
+            .locate(Place::Position(position), Some(stream))
+            .await?;
+        Ok(located.revision)
+    }
+
+    /// Returns the position of the last event of the page.
+    async fn buffer_page(&mut self, query: &Query) -> Result<Option<u64>, Error> {
         let mut reading = self.client.events().read(query).await?;
         let mut events = 0;
         let mut bytes = 0;
+        let mut last = None;
         while let Some(item) = reading.next().await? {
             let Some(event) = original(item) else {
                 continue;
             };
             let position = event.position;
+            last = Some(position);
             events += 1;
             bytes += event.data.len() + event.metadata.len();
             self.buffer.insert(position, event);
@@ -131,7 +186,7 @@ impl NamedStreams {
                 break;
             }
         }
-        Ok(())
+        Ok(last)
     }
 }
 
