@@ -135,8 +135,7 @@ def test_an_erasure_does_not_bring_back_a_skipped_event(single, single_sql, clie
     # The first erasure has redacted the links whose reasons could quote the state. A fault writes none.
     report = erase(single, f"{name}-1@1")
     assert ("had been skipped" in report) == (on_error != "stop")
-    if on_error != "skip":
-        assert single_sql.rows(f"SELECT total FROM {name}") == [(1,)]
+    assert single_sql.rows(f"SELECT total FROM {name}") == [(1,)]
 
 
 def test_past_states_follow_an_update_that_repairs_a_partition(single, single_sql, client):

@@ -16,8 +16,17 @@ use crate::step;
 /// has written the dead letter for that. No definition has this revision, so the partition is retried.
 pub(crate) const SKIP_REQUESTED: Option<Revision> = Some(Revision::TOMBSTONE);
 
-/// The reason in the dead letter of such a skip. It quotes nothing, so an erasure of other events can keep the letter.
+/// The reason in the dead letter of such a skip.
 pub(crate) const SKIPPED_BY_OPERATOR: &str = "an operator has skipped the event";
+
+/// The reason in a dead letter that takes the place of one which an erasure redacts.
+pub(crate) const REASON_ERASED: &str =
+    "the event has failed earlier, and an erasure has removed the reason";
+
+/// True if a reason quotes neither an event nor a state, so an erasure of other events can keep its dead letter.
+pub(crate) fn quotes_nothing(reason: &str) -> bool {
+    [SKIPPED_BY_OPERATOR, REASON_ERASED].contains(&reason)
+}
 
 /// What a projection has done about a failed event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +49,8 @@ pub(crate) struct DeadLetter {
     pub(crate) rejected: bool,
     #[serde(default)]
     pub(crate) skipped: bool,
+    #[serde(default)]
+    pub(crate) reason: String,
 }
 
 impl DeadLetter {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use annals_core::projection::{
-    Answer, FailedPartition, Id, Partition, Projection, Reason, Step, View,
+    Answer, FailedPartition, Id, OwnStream, Partition, Projection, Reason, Step, View,
 };
 use annals_core::{Command, Position, Revision, StreamName};
 use annals_log::{Author, Failure};
@@ -27,14 +27,17 @@ use super::partition::{PartitionPage, PartitionReader};
 use super::{fence, outputs, propose, with_store};
 use crate::blame::BatchOutcome;
 use crate::definition::Definition;
+use crate::failures::Disposal;
 use crate::folder::{FoldError, Folder};
 use crate::handle::Projections;
+use crate::lineage::Ledger;
 use crate::query::Skips;
 use crate::states::{StateSource, bytes_of, view_of};
 use crate::{failures, owner, step};
 
 /// The limits of one correction. Only its last partition exceeds the bytes.
 const BATCH_PARTITIONS: usize = 256;
+const BATCH_LETTERS: usize = 256;
 const BATCH_BYTES: usize = 256 * 1024;
 
 /// The number of partitions whose history a preview checks.
@@ -168,6 +171,8 @@ struct Progress {
 struct Refolding {
     partition: Partition,
     reader: PartitionReader,
+    /// The dead letters that replace those of its skipped events, which the erasure redacts.
+    letters: Vec<(OwnStream, annals_core::Event)>,
 }
 
 /// Folds partitions of one generation with one definition.
@@ -254,10 +259,13 @@ impl<'p> Refolder<'p> {
                 let mut refolding = Refolding {
                     partition,
                     reader: PartitionReader::new(stream),
+                    letters: Vec::new(),
                 };
                 self.catch_up(&mut refolding, &failed).await?;
                 batch.push(refolding);
-                if self.views.values().map(bytes_of).sum::<usize>() >= BATCH_BYTES {
+                let bytes: usize = self.views.values().map(bytes_of).sum();
+                let letters: usize = batch.iter().map(|it| it.letters.len()).sum();
+                if bytes >= BATCH_BYTES || letters >= BATCH_LETTERS {
                     break;
                 }
             }
@@ -364,6 +372,7 @@ impl<'p> Refolder<'p> {
                 let position = Position::new(event.position);
                 if self.skips.positions.contains(&position) {
                     self.leave_out(refolding, position);
+                    self.keep_skip(refolding, &event);
                 } else {
                     events.push(event);
                 }
@@ -373,6 +382,23 @@ impl<'p> Refolder<'p> {
                 return Ok(());
             }
         }
+    }
+
+    /// Records a skip again, so that the next erasure also leaves the event out.
+    fn keep_skip(&self, refolding: &mut Refolding, event: &Event) {
+        let would_forget = self.skips.would_forget(Position::new(event.position));
+        if !would_forget || refolding.letters.len() >= BATCH_LETTERS {
+            return;
+        }
+        // It names no partition, because it says nothing about where that one is stopped now.
+        refolding.letters.extend(failures::dead_letter(
+            &self.entry,
+            &mut Ledger::default(),
+            event,
+            None,
+            &Reason::new(failures::REASON_ERASED),
+            Disposal::Skipped,
+        ));
     }
 
     fn leave_out(&self, refolding: &mut Refolding, position: Position) {
@@ -444,7 +470,11 @@ impl<'p> Refolder<'p> {
             first_missing: first_missing_in(batch),
             ..self.empty_step()
         };
-        for Refolding { partition, .. } in batch {
+        for Refolding {
+            partition, letters, ..
+        } in batch
+        {
+            step.notes.extend(letters.iter().cloned());
             let view = self.views.get(partition.as_str()).cloned();
             if view.as_ref().is_some_and(|view| !is_json(view)) {
                 let why = "its script produces a state that is not JSON";

@@ -30,7 +30,7 @@ use super::scan::{Scanner, Visitor};
 use super::{Erased, with_store};
 use crate::definition::Definition;
 use crate::emitted::result_writer;
-use crate::failures::SKIPPED_BY_OPERATOR;
+use crate::failures::quotes_nothing;
 use crate::feed::NO_END;
 use crate::handle::Projections;
 use crate::results::result_of;
@@ -284,7 +284,7 @@ impl StaleSearch {
 
             // The next erasure needs the record of a skip. It names only the stream of an event that remains.
             if reach.obstacle.is_none()
-                && letter.reason == SKIPPED_BY_OPERATOR
+                && quotes_nothing(&letter.reason)
                 && let Some(event) = store.stored_record(Position::new(letter.position))?
                 && !event.is_reclaimed()
                 && !annals_reading::is_erased(store, &event)?

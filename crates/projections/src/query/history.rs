@@ -4,7 +4,7 @@
 //! what happened, and not what happens when the event is folded again. Where the records are not enough, it has a
 //! [`Caveat`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use annals_store::{Author, Store};
 use super::FailedPartitions;
 use super::periods::{self, Fact, Lagging, Period};
 use crate::definition::Definition;
-use crate::failures::{self, DeadLetter, Disposal};
+use crate::failures::{self, DeadLetter, Disposal, quotes_nothing};
 use crate::feed::NO_END;
 use crate::owner::may_have_read_others;
 
@@ -251,6 +251,8 @@ impl Records {
 #[derive(Default)]
 pub(crate) struct Skips {
     pub(crate) positions: BTreeSet<Position>,
+    /// For the events with dead letters, whether one of those outlasts an erasure in their partition.
+    has_lasting_letter: BTreeMap<Position, bool>,
     /// True if records that were written cannot be read.
     lacks_records: bool,
     /// True if the generation has folded events without writing dead letters.
@@ -290,6 +292,9 @@ impl Skips {
         };
         self.lacks_records |= records.lacks_dead_letters;
         self.was_quiet |= records.was_quiet(projection);
+        for fact in &records.facts {
+            self.add_letter(fact);
+        }
         for period in periods::periods(&records.first, records.facts) {
             self.positions.extend(period.left_out);
         }
@@ -305,14 +310,25 @@ impl Skips {
         let mut facts = Vec::new();
         let after = self.read_through;
         self.lacks_records |= !add_dead_letters(store, projection, after, through, &mut facts)?;
-        for (_, fact) in facts {
-            if let Fact::Failure(letter) = fact
-                && letter.disposal() != Disposal::Stopped
-            {
-                self.positions.insert(Position::new(letter.position));
-            }
+        for (_, fact) in &facts {
+            self.add_letter(fact);
         }
         Ok(())
+    }
+
+    fn add_letter(&mut self, fact: &Fact) {
+        if let Fact::Failure(letter) = fact
+            && letter.disposal() != Disposal::Stopped
+        {
+            let position = Position::new(letter.position);
+            self.positions.insert(position);
+            *self.has_lasting_letter.entry(position).or_default() |= quotes_nothing(&letter.reason);
+        }
+    }
+
+    /// True if an erasure in the partition of a skipped event would redact every record of that skip.
+    pub(crate) fn would_forget(&self, position: Position) -> bool {
+        self.has_lasting_letter.get(&position) == Some(&false)
     }
 
     /// True if a script with this policy may have skipped other events too.

@@ -176,6 +176,7 @@ mod tests {
             position,
             rejected: false,
             skipped,
+            reason: String::new(),
         })
     }
 
