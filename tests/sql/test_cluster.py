@@ -193,6 +193,10 @@ def test_each_join_on_tags_warns_of_unreadable_events(cluster, sql):
         join.format(1, 10_001),
         join.format(1, 1) + " OR e.type = k.tag",
         f"SELECT count(k.tag) FROM (SELECT tags AS t FROM events) e LEFT JOIN {keys} ON k.tag = ANY (t)".format(1, 1),
+        "SELECT count(*) FROM events, unnest(tags) t WHERE t = 'desk:1'",
+        "SELECT count(*) FROM (SELECT unnest(tags) t FROM events) e JOIN (VALUES ('desk:1')) v(t) USING (t)",
+        """WITH e AS (SELECT * FROM events)
+            SELECT count(*) FROM e JOIN e f USING (position) WHERE 'desk:1' = ANY (e.tags)""",
     ]
     with sql.connect("joiner", PASSWORD) as joiner, sql.connect() as administrator:
         for statement in [join.format(1, 3), join.format(1, 201), *unchecked]:

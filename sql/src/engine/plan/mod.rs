@@ -12,6 +12,7 @@ mod joins;
 mod keys;
 mod optimize;
 mod pushdown;
+mod tags;
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;

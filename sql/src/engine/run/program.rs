@@ -71,6 +71,10 @@ impl Statement {
             .optimize(plan.clone())
         };
 
+        if mode != Mode::Explain && program.compares_derived_tags() {
+            runner.snapshot.warn_of_unchecked_tags().await?;
+        }
+
         // Each plan is optimized with the results of the steps before it.
         let mut results = vec![None; program.steps.len()];
         let mut plans = Vec::new();
