@@ -407,6 +407,9 @@ impl Rows {
 /// Returns the source of a read, and the scans that find its visible events.
 fn scans_of(query: &Query) -> (Source, Vec<ScanQuery>) {
     if let Some(matching) = &query.matching {
+        if matching.items.is_empty() {
+            return (Source::Matches, vec![ScanQuery::default()]);
+        }
         let scans = matching.items.iter().map(|item| ScanQuery {
             types: item.types.clone(),
             tags: item.tags.clone(),
@@ -611,6 +614,15 @@ mod tests {
         assert!(rows.agree_with(&entries(&[2, 3]), Source::Index));
         assert!(!rows.agree_with(&entries(&[3]), Source::Index));
         assert!(!rows.agree_with(&entries(&[1, 2, 3]), Source::Index));
+    }
+
+    #[test]
+    fn a_query_without_items_is_compared_with_all_events() {
+        let query = Query {
+            matching: Some(Default::default()),
+            ..Query::default()
+        };
+        assert_eq!(scans_of(&query).1.len(), 1);
     }
 
     #[test]
