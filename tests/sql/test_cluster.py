@@ -194,6 +194,9 @@ def test_each_join_on_tags_warns_of_unreadable_events(cluster, sql):
         join.format(1, 1) + " OR e.type = k.tag",
         f"SELECT count(k.tag) FROM (SELECT tags AS t FROM events) e LEFT JOIN {keys} ON k.tag = ANY (t)".format(1, 1),
         "SELECT count(*) FROM events, unnest(tags) t WHERE t = 'desk:1'",
+        "SELECT count(*) FROM events WHERE to_jsonb(tags) ? 'desk:1'",
+        "SELECT count(*) FILTER (WHERE 'desk:1' = ANY (tags)) FROM events",
+        "SELECT count(*) FROM events WHERE array_to_string(tags, ',') LIKE '%desk:1%'",
         "SELECT count(*) FROM (SELECT unnest(tags) t FROM events) e JOIN (VALUES ('desk:1')) v(t) USING (t)",
         """WITH e AS (SELECT * FROM events)
             SELECT count(*) FROM e JOIN e f USING (position) WHERE 'desk:1' = ANY (e.tags)""",
@@ -206,6 +209,7 @@ def test_each_join_on_tags_warns_of_unreadable_events(cluster, sql):
             assert ("could not check" in warnings[0]) == (statement in unchecked), statement
             assert outcome(administrator, statement) == ([(2,)], []), statement
         assert outcome(joiner, join.format(2, 202)) == ([(0,)], [])
+        assert outcome(joiner, "SELECT DISTINCT tags FROM events WHERE stream = 'desk-open' ORDER BY 1")[1] == []
 
 
 @pytest.mark.long

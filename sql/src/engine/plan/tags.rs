@@ -1,24 +1,23 @@
-//! Finds the conditions on tags that no scan can check for unreadable events.
+//! Finds the uses of tags for which no scan can check whether there are unreadable events.
 //!
-//! Scans and joins handle the conditions on the column `tags`, under any name. They cannot see those on values that
-//! were computed from it, or on the stored rows of a `WITH` query.
+//! Scans and joins handle the conditions that test the column `tags`, under any name. Any other expression with
+//! that column may select by tag too, and so may a test of the stored rows of a `WITH` query.
 
 use std::collections::HashMap;
 
-use super::{ColumnId, Expr, Node, Plan, Program};
+use super::{ColumnId, Expr, Node, Op, Plan, Program};
 use crate::engine::types::Type;
 
-/// How a column relates to the tags of events.
+/// Where a column with the tags of events comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Origin {
-    /// It is the column of a scan, perhaps under another name.
     Scanned,
-    Derived,
+    Stored,
 }
 
 impl Program {
-    /// True if a condition uses text that comes from tags, but is not the column of a scan.
-    pub(crate) fn compares_derived_tags(&self) -> bool {
+    /// True if it uses tags other than to return them, or to test them where a scan or a join notices it.
+    pub(crate) fn has_unchecked_tags(&self) -> bool {
         let mut search = Search {
             program: self,
             origins: HashMap::new(),
@@ -35,36 +34,49 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Follows the tags through a plan. Returns true at a condition on derived ones.
+    /// Follows the tags through a plan. Returns true at their first unchecked use.
     fn finds(&mut self, plan: &Plan) -> bool {
         if plan.inputs.iter().any(|input| self.finds(input)) {
             return true;
         }
         self.follow(&plan.node);
 
-        let (Node::Filter(conditions)
-        | Node::Join { conditions, .. }
-        | Node::GroupJoin { conditions, .. }) = &plan.node
-        else {
-            return false;
+        let conditions: &[Expr] = match &plan.node {
+            Node::Filter(conditions)
+            | Node::Join { conditions, .. }
+            | Node::GroupJoin { conditions, .. } => conditions,
+            _ => &[],
         };
-        let mut used = conditions.iter().flat_map(Expr::columns);
-        used.any(|column| self.origins.get(&column) == Some(&Origin::Derived))
+        plan.node.expressions().into_iter().any(|expr| {
+            let is_condition = conditions.iter().any(|it| std::ptr::eq(it, expr));
+            let mut operations = expr.walk();
+            operations.any(|operation| self.is_unchecked(operation, is_condition))
+        })
     }
 
-    /// Records the origins of the columns that an operator adds.
+    fn is_unchecked(&self, operation: &Expr, is_in_condition: bool) -> bool {
+        let operands = operation.args.iter().filter_map(Expr::as_column);
+        match operands.filter_map(|id| self.origins.get(&id)).max() {
+            None => false,
+            Some(Origin::Scanned) => !(is_in_condition && is_test(operation)),
+            Some(Origin::Stored) => true,
+        }
+    }
+
+    /// Records which of the columns that an operator adds have tags.
     fn follow(&mut self, node: &Node) {
         match node {
             Node::Scan(scan) if scan.reads_events() => {
-                let is_tags = |column: &&ColumnId| scan.column_name(**column) == Some("tags");
-                let tags = scan.columns.iter().filter(is_tags);
-                self.origins
-                    .extend(tags.map(|column| (*column, Origin::Scanned)));
+                for column in &scan.columns {
+                    if scan.column_name(*column) == Some("tags") {
+                        self.origins.insert(*column, Origin::Scanned);
+                    }
+                }
             }
             Node::Stored { step, columns } => {
                 let step = &self.program.steps[*step];
                 let least = if step.runs_ahead() {
-                    Origin::Derived
+                    Origin::Stored
                 } else {
                     Origin::Scanned
                 };
@@ -79,30 +91,18 @@ impl Search<'_> {
                 }
             }
             Node::Compute(definitions)
-            | Node::Window(definitions)
-            | Node::GroupJoin {
-                aggregates: definitions,
-                ..
-            } => self.define_all(definitions),
-            Node::Aggregate { keys, aggregates } => {
-                self.define_all(keys);
-                self.define_all(aggregates);
-            }
-            Node::Expand { calls, .. } => {
-                for (columns, call) in calls {
-                    for column in columns {
-                        self.define(*column, call);
-                    }
+            | Node::Aggregate {
+                keys: definitions, ..
+            } => {
+                for (column, definition) in definitions {
+                    self.copy(
+                        &[*column],
+                        definition.as_column().as_slice(),
+                        Origin::Scanned,
+                    );
                 }
             }
-            Node::Scan(_)
-            | Node::Values { .. }
-            | Node::Filter(_)
-            | Node::Join { .. }
-            | Node::Lateral { .. }
-            | Node::Sort(_)
-            | Node::Number(_)
-            | Node::Limit { .. } => {}
+            _ => {}
         }
     }
 
@@ -114,25 +114,12 @@ impl Search<'_> {
             }
         }
     }
+}
 
-    fn define_all(&mut self, definitions: &[(ColumnId, Expr)]) {
-        for (column, definition) in definitions {
-            self.define(*column, definition);
-        }
-    }
-
-    fn define(&mut self, column: ColumnId, definition: &Expr) {
-        if let Some(source) = definition.as_column() {
-            return self.copy(&[column], &[source], Origin::Scanned);
-        }
-        // A number, such as a count of tags, cannot name one.
-        let is_text = matches!(
-            self.program.columns[column].1,
-            Type::Text | Type::Array(&Type::Text)
-        );
-        let used = definition.columns();
-        if is_text && used.iter().any(|used| self.origins.contains_key(used)) {
-            self.origins.insert(column, Origin::Derived);
-        }
+/// True if an operation compares an array with whole tags.
+fn is_test(operation: &Expr) -> bool {
+    match &operation.op {
+        Op::Call(function) if function.name == "array_position" => true,
+        _ => operation.ty == Type::Bool,
     }
 }

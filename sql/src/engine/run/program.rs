@@ -71,7 +71,7 @@ impl Statement {
             .optimize(plan.clone())
         };
 
-        if mode != Mode::Explain && program.compares_derived_tags() {
+        if mode != Mode::Explain && program.has_unchecked_tags() {
             runner.snapshot.warn_of_unchecked_tags().await?;
         }
 

@@ -129,10 +129,10 @@ impl Snapshot {
         Ok(caller.groups.iter().any(|group| group == "$admins"))
     }
 
-    /// Warns that a condition compares tags for whose unreadable events no node is asked.
+    /// Warns that a statement uses tags for whose unreadable events no node is asked.
     pub(crate) async fn warn_of_unchecked_tags(&self) -> Result<()> {
         if !self.may_read_everything().await? {
-            let message = "a condition on tags omits events that you may not read, and could not check whether there are any";
+            let message = "the statement omits events that you may not read, and could not check whether any has the tags that it uses";
             self.warnings.add(message.to_owned());
         }
         Ok(())
