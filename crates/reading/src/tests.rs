@@ -80,19 +80,20 @@ impl Kept {
 }
 
 /// Makes a store with an event in each of these streams, in this order.
-fn store(streams: &[&str]) -> (Store, TempDir) {
+fn store(streams: &[&str]) -> (TempDir, Store) {
     let events: Vec<_> = streams.iter().map(|stream| (*stream, "T", "")).collect();
     store_of(&events)
 }
 
-/// Makes a store with these events: stream, type, data.
-fn store_of(events: &[(&str, &str, &'static str)]) -> (Store, TempDir) {
+/// Makes a store with these events: stream, type, data. The directory comes first, so that it is dropped last. Without
+/// it, closing the store would retry a flush for several seconds.
+fn store_of(events: &[(&str, &str, &'static str)]) -> (TempDir, Store) {
     let directory = tempfile::tempdir().expect("a directory");
     let store = Store::open(directory.path(), Options::default()).expect("a new store");
     for (index, (stream, event_type, data)) in (1..).zip(events) {
         append(&store, index, stream, event_type, data);
     }
-    (store, directory)
+    (directory, store)
 }
 
 fn append(store: &Store, index: u64, stream: &str, event_type: &str, data: &'static str) {
@@ -210,7 +211,7 @@ fn read_all(cursor: &mut Cursor, store: &Store) -> Vec<u64> {
 
 #[test]
 fn a_counted_read_ends_with_what_was_there_when_it_began() {
-    let (store, _directory) = store(&["a-1", "b", "a-1", "a-1", "b", "a-1"]);
+    let (_directory, store) = store(&["a-1", "b", "a-1", "a-1", "b", "a-1"]);
     for (number, source) in sources().into_iter().enumerate() {
         let mut cursor =
             Cursor::counted(&store, source, Direction::Forward, u64::MAX).expect("begun");
@@ -227,7 +228,7 @@ fn a_counted_read_ends_with_what_was_there_when_it_began() {
 
 #[test]
 fn a_counted_read_takes_as_many_as_are_wanted_in_either_direction() {
-    let (store, _directory) = store(&["a-1", "b", "a-1", "a-1", "b", "a-1"]);
+    let (_directory, store) = store(&["a-1", "b", "a-1", "a-1", "b", "a-1"]);
     for source in sources() {
         let mut cursor = Cursor::counted(&store, source, Direction::Forward, 3).expect("begun");
         assert_eq!(read_all(&mut cursor, &store), [1, 3, 4]);
@@ -268,7 +269,7 @@ fn several_streams_and_indexes_are_read_in_the_order_of_the_log() {
     let streams = [
         "a-1", "b-1", "c-1", "a-2", "b-1", "b-1", "c-1", "a-1", "d-1", "b-2", "a-1", "c-1",
     ];
-    let (store, _directory) = store(&streams);
+    let (_directory, store) = store(&streams);
     let merged = |start| Source::Merged {
         lists: vec![name("$ce-a"), name("b-1"), name("a-1"), name("x")],
         with_deletions: false,
@@ -324,7 +325,7 @@ proptest! {
     ) {
         let names = ["a-1", "b-1", "a-2", "c"];
         let streams: Vec<&str> = streams.into_iter().map(|stream| names[stream]).collect();
-        let (store, _directory) = store(&streams);
+        let (_directory, store) = store(&streams);
         for [as_of, after, until] in limits {
             agrees_with_a_filter(&store, &streams, as_of, after, until)?;
         }
@@ -450,7 +451,7 @@ fn agrees_with_a_filter(
 
 #[test]
 fn a_span_of_a_stream_accepts_revisions_and_shows_hidden_events_on_request() {
-    let (store, _directory) = store(&["a", "b", "a", "a", "b", "a"]);
+    let (_directory, store) = store(&["a", "b", "a", "a", "b", "a"]);
     let metadata = Event::new(
         EventId::new(Uuid::from_u128(77)).expect("not nil"),
         EventType::new("$metadata").expect("a type"),
@@ -575,7 +576,7 @@ proptest! {
 
     #[test]
     fn a_stream_is_the_same_from_its_snapshot_on(changes in proptest::collection::vec(any_change(), 100..300)) {
-        let (store, _directory) = started_store();
+        let (_directory, store) = started_store();
         // Of the present life of the stream: its events with their positions.
         let mut events: Vec<(u64, u64)> = Vec::new();
         let (mut next, mut known) = (0, Vec::new());
@@ -632,15 +633,15 @@ proptest! {
 }
 
 /// Makes the store of a new cluster. Position 1 is the event that records its version.
-fn started_store() -> (Store, TempDir) {
-    let (store, directory) = store(&[]);
+fn started_store() -> (TempDir, Store) {
+    let (directory, store) = store(&[]);
     next(
         &store,
         Command::Housekeeping(Housekeeping::RaiseClusterVersion {
             to: ClusterVersion::NEWEST,
         }),
     );
-    (store, directory)
+    (directory, store)
 }
 
 /// Applies a command as the next entry.
@@ -704,17 +705,17 @@ fn scavenge(store: &Store) {
 }
 
 /// Makes a store whose stream `a` has this many events.
-fn store_to_load(events: u64) -> (Store, TempDir) {
-    let (store, directory) = started_store();
+fn store_to_load(events: u64) -> (TempDir, Store) {
+    let (directory, store) = started_store();
     for _ in 0..events {
         write(&store, "a", "", "{}");
     }
-    (store, directory)
+    (directory, store)
 }
 
 #[test]
 fn a_snapshot_comes_first_and_the_events_after_it_are_counted() {
-    let (store, _directory) = store_to_load(4);
+    let (_directory, store) = store_to_load(4);
     assert_eq!(
         load(&store, None),
         (vec![], vec![0, 1, 2, 3]),
@@ -756,7 +757,7 @@ fn a_snapshot_comes_first_and_the_events_after_it_are_counted() {
 #[test]
 fn a_slow_writer_does_not_replace_the_furthest_snapshot() {
     for retention in [None, Some(r#"{"$maxCount":1}"#)] {
-        let (store, _directory) = store_to_load(10);
+        let (_directory, store) = store_to_load(10);
         if let Some(retention) = retention {
             write(&store, "$$$snapshot-s@a", "", retention);
         }
@@ -775,7 +776,7 @@ fn a_slow_writer_does_not_replace_the_furthest_snapshot() {
 
 #[test]
 fn a_load_uses_the_next_best_snapshot_if_the_furthest_one_is_truncated() {
-    let (store, _directory) = store_to_load(10);
+    let (_directory, store) = store_to_load(10);
     save(&store, 8);
     save(&store, 7);
     save(&store, 6);
@@ -786,7 +787,7 @@ fn a_load_uses_the_next_best_snapshot_if_the_furthest_one_is_truncated() {
 
 #[test]
 fn a_snapshot_stream_shows_the_furthest_snapshot() {
-    let (store, _directory) = store_to_load(4);
+    let (_directory, store) = store_to_load(4);
     save(&store, 3);
     save(&store, 1);
     let mut cursor =
@@ -807,7 +808,7 @@ fn a_snapshot_stream_shows_the_furthest_snapshot() {
 
 #[test]
 fn a_snapshot_that_was_ahead_of_its_stream_is_never_used() {
-    let (store, _directory) = store_to_load(2);
+    let (_directory, store) = store_to_load(2);
     save(&store, 0);
     save(&store, 2);
     write(&store, "a", "", "{}");
@@ -821,7 +822,7 @@ fn a_snapshot_that_was_ahead_of_its_stream_is_never_used() {
 #[test]
 fn a_snapshot_is_not_used_across_events_that_are_gone() {
     // The events of these stores were written in 1970, so they expire at once.
-    let (store, _directory) = store_to_load(4);
+    let (_directory, store) = store_to_load(4);
     save(&store, 1);
     write(&store, "$$a", "", r#"{"$maxAge":60}"#);
     assert_eq!(load(&store, None), (vec![], vec![]));
@@ -829,7 +830,7 @@ fn a_snapshot_is_not_used_across_events_that_are_gone() {
 
 #[test]
 fn a_snapshot_expires_with_the_last_event_before_it() {
-    let (store, _directory) = store_to_load(4);
+    let (_directory, store) = store_to_load(4);
     save(&store, 3);
     let snapshot = store.tail();
     let snapshots = || {
@@ -866,7 +867,7 @@ fn a_snapshot_expires_with_the_last_event_before_it() {
 
 #[test]
 fn a_node_that_catches_up_from_stubs_finds_the_same_furthest_snapshot() {
-    let (store, _directory) = store_to_load(10);
+    let (_directory, store) = store_to_load(10);
     save(&store, 8);
     save(&store, 4);
     store.flush().expect("flushed");
@@ -891,7 +892,7 @@ fn a_node_that_catches_up_from_stubs_finds_the_same_furthest_snapshot() {
         2
     );
 
-    let (other, _other_directory) = self::store(&[]);
+    let (_other_directory, other) = self::store(&[]);
     let mut catch_up = other.begin_catch_up().expect("begun");
     catch_up
         .ingest(
@@ -934,7 +935,7 @@ fn entries(store: &Store, index: &str) -> Vec<(Bytes, Bytes, bool)> {
 
 #[test]
 fn a_category_reports_soft_and_hard_deletions_also_after_a_scavenge() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     let entry = |data: &'static str, metadata: &'static str, resolves| {
         (data.into(), metadata.into(), resolves)
     };
@@ -990,7 +991,7 @@ fn a_category_reports_soft_and_hard_deletions_also_after_a_scavenge() {
 
 #[test]
 fn a_cached_stream_is_read_without_blocking() {
-    let (store, _directory) = store(&["a", "b", "a"]);
+    let (_directory, store) = store(&["a", "b", "a"]);
     let mut cursor =
         Cursor::try_counted(&store, &stream("a"), Direction::Forward, 10).expect("in memory");
     let mut page = Page::new(&store, &OPTIONS, None, LIMIT, Kept::default());
@@ -1010,7 +1011,7 @@ fn a_cached_stream_is_read_without_blocking() {
 
 #[test]
 fn a_source_without_events_is_named() {
-    let (store, _directory) = store(&["a"]);
+    let (_directory, store) = store(&["a"]);
     let missing = |source| {
         Cursor::counted(&store, source, Direction::Forward, 1)
             .expect("begun")
@@ -1037,7 +1038,7 @@ fn a_source_without_events_is_named() {
 
 #[test]
 fn a_subscription_to_a_stream_ends_with_its_tombstone() {
-    let (store, _directory) = store(&["a-1", "b", "a-1", "a-1"]);
+    let (_directory, store) = store(&["a-1", "b", "a-1", "a-1"]);
     let mut cursor = Cursor::subscription(&store, stream("a-1")).expect("begun");
     apply(
         &store,
@@ -1073,7 +1074,7 @@ fn a_subscription_to_a_stream_ends_with_its_tombstone() {
 
 #[test]
 fn a_subscription_reports_how_far_it_has_examined() {
-    let (store, _directory) = store(&["a-1", "b", "b", "b", "a-1", "b", "b"]);
+    let (_directory, store) = store(&["a-1", "b", "b", "b", "a-1", "b", "b"]);
     let mut cursor = Cursor::subscription(&store, log(prefix("a-"))).expect("begun");
     let (kept, step) = read(&mut cursor, &store, LIMIT).expect("read");
     assert_eq!(
@@ -1095,7 +1096,7 @@ fn a_subscription_reports_how_far_it_has_examined() {
 
 #[test]
 fn events_that_were_dropped_are_read_again() {
-    let (store, _directory) = store(&["a-1", "b", "a-1", "a-1", "b", "a-1"]);
+    let (_directory, store) = store(&["a-1", "b", "a-1", "a-1", "b", "a-1"]);
     for (number, source) in sources().into_iter().enumerate() {
         let mut cursor = Cursor::counted(&store, source, Direction::Forward, 4).expect("begun");
         assert_eq!(
@@ -1126,7 +1127,7 @@ fn events_that_were_dropped_are_read_again() {
 const SCANNED: [&str; 7] = ["a-1", "a-1", "b", "a-1", "a-1", "b", "a-1"];
 
 /// Makes a store that keeps no recent records, so that a read of the log scans the database.
-fn scanned_store() -> (Store, TempDir) {
+fn scanned_store() -> (TempDir, Store) {
     let directory = tempfile::tempdir().expect("a directory");
     let options = Options {
         ring_bytes: 0,
@@ -1137,7 +1138,7 @@ fn scanned_store() -> (Store, TempDir) {
         append(&store, index, stream, "T", "");
         assert!(!store.is_recent(store.tail()));
     }
-    (store, directory)
+    (directory, store)
 }
 
 fn whole_log() -> Source {
@@ -1161,8 +1162,8 @@ fn pages(mut cursor: Cursor, store: &Store, limit: PageLimit) -> Vec<(Vec<u64>, 
 
 #[test]
 fn a_scan_of_the_log_makes_the_same_pages_as_a_read_from_memory() {
-    let (scanned, _scanned_directory) = scanned_store();
-    let (recent, _recent_directory) = store(&SCANNED);
+    let (_scanned_directory, scanned) = scanned_store();
+    let (_recent_directory, recent) = store(&SCANNED);
     assert!(recent.is_recent(Position::new(1)));
     for source in [whole_log, || log(prefix("a-"))] {
         for (records, bytes) in [
@@ -1190,7 +1191,7 @@ fn a_scan_of_the_log_makes_the_same_pages_as_a_read_from_memory() {
 
 #[test]
 fn an_error_during_a_scan_of_the_log_costs_no_event() {
-    let (store, _directory) = scanned_store();
+    let (_directory, store) = scanned_store();
     let mut cursor = Cursor::subscription(&store, whole_log()).expect("begun");
     failing::after(Some(2));
     let (kept, step) = read(&mut cursor, &store, LIMIT).expect("a partial page");
@@ -1202,7 +1203,7 @@ fn an_error_during_a_scan_of_the_log_costs_no_event() {
 
 #[test]
 fn an_error_at_any_event_of_a_page_costs_no_event() {
-    let (store, _directory) = store(&["a-1", "a-1", "b", "a-1", "a-1", "b", "a-1"]);
+    let (_directory, store) = store(&["a-1", "a-1", "b", "a-1", "a-1", "b", "a-1"]);
     for failing_one in 0..5 {
         for (number, source) in sources().into_iter().enumerate() {
             let mut cursor = Cursor::subscription(&store, source).expect("begun");
@@ -1245,7 +1246,7 @@ fn exploding() -> SelectedBy {
 
 #[test]
 fn a_name_that_a_filter_cannot_decide_ends_a_read_after_the_earlier_events() {
-    let (store, _directory) = store(&["X-a", "b", "X-aa", &endless(), "X-a"]);
+    let (_directory, store) = store(&["X-a", "b", "X-aa", &endless(), "X-a"]);
     let mut cursor = Cursor::subscription(&store, log(exploding())).expect("begun");
     let (kept, step) = read(&mut cursor, &store, LIMIT).expect("what comes before it");
     assert_eq!((kept.positions(), step.at_end), (vec![1, 3], false));
@@ -1259,7 +1260,7 @@ fn a_name_that_a_filter_cannot_decide_ends_a_read_after_the_earlier_events() {
 
 #[test]
 fn a_name_that_a_filter_cannot_decide_is_reported_to_a_sink_that_continues() {
-    let (store, _directory) = store(&["X-a", "b", &endless(), "X-aa"]);
+    let (_directory, store) = store(&["X-a", "b", &endless(), "X-aa"]);
     let mut cursor = Cursor::subscription(&store, log(exploding())).expect("begun");
     let sink = Kept {
         undecided: Some(Vec::new()),
@@ -1276,7 +1277,7 @@ fn a_name_that_a_filter_cannot_decide_is_reported_to_a_sink_that_continues() {
 
 #[test]
 fn nothing_newer_than_the_permission_check_is_read() {
-    let (store, _directory) = store(&["a-1"]);
+    let (_directory, store) = store(&["a-1"]);
     let all = Source::All {
         start: Start::Beginning,
         selection: None,
@@ -1315,7 +1316,7 @@ fn a_link_to_an_entry_of_an_index_leads_to_the_event() {
         circle,
         ("order-3", "$>", "0@order-1"),
     ];
-    let (store, _directory) = store_of(&[&events[..], &links[..]].concat());
+    let (_directory, store) = store_of(&[&events[..], &links[..]].concat());
     let mut cursor =
         Cursor::counted(&store, stream("links"), Direction::Forward, 10).expect("begun");
     let (kept, _) = read(&mut cursor, &store, LIMIT).expect("read");
@@ -1333,7 +1334,7 @@ fn a_link_to_an_entry_of_an_index_leads_to_the_event() {
 
 #[test]
 fn the_backlog_of_a_counted_read_is_what_it_may_still_examine() {
-    let (store, _directory) = store(&["a-1", "b-1", "a-1", "a-1", "b-1"]);
+    let (_directory, store) = store(&["a-1", "b-1", "a-1", "a-1", "b-1"]);
     let remaining = |cursor: &Cursor| match cursor.backlog() {
         Backlog::Counted { remaining, .. } => remaining,
         other => panic!("{other:?}"),
@@ -1358,7 +1359,7 @@ fn the_backlog_of_a_counted_read_is_what_it_may_still_examine() {
 #[test]
 fn expired_events_are_not_part_of_the_backlog() {
     // These five were created in 1970.
-    let (store, _directory) = store(&["a-1"; 5]);
+    let (_directory, store) = store(&["a-1"; 5]);
     write(&store, "$$a-1", "", r#"{"$maxAge":3600}"#);
     let recent = (1..=2).map(|id| event_with(900 + id, String::new(), String::new()));
     let append = Append::single(name("a-1"), Expected::Any, recent.collect());
@@ -1392,7 +1393,7 @@ fn expired_events_are_not_part_of_the_backlog() {
 
 #[test]
 fn a_subscription_knows_its_backlog_after_its_first_page() {
-    let (store, _directory) = store(&["a-1", "a-1", "a-1"]);
+    let (_directory, store) = store(&["a-1", "a-1", "a-1"]);
     let behind = |cursor: &Cursor| match cursor.backlog() {
         Backlog::Following { next, end } => end - next,
         other => panic!("{other:?}"),
@@ -1413,7 +1414,7 @@ fn a_subscription_knows_its_backlog_after_its_first_page() {
 
 #[test]
 fn a_step_bounds_the_entries_that_a_filter_examines() {
-    let (store, _directory) = store(&["b-1"; 20]);
+    let (_directory, store) = store(&["b-1"; 20]);
     let mut cursor = Cursor::subscription(&store, log(prefix("a-"))).expect("a cursor");
     let step = PageLimit {
         records: 5,
@@ -1428,7 +1429,7 @@ fn a_step_bounds_the_entries_that_a_filter_examines() {
 fn the_known_length_of_an_index_ends_with_a_visible_entry() {
     use crate::VisibleLen::{AtMost, Known};
 
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     write(&store, "$$a-secret", "", r#"{"$acl":{"$r":"bob"}}"#);
     for stream in ["a-secret", "a-public"].into_iter().chain(["a-secret"; 10]) {
         write(&store, stream, "", "{}");
@@ -1443,7 +1444,7 @@ fn the_known_length_of_an_index_ends_with_a_visible_entry() {
 
 #[test]
 fn a_checkpoint_beyond_an_index_is_noticed_at_the_first_visible_entry_that_it_skips() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     write(&store, "$$a-secret", "", r#"{"$acl":{"$r":"bob"}}"#);
     write(&store, "a-public", "", "{}");
     let scope = scan::scope_of_ann();
@@ -1465,7 +1466,7 @@ fn a_checkpoint_beyond_an_index_is_noticed_at_the_first_visible_entry_that_it_sk
 
 #[test]
 fn an_index_with_only_hidden_entries_is_missing_after_a_search_in_steps() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     for stream in ["a-secret", "b-secret"] {
         let acl = r#"{"$acl":{"$r":"bob"}}"#;
         write(&store, &format!("$${stream}"), "", acl);
@@ -1492,7 +1493,7 @@ fn an_index_with_only_hidden_entries_is_missing_after_a_search_in_steps() {
 
 #[test]
 fn a_query_fails_at_an_unreadable_match_only_until_it_is_deleted() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     write(&store, "$$secret", "", r#"{"$acl":{"$r":"bob"}}"#);
     write(&store, "secret", "", "{}");
     write(&store, "public", "", "{}");
@@ -1531,7 +1532,7 @@ fn a_query_fails_at_an_unreadable_match_only_until_it_is_deleted() {
 
 #[test]
 fn a_read_of_a_tag_can_fail_at_an_unreadable_event_until_it_is_deleted() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     write(&store, "$$secret", "", r#"{"$acl":{"$r":"bob"}}"#);
     write(&store, "secret", r#"{"$tags":["a"]}"#, "{}");
     write(&store, "public", r#"{"$tags":["a"]}"#, "{}");
@@ -1584,7 +1585,7 @@ fn a_read_of_a_tag_can_fail_at_an_unreadable_event_until_it_is_deleted() {
 
 #[test]
 fn a_counted_read_of_the_log_reports_the_positions_that_it_has_passed() {
-    let (store, _directory) = store(&["a-1"; 5]);
+    let (_directory, store) = store(&["a-1"; 5]);
     let passed = |start, direction| {
         let source = Source::All {
             start,

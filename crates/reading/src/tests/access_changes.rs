@@ -19,7 +19,7 @@ fn ann() -> Principal {
 
 /// Returns whether these writes change what `ann` may read. The stream `a` has an event, which she may read.
 fn affects_ann(writes: &[(&str, &str)]) -> bool {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     write(&store, "$$a", "", FOR_ANN);
     write(&store, "a", "", "{}");
     let since = store.tail();
@@ -62,7 +62,7 @@ fn create_projection(store: &Store, owner: &str) -> Name {
 
 #[test]
 fn a_scan_notices_the_deletion_of_a_projection_whose_definitions_are_tombstoned() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     let name = create_projection(&store, "ann");
     let disable = Change::Disable {
         name: name.clone(),
@@ -93,7 +93,7 @@ fn a_scan_notices_the_deletion_of_a_projection_whose_definitions_are_tombstoned(
 
 #[test]
 fn a_scan_fails_if_the_delegates_in_its_snapshot_are_no_longer_known() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     write(&store, "$user-robot", "", r#"{"delegates":["team"]}"#);
     create_projection(&store, "robot");
     let scope = ReadScope::of(Arc::new(ann()));

@@ -81,7 +81,7 @@ fn first_missing(store: &Store) -> Option<u64> {
 
 #[test]
 fn only_a_client_that_reads_the_stream_gets_a_placeholder() {
-    let (store, _directory) = store_of(&[("a-1", "T", "secret"); 3]);
+    let (_directory, store) = store_of(&[("a-1", "T", "secret"); 3]);
     let original = store.record(Position::new(3)).expect("readable");
     let original = original.expect("it exists");
     redact(&store, &[1, 3]);
@@ -107,7 +107,7 @@ fn a_read_of_the_log_has_placeholders_on_request() {
     // A run of stubs that is long enough for a jump, and a stub of a system stream.
     let mut streams = vec!["a-1"; 40];
     streams.extend(["b-1", "$mine", "a-1"]);
-    let (store, _directory) = store(&streams);
+    let (_directory, store) = store(&streams);
     redact(&store, &Vec::from_iter(1..=42));
 
     let read = |by: SelectedBy, placeholders: bool| {
@@ -156,7 +156,7 @@ pub(super) fn import_placeholder(store: &Store, revision: u64) {
 
 #[test]
 fn an_imported_placeholder_is_a_redacted_event() {
-    let (store, _directory) = store(&["a-1"]);
+    let (_directory, store) = store(&["a-1"]);
     import_placeholder(&store, 1);
 
     let read = records(counted(&store, stream("a-1")), &store);
@@ -180,7 +180,7 @@ fn an_imported_placeholder_is_a_redacted_event() {
 
 #[test]
 fn an_imported_stub_takes_a_revision_and_the_time_of_the_event_before_it() {
-    let (store, _directory) = store(&["a-1"]);
+    let (_directory, store) = store(&["a-1"]);
     let (stream_name, event) = candidate(77, "$scavenged", "{}").check().expect("valid");
     let imported = Imported {
         stream: stream_name.clone(),
@@ -226,7 +226,7 @@ pub(super) fn import_gap(store: &Store, revision: u64) -> u64 {
 
 #[test]
 fn an_imported_stub_between_events_is_missing() {
-    let (store, _directory) = store(&["a-1"; 70]);
+    let (_directory, store) = store(&["a-1"; 70]);
     redact(&store, &[2, 66]);
     let stub = import_gap(&store, 70);
     assert_eq!(first_missing(&store), Some(stub));
@@ -234,7 +234,7 @@ fn an_imported_stub_between_events_is_missing() {
 
 #[test]
 fn an_imported_stub_is_reported_after_more_redacted_events_than_are_searched() {
-    let (store, _directory) = store(&["a-1"; 1_100]);
+    let (_directory, store) = store(&["a-1"; 1_100]);
     let redacted: Vec<u64> = (2..=1_100).collect();
     redact(&store, &redacted);
     import_gap(&store, 1_100);
@@ -243,14 +243,14 @@ fn an_imported_stub_is_reported_after_more_redacted_events_than_are_searched() {
 
 #[test]
 fn a_system_stream_has_no_placeholders() {
-    let (store, _directory) = store(&["$mine", "$mine"]);
+    let (_directory, store) = store(&["$mine", "$mine"]);
     redact(&store, &[2]);
     assert_eq!(positions(counted(&store, stream("$mine")), &store), [1]);
 }
 
 #[test]
 fn a_jump_over_scavenged_events_does_not_pass_a_placeholder() {
-    let (store, _directory) = store(&["a-1"; 100]);
+    let (_directory, store) = store(&["a-1"; 100]);
     write(&store, "$$a-1", "", r#"{"$tb":99}"#);
     scavenge(&store);
     write(&store, "$$a-1", "", "{}");
@@ -260,7 +260,7 @@ fn a_jump_over_scavenged_events_does_not_pass_a_placeholder() {
 
 #[test]
 fn only_retention_makes_an_event_missing() {
-    let (store, _directory) = store(&["a-1"; 4]);
+    let (_directory, store) = store(&["a-1"; 4]);
     redact(&store, &[1, 3]);
     assert_eq!(first_missing(&store), None);
     write(&store, "$$a-1", "", r#"{"$tb":2}"#);
@@ -279,7 +279,7 @@ fn only_retention_makes_an_event_missing() {
 
 #[test]
 fn the_remaining_events_of_a_stream_exclude_the_redacted_ones() {
-    let (store, _directory) = store_of(&[("a-1", "T", "secret"); 200]);
+    let (_directory, store) = store_of(&[("a-1", "T", "secret"); 200]);
     let count_and_last = || {
         let view = crate::view(&store, &name("a-1"), store.now()).expect("readable");
         let remaining = crate::remaining(&store, &view).expect("readable");
@@ -305,7 +305,7 @@ fn the_remaining_events_of_a_stream_exclude_the_redacted_ones() {
 fn held_rows_are_affected_only_by_later_redactions_of_events_that_match() {
     use crate::{Checked, Conditions, HeldEvents};
 
-    let (store, _directory) = store(&["a-1", "a-1", "b-1", "a-1", "a-1"]);
+    let (_directory, store) = store(&["a-1", "a-1", "b-1", "a-1", "a-1"]);
     redact(&store, &[1]);
     let held = HeldEvents {
         conditions: Conditions {

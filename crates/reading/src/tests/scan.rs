@@ -452,7 +452,7 @@ fn set_of(names: &[&str]) -> BTreeSet<String> {
 
 #[test]
 fn the_plan_has_the_shortest_lists_that_contain_all_matching_events() {
-    let (store, _directory) = store_of(&[
+    let (_directory, store) = store_of(&[
         ("a-1", "T", ""),
         ("a-1", "T", ""),
         ("a-2", "U", ""),
@@ -481,7 +481,7 @@ fn the_plan_has_the_shortest_lists_that_contain_all_matching_events() {
 
 #[test]
 fn only_a_reader_of_a_tag_learns_that_its_scan_omits_an_unreadable_event() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     let for_bob = r#"{"$acl":{"$r":"bob"}}"#;
     write(&store, "$$secret", "", for_bob);
     write(&store, "$$$tag-closed", "", for_bob);
@@ -547,7 +547,7 @@ fn rows_despite(
     when: When,
     age_seconds: u64,
 ) -> Option<Vec<u64>> {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     write_now(&store, "$$secret-1", r#"{"$acl":{"$r":"bob"}}"#);
     write_now(&store, "$$old-1", r#"{"$tb":1}"#);
     write_now(&store, "$$cam-1", r#"{"$maxCount":1}"#);
@@ -700,7 +700,7 @@ fn a_snapshot_whose_acl_may_be_scavenged_fails_whatever_its_conditions() {
 
 #[test]
 fn an_event_does_not_expire_during_a_scan() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     let append = || Write::Append("a-1".to_owned(), vec![("T".to_owned(), None)]);
     write(&store, "$$a-1", "", r#"{"$maxAge":3600}"#);
     let now = store.now();
@@ -733,7 +733,7 @@ fn an_event_does_not_expire_during_a_scan() {
 
 #[test]
 fn the_plan_reads_the_rarest_tag_unless_another_list_is_shorter() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     for (stream, event_type, count) in [("a-1", "T", 200), ("b-1", "U", 3), ("c-1", "V", 100)] {
         let events = vec![(event_type.to_owned(), None); count];
         let append = Write::Append(stream.to_owned(), events);
@@ -763,7 +763,7 @@ fn the_plan_reads_the_rarest_tag_unless_another_list_is_shorter() {
 
 #[test]
 fn progress_between_rows_is_rounded_towards_the_start() {
-    let (store, _directory) = store(&[]);
+    let (_directory, store) = store(&[]);
     let events = vec![("T".to_owned(), None); 3_000];
     let append = Write::Append("a-1".to_owned(), events);
     perform(&store, append, Timestamp::from_ticks(1));
@@ -799,7 +799,7 @@ fn progress_between_rows_is_rounded_towards_the_start() {
 
 #[test]
 fn an_incomplete_list_of_restricted_streams_is_reported() {
-    let (store, _directory) = store(&["$$a", "$$b", "c", "d"]);
+    let (_directory, store) = store(&["$$a", "$$b", "c", "d"]);
     perform(
         &store,
         Write::Tombstone("c".to_owned()),
@@ -824,7 +824,7 @@ fn a_step_over_the_log_ends_with_the_record_that_exceeds_its_bytes() {
         }
     }
 
-    let (store, _directory) = scanned_store();
+    let (_directory, store) = scanned_store();
     let range = whole_range(&store);
     let plan = Plan::of_log(range);
     let scan = Scan::new(

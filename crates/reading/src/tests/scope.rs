@@ -7,7 +7,7 @@ use super::*;
 
 #[test]
 fn the_results_of_a_deleted_projection_keep_their_readers_when_its_scripts_are_reclaimed() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     let settings = r#"{"$systemStreamAcl":{"$r":"$all"},"$projectionAcl":{"$r":"bob"}}"#;
     write(&store, "$settings", "", settings);
     let projection = Name::new("p").expect("a name");

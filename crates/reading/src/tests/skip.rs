@@ -227,7 +227,7 @@ const STUBS_MAX: usize = 600;
 
 #[test]
 fn a_read_examines_few_of_many_stubs() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     write(&store, "$$a-1", "", r#"{"$maxCount":1}"#);
     for _ in 0..3 {
         fill(&store, "a-2", 1);
@@ -242,7 +242,7 @@ fn a_read_examines_few_of_many_stubs() {
 
 #[test]
 fn a_list_skips_its_stubs_although_other_events_are_between_them() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     write(&store, "$$a-1", "", r#"{"$maxCount":1}"#);
     for _ in 0..500 {
         fill(&store, "a-1", 2);
@@ -260,7 +260,7 @@ fn a_list_skips_its_stubs_although_other_events_are_between_them() {
 
 #[test]
 fn a_plan_prefers_the_list_with_the_fewest_events_that_are_left() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     write(&store, "$$a-1", "", r#"{"$maxCount":1}"#);
     fill(&store, "a-1", 1_000);
     for _ in 0..10 {
@@ -292,7 +292,7 @@ fn a_plan_prefers_the_list_with_the_fewest_events_that_are_left() {
 
 #[test]
 fn a_jump_is_correct_wherever_a_page_ends() {
-    let (store, _directory) = started_store();
+    let (_directory, store) = started_store();
     write(&store, "$$a-1", "", r#"{"$maxCount":1}"#);
     // Each end of each list has events that a jump could repeat or miss.
     fill(&store, "a-2", 2);
@@ -314,7 +314,7 @@ proptest! {
         writes in prop::collection::vec((1..4u8, 1..90u64, 0..6u8), 1..8),
         records in 1..50usize,
     ) {
-        let (store, _directory) = started_store();
+        let (_directory, store) = started_store();
         fill(&store, "a-1", 1);
         for (number, count, then) in writes {
             let stream = format!("a-{number}");

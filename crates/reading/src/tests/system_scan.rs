@@ -54,8 +54,8 @@ fn delete_own_projection(store: &Store) {
 }
 
 /// Returns a store with one event in each stream of [`LOSSES`].
-fn store_with_system_streams() -> (Store, TempDir) {
-    let (store, directory) = started_store();
+fn store_with_system_streams() -> (TempDir, Store) {
+    let (directory, store) = started_store();
     write(&store, "$user-robot", "", r#"{"delegates":["team-ann"]}"#);
     for (projection, owner) in [("shared", "bob"), ("own", "ann"), ("delegated", "robot")] {
         create(&store, projection, owner);
@@ -68,7 +68,7 @@ fn store_with_system_streams() -> (Store, TempDir) {
     write(&store, "$users", "", "{}");
     write(&store, "a", "", "{}");
     save(&store, 0);
-    (store, directory)
+    (directory, store)
 }
 
 fn scope_of(login: &str) -> ReadScope {
@@ -119,7 +119,7 @@ fn count(
 fn a_lost_permission_on_a_system_stream_fails_a_scan() {
     let ann = scope_of("ann");
     for (stream, lose) in LOSSES {
-        let (store, _directory) = store_with_system_streams();
+        let (_directory, store) = store_with_system_streams();
         let mut snapshot = Snapshot::take(&store, &ann);
         let rows = count(&store, &ann, snapshot, stream);
         assert_eq!(rows.expect("scanned"), 1, "{stream}");
@@ -139,7 +139,7 @@ fn a_lost_permission_on_a_system_stream_fails_a_scan() {
 fn a_reader_that_never_had_the_permission_does_not_notice_its_change() {
     let eve = scope_of("eve");
     for (stream, lose) in LOSSES {
-        let (store, _directory) = store_with_system_streams();
+        let (_directory, store) = store_with_system_streams();
         let mut snapshot = Snapshot::take(&store, &eve);
         lose(&store);
         let rows = count(&store, &eve, snapshot, stream);
@@ -153,7 +153,7 @@ fn a_reader_that_never_had_the_permission_does_not_notice_its_change() {
 #[test]
 fn a_snapshot_does_not_gain_system_streams() {
     let bob = scope_of("bob");
-    let (store, _directory) = store_with_system_streams();
+    let (_directory, store) = store_with_system_streams();
     let snapshot = Snapshot::take(&store, &bob);
     write(&store, "$$$users", "", FOR_BOB);
     let rows = count(&store, &bob, snapshot, "$users");
@@ -163,7 +163,7 @@ fn a_snapshot_does_not_gain_system_streams() {
 #[test]
 fn a_snapshot_cannot_be_moved_to_a_permission_that_was_lost() {
     let bob = scope_of("bob");
-    let (store, _directory) = store_with_system_streams();
+    let (_directory, store) = store_with_system_streams();
     let mut snapshot = Snapshot::take(&store, &bob);
     snapshot.time = snapshot.time.minus_seconds(3_600);
     write(&store, "$$$users", "", FOR_BOB);

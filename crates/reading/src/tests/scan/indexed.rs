@@ -73,15 +73,15 @@ fn append_types(stream: &str, types: &[&str]) -> Write {
 }
 
 /// Makes a store with 4 old events in `a-1`, and 60 in other streams.
-fn store_to_count() -> (Store, TempDir) {
-    let (store, directory) = started_store();
+fn store_to_count() -> (TempDir, Store) {
+    let (directory, store) = started_store();
     let old = Timestamp::from_ticks(1);
     perform(&store, append_types("a-1", &["T", "U", "T", "U"]), old);
     for number in 0..20 {
         let write = append_types(&format!("b-{number}"), &["T", "T", "U"]);
         perform(&store, write, old);
     }
-    (store, directory)
+    (directory, store)
 }
 
 /// Asserts how many rows come from an index, for an administrator and for an ordinary account.
@@ -104,7 +104,7 @@ fn only_the_records_of_a_restricted_stream_are_read() {
         Write::Delete(stream()),
         Write::Tombstone(stream()),
     ] {
-        let (store, _directory) = store_to_count();
+        let (_directory, store) = store_to_count();
         perform(&store, write, store.now());
         assert_entries(&store, [60, 60]);
         scavenge(&store);
@@ -114,7 +114,7 @@ fn only_the_records_of_a_restricted_stream_are_read() {
 
 #[test]
 fn an_index_does_not_decide_system_events_links_long_types_and_imported_stubs() {
-    let (store, _directory) = store_to_count();
+    let (_directory, store) = store_to_count();
     import_placeholder(&store, 4);
     assert_entries(&store, [64, 64]);
 
@@ -135,7 +135,7 @@ fn closed_defaults_and_rules_make_an_account_read_each_record() {
                     "streamRules":[{"startsWith":"a-1","policy":"p"}]}"#;
     let closed = r#"{"$userStreamAcl":{"$r":"bob"}}"#;
     for write in [Write::Defaults(closed), Write::Policies(rules)] {
-        let (store, _directory) = store_to_count();
+        let (_directory, store) = store_to_count();
         perform(&store, write, store.now());
         assert_entries(&store, [64, 0]);
     }
@@ -143,7 +143,7 @@ fn closed_defaults_and_rules_make_an_account_read_each_record() {
 
 #[test]
 fn a_redaction_applies_to_a_running_scan() {
-    let (store, _directory) = store_to_count();
+    let (_directory, store) = store_to_count();
     let scope = ReadScope::ALL;
     let mut scan = begin(&store, &scope, &[], whole_range(&store)).without_records();
     let mut found = Typed::default();
@@ -168,7 +168,7 @@ proptest! {
         writes in prop::collection::vec(any_write(), 10..60),
         bounds in prop::collection::vec(prop::array::uniform3(0..=1_000u64), 20),
     ) {
-        let (store, _directory) = started_store();
+        let (_directory, store) = started_store();
         for write in writes {
             perform(&store, write, Timestamp::from_ticks(1));
         }
