@@ -194,6 +194,8 @@ def test_each_join_on_tags_warns_of_unreadable_events(cluster, sql):
         join.format(1, 1) + " OR e.type = k.tag",
         f"SELECT count(k.tag) FROM (SELECT tags AS t FROM events) e LEFT JOIN {keys} ON k.tag = ANY (t)".format(1, 1),
         "SELECT count(*) FROM events, unnest(tags) t WHERE t = 'desk:1'",
+        "SELECT count(*) FROM (SELECT DISTINCT ON (stream) tags FROM events) e WHERE 'desk:1' = ANY (tags)",
+        "SELECT count(*) FROM events WHERE 'desk:' || (revision + 1) = ANY (tags)",
         "SELECT count(*) FROM events WHERE to_jsonb(tags) ? 'desk:1'",
         "SELECT count(*) FILTER (WHERE 'desk:1' = ANY (tags)) FROM events",
         "SELECT count(*) FROM events WHERE array_to_string(tags, ',') LIKE '%desk:1%'",

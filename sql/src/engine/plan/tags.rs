@@ -1,18 +1,18 @@
 //! Finds the uses of tags for which no scan can check whether there are unreadable events.
 //!
 //! Scans and joins handle the conditions that test the column `tags`, under any name. Any other expression with
-//! that column may select by tag too, and so may a test of the stored rows of a `WITH` query.
+//! that column may select by tag too, and so may a test that cannot move down to its scan.
 
 use std::collections::HashMap;
 
-use super::{ColumnId, Expr, Node, Op, Plan, Program};
-use crate::engine::types::Type;
+use super::{ColumnId, Comparison, Expr, JoinKind, Node, Op, Plan, Program};
 
 /// Where a column with the tags of events comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Origin {
     Scanned,
-    Stored,
+    /// It has passed an operator below which a condition may not move.
+    Detached,
 }
 
 impl Program {
@@ -41,26 +41,51 @@ impl Search<'_> {
         }
         self.follow(&plan.node);
 
+        if self.uses_tags_unchecked(plan) {
+            return true;
+        }
+
+        if detaches(&plan.node) {
+            for column in plan.outputs() {
+                self.origins
+                    .entry(column)
+                    .and_modify(|origin| *origin = Origin::Detached);
+            }
+        }
+        false
+    }
+
+    /// Examines the top operator of a plan.
+    fn uses_tags_unchecked(&self, plan: &Plan) -> bool {
         let conditions: &[Expr] = match &plan.node {
             Node::Filter(conditions)
             | Node::Join { conditions, .. }
             | Node::GroupJoin { conditions, .. } => conditions,
+            Node::Lateral { .. } => {
+                let passed = plan.inputs[1].free_columns();
+                return passed
+                    .iter()
+                    .any(|column| self.origins.contains_key(column));
+            }
             _ => &[],
         };
         plan.node.expressions().into_iter().any(|expr| {
             let is_condition = conditions.iter().any(|it| std::ptr::eq(it, expr));
-            let mut operations = expr.walk();
-            operations.any(|operation| self.is_unchecked(operation, is_condition))
+            expr.walk()
+                .any(|operation| match self.origin_of_operands(operation) {
+                    None => false,
+                    Some(Origin::Scanned) => !is_condition || !is_checked_test(plan, operation),
+                    Some(Origin::Detached) => true,
+                })
         })
     }
 
-    fn is_unchecked(&self, operation: &Expr, is_in_condition: bool) -> bool {
+    fn origin_of_operands(&self, operation: &Expr) -> Option<Origin> {
         let operands = operation.args.iter().filter_map(Expr::as_column);
-        match operands.filter_map(|id| self.origins.get(&id)).max() {
-            None => false,
-            Some(Origin::Scanned) => !(is_in_condition && is_test(operation)),
-            Some(Origin::Stored) => true,
-        }
+        operands
+            .filter_map(|id| self.origins.get(&id))
+            .max()
+            .copied()
     }
 
     /// Records which of the columns that an operator adds have tags.
@@ -76,7 +101,7 @@ impl Search<'_> {
             Node::Stored { step, columns } => {
                 let step = &self.program.steps[*step];
                 let least = if step.runs_ahead() {
-                    Origin::Stored
+                    Origin::Detached
                 } else {
                     Origin::Scanned
                 };
@@ -116,10 +141,33 @@ impl Search<'_> {
     }
 }
 
-/// True if an operation compares an array with whole tags.
-fn is_test(operation: &Expr) -> bool {
-    match &operation.op {
-        Op::Call(function) if function.name == "array_position" => true,
-        _ => operation.ty == Type::Bool,
+/// True if a condition on the outputs of an operator may have to stay above it.
+fn detaches(node: &Node) -> bool {
+    match node {
+        Node::Join { kind, .. } => *kind != JoinKind::Inner,
+        Node::Limit { .. }
+        | Node::Window(_)
+        | Node::Aggregate { .. }
+        | Node::Number(_)
+        | Node::Lateral { .. }
+        | Node::Recursive { .. } => true,
+        _ => false,
     }
+}
+
+/// True if an operation compares tags with whole ones that are constant, or come from the other side of a join.
+fn is_checked_test(plan: &Plan, operation: &Expr) -> bool {
+    let is_test = match &operation.op {
+        Op::Call(function) => ["@>", "<@", "&&", "array_position"].contains(&function.name),
+        Op::Compare(comparison) | Op::Quantified { comparison, .. } => {
+            *comparison == Comparison::Equal
+        }
+        _ => false,
+    };
+    let columns = operation.columns();
+    let is_join = |node: &Node| matches!(node, Node::Join { .. } | Node::GroupJoin { .. });
+    let mut tables = plan.walk().filter(|part| !part.any(&is_join));
+    let is_within_a_row =
+        columns.len() > 1 && tables.any(|table| columns.is_subset(&table.outputs()));
+    is_test && !is_within_a_row
 }
