@@ -307,6 +307,10 @@ async fn a_query_of_one_stream_has_its_past_columns_and_reads_no_other_stream() 
     node.append("cart-2", &[1]).await;
     let then = node.append("cart-1", &[3, 4]).await;
     node.append("cart-1", &[5]).await;
+
+    // A projection that lagged would miss the deleted event itself, and every query would report that.
+    let selected = select(&node.client, "p", &large_sums(None)).await;
+    selected.expect("the projection has caught up");
     node.run(&["stream", "delete", "cart-2", "--yes"]).exits(0);
 
     // Only a query that reads the deleted stream notices that its event is missing.
