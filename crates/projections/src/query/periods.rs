@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use annals_core::projection::Projection;
 use annals_core::{Position, Revision};
 
-use crate::failures::{DeadLetter, Disposal};
+use crate::failures::{DeadLetter, Disposal, REASON_ERASED};
 use crate::feed::NO_END;
 
 /// For each of some partitions, the position up to which its events are folded, inclusive.
@@ -58,14 +58,22 @@ pub(super) fn periods(first: &Projection, facts: Vec<Fact>) -> Vec<Period> {
         has_run: first.is_running(),
         maybe_retried: BTreeSet::new(),
     };
+    let mut rewritten = BTreeSet::new();
     for fact in facts {
         match fact {
+            // An erasure has written it in place of a dead letter that may be from any earlier period.
+            Fact::Failure(letter) if letter.reason == REASON_ERASED => {
+                rewritten.insert(Position::new(letter.position));
+            }
             Fact::Entry(entry) => walk.add_entry(*entry),
             Fact::Failure(letter) => walk.add_failure(letter),
         }
     }
     walk.current.stopped.clear();
     walk.ended.push(walk.current);
+    for period in &mut walk.ended {
+        period.left_out.extend(&rewritten);
+    }
     walk.ended
 }
 
@@ -218,6 +226,22 @@ mod tests {
             entry(0, 20, 0),
         ]);
         assert_eq!(periods[0].left_out, [4, 20].map(Position::new).into());
+    }
+
+    #[test]
+    fn a_skip_that_an_erasure_has_recorded_again_applies_to_earlier_scripts() {
+        let rewritten = Fact::Failure(DeadLetter {
+            partition: None,
+            position: 4,
+            rejected: false,
+            skipped: true,
+            reason: REASON_ERASED.to_owned(),
+        });
+        let periods = walk(vec![entry(1, 10, 0), rewritten, entry(2, 20, 0)]);
+        assert_eq!(ends(&periods), [(0, 10), (1, 20), (2, u64::MAX)]);
+        for period in periods {
+            assert_eq!(period.left_out, [Position::new(4)].into());
+        }
     }
 
     #[test]
