@@ -48,6 +48,8 @@ pub(crate) struct EventFailure {
     /// The message for users. It may quote the event.
     pub(crate) reason: String,
     pub(crate) kind: FailureKind,
+    /// True if a deterministic script has read the clock or a random number before it failed.
+    pub(crate) has_used_chance: bool,
     /// The index of the event in its batch. `None` if it is unknown: the log rejects a step as a whole.
     index: Option<usize>,
 }
@@ -79,6 +81,7 @@ impl EventFailure {
         EventFailure {
             reason: reason.into(),
             kind,
+            has_used_chance: false,
             index: None,
         }
     }

@@ -507,7 +507,8 @@ fn merge_replies(
         let shard = match reply {
             Reply::Folded(folded) if (1..=sent).contains(&folded.outcomes.len()) => folded,
             Reply::Failed(failed) if (failed.event as usize) < sent => {
-                let failure = EventFailure::from_problem(&failed.problem, may_emit);
+                let mut failure = EventFailure::from_problem(&failed.problem, may_emit);
+                failure.has_used_chance = failed.has_used_chance;
                 return Ok(BatchOutcome::EventFailed(failure.at(failed.event as usize)));
             }
             Reply::Undefined(_) => return Err(EngineProblem::ScriptNotLoaded),
@@ -668,6 +669,18 @@ mod tests {
         assert!(matches!(
             merge_replies(replies, 5, false),
             Err(EngineProblem::Uneven(3))
+        ));
+    }
+
+    #[test]
+    fn a_failure_keeps_the_use_of_the_clock() {
+        let reply = Reply::Failed(Failed {
+            has_used_chance: true,
+            ..Failed::default()
+        });
+        assert!(matches!(
+            merge_replies(vec![reply], 1, false),
+            Ok(BatchOutcome::EventFailed(failure)) if failure.has_used_chance
         ));
     }
 

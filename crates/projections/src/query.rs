@@ -370,12 +370,16 @@ impl LiveQuery {
         }
 
         let outcome = stage.fold(StateSource::Memory(&self.views)).await?;
+        let has_used_chance = match &outcome {
+            BatchOutcome::Done(folded) => folded.has_used_chance,
+            BatchOutcome::EventFailed(failure) => failure.has_used_chance,
+        };
+        if has_used_chance && !self.caveats.contains(&Caveat::NotDeterministic) {
+            self.caveats.push(Caveat::NotDeterministic);
+        }
         match outcome {
             BatchOutcome::Done(folded) => {
                 self.stage.feed.consume(folded.outcomes.len());
-                if folded.has_used_chance && !self.caveats.contains(&Caveat::NotDeterministic) {
-                    self.caveats.push(Caveat::NotDeterministic);
-                }
                 for change in folded.changes {
                     self.store_change(change)?;
                 }

@@ -508,6 +508,9 @@ pub struct Failed {
     /// The reason.
     #[prost(message, required, tag = "3")]
     pub problem: Problem,
+    /// As [`Folded::has_used_chance`]. The failure may depend on what the script has read.
+    #[prost(bool, tag = "4")]
+    pub has_used_chance: bool,
 }
 
 impl std::fmt::Display for Failed {

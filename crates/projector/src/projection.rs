@@ -119,7 +119,10 @@ impl Projection {
         };
         let mut folded = match batch.run() {
             Ok(folded) => folded,
-            Err(error) => {
+            Err(mut error) => {
+                if let FoldError::Failed(failure) = &mut error {
+                    failure.has_used_chance = script.has_used_chance();
+                }
                 self.states = States::default();
                 return Err(error);
             }
@@ -677,6 +680,7 @@ fn failed<E>(event: usize, partition: Option<String>, problem: Problem) -> FoldE
         event: event as u32,
         partition,
         problem,
+        has_used_chance: false,
     })
 }
 

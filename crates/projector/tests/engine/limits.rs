@@ -231,3 +231,18 @@ fn a_deterministic_projection_reports_the_use_of_the_clock_and_of_random_numbers
         "new Date(5)"
     ));
 }
+
+#[test]
+fn a_failed_event_reports_the_use_of_the_clock() {
+    let uses_chance = |value: &str| {
+        let mut caller = Caller::with(Define {
+            script: format!("fromAll().when({{ A: () => {{ throw new Error({value}) }} }})"),
+            deterministic: true,
+            ..Define::default()
+        });
+        let outcome = caller.try_fold(&events(&[("s", "A", "{}")]));
+        outcome.expect_err("the handler throws").has_used_chance
+    };
+    assert!(uses_chance("Date.now()"));
+    assert!(!uses_chance("5"));
+}
