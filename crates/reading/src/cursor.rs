@@ -14,6 +14,7 @@ mod matching;
 mod missing;
 mod scan;
 mod skip;
+mod strict;
 mod union;
 
 use annals_core::{Position, Revision, State, StreamName};
@@ -23,6 +24,7 @@ use annals_store::{
 
 pub use self::backlog::Backlog;
 use self::matching::Matching;
+pub use self::strict::StrictRead;
 use self::union::Union;
 pub(crate) use self::union::{Slice, tag_positions};
 use crate::event::{placeholder, reported_deletion, scavenged_end};
@@ -733,6 +735,7 @@ impl Cursor {
                     self.left -= 1;
                 }
             } else if record.is_reclaimed() && !self.shows_stub(record) {
+                self.check_stub(page, record)?;
                 page.reclaimed(record);
                 if self.shows_scavenged_end(page, record)?
                     && self.show(page, number, &scavenged_end(record))?

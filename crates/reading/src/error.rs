@@ -26,7 +26,7 @@ pub enum Error {
     /// An event matches a query or a tag whose read must not omit any, and the reader may not read its stream.
     #[error("an event matches the query, but is in a stream that the account may not read")]
     Unreadable,
-    /// A scan cannot return the rows of its [`Snapshot`](crate::Snapshot) any more.
+    /// A scan or a strict read cannot return the rows of its [`Snapshot`](crate::Snapshot) any more.
     #[error("events were removed or permissions have changed since the snapshot of the scan")]
     Overtaken,
     /// The filter cannot decide on the next event.

@@ -9,7 +9,8 @@
 //! type parameter, so there is no dynamic dispatch per event.
 //!
 //! A [`Scan`] is a counted read whose sink keeps only the events that match some conditions, and
-//! that a read of their stream would return.
+//! that a read of their stream would return. A [`StrictRead`] is a counted read that fails unless it returns what
+//! it would have at its start.
 //!
 //! # Invariants
 //! - Only the page loop moves a cursor, and only over entries that it is done with.
@@ -47,7 +48,7 @@ mod view;
 mod wakeup;
 
 pub use access_changes::may_have_read_others;
-pub use cursor::{Backlog, Cursor, Step};
+pub use cursor::{Backlog, Cursor, Step, StrictRead};
 pub use delegation::acts_for;
 pub use error::Error;
 pub use event::{Entry, RecordedEvent, ResolvedEvent, WITHHELD, link_target};

@@ -12,8 +12,9 @@ use annals_core::{EventType, Position, Revision, StreamName, Timestamp, access};
 use annals_store::{Direction, IndexName, Link, PageLimit, Record, Store, StreamView};
 
 use crate::event::{Entry, reported_deletion};
+use crate::scan::Moment;
 use crate::view::{self, view};
-use crate::{Error, ReadScope, RecordedEvent, ResolvedEvent, failing, link_target};
+use crate::{Error, ReadScope, RecordedEvent, ResolvedEvent, failing, is_erased, link_target};
 
 /// The most that is reserved beyond the limit of a page for its last event, in bytes. Without it,
 /// the last event would make the sink double its buffer.
@@ -102,7 +103,40 @@ pub struct Page<'a, S> {
     examined_max: usize,
     events: usize,
     tally: Tally,
+    /// Set for a [strict read](crate::StrictRead).
+    past: Option<Past>,
+    has_followed_link: bool,
     sink: S,
+}
+
+/// The snapshot with which a strict read compares each decision about a stream.
+struct Past {
+    moment: Moment,
+    /// The results of [`Moment::view`] for this page.
+    views: HashMap<StreamName, (StreamView, bool)>,
+}
+
+impl Past {
+    /// Fails unless the snapshot agrees on whether a record's stream shows it, or the record is erased.
+    fn confirm_visibility(
+        &mut self,
+        store: &Store,
+        stream: &StreamName,
+        record: &Record,
+        is_shown: bool,
+    ) -> Result<(), Error> {
+        if !self.views.contains_key(stream) {
+            let view = self.moment.view(store, stream)?;
+            self.views.insert(stream.clone(), view);
+        }
+        let (view, is_exact) = &self.views[stream];
+        let was_shown = view::shows(view, record);
+        let agrees = was_shown == is_shown && (*is_exact || !was_shown);
+        if agrees || (!is_shown && is_erased(store, record)?) {
+            return Ok(());
+        }
+        Err(Error::Overtaken)
+    }
 }
 
 /// What a cursor has met in a range of entries.
@@ -137,6 +171,8 @@ impl<'a, S: Sink> Page<'a, S> {
             examined_max: EXAMINED_MAX,
             events: 0,
             tally: Tally::default(),
+            past: None,
+            has_followed_link: false,
             sink,
         }
     }
@@ -149,6 +185,28 @@ impl<'a, S: Sink> Page<'a, S> {
         self.limit.bytes = self.limit.bytes.min(step.bytes);
         self.examined_max = self.examined_max.min(step.records);
         self
+    }
+
+    /// Makes the page fail where it would have differed at a moment.
+    pub(crate) fn compare_with(&mut self, moment: Moment) {
+        let views = HashMap::new();
+        self.past = Some(Past { moment, views });
+    }
+
+    /// True if the read is strict, and a scavenge may have removed events of its snapshot.
+    pub(crate) fn precedes_scavenge(&self) -> bool {
+        let past = self.past.as_ref();
+        past.is_some_and(|past| past.moment.precedes_scavenge(self.store))
+    }
+
+    /// True if it has tried to resolve a link event, whatever the result.
+    pub(crate) fn has_followed_link(&self) -> bool {
+        self.has_followed_link
+    }
+
+    /// Returns the permissions of the reader.
+    pub(crate) fn scope(&self) -> &ReadScope {
+        &self.options.scope
     }
 
     /// Returns the most entries that are examined for this page.
@@ -275,10 +333,7 @@ impl<'a, S: Sink> Page<'a, S> {
         failing::event()?;
         // Permission to read the log does not include the credentials in it.
         let is_withheld = access::holds_secrets(record.stream_slice())
-            && !self
-                .options
-                .scope
-                .includes(self.store, &record.stream_name())?;
+            && !self.may_read(&record.stream_name())?;
         let event = if is_withheld {
             RecordedEvent::Withheld(record)
         } else {
@@ -371,6 +426,16 @@ impl<'a, S: Sink> Page<'a, S> {
 
     /// Returns the event that a link leads to, unless it is gone or hidden.
     fn resolve(&mut self, data: &[u8]) -> Result<Option<Record>, Error> {
+        self.has_followed_link = true;
+        let target = self.find_target(data)?;
+        // The reason does not count, because a failure would reveal it.
+        if target.is_none() && self.precedes_scavenge() {
+            return Err(Error::Overtaken);
+        }
+        Ok(target)
+    }
+
+    fn find_target(&mut self, data: &[u8]) -> Result<Option<Record>, Error> {
         let Some((revision, stream)) = link_target(data) else {
             return Ok(None);
         };
@@ -388,19 +453,31 @@ impl<'a, S: Sink> Page<'a, S> {
         }
     }
 
-    /// True if the target of a link is not for the reader.
-    fn hides(&mut self, stream: &StreamName, record: &Record) -> Result<bool, Error> {
+    /// True if the reader would not get a record by reading its stream.
+    pub(crate) fn hides(&mut self, stream: &StreamName, record: &Record) -> Result<bool, Error> {
         let Some(view) = self.target(stream)? else {
             return Ok(true);
         };
-        Ok(!view::shows(view, record))
+        let is_shown = view::shows(view, record);
+        if let Some(past) = &mut self.past {
+            past.confirm_visibility(self.store, stream, record, is_shown)?;
+        }
+        Ok(!is_shown)
+    }
+
+    fn may_read(&self, stream: &StreamName) -> Result<bool, Error> {
+        let scope = &self.options.scope;
+        let is_granted = scope.includes(self.store, stream)?;
+        if let Some(Past { moment, .. }) = &self.past {
+            moment.confirm_permission(self.store, scope, stream, is_granted)?;
+        }
+        Ok(is_granted)
     }
 
     /// Returns a stream that links lead to; `None` if the reader may not read it.
     pub(crate) fn target(&mut self, stream: &StreamName) -> Result<Option<&StreamView>, Error> {
         if !self.views.contains_key(stream) {
-            let is_included = self.options.scope.includes(self.store, stream)?;
-            let view = if is_included {
+            let view = if self.may_read(stream)? {
                 Some(self.view(stream)?)
             } else {
                 None

@@ -26,7 +26,7 @@ use annals_store::{Direction, PageLimit, Record, Store};
 pub use self::conditions::Conditions;
 pub use self::held::{Checked, HeldEvents};
 use self::indexed::{Window, Windows};
-use self::past::Moment;
+pub(crate) use self::past::Moment;
 pub use self::past::Snapshot;
 pub use self::plan::Plan;
 use self::visibility::{Shortcut, Visibility};

@@ -286,6 +286,7 @@ fn query(
         options,
         ids: Ids::Structured,
         compatibility: 1,
+        strict: None,
     })
 }
 

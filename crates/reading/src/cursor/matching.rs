@@ -12,6 +12,7 @@ use annals_core::tag::Tag;
 use annals_core::{Position, StreamName};
 use annals_store::{Direction, IndexName, ListWatch, Record, Store};
 
+use super::strict::may_list;
 use super::{Cursor, List, Taken, up_to_failure};
 use crate::{Error, Page, Sink, shows};
 
@@ -130,8 +131,7 @@ impl Matching {
         page: &mut Page<'_, S>,
         record: &Record,
     ) -> Result<bool, S::Error> {
-        let has_tag = |wanted: &str| record.tags().any(|tag| tag == wanted);
-        if record.stream().starts_with('$') || !self.query.matches(record.event_type(), has_tag) {
+        if !self.matches(record) {
             return Ok(false);
         }
         match &self.form {
@@ -149,15 +149,38 @@ impl Matching {
             Form::Logged => page.event(record).map(|()| true),
             Form::Visible {
                 fails_if_unreadable,
-            } => match page.target(&record.stream_name())? {
-                Some(view) if shows(view, record) => page.event(record).map(|()| true),
-                None if *fails_if_unreadable => {
-                    fail_if_visible(page, record)?;
-                    Ok(false)
+            } => {
+                let stream = record.stream_name();
+                if !page.hides(&stream, record)? {
+                    return page.event(record).map(|()| true);
                 }
-                Some(_) | None => Ok(false),
-            },
+                if *fails_if_unreadable && page.target(&stream)?.is_none() {
+                    fail_if_visible(page, record)?;
+                }
+                Ok(false)
+            }
         }
+    }
+
+    /// True if the reader may have got an event of which only this stub is left.
+    pub(super) fn may_have_shown<S: Sink>(
+        &self,
+        page: &mut Page<'_, S>,
+        stub: &Record,
+    ) -> Result<bool, Error> {
+        if !self.matches(stub) {
+            return Ok(false);
+        }
+        match &self.form {
+            Form::Links { .. } => may_list(page, &stub.stream_name()),
+            Form::Logged => Ok(true),
+            Form::Visible { .. } => Ok(!page.hides(&stub.stream_name(), stub)?),
+        }
+    }
+
+    fn matches(&self, record: &Record) -> bool {
+        let has_tag = |wanted: &str| record.tags().any(|tag| tag == wanted);
+        !record.stream().starts_with('$') && self.query.matches(record.event_type(), has_tag)
     }
 }
 

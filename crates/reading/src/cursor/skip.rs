@@ -8,6 +8,7 @@
 //! - A jump never goes back, and never passes the last entry of a read. So every read ends as it would without it.
 //! - Except in a query, a jump directly follows a range with a stub, on the same page. So a sink always
 //!   learns that events were reclaimed, and can insist on seeing all stubs ([`Sink::may_skip_stubs_after`]).
+//! - A strict read does not jump once a scavenge may have removed its events.
 
 use annals_core::Position;
 use annals_core::query::Query;
@@ -48,7 +49,7 @@ impl Cursor {
             | List::Matching(_) => true,
         };
         let may_pass_placeholder = self.has_placeholders::<S>() && has_erasure;
-        if !is_sparse || may_pass_placeholder {
+        if !is_sparse || may_pass_placeholder || page.precedes_scavenge() {
             let doubled = self.short_range.map(|entries| entries * 2);
             self.short_range = doubled.filter(|entries| *entries <= SHORT_RANGE_MAX);
             return Ok(());

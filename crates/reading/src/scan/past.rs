@@ -54,8 +54,17 @@ impl Snapshot {
     /// # Errors
     /// [`Error::Overtaken`] if the reader's permissions may have changed, or [`Error::Store`].
     pub fn admit(self, store: &Store, scope: &ReadScope) -> Result<(), Error> {
+        self.admit_at(store, scope, Moment::new(store, Some(self))?)
+    }
+
+    /// As [`Snapshot::admit`], for a call that has already started.
+    pub(crate) fn admit_at(
+        self,
+        store: &Store,
+        scope: &ReadScope,
+        moment: Moment,
+    ) -> Result<(), Error> {
         self.check_permissions(store, scope)?;
-        let moment = Moment::new(store, Some(self))?;
         if moment.is_recent || store.tail() == self.position {
             return Ok(());
         }
@@ -264,7 +273,7 @@ enum Access {
 
 /// A snapshot, as one call applies it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Moment {
+pub(crate) struct Moment {
     position: Position,
     time: Timestamp,
     /// The time at which the call started.
@@ -275,7 +284,7 @@ pub(super) struct Moment {
 
 impl Moment {
     /// Starts a call with a snapshot, by default with the present state. Blocking.
-    pub(super) fn new(store: &Store, snapshot: Option<Snapshot>) -> Result<Moment, Error> {
+    pub(crate) fn new(store: &Store, snapshot: Option<Snapshot>) -> Result<Moment, Error> {
         let Snapshot { position, time, .. } =
             snapshot.unwrap_or_else(|| Snapshot::take(store, &ReadScope::ALL));
         let started = store.now();
@@ -292,7 +301,7 @@ impl Moment {
     }
 
     /// True if a scavenge may have removed events that were visible at this moment.
-    pub(super) fn precedes_scavenge(self, store: &Store) -> bool {
+    pub(crate) fn precedes_scavenge(self, store: &Store) -> bool {
         let Some(scavenge) = store.registers().scavenge else {
             return false;
         };
@@ -325,6 +334,33 @@ impl Moment {
             is_certain: is_exact && access == Access::Granted,
             may_restore: self.is_recent,
         }))
+    }
+
+    /// Returns a stream as its readers saw it at this moment, and false if that may show too many events. Its end may
+    /// be later. Blocking.
+    pub(crate) fn view(
+        self,
+        store: &Store,
+        stream: &StreamName,
+    ) -> Result<(StreamView, bool), Error> {
+        let (then, is_exact) = self.rewind(store, &view(store, stream, self.time)?)?;
+        Ok((aged(then, self.time), is_exact))
+    }
+
+    /// Fails unless the reader's permission on a stream was the same at this moment. Blocking.
+    pub(crate) fn confirm_permission(
+        self,
+        store: &Store,
+        scope: &ReadScope,
+        stream: &StreamName,
+        is_granted: bool,
+    ) -> Result<(), Error> {
+        match (self.access(store, scope, stream)?, is_granted) {
+            (Access::Granted, true) | (Access::Denied, false) => Ok(()),
+            (Access::Granted, false) | (Access::Denied, true) | (Access::Lost, _) => {
+                Err(Error::Overtaken)
+            }
+        }
     }
 
     /// Relies on [`Snapshot::check_permissions`] for the groups, the defaults and the policies.

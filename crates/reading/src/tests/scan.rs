@@ -1,6 +1,7 @@
 //! Scans, compared with reads of each stream.
 
 mod indexed;
+mod strict;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

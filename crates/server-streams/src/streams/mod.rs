@@ -23,6 +23,7 @@ mod read;
 mod redaction_watch;
 pub mod scan;
 pub(crate) mod slow_readers;
+mod strict;
 pub mod subscribe;
 
 use std::sync::Arc;

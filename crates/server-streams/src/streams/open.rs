@@ -18,6 +18,7 @@ use super::body::ResponsePages;
 use super::pages::Opened;
 use super::query::{Amount, Query};
 use super::redaction_watch::RedactionWatch;
+use super::strict::{self, STRICT, Strict};
 use super::{checkpoint, read, subscribe};
 use crate::context::Context;
 
@@ -90,6 +91,11 @@ pub(super) fn respond<T>(
             .metadata_mut()
             .insert(REDACTED_AT, MetadataValue::from(redaction.get()));
     }
+    if let Some(snapshot) = opened.snapshot {
+        response
+            .metadata_mut()
+            .insert(STRICT, strict::header_value(snapshot));
+    }
     if let Some(scavenged) = caveats.scavenged {
         response
             .metadata_mut()
@@ -120,12 +126,18 @@ async fn open<T>(
     let wants_fell_behind = fell_behind.is_some_and(|value| value == "true");
     let placeholders = request.metadata().get(PLACEHOLDERS);
     let wants_placeholders = placeholders.is_some_and(|value| value == "true");
+    let strict = Strict::from_headers(request.metadata())?;
     // Take a read slot before parsing, because a compiled filter is larger than its source.
     let memory = ReadMemory::open(context, &caller).await?;
     let mut query = parse(request.into_inner(), context.log.read_scope(&caller)?)?;
+    if strict.is_some() && query.amount == Amount::Subscription {
+        return Err(Failure::invalid(STRICT, "a subscription cannot be strict"));
+    }
+    query.strict = strict;
     // Wait for the required consistency, then check permissions against that state.
     let checkpoint = query.checkpoint();
     let wanted = wanted.covering(query.span.needs()).covering(checkpoint);
+    let wanted = wanted.covering(strict.and_then(Strict::needs));
     let guarded = subscribe::Guarded::of(&query.source);
     let stamp = wanted.reach(context).await?;
     guarded.permit(&context.log, &caller)?;

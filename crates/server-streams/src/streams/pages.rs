@@ -44,5 +44,7 @@ pub(super) struct Opened {
     pub(super) first_missing: Option<Position>,
     /// For a read of a stream, the position of its latest redaction.
     pub(super) redacted_at: Option<Position>,
+    /// For a strict read, the snapshot with which a further call continues it.
+    pub(super) snapshot: Option<annals_reading::Snapshot>,
     pub(super) rest: Box<dyn Pages>,
 }

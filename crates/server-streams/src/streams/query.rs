@@ -22,6 +22,8 @@ use annals_server_common::records::convert::{self, Ids};
 use annals_server_common::records::span::{RequestedPlace, RequestedSpan};
 use annals_store::{Direction, IndexName};
 
+use super::strict::Strict;
+
 /// The filter window in events, if the client leaves it to the server.
 const WINDOW_DEFAULT: u32 = 32;
 
@@ -37,6 +39,8 @@ pub(crate) struct Query {
     pub(crate) ids: Ids,
     /// At 1 or more, the client understands responses with stream positions.
     pub(crate) compatibility: u32,
+    /// Set from the headers, after parsing.
+    pub(crate) strict: Option<Strict>,
 }
 
 /// The number of events to read.
@@ -102,6 +106,7 @@ impl Query {
             },
             ids,
             compatibility,
+            strict: None,
         })
     }
 

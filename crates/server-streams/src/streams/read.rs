@@ -20,7 +20,7 @@ use annals_core::{Position, StreamName};
 use annals_log::{Failure, ReadPacer, blocking};
 use annals_proto::event_store::client::StreamIdentifier;
 use annals_proto::event_store::client::streams::read_resp::{Content as Answer, StreamNotFound};
-use annals_reading::{Cursor, Page, ReadOptions, Source, Span, Step};
+use annals_reading::{Cursor, Page, ReadOptions, ReadScope, Source, Span, Step, StrictRead};
 use annals_server_common::consistency::Stamp;
 use annals_server_common::records::answers::{self, Allowance, Answers};
 use annals_server_common::records::convert::Ids;
@@ -35,6 +35,8 @@ use tonic::Status;
 
 use super::pages::{Dropped, Opened, Pages};
 use super::query::Query;
+use super::scan::request::parse_snapshot;
+use super::strict::Strict;
 use crate::context::Shared;
 
 /// The limits of a page that is read on a thread of the async runtime: some tens of microseconds of
@@ -65,6 +67,7 @@ pub(super) async fn open(
         options,
         ids,
         compatibility,
+        strict,
         ..
     }: Query,
     span: Span,
@@ -86,7 +89,7 @@ pub(super) async fn open(
         | Source::Merged { .. } => false,
     };
     // Fast path: read the first page from memory on this thread.
-    let in_memory = if span == Span::default() {
+    let in_memory = if span == Span::default() && strict.is_none() {
         Reading::try_begin(context, memory, &options, style, &source, direction, count)
     } else {
         None
@@ -96,17 +99,14 @@ pub(super) async fn open(
         None => {
             let context = context.clone();
             let reader = memory.clone();
-            let begin = move || {
-                Reading::begin(
-                    &context,
-                    &reader,
-                    options,
-                    style,
-                    source,
-                    &span,
-                    (direction, count),
-                )
+            let wanted = Wanted {
+                source,
+                span,
+                direction,
+                count,
+                strict,
             };
+            let begin = move || Reading::begin(&context, &reader, options, style, wanted);
             memory.in_turn(begin).await
         }
     };
@@ -148,6 +148,7 @@ pub(super) async fn open(
             since_snapshot,
             first_missing,
             redacted_at: reading.cursor.redacted_at(),
+            snapshot: reading.strict.as_ref().map(StrictRead::snapshot),
             rest: Box::new(Following {
                 reading,
                 ahead,
@@ -215,6 +216,39 @@ struct Style {
     positions: bool,
 }
 
+/// The events that a read asks for.
+struct Wanted {
+    source: Source,
+    span: Span,
+    direction: Direction,
+    count: u64,
+    strict: Option<Strict>,
+}
+
+impl Wanted {
+    /// Returns the cursor of the read, and its check if it is strict. Blocking.
+    fn begin(
+        self,
+        store: &Store,
+        scope: &ReadScope,
+    ) -> Result<(Option<StrictRead>, Cursor), Failure> {
+        let begin =
+            |span: &Span| Cursor::within(store, span, self.source, self.direction, self.count);
+        let begun = match self.strict {
+            Some(Strict { earlier }) => {
+                let earlier = earlier.map(|earlier| parse_snapshot(store, earlier));
+                StrictRead::begin(store, scope, earlier.transpose()?, self.span, begin)
+                    .map(|(strict, cursor)| (Some(strict), cursor))
+            }
+            None => begin(&self.span).map(|cursor| (None, cursor)),
+        };
+        begun.map_err(|error| match error.as_of() {
+            Some(as_of) => Failure::from(error).decided(as_of),
+            None => Failure::from(error),
+        })
+    }
+}
+
 /// A counted read in progress.
 #[derive(Clone)]
 struct Reading {
@@ -222,6 +256,7 @@ struct Reading {
     options: ReadOptions,
     style: Style,
     cursor: Cursor,
+    strict: Option<StrictRead>,
     /// The position as of which the log is read.
     as_of: Position,
     /// The end of the revisions that KurrentDB would look at first. None once the first page was
@@ -259,6 +294,7 @@ impl Reading {
             style,
             as_of: cursor.as_of().expect("a counted read has a fixed position"),
             cursor,
+            strict: None,
             looked_at,
             is_over: false,
             has_events: false,
@@ -276,28 +312,19 @@ impl Reading {
         memory: &ReadMemory,
         options: ReadOptions,
         style: Style,
-        source: Source,
-        span: &Span,
-        (direction, count): (Direction, u64),
+        wanted: Wanted,
     ) -> Result<(Reading, Option<Result<BuiltPage, Failure>>), Failure> {
-        let is_stream = matches!(source, Source::Stream { .. });
-        let cursor = Cursor::within(context.log.store(), span, source, direction, count).map_err(
-            |error| {
-                let as_of = error.as_of();
-                let failure = Failure::from(error);
-                if let Some(as_of) = as_of {
-                    failure.decided(as_of)
-                } else {
-                    failure
-                }
-            },
-        )?;
+        let is_stream = matches!(wanted.source, Source::Stream { .. });
+        let direction = wanted.direction;
+        let count = wanted.count;
+        let (strict, cursor) = wanted.begin(context.log.store(), &options.scope)?;
         let looked_at = if is_stream && style.positions {
             looked_at(&cursor, direction, count)
         } else {
             None
         };
         let mut reading = Reading::new(context, memory, options, style, cursor, looked_at);
+        reading.strict = strict;
 
         // The read's position is now fixed. A caller that lost its permission on a link's target
         // before that must not see the target.
@@ -402,7 +429,10 @@ impl Reading {
         let answers = Answers::within(self.style.ids, allowance).beginning(self.looked_at.take());
         let mut page =
             Page::new(&self.store, &self.options, None, limit, answers).within(step_limit);
-        let step = self.cursor.read(&mut page);
+        let step = match &mut self.strict {
+            Some(strict) => strict.read(&mut self.cursor, &mut page),
+            None => self.cursor.read(&mut page),
+        };
         let events = page.events();
         let answers = page.into_sink();
         self.lacking = answers.lacking();

@@ -117,6 +117,7 @@ async fn open(
         since_snapshot: None,
         first_missing: None,
         redacted_at: None,
+        snapshot: None,
         rest: Box::new(ScanPages::new(producer, stamp, measured)),
     };
     Ok(open::respond(

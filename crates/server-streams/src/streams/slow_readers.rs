@@ -455,6 +455,7 @@ mod tests {
                 since_snapshot: None,
                 first_missing: None,
                 redacted_at: None,
+                snapshot: None,
                 rest,
             },
             page_budget(),
@@ -567,6 +568,7 @@ mod tests {
             since_snapshot: None,
             first_missing: None,
             redacted_at: None,
+            snapshot: None,
             rest: sending(&[1], 1).pages,
         };
         let stalled = slow_readers.reader(opened(), None);

@@ -115,6 +115,7 @@ pub(super) async fn open(
         since_snapshot: None,
         first_missing: None,
         redacted_at: None,
+        snapshot: None,
         rest: Box::new(pages),
     })
 }

@@ -137,18 +137,23 @@ pub(crate) fn admit_snapshot(
     scope: &ReadScope,
     requested: ScanSnapshot,
 ) -> Result<Snapshot, Failure> {
+    let snapshot = parse_snapshot(store, requested)?;
+    snapshot.admit(store, scope)?;
+    Ok(snapshot)
+}
+
+/// Converts a snapshot from a request. This node must have reached it.
+pub(crate) fn parse_snapshot(store: &Store, requested: ScanSnapshot) -> Result<Snapshot, Failure> {
     if requested.position > store.tail().get() {
         let why =
             "this node has not reached the snapshot: send its position as annals-min-position";
         return Err(Failure::invalid("snapshot", why));
     }
-    let snapshot = Snapshot {
+    Ok(Snapshot {
         position: Position::new(requested.position),
         time: Timestamp::from_ticks(requested.time),
         groups: requested.groups,
-    };
-    snapshot.admit(store, scope)?;
-    Ok(snapshot)
+    })
 }
 
 fn check_names(request: &ScanRequest) -> Result<(), Failure> {
