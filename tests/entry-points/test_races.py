@@ -460,6 +460,21 @@ def test_a_csv_export_of_an_index_fails_if_events_reappear(node, name):
     assert csv_around(node, f"/api/streams/{index_of(name)}", lambda: set_metadata(node, other, {})) is None
 
 
+def test_a_csv_export_fails_if_the_target_of_a_link_reappears(node, name):
+    links = f"links{name}"
+    hidden = f"hidden{name}"
+    write_large(node, name)
+    append(node, hidden)
+    set_metadata(node, hidden, {"$tb": 1})
+    link_to_large(node, links, name)
+    link = {"type": "$>", "dataBase64": base64.b64encode(f"0@{hidden}".encode()).decode()}
+    node.annals("stream", "append", links, stdin=json.dumps(link).encode())
+
+    path = f"/api/streams/{links}"
+    assert len(csv_around(node, path, lambda: None)) == LARGE_EVENTS
+    assert csv_around(node, path, lambda: set_metadata(node, hidden, {})) is None
+
+
 def command_around(node, arguments, change):
     """Returns the rows of a read with `-o csv` that is blocked while `change` runs, or None if it is overtaken."""
     with started(node, *arguments, "-o", "csv", user=EXPORTER) as process:
@@ -508,7 +523,8 @@ def test_other_writes_do_not_fail_a_read_as_csv(node, name, source):
     assert len(command_around(node, CSV_COMMANDS[source](name), change)) == LARGE_EVENTS
 
 
-def test_a_read_as_csv_rejects_a_point_in_time_in_the_name(node, name):
-    append(node, name)
-    result = node.run("stream", "read", f"$at-1h..@{index_of(name)}", "-o", "csv", user=EXPORTER)
-    assert result.returncode != 0 and b"--at" in result.stderr, result.stderr
+def test_a_read_as_csv_with_a_point_in_time_in_the_name_fails_if_it_loses_events(node, name):
+    write_large(node, name)
+    arguments = ["stream", "read", f"$at-1h..@{index_of(name)}", "--resolve-links"]
+    assert len(command_around(node, arguments, lambda: None)) == LARGE_EVENTS
+    assert command_around(node, arguments, lambda: truncate_large(node, name)) is None

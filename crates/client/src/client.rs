@@ -22,7 +22,7 @@ use tonic::{Code, Request, Response, Status};
 use crate::channel::Connector;
 use crate::event::{BINARY, JSON};
 use crate::password_file::basic_authorization;
-use crate::read::{Cursor, Direction, ReadOptions, Source};
+use crate::read::{Cursor, Direction, ReadOptions, ReadSnapshot, STRICT, Source};
 use crate::{Error, Expected, NewEvent, NodePreference, Reading, Settings, error};
 
 /// The maximum number of redirects that a request follows. An election may move the leader while
@@ -140,6 +140,18 @@ impl Client {
     #[must_use]
     pub fn with_placeholders(&self) -> Client {
         self.with_header("annals-placeholders", MetadataValue::from_static("true"))
+    }
+
+    /// Returns a client on the same connection whose reads are strict: they fail unless they return what they would
+    /// have returned at their start, or in the [snapshot](Reading::snapshot) of an `earlier` read. See
+    /// [`Error::is_overtaken`]. It cannot subscribe. Servers other than Annals ignore it.
+    #[must_use]
+    pub fn strict(&self, earlier: Option<&ReadSnapshot>) -> Client {
+        let value = match earlier {
+            Some(snapshot) => snapshot.0.clone(),
+            None => MetadataValue::from_static("true"),
+        };
+        self.with_header(STRICT, value)
     }
 
     /// Returns a client on the same connection whose requests name the address of the client for which

@@ -131,7 +131,7 @@ impl Error {
         trailer(status, "exception").as_deref() == Some("persistent-subscription-failed")
     }
 
-    /// True if a scan cannot return the rows of its snapshot any more. A new scan may succeed.
+    /// True if a scan or a strict read cannot return the rows of its snapshot any more. A new one may succeed.
     pub fn is_overtaken(&self) -> bool {
         let Error::Status(status) = self else {
             return false;

@@ -17,7 +17,6 @@ mod error_code;
 pub mod event;
 pub mod event_json;
 mod events;
-pub mod export;
 mod groups;
 pub mod identities;
 mod keys;
@@ -58,7 +57,9 @@ pub use maintenance::{DrainOptions, Maintenance};
 pub use projections::{
     Lifetime, Lifetimes, ProjectionInfo, ProjectionState, Projections, QueryResponses, QueryScript,
 };
-pub use read::{Caveats, Cursor, Direction, Filter, Item, ReadOptions, Reading, Source};
+pub use read::{
+    Caveats, Cursor, Direction, Filter, Item, ReadOptions, ReadSnapshot, Reading, Source,
+};
 pub use snapshots::{Loading, Snapshots};
 pub use subscribe::Subscription;
 pub use token::{TOKEN_LOGIN, TokenError, TokenRequest, TokenSource};

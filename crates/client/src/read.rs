@@ -12,6 +12,7 @@ use annals_proto::event_store::client::streams::read_req::options::{
     uuid_option,
 };
 use annals_proto::event_store::client::streams::{ReadReq, ReadResp, read_resp};
+use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Response, Streaming};
 
@@ -231,6 +232,13 @@ impl Filter {
 /// The default number of scanned events between two checkpoints.
 pub(crate) const WINDOW: u32 = 1_000;
 
+/// The header that asks for a strict read, and returns its snapshot.
+pub(crate) const STRICT: &str = "annals-strict";
+
+/// The state of the log that a [strict](crate::Client::strict) read reflects.
+#[derive(Clone, Debug)]
+pub struct ReadSnapshot(pub(crate) MetadataValue<Ascii>);
+
 /// A read or a subscription in progress.
 pub struct Reading {
     messages: Streaming<ReadResp>,
@@ -238,6 +246,7 @@ pub struct Reading {
     as_of: Option<u64>,
     caveats: Caveats,
     redacted_at: Option<u64>,
+    snapshot: Option<ReadSnapshot>,
     last_revision: Option<u64>,
     /// True from a `fell_behind` response until the next `caught_up`.
     pub(crate) is_behind: bool,
@@ -267,12 +276,14 @@ impl Reading {
             partial_append: position("annals-partial-append"),
         };
         let redacted_at = position("annals-redacted-at");
+        let snapshot = response.metadata().get(STRICT).cloned().map(ReadSnapshot);
         Reading {
             messages: response.into_inner(),
             stream,
             as_of,
             caveats,
             redacted_at,
+            snapshot,
             last_revision: None,
             is_behind: false,
         }
@@ -292,6 +303,12 @@ impl Reading {
     /// none, and on servers other than Annals.
     pub fn redacted_at(&self) -> Option<u64> {
         self.redacted_at
+    }
+
+    /// Returns the snapshot of a [strict](crate::Client::strict) read. `None` if the read is not strict, and on servers
+    /// other than Annals.
+    pub fn snapshot(&self) -> Option<&ReadSnapshot> {
+        self.snapshot.as_ref()
     }
 
     /// Returns the last revision of the stream, which an append must expect. `None` until

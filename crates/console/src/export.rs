@@ -5,7 +5,8 @@
 //! - An export reflects one log position, which is in the header `annals-position`.
 //! - An export that fails after its first byte cannot be taken for a complete one: the response is
 //!   aborted, and its last line has a quote that is never closed.
-//! - An export has every event that was visible at its position and is not erased, or fails ([`ExportCheck`]).
+//! - An export has every event that was visible at its position and is not erased, or fails. Its reads are
+//!   [strict](Client::strict).
 //! - An export of a scan fails if it omits matches for a reason that its headers do not report.
 //! - An export holds one chunk at a time, which is charged to the budget. Once its response has begun,
 //!   it waits for that memory.
@@ -13,10 +14,9 @@
 use std::io;
 use std::sync::Arc;
 
-use annals_client::export::ExportCheck;
 use annals_client::scan::ScanSnapshot;
 use annals_client::select::{Selecting, StateHealth, StateQuery};
-use annals_client::{Client, Place, csv};
+use annals_client::{Client, Place, ReadSnapshot, csv};
 use annals_quota::Guard;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
@@ -96,11 +96,10 @@ pub(crate) async fn first_events(
     };
     let export = EventExport {
         console: console.clone(),
-        client: client.clone(),
+        client: client.strict(None),
         source,
         left: limit,
         previous_bytes: None,
-        check: None,
     };
 
     // Read the first chunk before responding, so that a rejection gets its own status.
@@ -143,8 +142,6 @@ struct EventExport {
     left: usize,
     /// The size of the previous chunk. `None` until the response has begun.
     previous_bytes: Option<usize>,
-    /// The check of a read, once that has begun. A scan has a snapshot instead.
-    check: Option<ExportCheck>,
 }
 
 struct EventChunk {
@@ -162,7 +159,7 @@ struct RenderedPage {
     as_of: u64,
     snapshot: Option<ScanSnapshot>,
     first_missing: Option<u64>,
-    check: Option<ExportCheck>,
+    read_snapshot: Option<ReadSnapshot>,
     omissions: Omissions,
 }
 
@@ -186,16 +183,12 @@ impl EventExport {
             }
             None => {
                 let _slot = budget.response_slot(&self.client).await;
-                if let EventSource::Read(selection) = &self.source {
-                    let query = selection.query();
-                    self.check = Some(ExportCheck::begin(&self.client, &query).await?);
-                }
                 let (text, page) = self.read_lines().await?;
                 (budget.hold(&self.client, text)?, page)
             }
         };
         self.left -= page.events;
-        self.check = page.check;
+        self.client = self.client.strict(page.read_snapshot.as_ref());
         self.previous_bytes = Some(text.len());
 
         let rest = match page.next {
@@ -218,21 +211,13 @@ impl EventExport {
     async fn read_lines(&self) -> Result<(String, RenderedPage)> {
         let limit = self.left.min(CHUNK_EVENTS_MAX);
         let page = self.source.page(&self.client, limit).await?;
-        let mut check = self.check.clone();
-        if let Some(check) = &mut check {
-            let is_last = page.next.is_none();
-            check
-                .check(&self.client, page.as_of, &page.examined, is_last)
-                .await?;
-            check.continue_read();
-        }
         let rendered = RenderedPage {
             events: page.events.len(),
             next: page.next,
             snapshot: page.snapshot,
             as_of: page.as_of,
             first_missing: page.first_missing,
-            check,
+            read_snapshot: page.read_snapshot,
             omissions: page.omissions,
         };
         let events = page.events;

@@ -8,12 +8,11 @@ use std::time::{Duration, Instant};
 
 use annals_client::conventions::CategoryRule;
 use annals_client::event_json::EventJson;
-use annals_client::export::Entry;
 use annals_client::scan::ScanSnapshot;
 use annals_client::system_streams::names;
 use annals_client::{
-    Client, Direction, Error, EventQuery, Filter, Item, Place, Query, Recorded, Resolved,
-    Subscription,
+    Client, Direction, Error, EventQuery, Filter, Item, Place, Query, ReadSnapshot, Recorded,
+    Resolved, Subscription,
 };
 use annals_json::Needle;
 use bytes::Bytes;
@@ -32,8 +31,6 @@ pub(crate) const PAGE_BYTES: usize = 4 * 1024 * 1024;
 pub(crate) const PAGE_TIME: Duration = Duration::from_secs(1);
 /// The size of the largest event as JSON: its data as base64, plus some overhead.
 const RENDERED_BYTES_MAX: usize = 22 * 1024 * 1024;
-/// A page also ends after it has examined this many entries, because it lists them.
-const PAGE_ENTRIES_MAX: usize = 50_000;
 
 /// Describes which events to read from a stream, an index or the log.
 #[derive(Clone, Default)]
@@ -103,8 +100,8 @@ pub(crate) struct EventPage {
     pub(crate) omissions: Omissions,
     /// The snapshot of a scan.
     pub(crate) snapshot: Option<ScanSnapshot>,
-    /// The entries of a read that the page covers, whether or not they were selected.
-    pub(crate) examined: Vec<Entry>,
+    /// The snapshot of a strict read.
+    pub(crate) read_snapshot: Option<ReadSnapshot>,
 }
 
 /// The reasons why a scan has omitted matches, as far as the caller may know them.
@@ -163,6 +160,7 @@ impl EventSelection {
         };
         let mut reading = client.events().read(&query).await?;
         builder.page.as_of = reading.as_of().unwrap_or_default();
+        builder.page.read_snapshot = reading.snapshot().cloned();
         if self.at.is_some() || self.since.is_some() || self.until.is_some() {
             builder.page.first_missing = reading.caveats().first_missing;
         }
@@ -416,6 +414,8 @@ struct PageBuilder<'a> {
     state: PageState,
     /// The size of the events on the page.
     bytes: usize,
+    /// The events that the page covers, whether or not they were selected.
+    examined: u64,
 }
 
 #[derive(Debug, PartialEq)]
@@ -439,6 +439,7 @@ impl<'a> PageBuilder<'a> {
             page: EventPage::default(),
             state,
             bytes: 0,
+            examined: 0,
         }
     }
 
@@ -476,9 +477,7 @@ impl<'a> PageBuilder<'a> {
             return;
         }
 
-        let entry = Entry::new(&resolved);
-        self.bytes += entry.heap_bytes();
-        self.page.examined.push(entry);
+        self.examined += 1;
         if let Some(mut selected) = self.selection.select(resolved) {
             let event = &mut selected.event;
             self.bytes += event.data.len() + event.metadata.len();
@@ -491,8 +490,7 @@ impl<'a> PageBuilder<'a> {
         }
 
         let is_full = self.page.events.len() == self.limit
-            || self.page.examined.len() as u64 == self.examined_max()
-            || self.page.examined.len() == PAGE_ENTRIES_MAX
+            || self.examined == self.examined_max()
             || self.bytes > PAGE_BYTES
             || elapsed > PAGE_TIME;
         if !is_full {

@@ -11,7 +11,6 @@ pub(crate) mod config;
 pub(crate) mod connector;
 pub(crate) mod context;
 pub(crate) mod conventions;
-mod csv_export;
 pub(crate) mod doctor;
 pub(crate) mod erasure;
 pub(crate) mod explain;
@@ -47,7 +46,6 @@ use annals_client::{
 };
 pub(crate) use annals_program::patient;
 
-use self::csv_export::CsvExport;
 use crate::Connection;
 use crate::events::Events;
 use crate::failure::Failure;
@@ -177,9 +175,17 @@ fn warn_if_scavenged(query: &annals_client::Query, reading: &Reading) {
 
 /// Prints a read of the KurrentDB protocol.
 async fn print_read(client: &Client, options: ReadOptions, events: Events) -> Result<(), Failure> {
-    let export = CsvExport::begin(client, &csv_export::query_of(&options), &events).await?;
-    let reading = client.read(options).await?;
-    print(reading, events, export).await.map(|_| ())
+    let reading = client_for(client, &events).read(options).await?;
+    print(reading, events).await.map(|_| ())
+}
+
+/// Returns the client that reads for this output.
+fn client_for(client: &Client, events: &Events) -> Client {
+    if events.is_export() {
+        client.strict(None)
+    } else {
+        client.clone()
+    }
 }
 
 /// Prints a point-in-time read, and returns the number of events.
@@ -188,20 +194,20 @@ async fn print_query(
     query: &annals_client::Query,
     events: Events,
 ) -> Result<u64, Failure> {
-    let export = CsvExport::begin(client, query, &events).await?;
-    let reading = client.events().read(query).await?;
+    let reading = client_for(client, &events).events().read(query).await?;
     if query.matching.is_none() {
         warn_if_scavenged(query, &reading);
     }
-    print(reading, events, export).await
+    print(reading, events).await
 }
 
 /// Prints what a read delivers, and returns the number of events.
-async fn print(
-    mut reading: Reading,
-    mut events: Events,
-    mut export: Option<CsvExport>,
-) -> Result<u64, Failure> {
+async fn print(mut reading: Reading, mut events: Events) -> Result<u64, Failure> {
+    if events.is_export() && reading.snapshot().is_none() {
+        return Err(Failure::usage(
+            "this server cannot ensure that a CSV export reflects one position: use -o json",
+        ));
+    }
     if let Some(first) = reading.caveats().first_missing {
         warn_incomplete(first);
     }
@@ -211,22 +217,15 @@ async fn print(
              see: annals log locate {bound}"
         );
     }
-    let as_of = reading.as_of().unwrap_or_default();
     while let Some(item) = reading.next().await? {
         if let Item::Event(event) = item
             && !events.is_full()
         {
             events.print(&event)?;
-            if let Some(export) = &mut export {
-                export.add(&event, as_of).await?;
-            }
         }
         if events.is_full() {
             break;
         }
-    }
-    if let Some(export) = &mut export {
-        export.check(as_of, !events.is_full()).await?;
     }
     events.ensure_csv_header()?;
     report_unmatched(&events);
