@@ -189,6 +189,7 @@ def test_each_join_on_tags_warns_of_unreadable_events(cluster, sql):
 
     keys = "(SELECT 'desk:' || n AS tag FROM generate_series({}, {}) n) k"
     join = f"SELECT count(*) FROM {keys} JOIN events e ON k.tag = ANY (e.tags)"
+    lateral = f"SELECT count(*) FROM {keys}, LATERAL (SELECT 1 FROM events WHERE tag = ANY (tags) LIMIT 5) e"
     unchecked = [
         join.format(1, 10_001),
         join.format(1, 1) + " OR e.type = k.tag",
@@ -202,15 +203,24 @@ def test_each_join_on_tags_warns_of_unreadable_events(cluster, sql):
         "SELECT count(*) FROM (SELECT unnest(tags) t FROM events) e JOIN (VALUES ('desk:1')) v(t) USING (t)",
         """WITH e AS (SELECT * FROM events)
             SELECT count(*) FROM e JOIN e f USING (position) WHERE 'desk:1' = ANY (e.tags)""",
+        "SELECT count(*) FROM events WHERE 'desk:' || (1 + floor(random()))::int = ANY (tags)",
+        """WITH RECURSIVE r(t, n) AS (
+                SELECT tags, 1 FROM events UNION ALL SELECT t, 2 FROM r WHERE n = 1 AND 'desk:1' = ANY (t))
+            SELECT count(*) FROM r WHERE n = 2""",
+        """SELECT count(*) FROM (
+                SELECT tags FROM events INTERSECT ALL VALUES (ARRAY['desk:1']), (ARRAY['desk:1'])) e""",
+        f"""SELECT count(*) FROM {keys.format(1, 1)},
+            LATERAL (SELECT 1 FROM events WHERE tag || left(type, 0) = ANY (tags) LIMIT 5) e""",
     ]
     with sql.connect("joiner", PASSWORD) as joiner, sql.connect() as administrator:
-        for statement in [join.format(1, 3), join.format(1, 201), *unchecked]:
+        for statement in [join.format(1, 3), join.format(1, 201), lateral.format(1, 3), *unchecked]:
             rows, warnings = outcome(joiner, statement)
             assert rows == [(1,)] and len(warnings) == 1, statement
             assert "may not read" in warnings[0]
             assert ("could not check" in warnings[0]) == (statement in unchecked), statement
             assert outcome(administrator, statement) == ([(2,)], []), statement
         assert outcome(joiner, join.format(2, 202)) == ([(0,)], [])
+        assert outcome(joiner, lateral.format(2, 3)) == ([(0,)], [])
         assert outcome(joiner, "SELECT DISTINCT tags FROM events WHERE stream = 'desk-open' ORDER BY 1")[1] == []
 
 

@@ -220,6 +220,7 @@ impl Binder<'_> {
         let (repeated, repeated_columns) = self.convert(repeated, &columns)?;
         let sources = vec![first.columns(), repeated_columns];
         let (columns, fields) = self.define_all(&columns);
+        self.steps[work_table].outputs.clone_from(&columns);
         let plan = first.plan.with(
             repeated,
             Node::Recursive {

@@ -86,6 +86,8 @@ pub(crate) struct KeyTransfer {
     pub(crate) source: Expr,
     /// The column of the scan.
     pub(crate) column: ColumnId,
+    /// The same column, as the condition names it.
+    compared: ColumnId,
     /// The indexes of the inputs that lead from the second side to the scan.
     path: Vec<usize>,
     key_type: Type,
@@ -108,43 +110,6 @@ impl Plan {
             }
             _ => None,
         }
-    }
-
-    /// True if a condition of this join compares the tags of events with something.
-    pub(crate) fn compares_tags(&self) -> bool {
-        let (Node::Join { conditions, .. } | Node::GroupJoin { conditions, .. }) = &self.node
-        else {
-            return false;
-        };
-        let operations = conditions.iter().flat_map(Expr::walk);
-        let operands = operations
-            .filter(|operation| operation.args.len() > 1)
-            .flat_map(|operation| &operation.args);
-        operands
-            .filter(|operand| operand.ty == Type::Array(&Type::Text))
-            .filter_map(Expr::as_column)
-            .any(|column| self.is_tags(column))
-    }
-
-    /// True if a column has the tags of a scan in this plan, perhaps under another name.
-    fn is_tags(&self, column: ColumnId) -> bool {
-        self.walk().any(|plan| match &plan.node {
-            Node::Scan(scan) => scan.reads_events() && scan.column_name(column) == Some("tags"),
-            Node::Union { columns, sources } => {
-                let place = columns.iter().position(|id| *id == column);
-                let mut branches = plan.inputs.iter().zip(sources);
-                place.is_some_and(|at| branches.any(|(input, source)| input.is_tags(source[at])))
-            }
-            Node::Compute(definitions)
-            | Node::Aggregate {
-                keys: definitions, ..
-            } => {
-                let found = definitions.iter().find(|(id, _)| *id == column);
-                let source = found.and_then(|(_, definition)| definition.as_column());
-                source.is_some_and(|source| plan.inputs[0].is_tags(source))
-            }
-            _ => false,
-        })
     }
 
     /// For a filter of events, passes the names of an `IN` list that is too long for one request.
@@ -234,6 +199,7 @@ impl Plan {
         Some(KeyTransfer {
             source: key.value.clone(),
             column,
+            compared: key.column,
             path,
             key_type: key.value.ty,
             is_tag: key.is_element,
@@ -285,6 +251,11 @@ pub(super) fn is_partition(call: &Expr, column: ColumnId) -> bool {
 }
 
 impl KeyTransfer {
+    /// True if the keys are tags, of which a row of the join must have one in this column.
+    pub(super) fn are_tags_of(&self, column: ColumnId) -> bool {
+        self.is_tag && self.key_type == Type::Text && self.compared == column
+    }
+
     /// Restricts the second side of the join to distinct keys that are not NULL, as far as its scan can.
     pub(crate) fn restrict(&self, side: &mut Plan, keys: &[Value<'static>], zone: Zone) {
         let mut leaf = side;

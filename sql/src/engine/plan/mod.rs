@@ -22,6 +22,7 @@ pub(crate) use self::explain::Explainer;
 pub(crate) use self::expr::{Comparison, Correlated, Expr, Modifier, Op, WindowUse};
 pub(crate) use self::keys::{KEYS_MAX, KeyTransfer};
 pub(crate) use self::optimize::Optimizer;
+pub(crate) use self::tags::TagColumns;
 use super::tables::Scan;
 use super::types::{Type, Value};
 
@@ -70,7 +71,8 @@ pub(crate) enum StepKind {
     Value,
     /// A `WITH` query, for [`Node::Stored`], with the number of its uses. With one use it is inlined.
     Table { uses: usize },
-    /// The rows of the previous iteration of a [`Node::Recursive`]. It has no plan of its own.
+    /// The rows of the previous iteration of a [`Node::Recursive`]. It has no plan of its own, and its
+    /// outputs are those of that operator.
     WorkTable { uses: usize },
 }
 

@@ -1,173 +1,150 @@
-//! Finds the uses of tags for which no scan can check whether there are unreadable events.
+//! Finds the uses of tags for which no node is asked whether there are unreadable events.
 //!
-//! Scans and joins handle the conditions that test the column `tags`, under any name. Any other expression with
-//! that column may select by tag too, and so may a test that cannot move down to its scan.
+//! It examines a plan as it is about to run, when its scans have recorded the tags that they check. Every use
+//! counts as unchecked, unless the scan below it has recorded its tags, or its join passes them as keys.
 
-use std::collections::HashMap;
+use super::{ColumnId, ColumnSet, Comparison, Expr, KeyTransfer, Node, Op, Plan, Program};
 
-use super::{ColumnId, Comparison, Expr, JoinKind, Node, Op, Plan, Program};
+/// The columns of a statement that may have the tags of events, unchanged.
+pub(crate) struct TagColumns(ColumnSet);
 
-/// Where a column with the tags of events comes from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Origin {
-    Scanned,
-    /// It has passed an operator below which a condition may not move.
-    Detached,
-}
-
-impl Program {
-    /// True if it uses tags other than to return them, or to test them where a scan or a join notices it.
-    pub(crate) fn has_unchecked_tags(&self) -> bool {
-        let mut search = Search {
-            program: self,
-            origins: HashMap::new(),
-        };
-        let steps = self.steps.iter().map(|step| &step.plan);
-        steps.chain([&self.query]).any(|plan| search.finds(plan))
-    }
-}
-
-struct Search<'a> {
-    program: &'a Program,
-    /// The columns so far that have tags.
-    origins: HashMap<ColumnId, Origin>,
-}
-
-impl Search<'_> {
-    /// Follows the tags through a plan. Returns true at their first unchecked use.
-    fn finds(&mut self, plan: &Plan) -> bool {
-        if plan.inputs.iter().any(|input| self.finds(input)) {
-            return true;
-        }
-        self.follow(&plan.node);
-
-        if self.uses_tags_unchecked(plan) {
-            return true;
-        }
-
-        if detaches(&plan.node) {
-            for column in plan.outputs() {
-                self.origins
-                    .entry(column)
-                    .and_modify(|origin| *origin = Origin::Detached);
+impl TagColumns {
+    pub(crate) fn of(program: &Program) -> TagColumns {
+        let steps = program.steps.iter().map(|step| &step.plan);
+        let plans = steps.chain([&program.query]).flat_map(Plan::walk);
+        let mut tags = ColumnSet::new();
+        let mut copies = Vec::new();
+        for plan in plans {
+            if let Node::Scan(scan) = &plan.node {
+                tags.extend(scan.tags_column());
             }
+            copies.extend(copied_columns(program, &plan.node));
         }
-        false
-    }
 
-    /// Examines the top operator of a plan.
-    fn uses_tags_unchecked(&self, plan: &Plan) -> bool {
-        let conditions: &[Expr] = match &plan.node {
-            Node::Filter(conditions)
-            | Node::Join { conditions, .. }
-            | Node::GroupJoin { conditions, .. } => conditions,
-            Node::Lateral { .. } => {
-                let passed = plan.inputs[1].free_columns();
-                return passed
-                    .iter()
-                    .any(|column| self.origins.contains_key(column));
-            }
-            _ => &[],
-        };
-        plan.node.expressions().into_iter().any(|expr| {
-            let is_condition = conditions.iter().any(|it| std::ptr::eq(it, expr));
-            expr.walk()
-                .any(|operation| match self.origin_of_operands(operation) {
-                    None => false,
-                    Some(Origin::Scanned) => !is_condition || !is_checked_test(plan, operation),
-                    Some(Origin::Detached) => true,
-                })
-        })
-    }
-
-    fn origin_of_operands(&self, operation: &Expr) -> Option<Origin> {
-        let operands = operation.args.iter().filter_map(Expr::as_column);
-        operands
-            .filter_map(|id| self.origins.get(&id))
-            .max()
-            .copied()
-    }
-
-    /// Records which of the columns that an operator adds have tags.
-    fn follow(&mut self, node: &Node) {
-        match node {
-            Node::Scan(scan) if scan.reads_events() => {
-                for column in &scan.columns {
-                    if scan.column_name(*column) == Some("tags") {
-                        self.origins.insert(*column, Origin::Scanned);
-                    }
+        // Copies can form cycles, in a recursive query.
+        copies.sort_unstable();
+        let mut pending = Vec::from_iter(tags.iter().copied());
+        while let Some(column) = pending.pop() {
+            let first = copies.partition_point(|(source, _)| *source < column);
+            for (_, copy) in copies[first..].iter().take_while(|it| it.0 == column) {
+                if tags.insert(*copy) {
+                    pending.push(*copy);
                 }
             }
-            Node::Stored { step, columns } => {
-                let step = &self.program.steps[*step];
-                let least = if step.runs_ahead() {
-                    Origin::Detached
-                } else {
-                    Origin::Scanned
-                };
-                self.copy(columns, &step.outputs, least);
-            }
-            Node::Union { columns, sources }
-            | Node::Recursive {
-                columns, sources, ..
-            } => {
-                for source in sources {
-                    self.copy(columns, source, Origin::Scanned);
-                }
-            }
-            Node::Compute(definitions)
-            | Node::Aggregate {
-                keys: definitions, ..
-            } => {
-                for (column, definition) in definitions {
-                    self.copy(
-                        &[*column],
-                        definition.as_column().as_slice(),
-                        Origin::Scanned,
-                    );
-                }
-            }
-            _ => {}
         }
+        TagColumns(tags)
     }
 
-    fn copy(&mut self, columns: &[ColumnId], sources: &[ColumnId], least: Origin) {
-        for (column, source) in columns.iter().zip(sources) {
-            if let Some(origin) = self.origins.get(source).copied() {
-                let known = self.origins.entry(*column).or_insert(least);
-                *known = origin.max(*known);
+    /// True if an optimized plan uses tags without a check, other than to return or to sort them.
+    pub(crate) fn are_unchecked_in(&self, plan: &Plan) -> bool {
+        if self.0.is_empty() {
+            return false;
+        }
+        let mut inputs = &plan.inputs[..];
+        if let Node::Lateral { .. } = plan.node {
+            if !plan.inputs[1].free_columns().is_disjoint(&self.0) {
+                return true;
+            }
+            // Its scans get their conditions for each row, and each of those plans is examined.
+            if plan.inputs[1].any(&|node| matches!(node, Node::Scan(_))) {
+                inputs = &inputs[..1];
             }
         }
+        let is_unchecked = !self.uses(&plan.node).is_empty()
+            && self.are_unchecked_at(plan, plan.key_transfer().as_ref());
+        is_unchecked || inputs.iter().any(|input| self.are_unchecked_in(input))
+    }
+
+    /// Examines only the top operator of a plan, which passes these keys.
+    pub(crate) fn are_unchecked_at(&self, plan: &Plan, keys: Option<&KeyTransfer>) -> bool {
+        let mut uses = self.uses(&plan.node).into_iter();
+        uses.any(|(operation, column)| !is_checked(plan, keys, operation, column))
+    }
+
+    /// Returns the operations of an operator that read tags, each with the column that it reads.
+    fn uses<'a>(&self, node: &'a Node) -> Vec<(&'a Expr, ColumnId)> {
+        let tags_in = |expr: &Expr| expr.as_column().filter(|column| self.0.contains(column));
+        let mut uses = Vec::new();
+        for expr in node.expressions() {
+            if !only_passes_columns(node) {
+                uses.extend(tags_in(expr).map(|column| (expr, column)));
+            }
+            for operation in expr.walk() {
+                let columns = operation.args.iter().filter_map(tags_in);
+                uses.extend(columns.map(|column| (operation, column)));
+            }
+        }
+        uses
     }
 }
 
-/// True if a condition on the outputs of an operator may have to stay above it.
-fn detaches(node: &Node) -> bool {
+/// True if an operator computes nothing from an expression that is only a column.
+fn only_passes_columns(node: &Node) -> bool {
     match node {
-        Node::Join { kind, .. } => *kind != JoinKind::Inner,
-        Node::Limit { .. }
-        | Node::Window(_)
-        | Node::Aggregate { .. }
-        | Node::Number(_)
-        | Node::Lateral { .. }
-        | Node::Recursive { .. } => true,
+        Node::Compute(_) | Node::Sort(_) => true,
+        // `DISTINCT` has no aggregates. `INTERSECT` and `EXCEPT` do.
+        Node::Aggregate { aggregates, .. } => aggregates.is_empty(),
         _ => false,
     }
 }
 
-/// True if an operation compares tags with whole ones that are constant, or come from the other side of a join.
-fn is_checked_test(plan: &Plan, operation: &Expr) -> bool {
-    let is_test = match &operation.op {
+/// Returns pairs of a column and the one into which an operator copies it.
+fn copied_columns(program: &Program, node: &Node) -> Vec<(ColumnId, ColumnId)> {
+    let pairs = |sources: &[ColumnId], copies: &[ColumnId]| {
+        Vec::from_iter(sources.iter().copied().zip(copies.iter().copied()))
+    };
+    match node {
+        Node::Stored { step, columns } => pairs(&program.steps[*step].outputs, columns),
+        Node::Union { columns, sources }
+        | Node::Recursive {
+            columns, sources, ..
+        } => sources.iter().flat_map(|it| pairs(it, columns)).collect(),
+        Node::Compute(definitions)
+        | Node::Aggregate {
+            keys: definitions, ..
+        } => definitions
+            .iter()
+            .filter_map(|(copy, definition)| Some((definition.as_column()?, *copy)))
+            .collect(),
+        // An expression of these that reads tags is a use.
+        Node::Scan(_)
+        | Node::Values { .. }
+        | Node::Filter(_)
+        | Node::Join { .. }
+        | Node::GroupJoin { .. }
+        | Node::Lateral { .. }
+        | Node::Window(_)
+        | Node::Expand { .. }
+        | Node::Sort(_)
+        | Node::Number(_)
+        | Node::Limit { .. } => Vec::new(),
+    }
+}
+
+/// True if a node is asked for the unreadable events with the tags that an operation looks for in a column.
+fn is_checked(plan: &Plan, keys: Option<&KeyTransfer>, operation: &Expr, column: ColumnId) -> bool {
+    if !tests_whole_tags(operation) {
+        return false;
+    }
+    match &plan.node {
+        Node::Filter(_) => {
+            matches!(&plan.inputs[0].node, Node::Scan(scan) if scan.checks_tags(operation))
+        }
+        Node::Join { conditions, .. } | Node::GroupJoin { conditions, .. } => {
+            let mut parts = conditions.iter().flat_map(Expr::walk);
+            keys.is_some_and(|keys| keys.are_tags_of(column))
+                && parts.any(|part| std::ptr::eq(part, operation))
+        }
+        _ => false,
+    }
+}
+
+fn tests_whole_tags(operation: &Expr) -> bool {
+    match &operation.op {
         Op::Call(function) => ["@>", "<@", "&&", "array_position"].contains(&function.name),
         Op::Compare(comparison) | Op::Quantified { comparison, .. } => {
             *comparison == Comparison::Equal
         }
         _ => false,
-    };
-    let columns = operation.columns();
-    let is_join = |node: &Node| matches!(node, Node::Join { .. } | Node::GroupJoin { .. });
-    let mut tables = plan.walk().filter(|part| !part.any(&is_join));
-    let is_within_a_row =
-        columns.len() > 1 && tables.any(|table| columns.is_subset(&table.outputs()));
-    is_test && !is_within_a_row
+    }
 }

@@ -94,8 +94,8 @@ impl Runner {
         let streamed = &join.inputs[1 - kept_side];
 
         let transfer = self.key_transfer(join);
-        let passes_tags = transfer.as_ref().is_some_and(|transfer| transfer.is_tag);
-        if !passes_tags && join.compares_tags() {
+        // The keys of an outer join may have changed the plan since it was examined.
+        if self.tags.are_unchecked_at(join, transfer.as_ref()) {
             kept.batches = self.after_warning_of_tags(kept.batches);
         }
         let mut sides = match key_source(join, transfer.as_ref()) {
@@ -107,12 +107,6 @@ impl Runner {
         };
         sides.swap(0, kept_side);
         Ok(sides)
-    }
-
-    fn after_warning_of_tags(&self, batches: Batches) -> Batches {
-        let snapshot = Arc::clone(&self.snapshot);
-        let warned = async move { snapshot.warn_of_unchecked_tags().await.map(|()| batches) };
-        stream::once(warned).try_flatten().boxed()
     }
 
     /// Collects the values of an expression while the rows of a flow pass.
@@ -162,7 +156,7 @@ impl Runner {
                     transfer.restrict(&mut plan, &keys, runner.context().zone());
                 }
                 (None, Some(transfer)) if transfer.is_tag => {
-                    runner.snapshot.warn_of_unchecked_tags().await?;
+                    runner.warn_of_unchecked_tags().await?;
                 }
                 _ => {}
             }

@@ -134,7 +134,7 @@ impl Inner {
         }
 
         let plan = self.plan_for(arguments);
-        let flow = self.runner.start_columns(&plan, &self.layout.columns)?;
+        let flow = self.runner.start_optimized(&plan, &self.layout.columns)?;
         run.batches = flow.batches;
         let entry_bytes = key.capacity() + 2 * size_of::<(String, Vec<RecordBatch>)>();
         if !self.is_volatile && self.cache.reserve(entry_bytes) {

@@ -29,6 +29,7 @@ use datafusion_physical_expr::{LexOrdering, PhysicalSortExpr};
 use datafusion_physical_plan::sorts::sort::SortExec;
 use futures::{StreamExt, TryStreamExt, future, stream};
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
 use self::flow::{Batches, Flow, Layout};
 pub(crate) use self::output::Output;
@@ -36,7 +37,7 @@ pub(crate) use self::program::{Mode, Statement};
 use self::stored::Stored;
 use super::error::{Error, Result, code};
 use super::functions::Context;
-use super::plan::{ColumnId, ColumnSet, Direction, Expr, Node, Plan, Row};
+use super::plan::{ColumnId, ColumnSet, Direction, Expr, Node, Plan, Row, TagColumns};
 use super::tables::{Scan, Snapshot};
 use super::types::{Type, Value, arrays};
 
@@ -55,6 +56,9 @@ struct Runner {
     /// The rows of `WITH` queries, by step.
     stored: Mutex<HashMap<usize, Arc<Stored>>>,
     is_canceled: Arc<AtomicBool>,
+    tags: TagColumns,
+    /// Set once the caller has had the warning of unchecked tags, or needs none.
+    tags_warning: OnceCell<()>,
 }
 
 /// Returns these columns and those that the expressions use.
@@ -130,6 +134,26 @@ impl Runner {
     fn start_columns(self: &Arc<Self>, plan: &Plan, columns: &[ColumnId]) -> Result<Flow> {
         self.start(plan, &columns.iter().copied().collect())?
             .select(columns)
+    }
+
+    /// Starts a plan that the optimizer has returned, with a warning if it uses tags that nothing checks.
+    fn start_optimized(self: &Arc<Self>, plan: &Plan, columns: &[ColumnId]) -> Result<Flow> {
+        let mut flow = self.start_columns(plan, columns)?;
+        if self.tags.are_unchecked_in(plan) {
+            flow.batches = self.after_warning_of_tags(flow.batches);
+        }
+        Ok(flow)
+    }
+
+    fn after_warning_of_tags(self: &Arc<Self>, batches: Batches) -> Batches {
+        let runner = Arc::clone(self);
+        let warned = async move { runner.warn_of_unchecked_tags().await.map(|()| batches) };
+        stream::once(warned).try_flatten().boxed()
+    }
+
+    async fn warn_of_unchecked_tags(&self) -> Result<()> {
+        let warn = || self.snapshot.warn_of_unchecked_tags();
+        self.tags_warning.get_or_try_init(warn).await.copied()
     }
 
     fn operator(self: &Arc<Self>, plan: &Plan, needed: &ColumnSet) -> Result<Flow> {

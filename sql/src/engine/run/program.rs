@@ -9,12 +9,15 @@ use arrow::compute::cast;
 use datafusion_execution::TaskContext;
 use futures::TryStreamExt;
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
 use super::flow::Flow;
 use super::{Output, Runner};
 use crate::engine::error::{Error, Result};
 use crate::engine::functions::Context;
-use crate::engine::plan::{Explainer, KeyTransfer, Node, Op, Optimizer, Plan, Program, StepKind};
+use crate::engine::plan::{
+    Explainer, KeyTransfer, Node, Op, Optimizer, Plan, Program, StepKind, TagColumns,
+};
 use crate::engine::tables::{Scan, Snapshot};
 use crate::engine::types::{Type, Value, arrays};
 
@@ -60,6 +63,8 @@ impl Statement {
             next_column: AtomicUsize::new(program.columns.len()),
             stored: Mutex::default(),
             is_canceled,
+            tags: TagColumns::of(&program),
+            tags_warning: OnceCell::new(),
         });
         let optimize = |plan: &Plan, results: &[Option<Op>]| {
             Optimizer {
@@ -71,10 +76,6 @@ impl Statement {
             .optimize(plan.clone())
         };
 
-        if mode != Mode::Explain && program.has_unchecked_tags() {
-            runner.snapshot.warn_of_unchecked_tags().await?;
-        }
-
         // Each plan is optimized with the results of the steps before it.
         let mut results = vec![None; program.steps.len()];
         let mut plans = Vec::new();
@@ -84,7 +85,7 @@ impl Statement {
             }
             let plan = optimize(&step.plan, &results);
             if mode != Mode::Explain {
-                let flow = runner.start_columns(&plan, &step.outputs)?;
+                let flow = runner.start_optimized(&plan, &step.outputs)?;
                 if step.kind == StepKind::Value {
                     results[index] = Some(step_result(flow).await?);
                 } else {
@@ -98,7 +99,7 @@ impl Statement {
         let mut rows = 0;
         if mode != Mode::Explain {
             let columns: Vec<_> = program.outputs.iter().map(|(_, id)| *id).collect();
-            let mut flow = runner.start_columns(&query, &columns)?;
+            let mut flow = runner.start_optimized(&query, &columns)?;
             while let Some(batch) = flow.batches.try_next().await? {
                 rows += batch.num_rows();
                 if mode == Mode::Rows

@@ -186,17 +186,15 @@ impl EventScan {
                 continue;
             }
             for constant in operation.args.iter().filter_map(Expr::as_constant) {
-                let values = match constant {
-                    Value::Array(elements) => &elements[..],
-                    value => std::slice::from_ref(value),
-                };
-                for value in values {
-                    if let Value::Text(tag) = value {
-                        self.mentioned_tags.insert(tag.to_string());
-                    }
-                }
+                self.mentioned_tags
+                    .extend(tags_in(constant).map(str::to_owned));
             }
         }
+    }
+
+    /// True if the scan reports the unreadable events with each of the tags in a constant.
+    pub(super) fn checks_tags(&self, constant: &Value<'_>) -> bool {
+        tags_in(constant).all(|tag| self.mentioned_tags.contains(tag) || self.tags.contains(tag))
     }
 
     /// Warns if an event with a mentioned tag may not be read. Only a scan by that tag reports this.
@@ -418,6 +416,16 @@ impl EventScan {
         lines.extend(scanning.plan().map(describe_lists));
         Ok(lines)
     }
+}
+
+/// Returns the strings in a value or an array.
+fn tags_in<'a>(constant: &'a Value<'a>) -> impl Iterator<Item = &'a str> {
+    let values: &[Value<'a>] = match constant {
+        Value::Array(elements) => &elements[..],
+        value => std::slice::from_ref(value),
+    };
+    let texts = values.iter().filter(|it| matches!(it, Value::Text(_)));
+    texts.map(Value::str)
 }
 
 fn describe_order(direction: ReadDirection) -> String {

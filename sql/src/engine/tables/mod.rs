@@ -201,6 +201,25 @@ impl Scan {
         }
     }
 
+    /// Returns the column with the tags, if this is a scan of events.
+    pub(crate) fn tags_column(&self) -> Option<ColumnId> {
+        let mut columns = self.columns.iter().copied();
+        columns.find(|id| self.reads_events() && self.column_name(*id) == Some("tags"))
+    }
+
+    /// True if an operation has only the scan's tags and constants as operands, and the scan warns of the
+    /// unreadable events with those.
+    pub(crate) fn checks_tags(&self, operation: &Expr) -> bool {
+        let Request::Events(scan) = &self.request else {
+            return false;
+        };
+        let tags = self.tags_column();
+        let (columns, others): (Vec<_>, Vec<_>) =
+            operation.args.iter().partition(|it| it.as_column() == tags);
+        let is_checked = |other: &Expr| other.as_constant().is_some_and(|it| scan.checks_tags(it));
+        columns.len() == 1 && others.into_iter().all(is_checked)
+    }
+
     fn push_predicate(&mut self, condition: &Expr, zone: Zone) -> bool {
         let Some(predicate) = Predicate::recognize(condition, &self.columns, zone) else {
             return false;
