@@ -130,6 +130,16 @@ def test_a_join_reads_only_the_rows_with_its_keys(db, source, column):
     assert "join keys" not in plan(db, statement)
 
 
+def test_a_join_looks_up_streams_by_name(single, db):
+    client = single.client()
+    for stream in "shelf-1", "shelf-10", "shelf-20", "shelf-3":
+        append(client, stream, {})
+    names = "(VALUES ('shelf-1'), ('shelf-1'), ('shelf-2'), ('shelf-3'), (''), ('$all'), (NULL)) v(stream)"
+    statement = f"SELECT stream, events FROM {names} JOIN streams USING (stream) ORDER BY 1"
+    assert rows(db, statement) == [("shelf-1", 1), ("shelf-1", 1), ("shelf-3", 1)]
+    assert rows_received(db, statement) == 2
+
+
 def test_states_joined_with_their_events_read_only_those_streams(db):
     [(states,)] = rows(db, "SELECT count(*) FROM flights WHERE gate = 'A1'")
     [(events,)] = rows(db, "SELECT count(*) FROM flights JOIN events ON stream = partition WHERE gate = 'A1'")

@@ -314,7 +314,7 @@ impl Scan {
         match &self.request {
             Request::Events(request) => request.explain(snapshot, position).await,
             Request::States(request) => request.explain(snapshot, position).await,
-            Request::Streams(_) => Ok(vec!["reads: the list of streams".to_owned()]),
+            Request::Streams(request) => Ok(vec![request.describe().to_owned()]),
             Request::Catalog(_) => Ok(vec!["reads: the catalog".to_owned()]),
         }
     }

@@ -1,5 +1,7 @@
 //! The table `streams`, over `Events.Search`. All pages reflect the statement's snapshot.
 
+use std::collections::BTreeSet;
+
 use annals_proto::annals::v1::SearchRequest;
 use annals_proto::annals::v1::search_reply::Match;
 use futures::{StreamExt, stream};
@@ -20,6 +22,8 @@ const COLUMNS: [(&str, Type); 6] = [
 const STREAM: usize = 0;
 const CATEGORY: usize = 1;
 const PAGE_ROWS: u32 = 1000;
+/// Each name needs a request of its own.
+const NAMES_MAX: usize = 200;
 
 pub(super) fn definition() -> Definition {
     Definition {
@@ -36,23 +40,45 @@ pub(super) fn definition() -> Definition {
 #[derive(Clone, Debug, Default)]
 pub(super) struct StreamScan {
     prefix: String,
+    /// If set, only these streams are looked up.
+    names: Option<BTreeSet<String>>,
 }
 
 impl StreamScan {
     pub(super) fn push(&mut self, predicate: &Predicate) -> Pushed {
         predicate.offer(|test| {
-            self.prefix = match (predicate.column, test) {
-                (STREAM, Test::Prefix(prefix)) => prefix.clone(),
-                (STREAM | CATEGORY, Test::In(names)) if names.len() == 1 => {
-                    names[0].str().to_owned()
+            match (predicate.column, test) {
+                (STREAM, Test::Prefix(prefix)) => self.prefix.clone_from(prefix),
+                (STREAM, Test::In(names)) if names.len() <= NAMES_MAX => {
+                    let names = names.iter().map(|name| name.str().to_owned());
+                    let is_wanted = |name: &String| self.may_have(name);
+                    self.names = Some(names.filter(is_wanted).collect());
+                }
+                (CATEGORY, Test::In(names)) if names.len() == 1 => {
+                    names[0].str().clone_into(&mut self.prefix);
                 }
                 _ => return Pushed::Nothing,
-            };
+            }
             Pushed::Inexact
         })
     }
 
+    fn may_have(&self, name: &str) -> bool {
+        !name.starts_with('$') && self.names.as_ref().is_none_or(|names| names.contains(name))
+    }
+
+    pub(super) fn describe(&self) -> &'static str {
+        match self.names {
+            Some(_) => "reads: streams by name",
+            None => "reads: the list of streams",
+        }
+    }
+
     pub(super) fn read(self, snapshot: &Snapshot, indexes: Vec<usize>) -> Pages {
+        if let Some(names) = self.names {
+            return look_up(snapshot, names, indexes);
+        }
+
         // Such a prefix would find system streams, which are not in this table.
         if self.prefix.starts_with('$') {
             return stream::empty().boxed();
@@ -80,6 +106,27 @@ impl StreamScan {
         );
         pages.boxed()
     }
+}
+
+/// Returns the streams with these names. Each is the first of those that have its name as a prefix.
+fn look_up(snapshot: &Snapshot, names: BTreeSet<String>, indexes: Vec<usize>) -> Pages {
+    let events = snapshot.client().events();
+    let fixed = snapshot.fixed;
+    let found = async move {
+        let mut matches = Vec::new();
+        for prefix in names {
+            let request = SearchRequest {
+                prefix,
+                limit: 1,
+                snapshot: Some(fixed),
+                ..SearchRequest::default()
+            };
+            let first = events.search(&request).await?.matches.into_iter();
+            matches.extend(first.filter(|found| found.name == request.prefix));
+        }
+        Ok(page(&matches, &indexes))
+    };
+    stream::once(found).boxed()
 }
 
 fn page(matches: &[Match], indexes: &[usize]) -> Page {
