@@ -510,6 +510,7 @@ impl Binder<'_> {
         let (columns, fields) = self.define_all(&table.columns);
         let plan = self.scan(Arc::clone(&table), columns, as_of)?;
         let mut source = source(plan, fields, &table.name, alias, false)?;
+        source.scope.tables[0].oid = table.catalog_oid();
         if alias.is_none() {
             source.scope.tables[0].schema = Some(schema_of(path, &table));
         }
