@@ -69,6 +69,34 @@ def test_statements_have_the_answers_of_postgresql(annals, postgres, path):
     assert not differences, "\n".join(differences)
 
 
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "SELECT 1::numeric(20, 2), 1::numeric(3), 1::numeric(3, -1), 1.5, 1::numeric(4, 2) + 1",
+        "SELECT a, sum(a), sum(a)::numeric(9, 1) FROM t GROUP BY a ORDER BY 1 LIMIT 1",
+        "SELECT a, b FROM t GROUP BY ROLLUP (a, b)",
+        "SELECT DISTINCT a, x.b FROM t x FULL JOIN t y USING (a)",
+        "SELECT a, a, a FROM t UNION SELECT a, b, 0.125 FROM t",
+        "SELECT a FROM t EXCEPT SELECT a FROM t",
+        "SELECT coalesce(a, a), coalesce(a, b), greatest(a, a), greatest(a, 1e9), nullif(a, 0) FROM t",
+        "SELECT CASE WHEN a > 0 THEN a ELSE a END, CASE WHEN a > 0 THEN a ELSE b END FROM t",
+        "SELECT (SELECT a FROM t), (SELECT b FROM t WHERE a = x.a ORDER BY a LIMIT 1) FROM t x",
+        "VALUES (1::numeric(4, 2), 1::numeric(4, 2)), (2::numeric(4, 2), 0.125)",
+        """SELECT * FROM json_to_recordset('[{"a": 1}]') r(a numeric(7, 3))""",
+        "SELECT * FROM (WITH RECURSIVE r(n) AS"
+        " (SELECT a FROM t UNION SELECT (n + 1)::numeric(4, 2) FROM r WHERE n < 3) SELECT n FROM r) r",
+    ],
+)
+def test_a_numeric_reports_its_precision_and_scale(annals, postgres, statement):
+    def modifiers(connection):
+        # PostgreSQL describes a result after it has folded constants.
+        table = "WITH t(a, b) AS MATERIALIZED (SELECT 1::numeric(4, 2), 1::numeric(9, 3))"
+        result = connection.execute(f"{table} {statement}").pgresult
+        return [result.fmod(column) for column in range(result.nfields)]
+
+    assert modifiers(annals) == modifiers(postgres)
+
+
 def test_there_are_enough_statements():
     assert sum(len(statements(path)) for path in ANSWERS.glob("*.sql")) >= 200
 

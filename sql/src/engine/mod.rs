@@ -45,7 +45,7 @@ pub(crate) use self::error::{Error, Warning};
 use self::error::{Result, code};
 use self::functions::Context;
 pub(crate) use self::parse::parse_one;
-use self::plan::Program;
+use self::plan::{Digits, Program};
 use self::run::Mode;
 pub(crate) use self::settings::Settings;
 use self::tables::{Connections, Definition, ErasureWatch, Reads, Snapshot, StateReads, Warnings};
@@ -139,6 +139,8 @@ impl Transaction {
 pub(crate) struct Column {
     pub(crate) name: String,
     pub(crate) ty: WireType,
+    /// Those of a `numeric`, if they are known.
+    pub(crate) digits: Option<Digits>,
 }
 
 /// A statement whose parameters and columns are known. Each execution binds it again, because
@@ -496,15 +498,18 @@ async fn bind(
         }
     };
 
+    let digits = program.digits();
     let column = |(name, id): &(String, usize)| Column {
         name: name.clone(),
         ty: program.columns[*id].1.to_wire(),
+        digits: digits.get(id).copied(),
     };
     let columns = match mode {
         Mode::Rows => program.outputs.iter().map(column).collect(),
         Mode::Explain | Mode::ExplainAnalyze => vec![Column {
             name: "QUERY PLAN".to_owned(),
             ty: WireType::TEXT,
+            digits: None,
         }],
     };
     Ok(Bound {

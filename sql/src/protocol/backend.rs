@@ -152,8 +152,7 @@ impl Output {
                 body.put_u16(0);
                 body.put_u32(column.ty.oid());
                 body.put_i16(catalog::type_length(&column.ty));
-                // No type has a modifier, such as a maximum length.
-                body.put_i32(-1);
+                body.put_i32(type_modifier(column));
                 body.put_u16(*format as u16);
             }
         });
@@ -251,6 +250,14 @@ pub(super) fn length_field(length: usize) -> Result<[u8; 4], Error> {
     match i32::try_from(length) {
         Ok(length) => Ok(length.to_be_bytes()),
         Err(_) => Err(Error::new("54000", "a row may have at most 2 GiB")),
+    }
+}
+
+/// Encodes the digits of a `numeric` as PostgreSQL does. No other type reports a modifier.
+fn type_modifier(column: &Column) -> i32 {
+    match column.digits {
+        Some((precision, scale)) => ((precision << 16) | (scale & 0x7ff)) as i32 + 4,
+        None => -1,
     }
 }
 

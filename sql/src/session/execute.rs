@@ -364,6 +364,7 @@ pub(super) fn show_columns(
         .map(|name| Column {
             name,
             ty: Type::TEXT,
+            digits: None,
         })
         .collect())
 }

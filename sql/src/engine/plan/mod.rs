@@ -4,6 +4,7 @@
 //! that defines it. So an expression means the same wherever its columns are available, and can be
 //! moved without renaming.
 
+mod digits;
 mod estimate;
 mod evaluate;
 mod explain;
@@ -17,6 +18,7 @@ mod tags;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+pub(crate) use self::digits::Digits;
 pub(crate) use self::evaluate::Row;
 pub(crate) use self::explain::Explainer;
 pub(crate) use self::expr::{Comparison, Correlated, Expr, Modifier, Op, WindowUse};
