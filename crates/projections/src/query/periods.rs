@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use annals_core::projection::Projection;
 use annals_core::{Position, Revision};
 
-use crate::failures::{DeadLetter, Disposal, REASON_ERASED};
+use crate::failures::{DeadLetter, Disposal};
 use crate::feed::NO_END;
 
 /// For each of some partitions, the position up to which its events are folded, inclusive.
@@ -61,8 +61,8 @@ pub(super) fn periods(first: &Projection, facts: Vec<Fact>) -> Vec<Period> {
     let mut rewritten = BTreeSet::new();
     for fact in facts {
         match fact {
-            // An erasure has written it in place of a dead letter that may be from any earlier period.
-            Fact::Failure(letter) if letter.reason == REASON_ERASED => {
+            // An erasure writes such a letter in place of one that may be from any earlier period.
+            Fact::Failure(letter) if letter.skipped && letter.partition.is_none() => {
                 rewritten.insert(Position::new(letter.position));
             }
             Fact::Entry(entry) => walk.add_entry(*entry),
@@ -235,7 +235,7 @@ mod tests {
             position: 4,
             rejected: false,
             skipped: true,
-            reason: REASON_ERASED.to_owned(),
+            reason: String::new(),
         });
         let periods = walk(vec![entry(1, 10, 0), rewritten, entry(2, 20, 0)]);
         assert_eq!(ends(&periods), [(0, 10), (1, 20), (2, u64::MAX)]);
