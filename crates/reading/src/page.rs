@@ -418,24 +418,22 @@ impl<'a, S: Sink> Page<'a, S> {
         } else {
             None
         };
-        match link {
-            Some((_, stream)) => Ok(self.target(&stream)?.is_some()),
-            None => Ok(true),
+        let Some((_, stream)) = link else {
+            return Ok(true);
+        };
+
+        // A link can name a stream without events, which the admission of an old snapshot does not cover. To
+        // compare its permission would reveal when it was closed.
+        let is_old = |past: &Past| !past.moment.is_recent();
+        if self.past.as_ref().is_some_and(is_old) && !self.scope().includes(self.store, &stream)? {
+            return Err(Error::Overtaken);
         }
+        Ok(self.target(&stream)?.is_some())
     }
 
     /// Returns the event that a link leads to, unless it is gone or hidden.
     fn resolve(&mut self, data: &[u8]) -> Result<Option<Record>, Error> {
         self.has_followed_link = true;
-        let target = self.find_target(data)?;
-        // The reason does not count, because a failure would reveal it.
-        if target.is_none() && self.precedes_scavenge() {
-            return Err(Error::Overtaken);
-        }
-        Ok(target)
-    }
-
-    fn find_target(&mut self, data: &[u8]) -> Result<Option<Record>, Error> {
         let Some((revision, stream)) = link_target(data) else {
             return Ok(None);
         };
@@ -443,10 +441,34 @@ impl<'a, S: Sink> Page<'a, S> {
             None if let Some(tag) = Tag::of_stream(&stream) => {
                 followed(self.store, tagged_at(self.store, &tag, revision.get())?)?
             }
-            None => self.store.record_at(&stream, revision)?,
+            None => return self.resolve_in_stream(&stream, revision),
             // A link to an index entry resolves to the target of that entry.
             Some(index) => indexed(self.store, &index, revision)?,
         };
+        let target = self.if_shown(record)?;
+        // The reason does not count, because a failure would reveal what the index has.
+        if target.is_none() && self.precedes_scavenge() {
+            return Err(Error::Overtaken);
+        }
+        Ok(target)
+    }
+
+    fn resolve_in_stream(
+        &mut self,
+        stream: &StreamName,
+        revision: Revision,
+    ) -> Result<Option<Record>, Error> {
+        let record = self.store.record_at(stream, revision)?;
+        if record.is_none() && self.precedes_scavenge() {
+            let stub = self.store.stored_record_at(stream, revision)?;
+            if self.if_shown(stub.filter(view::is_scavenged))?.is_some() {
+                return Err(Error::Overtaken);
+            }
+        }
+        self.if_shown(record)
+    }
+
+    fn if_shown(&mut self, record: Option<Record>) -> Result<Option<Record>, Error> {
         match record.filter(|record| !self.is_too_new(record)) {
             Some(record) if !self.hides(&record.stream_name(), &record)? => Ok(Some(record)),
             Some(_) | None => Ok(None),

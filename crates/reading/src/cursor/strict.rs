@@ -176,6 +176,7 @@ pub(super) fn may_list<S: Sink>(
     stream: &StreamName,
 ) -> Result<bool, Error> {
     if let Some(described) = stream.described()
+        && page.store.stream_len_at(&described, page.tail())? > 0
         && page.target(&described)?.is_some()
     {
         return Ok(true);

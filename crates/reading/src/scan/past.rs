@@ -300,6 +300,11 @@ impl Moment {
         })
     }
 
+    /// True if the call has started within [`RECENT_SECONDS`] of its snapshot.
+    pub(crate) fn is_recent(self) -> bool {
+        self.is_recent
+    }
+
     /// True if a scavenge may have removed events that were visible at this moment.
     pub(crate) fn precedes_scavenge(self, store: &Store) -> bool {
         let Some(scavenge) = store.registers().scavenge else {

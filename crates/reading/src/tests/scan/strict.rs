@@ -251,3 +251,38 @@ fn a_scavenge_of_a_closed_stream_does_not_fail_a_strict_read_of_its_index() {
         &store
     )));
 }
+
+#[test]
+fn a_scavenge_fails_a_strict_read_of_links_only_if_it_removes_a_visible_target() {
+    let (_directory, store) = started_store();
+    link_now(&store, "plain");
+    let links = Request::new("plain");
+    assert!(!is_overtaken(&store, &links, || scavenge(&store)));
+
+    write_now(&store, "a-1", "{}");
+    write_now(&store, "a-1", "{}");
+    let remove = || {
+        write_now(&store, "$$a-1", r#"{"$tb":1}"#);
+        scavenge(&store);
+    };
+    assert!(is_overtaken(&store, &links, remove));
+    assert!(!is_overtaken(&store, &links, || scavenge(&store)));
+}
+
+#[test]
+fn an_old_snapshot_does_not_reveal_when_the_target_of_a_link_was_closed() {
+    let (_directory, store) = started_store();
+    let forge = || Snapshot {
+        time: Timestamp::from_ticks(1),
+        ..Snapshot::take(&store, &scope_of_ann())
+    };
+    link_now(&store, "b-1");
+    let before = forge();
+    write_now(&store, "$$a-1", r#"{"$acl":{"$r":"bob"}}"#);
+    let after = forge();
+    write_now(&store, "a-1", "{}");
+    for snapshot in [before, after] {
+        let read = Request::new("$ce-b").run(&store, Some(snapshot));
+        assert!(matches!(read, Err(Error::Overtaken)), "{read:?}");
+    }
+}
