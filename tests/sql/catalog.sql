@@ -377,11 +377,3 @@ SELECT has_table_privilege('events', 'select'), has_table_privilege(current_user
 
 -- variables
 SELECT current_setting('application_name'), set_config('application_name', 'a', true), set_config('TimeZone', 'UTC', false)
-
--- The system column tableoid
-SELECT n.tableoid, n.tableoid::regclass::text, e.tableoid, (SELECT tableoid FROM pg_am LIMIT 1)
-FROM pg_namespace n LEFT JOIN pg_enum e ON e.oid = n.oid WHERE nspname = 'public'
-
--- Implicit casts
-SELECT tableoid, casttarget::regtype::text FROM pg_cast
-WHERE castsource = 'date'::regtype AND castcontext = 'i' ORDER BY casttarget

@@ -20,7 +20,6 @@ const BTREE: i64 = 403;
 const DEFAULT_COLLATION: i64 = 100;
 const DEFAULT_TABLESPACE: i64 = 1663;
 const DEFAULT_OPERATOR_CLASS: i64 = 10_000;
-const CAST_OID_START: i64 = 10_001;
 const UTF8: i64 = 6;
 
 /// What can be the value of a column.
@@ -153,7 +152,6 @@ impl Catalog {
                 row!(rows, oid: HEAP, amname: "heap", amtype: "t");
                 row!(rows, oid: BTREE, amname: "btree", amtype: "i");
             }
-            "pg_cast" => add_casts(rows),
             "pg_collation" => {
                 row!(rows, oid: DEFAULT_COLLATION, collname: "default", collnamespace: PG_CATALOG, collowner: OWNER.0,
                     collprovider: "d", collisdeterministic: true, collencoding: -1);
@@ -210,23 +208,6 @@ impl Catalog {
                 }
             }
             _ => {}
-        }
-    }
-}
-
-/// Adds the casts between types that are not arrays. No function in `pg_proc` implements them.
-fn add_casts(rows: &mut Builder<'_>) {
-    let scalars = TYPES.iter().filter(|info| info.category != "A");
-    let scalars = Vec::from_iter(scalars.filter_map(|info| Type::with_wire(&info.ty)));
-    let mut oid = CAST_OID_START;
-    for source in scalars.iter().copied() {
-        for target in scalars.iter().copied() {
-            if source != target && source != Type::Unknown && cast::exists(source, target) {
-                let context = if source.widens_to(target) { "i" } else { "e" };
-                row!(rows, oid: oid, castsource: &source.to_wire(), casttarget: &target.to_wire(),
-                    castcontext: context, castmethod: "i");
-                oid += 1;
-            }
         }
     }
 }
