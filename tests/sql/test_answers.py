@@ -4,6 +4,7 @@ The files in `answers/` have statements that end with a semicolon at the end of 
 of all values are compared; the order of rows only if the statement has ORDER BY outside of brackets.
 """
 
+import itertools
 import os
 import random
 import re
@@ -78,6 +79,8 @@ def test_statements_have_the_answers_of_postgresql(annals, postgres, path):
         "SELECT DISTINCT a, x.b FROM t x FULL JOIN t y USING (a)",
         "SELECT a, a, a FROM t UNION SELECT a, b, 0.125 FROM t",
         "SELECT a FROM t EXCEPT SELECT a FROM t",
+        "SELECT a::numeric, greatest(a, NULL), CASE WHEN a > 0 THEN a END, ARRAY[a], (ARRAY[a])[1] FROM t",
+        "SELECT a FROM t LEFT JOIN (SELECT b AS a FROM t) u USING (a)",
         "SELECT coalesce(a, a), coalesce(a, b), greatest(a, a), greatest(a, 1e9), nullif(a, 0) FROM t",
         "SELECT CASE WHEN a > 0 THEN a ELSE a END, CASE WHEN a > 0 THEN a ELSE b END FROM t",
         "SELECT (SELECT a FROM t), (SELECT b FROM t WHERE a = x.a ORDER BY a LIMIT 1) FROM t x",
@@ -95,6 +98,77 @@ def test_a_numeric_reports_its_precision_and_scale(annals, postgres, statement):
         return [result.fmod(column) for column in range(result.nfields)]
 
     assert modifiers(annals) == modifiers(postgres)
+
+
+EQUAL_VALUES = {
+    "numbers": [
+        "SELECT 0",
+        "SELECT 0::bigint",
+        "SELECT 0.0000",
+        "SELECT 0::numeric(5, 2)",
+        "SELECT 0::numeric(5, 1)",
+        "SELECT 0::numeric(6, 3)::numeric",
+        "SELECT '-0'::real",
+        "SELECT '-0'::float8",
+        "SELECT 0::float8",
+    ],
+    "sources": [
+        "SELECT 1.0000",
+        "SELECT 1::numeric(5, 1)",
+        "SELECT (SELECT 1::numeric(5, 2))",
+        "SELECT (SELECT 1::numeric(5, 2))::numeric",
+        "SELECT nullif(1::numeric(5, 2), 0)",
+        "SELECT CASE WHEN true THEN 1::numeric(5, 2) END",
+        "SELECT coalesce(1::numeric(5, 2), NULL)",
+        "SELECT (ARRAY[1::numeric(5, 2)])[1]",
+        "VALUES (1::numeric(5, 2)), (NULL)",
+        "SELECT 1::numeric(5, 2) UNION SELECT 2::numeric(5, 2)",
+        "WITH w AS (SELECT 1::numeric(5, 2)) SELECT * FROM w",
+        "SELECT x FROM (SELECT 1::numeric(5, 2) x) a LEFT JOIN (SELECT 1 x) b USING (x)",
+    ],
+    "arrays": ["SELECT ARRAY[1.000]", "SELECT ARRAY[1::numeric(5, 2)]", "SELECT ARRAY[1::numeric(5, 1)]::numeric[]"],
+    "strings": ["SELECT 'a'::text", "SELECT 'a'::varchar", "SELECT 'a'::varchar(3)", "SELECT 'a'::name"],
+}
+
+
+@pytest.mark.parametrize("kind", EQUAL_VALUES)
+@pytest.mark.parametrize("join", ["INNER", "LEFT", "RIGHT", "FULL"])
+def test_a_shared_column_of_a_join_has_the_value_of_the_same_side(annals, postgres, join, kind):
+    for left, right in itertools.product(EQUAL_VALUES[kind], repeat=2):
+        for written in f"{join} JOIN ({right}) b(x) USING (x)", f"NATURAL {join} JOIN ({right}) b(x)":
+            statement = f"SELECT x FROM ({left}) a(x) {written}"
+            assert oracle.ask(annals, statement, False) == oracle.ask(postgres, statement, False), statement
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "SELECT 1.25::numeric(5, 2) UNION ALL SELECT $1",
+        "SELECT $1 UNION SELECT 2",
+        "SELECT 1 INTERSECT (SELECT $1 LIMIT 1)",
+        "SELECT 2::bigint EXCEPT SELECT $1 FROM pi() GROUP BY pi",
+        "SELECT true UNION SELECT false UNION SELECT $1",
+        "SELECT $1 UNION SELECT $1",
+        "SELECT $1 UNION SELECT $1::int",
+        "SELECT $1 UNION SELECT $1 UNION SELECT 1",
+        "SELECT 1 UNION SELECT DISTINCT $1",
+        "SELECT 1 UNION SELECT * FROM (SELECT $1) t",
+        "WITH RECURSIVE r(n) AS (SELECT 0 UNION SELECT $1 FROM r) SELECT n FROM r",
+        "SELECT $1",
+        "SELECT $1, count(*) FROM pi() ORDER BY 1",
+    ],
+)
+def test_a_parameter_in_a_select_list_gets_its_type_from_a_set_operation(annals, postgres, statement):
+    def outcome(connection):
+        prepared = connection.pgconn.prepare(b"", statement.encode())
+        if prepared.error_message:
+            return prepared.error_field(ord("C"))
+        described = connection.pgconn.describe_prepared(b"")
+        result = connection.pgconn.exec_prepared(b"", [b"1"])
+        values = sorted(result.get_value(row, 0) for row in range(result.ntuples))
+        return described.param_type(0), described.ftype(0), result.status, values
+
+    assert outcome(annals) == outcome(postgres)
 
 
 def test_there_are_enough_statements():

@@ -95,6 +95,23 @@ def test_what_describes_the_server_has_rows_and_the_columns_of_postgresql(name, 
     assert columns == answer(postgres, BROWSING[name])[0]
 
 
+@pytest.mark.parametrize(
+    ("statement", "sqlstate"),
+    [
+        ("SELECT castcontext FROM pg_cast", "42P01"),
+        ("SELECT a.tableoid FROM pg_am a", "42703"),
+        ("SELECT (SELECT tableoid FROM pg_tables LIMIT 1) FROM pg_am", "0A000"),
+        ("SELECT (SELECT xmin FROM pg_am LIMIT 1) FROM (SELECT 1 xmin) x", "0A000"),
+        ("SELECT tableoid FROM pg_am, (SELECT 1 tableoid) x", "0A000"),
+        ("SELECT oid AS tableoid FROM pg_am GROUP BY tableoid", "0A000"),
+    ],
+)
+def test_what_the_catalog_lacks_is_an_error(ours, statement, sqlstate):
+    with pytest.raises(psycopg.Error) as failure:
+        ours.execute(statement)
+    assert failure.value.sqlstate == sqlstate
+
+
 def test_a_parameter_can_be_the_name_of_a_table(ours, postgres):
     for connection in ours, postgres:
         connection.execute("PREPARE declared (regclass) AS SELECT relname FROM pg_class WHERE oid = $1")

@@ -145,3 +145,8 @@ SELECT k, (SELECT count(*) FROM (VALUES (1, '1'), (3, 'x')) u(j, s) WHERE j = k 
 SELECT k, (SELECT count(*) FROM (VALUES (1, 1), (3, 0), (4, 0)) u(j, d) WHERE j < k AND 2 / d = k) FROM (VALUES (1), (2)) t(k);
 SELECT * FROM (SELECT g FROM generate_series(1, 0) g) e JOIN (VALUES ('1'), ('x'), ('y'), ('z'), ('w')) u(s) ON s::int = g;
 SELECT * FROM (VALUES (1, '1'), (2, '5'), (3, NULL)) u(j, s) FULL JOIN (VALUES (1), (1), (2), (NULL)) t(k) ON s::int = k;
+
+-- The digits of an outer column, or of the previous iteration, decide which side gives USING its value
+SELECT j.x FROM (SELECT 1::numeric(5, 2) y) t, LATERAL (SELECT x FROM (SELECT y x) a JOIN (SELECT 1.000 x) b USING (x)) j;
+WITH RECURSIVE r(x, s) AS (SELECT 1::numeric(5, 2), '' UNION SELECT r.x, x::text FROM r JOIN (SELECT 1.000 x) b USING (x)) SELECT * FROM r;
+SELECT x FROM (SELECT 1::numeric(5, 2) x) a JOIN (SELECT 1::numeric(5, 1) x) b USING (x) JOIN (SELECT 1.000 x) c USING (x);

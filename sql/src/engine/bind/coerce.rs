@@ -130,6 +130,12 @@ fn undefined_cast(source: Type, target: Type) -> Error {
     }
 }
 
+/// Returns a cast of an expression to its own type.
+fn relabeled(expr: Expr) -> Expr {
+    let ty = expr.ty;
+    Expr::new(Op::Cast(Modifier::None), vec![expr], ty)
+}
+
 /// Values that are all untyped become text.
 fn or_text(ty: Type) -> Type {
     if ty == Type::Unknown { Type::Text } else { ty }
@@ -139,6 +145,7 @@ impl Binder<'_> {
     /// Converts an expression, as an explicit cast does.
     pub(super) fn cast(&mut self, mut expr: Expr, target: Type) -> Result<Expr> {
         self.use_type(target)?;
+        self.infer_result_column(&expr, target)?;
         let is_widened = keeps_values(expr.ty, target);
         match &expr.op {
             _ if expr.ty == target => return Ok(expr),
@@ -168,6 +175,17 @@ impl Binder<'_> {
         }
         *inferred = ty;
         Ok(parameter(index, ty))
+    }
+
+    /// Gives a parameter in a select list the type that is needed of its column. The plan keeps the
+    /// untyped parameter, but never runs: each execution binds the statement again, with all types.
+    pub(super) fn infer_result_column(&mut self, column: &Expr, ty: Type) -> Result<()> {
+        if let (Op::Column(id), Type::Unknown) = (&column.op, column.ty)
+            && let Some(index) = self.untyped_parameters.get(id).copied()
+        {
+            self.infer_parameter(index, ty)?;
+        }
+        Ok(())
     }
 
     /// Converts an expression implicitly, for a place that needs this type.
@@ -214,7 +232,25 @@ impl Binder<'_> {
     /// Converts expressions to their common type.
     pub(super) fn unify(&mut self, construct: &str, exprs: Vec<Expr>) -> Result<(Vec<Expr>, Type)> {
         let ty = common_type(construct, exprs.iter().map(|expr| expr.ty))?;
-        Ok((self.cast_all(exprs, ty)?, ty))
+        let mut exprs = self.cast_all(exprs, ty)?;
+
+        // As in PostgreSQL, the values have no common digits if one of them is a NULL literal.
+        if exprs.iter().any(|expr| self.digits.may_have(expr)) {
+            let is_null = |expr: &&mut Expr| matches!(expr.op, Op::Constant(Value::Null));
+            for null in exprs.iter_mut().filter(is_null) {
+                *null = relabeled(Expr::null(ty));
+            }
+        }
+        Ok((exprs, ty))
+    }
+
+    /// Converts a `numeric(precision, scale)` to a plain `numeric`.
+    pub(super) fn without_digits(&self, expr: Expr) -> Expr {
+        if self.digits.may_have(&expr) {
+            relabeled(expr)
+        } else {
+            expr
+        }
     }
 
     /// Converts the elements of an `IN` list of several constants to their common type with the value.

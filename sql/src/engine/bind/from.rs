@@ -277,14 +277,22 @@ impl Binder<'_> {
         Ok(self.within(scope.clone(), bind)?.conjuncts())
     }
 
-    /// Returns the value of a column that both sides of a join have.
+    /// Returns the value of a column that both sides of a join have. Equal values can differ, as 1
+    /// and 1.0 do. An inner join prefers a side that already has the common type and digits.
     fn merged_column(&mut self, pair: [Expr; 2], kind: JoinKind) -> Result<Expr> {
+        let [left, right] = pair.each_ref().map(|side| (side.ty, self.digits.of(side)));
         let (mut pair, ty) = self.unify("JOIN/USING", pair.into())?;
-        Ok(match kind {
+        let common = if left == right { left } else { (ty, None) };
+        let value = match kind {
+            JoinKind::Inner if left != common && right == common => pair.remove(1),
             JoinKind::Inner | JoinKind::Left => pair.remove(0),
             JoinKind::Right => pair.remove(1),
             JoinKind::Full => Expr::new(Op::Coalesce, pair, ty),
-        })
+        };
+        if left == right {
+            return Ok(value);
+        }
+        Ok(self.without_digits(value))
     }
 
     fn join_plans(
@@ -355,6 +363,12 @@ impl Binder<'_> {
 
     fn factor(&mut self, factor: &TableFactor, earlier: &Scope) -> Result<Source> {
         self.count_relation()?;
+        let source = self.factor_source(factor, earlier)?;
+        self.digits.add(&self.steps, &source.plan);
+        Ok(source)
+    }
+
+    fn factor_source(&mut self, factor: &TableFactor, earlier: &Scope) -> Result<Source> {
         match factor {
             TableFactor::Table {
                 name,
@@ -510,7 +524,7 @@ impl Binder<'_> {
         let (columns, fields) = self.define_all(&table.columns);
         let plan = self.scan(Arc::clone(&table), columns, as_of)?;
         let mut source = source(plan, fields, &table.name, alias, false)?;
-        source.scope.tables[0].oid = table.catalog_oid();
+        source.scope.tables[0].is_of_catalog = table.is_of_catalog();
         if alias.is_none() {
             source.scope.tables[0].schema = Some(schema_of(path, &table));
         }

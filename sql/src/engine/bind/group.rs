@@ -11,7 +11,7 @@ use super::coerce::keeps_values;
 use super::expr::{Special, forbid};
 use super::literal::is_relabeling;
 use super::results::result_column;
-use super::{Binder, Field, name_of, scope, syntax_error, unsupported, without_brackets};
+use super::{Binder, Field, name_of, syntax_error, unsupported, without_brackets};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::parse::too_complex;
 use crate::engine::plan::{ColumnId, ColumnSet, Comparison, Expr, JoinKind, Node, Op, Plan};
@@ -337,7 +337,7 @@ impl Binder<'_> {
         else {
             return Ok(false);
         };
-        Ok(scope::find(&scope.fields, &name_of(name)?)?.is_some())
+        Ok(scope.column(&name_of(name)?)?.is_some())
     }
 
     /// Adds the aggregation to a plan, and rewrites the expressions above it to use its columns.

@@ -166,7 +166,7 @@ impl Binder<'_> {
         let ty = cast_result(expr.ty, ty);
         let converted = self.cast(expr, ty)?;
         Ok(if modifier == Modifier::None {
-            converted
+            self.without_digits(converted)
         } else {
             Expr::new(Op::Cast(modifier), vec![converted], ty)
         })

@@ -25,6 +25,7 @@ mod subquery;
 mod window;
 mod with;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use sqlparser::ast;
@@ -35,7 +36,7 @@ use super::Settings;
 use super::catalog::Catalog;
 use super::error::{Error, Result, code, excerpt};
 use super::parse::{keywords, too_complex};
-use super::plan::{ColumnId, Expr, Plan, Program, Step};
+use super::plan::{ColumnId, Expr, KnownDigits, Op, Plan, Program, Step};
 use super::tables::{Definition, StateUses};
 use super::types::Type;
 use super::types::system::truncate_name;
@@ -105,6 +106,10 @@ pub(crate) struct Binder<'a> {
     pub(crate) uses_log: bool,
 
     columns: Vec<(String, Type)>,
+    /// The digits of the columns of the `FROM` items that have been bound.
+    digits: KnownDigits,
+    /// The result columns that are a parameter without a type, with the index of that parameter.
+    untyped_parameters: HashMap<ColumnId, usize>,
     steps: Vec<Step>,
     /// The names of the enclosing queries, the innermost last.
     scopes: Vec<Scope>,
@@ -133,6 +138,8 @@ impl<'a> Binder<'a> {
             catalog: Arc::new(Catalog::without_tables(&settings.user)),
             uses_log: false,
             columns: Vec::new(),
+            digits: KnownDigits::default(),
+            untyped_parameters: HashMap::new(),
             steps: Vec::new(),
             scopes: Vec::new(),
             named_queries: Vec::new(),
@@ -188,6 +195,9 @@ impl<'a> Binder<'a> {
         definitions: &mut Vec<(ColumnId, Expr)>,
     ) -> Expr {
         let (id, column) = self.define(name, expr.ty);
+        if let (Op::Parameter(index), Type::Unknown) = (&expr.op, expr.ty) {
+            self.untyped_parameters.insert(id, *index);
+        }
         definitions.push((id, expr));
         column
     }

@@ -3,7 +3,6 @@
 use sqlparser::ast::{self, SetExpr};
 
 use super::call::direction;
-use super::coerce::common_type;
 use super::expr::{Special, forbid};
 use super::results::result_column;
 use super::scope::Scope;
@@ -148,21 +147,22 @@ fn fetch_count(clause: &ast::Fetch) -> Result<Count<'_>> {
 }
 
 impl Binder<'_> {
-    /// Binds a query. Its untyped literals become text.
+    /// Binds a query. Its untyped literals and parameters become text.
     pub(super) fn typed_query(&mut self, query: &ast::Query) -> Result<Relation> {
         let relation = self.query(query)?;
-        Ok(self.untyped_as_text(relation))
+        self.untyped_as_text(relation)
     }
 
-    pub(super) fn untyped_as_text(&mut self, mut relation: Relation) -> Relation {
+    pub(super) fn untyped_as_text(&mut self, mut relation: Relation) -> Result<Relation> {
         let columns = relation.columns();
         for (field, id) in relation.fields.iter_mut().zip(columns) {
             if field.expr.ty == Type::Unknown {
+                self.infer_result_column(&field.expr, Type::Text)?;
                 field.expr.ty = Type::Text;
                 self.columns[id].1 = Type::Text;
             }
         }
-        relation
+        Ok(relation)
     }
 
     fn query(&mut self, query: &ast::Query) -> Result<Relation> {
@@ -277,9 +277,10 @@ impl Binder<'_> {
         // Each column gets the common type of its values.
         let mut columns = Vec::new();
         for index in 0..width {
-            let ty = common_type("VALUES", rows.iter().map(|row| row[index].ty))?;
-            for row in &mut rows {
-                row[index] = self.cast(row[index].clone(), ty)?;
+            let written = rows.iter().map(|row| row[index].clone()).collect();
+            let (converted, ty) = self.unify("VALUES", written)?;
+            for (row, value) in rows.iter_mut().zip(converted) {
+                row[index] = value;
             }
             columns.push((format!("column{}", index + 1), ty));
         }

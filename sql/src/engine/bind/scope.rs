@@ -4,9 +4,11 @@ use sqlparser::ast;
 
 use super::{Binder, Field, full_name_of};
 use crate::engine::error::{Error, Result, code};
-use crate::engine::plan::{Expr, JoinKind, Op};
-use crate::engine::types::Value;
-use crate::engine::types::system::{OID, truncate_name};
+use crate::engine::plan::{Expr, JoinKind};
+use crate::engine::types::system::truncate_name;
+
+/// The hidden columns that each table has in PostgreSQL.
+const SYSTEM_COLUMNS: [&str; 6] = ["tableoid", "ctid", "xmin", "xmax", "cmin", "cmax"];
 
 /// The names that a `FROM` clause introduces.
 #[derive(Clone, Debug, Default)]
@@ -28,8 +30,7 @@ pub(crate) struct ScopeTable {
     pub(crate) is_scalar: bool,
     /// True if an outer join may replace its row by NULL.
     pub(crate) is_padded: bool,
-    /// Set for a table of the catalog, which has the system column `tableoid`.
-    pub(crate) oid: Option<i64>,
+    pub(crate) is_of_catalog: bool,
 }
 
 /// Returns the error for the name of a projection whose first 63 bytes are also an alias or a `WITH` query.
@@ -41,17 +42,6 @@ pub(super) fn ambiguous_long_name(name: &str) -> Error {
 }
 
 impl ScopeTable {
-    /// Returns a column that `*` does not include.
-    fn system_column(&self, name: &str) -> Option<Expr> {
-        if name != "tableoid" {
-            return None;
-        }
-        let oid = Expr::constant(Value::Int(self.oid?), OID);
-        // The first column is NULL only where an outer join has found no row.
-        let is_missing = Expr::test(Op::IsNull, vec![self.fields[0].expr.clone()]);
-        Some(oid.only_if(&is_missing.negated_if(true)))
-    }
-
     /// An alias has been truncated, but the name of a projection has not.
     fn has_name(&self, written: &str) -> bool {
         match self.schema {
@@ -78,7 +68,7 @@ impl Scope {
             fields: fields.clone(),
             is_scalar,
             is_padded: false,
-            oid: None,
+            is_of_catalog: false,
         };
         Scope {
             fields,
@@ -87,13 +77,16 @@ impl Scope {
         }
     }
 
-    /// Finds a column by a name without a table.
-    fn column(&self, name: &str) -> Result<Option<Expr>> {
-        if let Some(index) = find(&self.fields, name)? {
-            return Ok(Some(self.fields[index].expr.clone()));
+    /// Finds a column by a name without a table. A name that PostgreSQL may take for a system column
+    /// of the catalog is rejected, because it would find another column here.
+    pub(crate) fn column(&self, name: &str) -> Result<Option<&Field>> {
+        let hides = |table: &ScopeTable| {
+            table.is_of_catalog && table.fields.iter().all(|field| field.name != name)
+        };
+        if SYSTEM_COLUMNS.contains(&name) && self.tables.iter().any(hides) {
+            return Err(Error::unsupported(format!("the system column {name}")));
         }
-        let tables = self.tables.iter();
-        only_match(tables.filter_map(|table| table.system_column(name)), name)
+        Ok(find(&self.fields, name)?.map(|index| &self.fields[index]))
     }
 
     /// Returns the names of two joined items.
@@ -121,11 +114,7 @@ impl Scope {
 
 /// Returns the index of the only field with a name.
 pub(crate) fn find(fields: &[Field], name: &str) -> Result<Option<usize>> {
-    let matching = (0..fields.len()).filter(|index| fields[*index].name == name);
-    only_match(matching, name)
-}
-
-fn only_match<T>(mut matching: impl Iterator<Item = T>, name: &str) -> Result<Option<T>> {
+    let mut matching = (0..fields.len()).filter(|index| fields[*index].name == name);
     let first = matching.next();
     if matching.next().is_some() {
         return Err(Error::new(
@@ -205,15 +194,14 @@ impl Binder<'_> {
         let (name, qualifier) = path.split_last().expect("a name has a part");
         let name = truncate_name(name);
         if !qualifier.is_empty() {
-            let table = self.scope_table(qualifier)?;
-            let field = find(&table.fields, name)?.map(|index| table.fields[index].expr.clone());
-            let found = field.or_else(|| table.system_column(name));
-            return found.ok_or_else(|| undefined_column(&path.join(".")));
+            let fields = &self.scope_table(qualifier)?.fields;
+            let index = find(fields, name)?.ok_or_else(|| undefined_column(&path.join(".")))?;
+            return Ok(fields[index].expr.clone());
         }
 
         for scope in self.scopes.iter().rev() {
-            if let Some(expr) = scope.column(name)? {
-                return Ok(expr);
+            if let Some(field) = scope.column(name)? {
+                return Ok(field.expr.clone());
             }
         }
         match self.scope_table(&path) {

@@ -10,7 +10,7 @@ use super::{
     Binder, COLUMNS_MAX, Field, Relation, name_of, path_of, read_only, syntax_error, unsupported,
 };
 use crate::engine::error::{Error, Result, code};
-use crate::engine::plan::{Expr, Node, Plan};
+use crate::engine::plan::{Expr, Node, Op, Plan};
 
 /// The clauses of a `SELECT` that PostgreSQL has.
 struct Syntax<'q> {
@@ -278,9 +278,9 @@ impl Binder<'_> {
             }
         }
 
-        // A literal may stay untyped, so that `UNION` can give it the type of the other side.
+        // A literal or a parameter may stay untyped, so that `UNION` can give it the type of the other side.
         for field in &mut fields {
-            if field.expr.as_constant().is_none() {
+            if !matches!(field.expr.op, Op::Constant(_) | Op::Parameter(_)) {
                 field.expr = self.typed(field.expr.clone())?;
             }
         }

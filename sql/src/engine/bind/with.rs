@@ -145,7 +145,7 @@ impl Binder<'_> {
     ) -> Result<Relation> {
         // The first term decides the types.
         let first = self.body(first, &[])?;
-        let mut first = self.untyped_as_text(first);
+        let mut first = self.untyped_as_text(first)?;
         let name = rename(&mut first.fields, alias)?;
 
         // Within the second term, the name stands for the rows of the previous iteration.
@@ -153,8 +153,9 @@ impl Binder<'_> {
         let step = Step {
             kind: unused,
             plan: Plan::unit(),
-            outputs: Vec::new(),
+            outputs: first.columns(),
         };
+        self.digits.add(&self.steps, &first.plan);
         let work_table = self.add_named_step(name, names_and_types(&first.fields), step);
         let repeated = self.body(repeated, &[])?;
         self.named_queries.pop();

@@ -1,13 +1,13 @@
 //! Finds the columns whose values all come from casts to the same `numeric(precision, scale)`.
 //!
 //! A client such as DuckDB reads a `numeric` exactly only if it knows these digits. Otherwise it
-//! rounds the values to floating-point numbers.
+//! rounds the values to floating-point numbers. The digits also decide which side gives `USING` its value.
 
 use std::collections::HashMap;
 
 use super::{ColumnId, Expr, Modifier, Node, Op, Plan, Program, Step};
 use crate::engine::functions::aggregate::Fold;
-use crate::engine::types::Value;
+use crate::engine::types::{Type, Value};
 
 /// A precision and a scale.
 pub(crate) type Digits = (i64, i64);
@@ -15,24 +15,37 @@ pub(crate) type Digits = (i64, i64);
 impl Program {
     /// Returns the digits of the columns for which they are known.
     pub(crate) fn digits(&self) -> HashMap<ColumnId, Digits> {
-        let mut search = Search {
-            steps: &self.steps,
-            known: HashMap::new(),
-        };
-        for step in &self.steps {
-            search.visit(&step.plan);
-        }
-        search.visit(&self.query);
-        search.known
+        let mut digits = KnownDigits::default();
+        digits.add(&self.steps, &self.query);
+        digits.known
     }
 }
 
-struct Search<'a> {
-    steps: &'a [Step],
+/// The digits of the columns of some plans.
+#[derive(Default)]
+pub(crate) struct KnownDigits {
+    /// The result columns of each step.
+    outputs: Vec<Vec<ColumnId>>,
     known: HashMap<ColumnId, Digits>,
 }
 
-impl Search<'_> {
+impl KnownDigits {
+    /// Adds the columns of a plan, and of the steps that it may use.
+    pub(crate) fn add(&mut self, steps: &[Step], plan: &Plan) {
+        self.outputs = steps.iter().map(|step| step.outputs.clone()).collect();
+        for step in steps {
+            self.visit(&step.plan);
+        }
+        self.visit(plan);
+    }
+
+    /// True if an expression has digits, or may get them from a subquery that has not been added.
+    pub(crate) fn may_have(&self, expr: &Expr) -> bool {
+        let is_subquery = |part: &Expr| matches!(part.op, Op::Step(_) | Op::Correlated(_));
+        expr.ty.innermost() == Type::Numeric
+            && (self.of(expr).is_some() || expr.walk().any(is_subquery))
+    }
+
     fn visit(&mut self, plan: &Plan) {
         for input in &plan.inputs {
             self.visit(input);
@@ -53,7 +66,7 @@ impl Search<'_> {
                 }
             }
             Node::Stored { step, columns } => {
-                self.unite(columns, std::slice::from_ref(&self.steps[*step].outputs));
+                self.unite(columns, &[self.outputs[*step].clone()]);
             }
             Node::Union { columns, sources }
             | Node::Recursive {
@@ -82,12 +95,13 @@ impl Search<'_> {
         }
     }
 
-    fn of(&self, expr: &Expr) -> Option<Digits> {
+    pub(crate) fn of(&self, expr: &Expr) -> Option<Digits> {
         match &expr.op {
             Op::Cast(Modifier::Digits { precision, scale }) => Some((*precision, *scale)),
             Op::Column(id) => self.known.get(id).copied(),
-            Op::Step(step) => self.known.get(&self.steps[*step].outputs[0]).copied(),
-            Op::Coalesce | Op::Extreme(_) => self.of_any(expr.args.iter()),
+            Op::Step(step) => self.known.get(&self.outputs.get(*step)?[0]).copied(),
+            Op::Coalesce | Op::Extreme(_) | Op::Array => self.of_any(expr.args.iter()),
+            Op::Subscript | Op::Slice => self.of(&expr.args[0]),
             Op::Case => self.of_any(expr.args.chunks(2).filter_map(<[Expr]>::last)),
             // The value of a scalar subquery.
             Op::Aggregate(call) if matches!(call.fold, Fold::Only | Fold::First) => {

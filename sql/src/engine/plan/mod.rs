@@ -18,7 +18,7 @@ mod tags;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-pub(crate) use self::digits::Digits;
+pub(crate) use self::digits::{Digits, KnownDigits};
 pub(crate) use self::evaluate::Row;
 pub(crate) use self::explain::Explainer;
 pub(crate) use self::expr::{Comparison, Correlated, Expr, Modifier, Op, WindowUse};
@@ -74,7 +74,7 @@ pub(crate) enum StepKind {
     /// A `WITH` query, for [`Node::Stored`], with the number of its uses. With one use it is inlined.
     Table { uses: usize },
     /// The rows of the previous iteration of a [`Node::Recursive`]. It has no plan of its own, and its
-    /// outputs are those of that operator.
+    /// outputs are those of that operator, or of the first term while the second is bound.
     WorkTable { uses: usize },
 }
 

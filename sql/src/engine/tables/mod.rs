@@ -96,14 +96,6 @@ impl Definition {
         matches!(self.kind, Kind::Catalog(_))
     }
 
-    /// Returns the OID of a table of the catalog.
-    pub(crate) fn catalog_oid(&self) -> Option<i64> {
-        match self.kind {
-            Kind::Catalog(oid) => Some(oid),
-            _ => None,
-        }
-    }
-
     /// Returns the column that identifies a row.
     pub(crate) fn primary_key(&self) -> &str {
         &self.columns[0].0
