@@ -140,6 +140,16 @@ def test_a_join_looks_up_streams_by_name(single, db):
     assert rows_received(db, statement) == 2
 
 
+@pytest.mark.parametrize("count", [30, 300], ids=["in one page", "in more than a page"])
+def test_a_join_finds_many_streams_by_name(single, db, count):
+    client = single.client()
+    for number in range(count):
+        append(client, f"crate{count}-{number * 2}", {})
+    statement = f"SELECT n FROM generate_series(0, 39) n JOIN streams ON stream = 'crate{count}-' || n ORDER BY 1"
+    assert rows(db, statement) == [(number,) for number in range(0, 40, 2)]
+    assert rows_received(db, statement) == 20
+
+
 def test_states_joined_with_their_events_read_only_those_streams(db):
     [(states,)] = rows(db, "SELECT count(*) FROM flights WHERE gate = 'A1'")
     [(events,)] = rows(db, "SELECT count(*) FROM flights JOIN events ON stream = partition WHERE gate = 'A1'")

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use annals_proto::annals::v1::SearchRequest;
+use annals_client::{Client, ErrorCode};
 use annals_proto::annals::v1::search_reply::Match;
-use futures::{StreamExt, stream};
+use annals_proto::annals::v1::{ScanSnapshot, SearchRequest};
+use futures::{StreamExt, TryStreamExt, stream};
 
 use super::predicate::{Predicate, Test};
 use super::{Definition, Kind, Page, Pages, Pushed, Snapshot, bigint, owned_columns, timestamp};
@@ -24,6 +25,8 @@ const CATEGORY: usize = 1;
 const PAGE_ROWS: u32 = 1000;
 /// Each name needs a request of its own.
 const NAMES_MAX: usize = 200;
+/// Far below the number of concurrent requests that a node accepts on one connection.
+const SEARCHES_AT_ONCE: usize = 16;
 
 pub(super) fn definition() -> Definition {
     Definition {
@@ -64,7 +67,8 @@ impl StreamScan {
     }
 
     fn may_have(&self, name: &str) -> bool {
-        !name.starts_with('$') && self.names.as_ref().is_none_or(|names| names.contains(name))
+        let is_valid = !name.is_empty() && !name.starts_with('$');
+        is_valid && self.names.as_ref().is_none_or(|names| names.contains(name))
     }
 
     pub(super) fn describe(&self) -> &'static str {
@@ -75,58 +79,76 @@ impl StreamScan {
     }
 
     pub(super) fn read(self, snapshot: &Snapshot, indexes: Vec<usize>) -> Pages {
-        if let Some(names) = self.names {
-            return look_up(snapshot, names, indexes);
-        }
-
         // Such a prefix would find system streams, which are not in this table.
         if self.prefix.starts_with('$') {
             return stream::empty().boxed();
         }
-        let events = snapshot.client().events();
-        let first = SearchRequest {
-            prefix: self.prefix,
-            limit: PAGE_ROWS,
-            snapshot: Some(snapshot.fixed),
-            ..SearchRequest::default()
+        let client = snapshot.client();
+        let fixed = snapshot.fixed;
+        let all = list(&client, fixed, self.prefix, indexes.clone());
+        let Some(names) = self.names else {
+            return all;
         };
-        let pages = stream::try_unfold(
-            (events, Some(first), indexes),
-            |(events, request, indexes)| async move {
-                let Some(request) = request else {
-                    return Ok::<_, Error>(None);
-                };
-                let reply = events.search(&request).await?;
-                let next = reply.next.map(|after| SearchRequest { after, ..request });
-                Ok(Some((
-                    page(&reply.matches, &indexes),
-                    (events, next, indexes),
-                )))
-            },
-        );
-        pages.boxed()
+        let pages = async move {
+            match look_up(&client, fixed, names).await {
+                Ok(matches) => stream::iter([Ok(page(&matches, &indexes))]).boxed(),
+                // A search times out if it passes too many deleted or unreadable streams.
+                Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => all,
+                Err(error) => stream::iter([Err(Error::from(error))]).boxed(),
+            }
+        };
+        stream::once(pages).flatten().boxed()
     }
 }
 
-/// Returns the streams with these names. Each is the first of those that have its name as a prefix.
-fn look_up(snapshot: &Snapshot, names: BTreeSet<String>, indexes: Vec<usize>) -> Pages {
-    let events = snapshot.client().events();
-    let fixed = snapshot.fixed;
-    let found = async move {
-        let mut matches = Vec::new();
-        for prefix in names {
-            let request = SearchRequest {
-                prefix,
-                limit: 1,
-                snapshot: Some(fixed),
-                ..SearchRequest::default()
-            };
-            let first = events.search(&request).await?.matches.into_iter();
-            matches.extend(first.filter(|found| found.name == request.prefix));
-        }
-        Ok(page(&matches, &indexes))
+/// Returns the streams with a prefix. Nothing is requested until the first page is needed.
+fn list(client: &Client, fixed: ScanSnapshot, prefix: String, indexes: Vec<usize>) -> Pages {
+    let first = SearchRequest {
+        prefix,
+        limit: PAGE_ROWS,
+        snapshot: Some(fixed),
+        ..SearchRequest::default()
     };
-    stream::once(found).boxed()
+    let pages = stream::try_unfold(
+        (client.events(), Some(first), indexes),
+        |(events, request, indexes)| async move {
+            let Some(request) = request else {
+                return Ok::<_, Error>(None);
+            };
+            let reply = events.search(&request).await?;
+            let next = reply.next.map(|after| SearchRequest { after, ..request });
+            Ok(Some((
+                page(&reply.matches, &indexes),
+                (events, next, indexes),
+            )))
+        },
+    );
+    pages.boxed()
+}
+
+/// Returns the streams with these names. Each is the first of those that have its name as a prefix.
+async fn look_up(
+    client: &Client,
+    fixed: ScanSnapshot,
+    names: BTreeSet<String>,
+) -> Result<Vec<Match>, annals_client::Error> {
+    let search = |prefix: String| {
+        let events = client.events();
+        let request = SearchRequest {
+            prefix,
+            limit: 1,
+            snapshot: Some(fixed),
+            ..SearchRequest::default()
+        };
+        async move {
+            let mut matches = events.search(&request).await?.matches;
+            matches.retain(|found| found.name == request.prefix);
+            Ok::<_, annals_client::Error>(matches)
+        }
+    };
+    let searches: Vec<_> = names.into_iter().map(search).collect();
+    let replies = stream::iter(searches).buffered(SEARCHES_AT_ONCE);
+    replies.try_concat().await
 }
 
 fn page(matches: &[Match], indexes: &[usize]) -> Page {
