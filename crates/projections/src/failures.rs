@@ -35,6 +35,8 @@ pub(crate) enum Disposal {
     Stopped,
     /// It is left out, as the script or an operator has requested.
     Skipped,
+    /// It was left out earlier, perhaps by another script. An erasure records that again, as it redacts the first record.
+    SkippedEarlier,
     /// It is left out, because it is to blame for its failure.
     Rejected,
 }
@@ -49,6 +51,9 @@ pub(crate) struct DeadLetter {
     pub(crate) rejected: bool,
     #[serde(default)]
     pub(crate) skipped: bool,
+    /// True for [`Disposal::SkippedEarlier`].
+    #[serde(default)]
+    pub(crate) repeated: bool,
     #[serde(default)]
     pub(crate) reason: String,
 }
@@ -61,6 +66,8 @@ impl DeadLetter {
     pub(crate) fn disposal(&self) -> Disposal {
         if self.rejected {
             Disposal::Rejected
+        } else if self.repeated {
+            Disposal::SkippedEarlier
         } else if self.skipped {
             Disposal::Skipped
         } else {
@@ -150,10 +157,16 @@ pub(crate) fn dead_letter(
     disposal: Disposal,
 ) -> Option<(OwnStream, Event)> {
     let is_rejected = disposal == Disposal::Rejected;
-    let is_skipped = disposal == Disposal::Skipped;
+    let is_repeated = disposal == Disposal::SkippedEarlier;
+    let is_skipped = is_repeated || disposal == Disposal::Skipped;
+    let repeated = if is_repeated {
+        r#""repeated":true,"#
+    } else {
+        ""
+    };
     let lineage = Lineage::of(event);
     let metadata = format!(
-        r#"{{"partition":{},"position":{},"reason":{},"rejected":{is_rejected},"skipped":{is_skipped},"{DEAD_LETTER}":true,{}}}"#,
+        r#"{{"partition":{},"position":{},"reason":{},"rejected":{is_rejected},"skipped":{is_skipped},{repeated}"{DEAD_LETTER}":true,{}}}"#,
         serde_json::Value::from(partition),
         event.position,
         serde_json::Value::from(reason.as_str()),

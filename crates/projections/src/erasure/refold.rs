@@ -397,7 +397,7 @@ impl<'p> Refolder<'p> {
             event,
             None,
             &Reason::new(failures::REASON_ERASED),
-            Disposal::Skipped,
+            Disposal::SkippedEarlier,
         ));
     }
 

@@ -61,8 +61,7 @@ pub(super) fn periods(first: &Projection, facts: Vec<Fact>) -> Vec<Period> {
     let mut rewritten = BTreeSet::new();
     for fact in facts {
         match fact {
-            // An erasure writes such a letter in place of one that may be from any earlier period.
-            Fact::Failure(letter) if letter.skipped && letter.partition.is_none() => {
+            Fact::Failure(letter) if letter.disposal() == Disposal::SkippedEarlier => {
                 rewritten.insert(Position::new(letter.position));
             }
             Fact::Entry(entry) => walk.add_entry(*entry),
@@ -184,6 +183,7 @@ mod tests {
             position,
             rejected: false,
             skipped,
+            repeated: false,
             reason: String::new(),
         })
     }
@@ -235,6 +235,7 @@ mod tests {
             position: 4,
             rejected: false,
             skipped: true,
+            repeated: true,
             reason: String::new(),
         });
         let periods = walk(vec![entry(1, 10, 0), rewritten, entry(2, 20, 0)]);
@@ -242,6 +243,20 @@ mod tests {
         for period in periods {
             assert_eq!(period.left_out, [Position::new(4)].into());
         }
+    }
+
+    #[test]
+    fn another_skip_without_a_partition_applies_only_to_its_own_script() {
+        let skip = Fact::Failure(DeadLetter {
+            partition: None,
+            position: 4,
+            rejected: false,
+            skipped: true,
+            repeated: false,
+            reason: crate::failures::REASON_ERASED.to_owned(),
+        });
+        let periods = walk(vec![entry(1, 10, 0), skip]);
+        assert!(periods[0].left_out.is_empty());
     }
 
     #[test]
