@@ -422,11 +422,14 @@ impl<'a, S: Sink> Page<'a, S> {
             return Ok(true);
         };
 
-        // A link can name a stream without events, which the admission of an old snapshot does not cover. To
-        // compare its permission would reveal when it was closed.
+        // The admission of an old snapshot does not cover streams without events. To compare the permission on one
+        // would reveal when it was closed, and the link leads to nothing anyway.
         let is_old = |past: &Past| !past.moment.is_recent();
-        if self.past.as_ref().is_some_and(is_old) && !self.scope().includes(self.store, &stream)? {
-            return Err(Error::Overtaken);
+        if self.past.as_ref().is_some_and(is_old)
+            && !self.scope().includes(self.store, &stream)?
+            && self.store.stream_len_at(&stream, self.tail())? == 0
+        {
+            return Ok(false);
         }
         Ok(self.target(&stream)?.is_some())
     }

@@ -283,6 +283,6 @@ fn an_old_snapshot_does_not_reveal_when_the_target_of_a_link_was_closed() {
     write_now(&store, "a-1", "{}");
     for snapshot in [before, after] {
         let read = Request::new("$ce-b").run(&store, Some(snapshot));
-        assert!(matches!(read, Err(Error::Overtaken)), "{read:?}");
+        assert!(read.expect("read").is_empty());
     }
 }
