@@ -8,6 +8,7 @@ use annals_projections::Projections;
 use annals_server_common::context::Context as Common;
 use annals_server_common::overload::Overload;
 
+use crate::streams::fan_out::FanOut;
 use crate::streams::slow_readers::SlowReaders;
 
 /// The parts of the process that this crate uses. Shared, never changed.
@@ -18,6 +19,8 @@ pub struct Context {
     pub(crate) overload: Overload,
     /// Active readers, tracked so that the pages of stalled ones can be released.
     pub(crate) slow_readers: SlowReaders,
+    /// Wakes live subscriptions in batches.
+    pub(crate) fan_out: FanOut,
 }
 
 impl Context {
@@ -33,6 +36,7 @@ impl Context {
             projections: projections.clone(),
             overload: overload.clone(),
             slow_readers: SlowReaders::new(stall_timeout, common.pools.page_pieces.clone()),
+            fan_out: FanOut::default(),
         })
     }
 

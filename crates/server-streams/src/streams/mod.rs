@@ -14,6 +14,7 @@ mod batch_append;
 pub(crate) mod body;
 mod checkpoint;
 mod delete;
+pub(crate) mod fan_out;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub(crate) mod open;

@@ -43,6 +43,7 @@ use tokio_util::sync::{CancellationToken, ReusableBoxFuture};
 use tonic::Status;
 use uuid::Uuid;
 
+use super::fan_out::Waiter;
 use super::pages::{Dropped, Opened, Pages};
 use super::read::api;
 use crate::context::Shared;
@@ -82,6 +83,7 @@ pub(super) async fn open(
     };
     let subscription = Subscription {
         wakeup: Wakeup::of(&cursor, &store),
+        waiter: context.fan_out.waiter(watched.memory.key()),
         pacer: context
             .log
             .read_pacer(Kind::Read, watched.memory.caller().name()),
@@ -208,6 +210,7 @@ struct Subscription {
     watched: Watched,
     cursor: Cursor,
     wakeup: Wakeup,
+    waiter: Waiter,
     pacer: ReadPacer,
     pace: Pace,
     /// True if the client was notified that it has caught up, and it has not fallen behind since.
@@ -463,7 +466,7 @@ impl Subscription {
         tokio::select! {
             biased; // notice a drain even if the tail moves constantly
             () = leaving.cancelled() => Err(self.context.leaving.failure()),
-            is_open = self.wakeup.changed() => {
+            is_open = self.waiter.wait(self.wakeup.changed()) => {
                 if is_open { Ok(None) } else { Err(Failure::ShuttingDown) }
             }
             () = tokio::time::sleep(QUIET_MAX), if quiet => Ok(self.cursor.take_checkpoint()),
