@@ -4,6 +4,7 @@
 //! is relative to a *baseline*, the latency that the same node has without background work. The
 //! baseline is learned whenever no background work runs. If background work never stops, the
 //! controller *probes*: it holds the share at its minimum for a few seconds and measures then.
+//! A baseline from a heavier load needs no probe. It is replaced as soon as requests are much faster.
 //!
 //! Some work runs on all nodes at once, and each node's part slows the writes of the others. A node that
 //! measured its baseline alone would then accept more latency, and the others would follow. During such
@@ -225,6 +226,7 @@ impl Controller {
         if has_demand || self.cluster_wide.is_some() {
             self.start_joint_probe_if_due(now);
             self.control(now);
+            self.lower_outdated_baselines(elapsed);
         } else {
             self.learn(now);
             self.phase = Phase::Adapting;
@@ -275,6 +277,17 @@ impl Controller {
                 if self.cluster_wide.is_none() {
                     self.probe_if_stuck_at_minimum(now);
                 }
+            }
+        }
+    }
+
+    /// Replaces the baselines that were measured under a heavier load.
+    fn lower_outdated_baselines(&mut self, elapsed: Duration) {
+        for latency in &mut self.latencies {
+            if latency.lower_outdated_baseline(elapsed) {
+                // The new baseline includes the effect of the current share. If that is large, the
+                // next windows are much faster again, and replace it once more.
+                self.share = self.share.min(SHARE_INITIAL).max(self.settings.share_min);
             }
         }
     }
@@ -528,15 +541,78 @@ mod tests {
         assert_eq!(shares.last(), Some(&1.0), "the node probes alone again");
     }
 
+    #[track_caller]
+    fn assert_throttled(shares: &[f64]) {
+        assert!(shares.iter().all(|share| *share < 0.12), "{shares:?}");
+        assert!(mean(shares) > 0.03, "{shares:?}");
+    }
+
     #[test]
-    fn a_baseline_from_a_heavier_load_is_replaced() {
+    fn a_baseline_from_saturation_does_not_admit_work_that_starts_after_the_peak() {
+        for saturated in [10.0, 100.0] {
+            for calm_seconds in [0, 1, 3] {
+                let mut node = Simulation::new();
+                node.run(5, |_| saturated);
+                node.run(calm_seconds, contended);
+                node.demand = 2.0;
+                assert_throttled(&node.run(60, contended));
+
+                // The next probe removes the effect of the first steps from the baseline.
+                node.run(70, contended);
+                assert_near_tolerance(&node.run(30, contended));
+            }
+        }
+    }
+
+    #[test]
+    fn a_baseline_from_saturation_does_not_outlast_an_idle_period() {
         let mut node = Simulation::new();
         node.run(5, |_| 100.0);
+        node.now += Duration::from_secs(1);
+        node.controller.advance(node.now);
         node.demand = 2.0;
-        let before = node.run(100, contended);
-        assert!(mean(&before) > 1.0, "the old baseline allows everything");
-        node.run(30, contended);
-        assert_near_tolerance(&node.run(30, contended));
+        let shares = node.run(20, contended);
+        assert_eq!(shares[0], 2.0, "the node was idle");
+        assert_throttled(&shares[1..]);
+    }
+
+    #[test]
+    fn running_work_is_throttled_within_a_second_after_a_peak() {
+        for phase in 0..4 {
+            let mut node = Simulation::new();
+            node.demand = 2.0;
+            node.run(15, |_| 100.0);
+            for _ in 0..phase {
+                assert_eq!(node.run_window(|_| 100.0), 2.0);
+            }
+            assert_throttled(&node.run(20, contended)[10..]);
+        }
+    }
+
+    #[test]
+    fn running_work_is_throttled_within_a_second_when_the_load_rises() {
+        let mut node = Simulation::new();
+        node.run(5, |_| 4.0);
+        node.demand = 2.0;
+        assert_eq!(node.run(10, |_| 4.0).last(), Some(&2.0));
+        let shares = node.run(3, |share| 3.0 * contended(share));
+        assert!(
+            shares[10..].iter().all(|share| *share <= 0.01),
+            "{shares:?}"
+        );
+    }
+
+    #[test]
+    fn latency_that_fluctuates_is_not_a_lower_load() {
+        let mut node = Simulation::new();
+        for second in 0..60 {
+            if second == 6 {
+                node.demand = 1.0;
+            }
+            let millis = if second % 2 == 0 { 4.0 } else { 5.5 };
+            let shares = node.run(1, |_| millis);
+            assert!(second < 10 || mean(&shares) == 1.0, "{shares:?}");
+        }
     }
 
     #[test]

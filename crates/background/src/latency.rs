@@ -19,6 +19,13 @@ const MEMORY: Duration = Duration::from_secs(3);
 /// The fewest samples, by weight, that make a baseline.
 const SAMPLES_MIN: f64 = 10.0;
 
+/// The shortest time and the fewest samples from which a lower load is inferred.
+const RECENT_SPAN_MIN: Duration = Duration::from_millis(400);
+const RECENT_SAMPLES_MIN: f64 = 100.0;
+/// A baseline is out of date if its 90th percentile is this many times the recent one. A smaller
+/// factor would often be reached by chance.
+const OUTDATED_FACTOR: f64 = 1.5;
+
 /// The histogram has this many buckets for each doubling of latency, so one is 4.4 % wide.
 const BUCKETS_PER_DOUBLING: f64 = 16.0;
 /// The upper bound of the first bucket, in seconds.
@@ -45,6 +52,10 @@ pub(crate) struct Latency {
     /// The samples that were taken without background work. Older ones weigh less.
     baseline: Box<[f64; BUCKETS]>,
     learned_at: Option<Instant>,
+    /// The samples with background work that have not been compared with the baseline yet.
+    recent: Box<[f64; BUCKETS]>,
+    /// The time that `recent` covers.
+    recent_span: Duration,
     /// The activity at the start of the current window.
     activity: Duration,
 }
@@ -57,6 +68,8 @@ impl Latency {
             slowest: Duration::ZERO,
             baseline: Box::new([0.0; BUCKETS]),
             learned_at: None,
+            recent: Box::new([0.0; BUCKETS]),
+            recent_span: Duration::ZERO,
             activity: Duration::ZERO,
         }
     }
@@ -85,6 +98,7 @@ impl Latency {
 
     /// Adds the current window to the baseline.
     pub(crate) fn learn(&mut self, now: Instant) {
+        self.clear_recent();
         if self.samples == 0 {
             return;
         }
@@ -96,6 +110,36 @@ impl Latency {
         self.learned_at = Some(now);
     }
 
+    /// Accounts for the current window, which lasted this long and had background work. Returns true
+    /// if the recent windows have replaced the baseline.
+    ///
+    /// Background work does not make requests faster. If they are much faster than the baseline, it
+    /// was measured under a heavier load, and would let background work saturate the node.
+    pub(crate) fn lower_outdated_baseline(&mut self, elapsed: Duration) -> bool {
+        for (weight, count) in self.recent.iter_mut().zip(self.window.iter()) {
+            *weight += f64::from(*count);
+        }
+        self.recent_span += elapsed;
+        let samples: f64 = self.recent.iter().sum();
+        if self.recent_span < RECENT_SPAN_MIN || samples < RECENT_SAMPLES_MIN {
+            return false;
+        }
+
+        let percentiles = quantile_of(&self.recent, 0.9).zip(self.baseline_quantile(0.9));
+        let is_outdated = percentiles
+            .is_some_and(|(recent, baseline)| baseline > tolerated(recent, OUTDATED_FACTOR));
+        if is_outdated {
+            std::mem::swap(&mut self.baseline, &mut self.recent);
+        }
+        self.clear_recent();
+        is_outdated
+    }
+
+    fn clear_recent(&mut self) {
+        self.recent.fill(0.0);
+        self.recent_span = Duration::ZERO;
+    }
+
     /// Returns the time since the baseline was last measured, or `None` if there is no baseline.
     pub(crate) fn baseline_age(&self, now: Instant) -> Option<Duration> {
         self.baseline_quantile(0.5)?;
@@ -104,16 +148,7 @@ impl Latency {
 
     /// Returns a quantile of the baseline in seconds, rounded up to its bucket.
     pub(crate) fn baseline_quantile(&self, quantile: f64) -> Option<f64> {
-        let total: f64 = self.baseline.iter().sum();
-        if total < SAMPLES_MIN {
-            return None;
-        }
-        let mut below = 0.0;
-        let bucket = self.baseline.iter().position(|weight| {
-            below += weight;
-            below >= quantile * total
-        })?;
-        Some(upper_bound(bucket))
+        quantile_of(&self.baseline, quantile)
     }
 
     /// Compares the current window with the baseline. Returns 0 if no sample was slow, and 1 if the
@@ -126,7 +161,7 @@ impl Latency {
         let mut sum = 0.0;
         for quantile in QUANTILES {
             let baseline = self.baseline_quantile(quantile)?;
-            let target = (baseline * tolerance).max(baseline + SLACK.as_secs_f64());
+            let target = tolerated(baseline, tolerance);
             let slow: u32 = self.window.iter().skip(bucket_of(target) + 1).sum();
             let slow_fraction = f64::from(slow) / f64::from(self.samples);
             sum += slow_fraction / (1.0 - quantile);
@@ -140,6 +175,25 @@ impl Latency {
         self.samples = 0;
         self.slowest = Duration::ZERO;
     }
+}
+
+/// Returns a quantile in seconds, rounded up to its bucket, or `None` if there are too few samples.
+fn quantile_of(histogram: &[f64; BUCKETS], quantile: f64) -> Option<f64> {
+    let total: f64 = histogram.iter().sum();
+    if total < SAMPLES_MIN {
+        return None;
+    }
+    let mut below = 0.0;
+    let bucket = histogram.iter().position(|weight| {
+        below += weight;
+        below >= quantile * total
+    })?;
+    Some(upper_bound(bucket))
+}
+
+/// Returns the highest latency that is within a factor of this one, or within [`SLACK`].
+fn tolerated(seconds: f64, factor: f64) -> f64 {
+    (seconds * factor).max(seconds + SLACK.as_secs_f64())
 }
 
 fn bucket_of(seconds: f64) -> usize {
