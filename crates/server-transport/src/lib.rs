@@ -9,6 +9,7 @@ pub mod http;
 mod http2;
 pub mod listener;
 mod open_calls;
+mod read_cost;
 pub mod tls;
 mod write_coalescing;
 

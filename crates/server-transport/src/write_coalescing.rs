@@ -1,5 +1,5 @@
 //! Write coalescing and bounded reads: everything that a connection's task writes in one turn goes
-//! to the socket at once, and one turn reads no more than [`READ_PER_TURN`].
+//! to the socket at once, and the reads of one turn are limited by [`READ_PER_TURN`].
 //!
 //! The HTTP/2 implementation writes and flushes each response of more than a few bytes separately.
 //! With many calls on one connection, each response then costs a system call and wakes the peer.
@@ -26,6 +26,8 @@ use std::task::{Context, Poll, ready};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::read_cost::ReadCost;
+
 /// The bytes that are gathered. A write that does not fit goes to the socket together with them,
 /// without a copy. A long response arrives in frames of 16 KiB, so four share a system call.
 const GATHERED_MAX: usize = 64 * 1024;
@@ -36,8 +38,8 @@ const GATHERED_FIRST: usize = 32 * 1024;
 /// The number of slices of a write that are sent together with the gathered bytes. A frame has two.
 const SLICES_MAX: usize = 3;
 
-/// After this number of bytes, the socket pretends to be empty until the next turn. The last read
-/// may exceed it by [`READ_AT_ONCE_MAX`].
+/// After this number of bytes, as [`ReadCost`] counts them, the socket pretends to be empty until the
+/// next turn. The last read may exceed it by [`READ_AT_ONCE_MAX`].
 pub(crate) const READ_PER_TURN: usize = 32 * 1024;
 
 /// The most that HTTP/2 reads at once: its buffer doubles until it holds a frame.
@@ -53,6 +55,7 @@ struct Gathered<S> {
     taken: usize,
     /// Bytes that may still be read in this turn.
     readable: usize,
+    read_cost: ReadCost,
 }
 
 /// Wraps a socket and the work that uses it. One task must run both.
@@ -62,6 +65,7 @@ pub(crate) fn gathering<S, F>(socket: S, work: impl FnOnce(Coalescing<S>) -> F) 
         bytes: Vec::new(),
         taken: 0,
         readable: READ_PER_TURN,
+        read_cost: ReadCost::new(),
     }));
     Turns {
         work: Box::pin(work(Coalescing(gathered.clone()))),
@@ -221,9 +225,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Coalescing<S> {
         }
         let before = buffer.filled().len();
         ready!(Pin::new(&mut gathered.socket).poll_read(cx, buffer))?;
-        gathered.readable = gathered
-            .readable
-            .saturating_sub(buffer.filled().len() - before);
+        let cost = gathered.read_cost.charge(&buffer.filled()[before..]);
+        gathered.readable = gathered.readable.saturating_sub(cost);
         Poll::Ready(Ok(()))
     }
 }
