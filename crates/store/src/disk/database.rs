@@ -79,6 +79,9 @@ const OPEN_FILES_MAX: i32 = 400;
 /// setting does not allocate memory.
 const MEMTABLE_BYTES_NEVER: usize = 16 * 1024 * 1024 * 1024;
 
+/// RocksDB splits a batched lookup into independent ones of this many keys.
+const MULTI_GET_KEYS: usize = 32;
+
 /// The level in which compactions leave the oldest data. RocksDB has seven levels by default.
 pub(crate) const LAST_LEVEL: i32 = 6;
 
@@ -219,6 +222,9 @@ impl Database {
         keys: &[[u8; 8]],
         reach: Reach,
     ) -> Result<Vec<Option<DBPinnableSlice<'_>>>, Error> {
+        if reach == Reach::Uncached && keys.len() > MULTI_GET_KEYS {
+            self.cache_file_indexes(column, &keys[0], &keys[keys.len() - 1]);
+        }
         let options = reach.options();
         let values =
             self.rocks
@@ -227,6 +233,15 @@ impl Database {
             .into_iter()
             .collect::<Result<_, _>>()
             .map_err(reading)
+    }
+
+    /// Loads the indexes of the files that hold these two keys into the block cache, but no data.
+    ///
+    /// [`Reach::Uncached`] applies to indexes too. Once the index of a file has been evicted, RocksDB would
+    /// read all of it again for every [`MULTI_GET_KEYS`] keys, which doubles the cost of a lookup.
+    fn cache_file_indexes(&self, column: Column, first: &[u8], last: &[u8]) {
+        // RocksDB has no call for this, but it estimates sizes from these indexes.
+        self.size_of(column, first, last);
     }
 
     /// Writes a batch, all or nothing. Durable only after a flush.
@@ -597,6 +612,34 @@ mod tests {
         database.rewrite_records_after_snapshots().expect("set");
         write(3);
         assert!(!files_after_snapshot().contains(&flushed));
+    }
+
+    #[test]
+    fn an_uncached_lookup_reads_the_index_of_a_file_once_and_caches_no_data() {
+        const CACHE_BYTES: usize = 1024 * 1024;
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut cache = Cache::new_lru_cache(CACHE_BYTES);
+        let database = Database::open(directory.path(), &cache).expect("opens");
+        let written: Vec<[u8; 8]> = (1..=1_000).map(keys::number).collect();
+        let mut batch = WriteBatch::default();
+        for key in &written {
+            batch.put_cf(database.column(Column::Records), key, b"record");
+        }
+        database.write(batch).expect("written");
+        database.flush().expect("flushed");
+
+        // Evict the index. Those of level 0 are pinned.
+        database.compact(Column::Records, &[0], &[0xff]);
+        assert_eq!(database.level0_files(Column::Records), 0);
+        cache.set_capacity(0);
+        cache.set_capacity(CACHE_BYTES);
+        let misses = database.ticker(Ticker::BlockCacheIndexMiss);
+        let data_blocks = database.ticker(Ticker::BlockCacheDataAdd);
+
+        let found = database.get_sorted(Column::Records, &written[100..900], Reach::Uncached);
+        assert!(found.expect("readable").iter().all(Option::is_some));
+        assert_eq!(database.ticker(Ticker::BlockCacheIndexMiss), misses + 1);
+        assert_eq!(database.ticker(Ticker::BlockCacheDataAdd), data_blocks);
     }
 
     #[test]
