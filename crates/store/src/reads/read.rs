@@ -139,7 +139,11 @@ const LOOKED_UP_MAX: usize = 256;
 /// From this many neighbouring records on, a scan is cheaper than lookups.
 const SCAN_MIN: usize = 4;
 
-/// The largest gap within a scan. Skipping a record costs a tenth of looking one up.
+/// The most records that a scan passes for each one that it returns, on average. Skipping a record costs
+/// about a fifth of looking one up, and both load the same blocks.
+const SCAN_STRIDE_MAX: u64 = 6;
+
+/// The largest single gap within a scan.
 const SCAN_GAP_MAX: u64 = 8;
 
 /// The same without the block cache, where each scan decompresses its first block again. A block has
@@ -149,6 +153,12 @@ const UNCACHED_SCAN_GAP_MAX: u64 = 64;
 /// The largest record for which a scan reuses its buffer, in bytes. A record that the reader keeps
 /// holds the whole buffer, so the buffer must stay small.
 const REUSED_BYTES_MAX: usize = 4 * 1024;
+
+/// True if a scan from `first` through `last` costs less than looking up `wanted` of these records.
+fn is_scan_cheaper(first: Position, last: Position, wanted: usize) -> bool {
+    let passed = last.get() - first.get() + 1;
+    wanted >= SCAN_MIN && passed <= wanted as u64 * SCAN_STRIDE_MAX
+}
 
 impl State {
     /// See [`crate::Store::read_all`].
@@ -511,7 +521,7 @@ impl State {
             .collect();
         missing.sort_unstable_by_key(|index| positions[*index]);
 
-        // Read clusters of nearby positions with one scan each.
+        // Read dense clusters of nearby positions with one scan each.
         let mut scattered = Vec::new();
         let gap_max = match reach {
             Reach::Memory | Reach::Disk => SCAN_GAP_MAX,
@@ -519,12 +529,12 @@ impl State {
         };
         let is_close = |a: &usize, b: &usize| positions[*b].get() - positions[*a].get() <= gap_max;
         for stretch in missing.chunk_by(is_close) {
-            if stretch.len() < SCAN_MIN {
+            let first = positions[stretch[0]];
+            let last = positions[stretch[stretch.len() - 1]];
+            if !is_scan_cheaper(first, last, stretch.len()) {
                 scattered.extend_from_slice(stretch);
                 continue;
             }
-            let first = positions[stretch[0]];
-            let last = positions[stretch[stretch.len() - 1]];
             let from = keys::number(first.get());
             let to = keys::number(last.next().get());
             let mut records = self.database.stretch(Column::Records, &from, &to, reach);

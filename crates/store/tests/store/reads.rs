@@ -386,6 +386,39 @@ fn a_stream_that_grows_is_read_to_its_end_each_time() {
 }
 
 #[test]
+fn records_are_found_however_far_apart_they_are() {
+    const EVENTS: u64 = 5_000;
+    let data = tempfile::tempdir().expect("a temporary directory");
+    let store = Store::open(data.path(), small()).expect("opens");
+    let applied = store.apply(mark(1), Some(filler("a-1", 1, EVENTS)));
+    applied.expect("applied");
+    store.flush().expect("flushed");
+    let all = PageLimit {
+        records: usize::MAX,
+        bytes: usize::MAX,
+    };
+    let log = store.read_all(Position::START, Direction::Forward, all);
+    let log = log.expect("read");
+
+    // Bursts of neighbours, at distances on both sides of each limit between scans and lookups.
+    for period in [1, 6, 7, 10, 30, 64, 65, 100] {
+        for burst in [1, 3, 4, 12] {
+            let mut wanted = log.clone();
+            wanted.retain(|record| record.position().get() % period < burst);
+            for direction in [Direction::Forward, Direction::Backward] {
+                if direction == Direction::Backward {
+                    wanted.reverse();
+                }
+                let positions: Vec<Position> =
+                    wanted.iter().map(|record| record.position()).collect();
+                let found = store.records_at(&positions, all).expect("read");
+                assert_eq!(found, wanted, "{burst} of every {period}, {direction:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn the_reads_of_scans_add_no_records_to_the_block_cache() {
     const EVENTS: u64 = 5_000;
     let data = tempfile::tempdir().expect("a temporary directory");
