@@ -16,6 +16,8 @@ const PREFACE_BYTES: usize = 24;
 const HEADER_BYTES: usize = 9;
 /// The type of a DATA frame.
 const DATA: u8 = 0;
+/// The flag of a frame with padding. Such a frame counts in full, because the padding is not part of a request.
+const PADDED: u8 = 0x8;
 
 /// Follows the frame boundaries in the bytes from an HTTP/2 client.
 pub(crate) struct ReadCost {
@@ -61,9 +63,9 @@ impl ReadCost {
         self.header[self.header_len] = byte;
         self.header_len += 1;
         if self.header_len == HEADER_BYTES {
-            let [high, middle, low, kind, ..] = self.header;
+            let [high, middle, low, kind, flags, ..] = self.header;
             self.payload_left = u32::from_be_bytes([0, high, middle, low]) as usize;
-            self.is_data = kind == DATA;
+            self.is_data = kind == DATA && flags & PADDED == 0;
             self.header_len = 0;
         }
     }
@@ -81,6 +83,15 @@ mod tests {
         let mut frame = vec![0, middle, low, kind, 0, 0, 0, 0, 1];
         frame.resize(HEADER_BYTES + usize::from(length), 0);
         frame
+    }
+
+    #[test]
+    fn padding_is_not_discounted() {
+        let mut padded = frame(DATA, 257);
+        padded[4] = PADDED;
+        let mut cost = ReadCost::new();
+        cost.charge(&[0; PREFACE_BYTES]);
+        assert_eq!(cost.charge(&padded), padded.len());
     }
 
     #[test]
