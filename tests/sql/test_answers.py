@@ -126,7 +126,13 @@ EQUAL_VALUES = {
         "WITH w AS (SELECT 1::numeric(5, 2)) SELECT * FROM w",
         "SELECT x FROM (SELECT 1::numeric(5, 2) x) a LEFT JOIN (SELECT 1 x) b USING (x)",
     ],
-    "arrays": ["SELECT ARRAY[1.000]", "SELECT ARRAY[1::numeric(5, 2)]", "SELECT ARRAY[1::numeric(5, 1)]::numeric[]"],
+    "arrays": [
+        "SELECT ARRAY[1.000]",
+        "SELECT ARRAY[1::numeric(5, 2)]",
+        "SELECT ARRAY[1::numeric(5, 1)]::numeric[]",
+        "SELECT ARRAY(SELECT 1::numeric(6, 4))",
+        "SELECT array_agg(1::numeric(7, 5))",
+    ],
     "strings": ["SELECT 'a'::text", "SELECT 'a'::varchar", "SELECT 'a'::varchar(3)", "SELECT 'a'::name"],
 }
 

@@ -58,6 +58,12 @@ pub(crate) fn comparison_type(
     types: impl IntoIterator<Item = Type>,
 ) -> Result<Type> {
     let types: Vec<_> = types.into_iter().collect();
+    // PostgreSQL ignores the trailing blanks of a `varchar` in that case. A parameter of that type is `text` here.
+    let has = |wanted| types.iter().any(|ty| ty.innermost() == wanted);
+    if has(CHARACTER) && (has(VARCHAR) || has(Type::Text)) {
+        let error = Error::unsupported("a comparison of character with another string type");
+        return Err(error.with_hint("Cast both values to text."));
+    }
     match widest(types.iter().copied()) {
         // PostgreSQL does not round the other operand, so `0.1::real = 0.1` is false.
         Ok(Type::Float4) if mixes_real(&types) => Ok(Type::Float8),

@@ -17,7 +17,8 @@ use super::{Binder, Relation};
 use crate::engine::error::{Error, Result, code};
 use crate::engine::functions::aggregate::Fold;
 use crate::engine::plan::{
-    ColumnId, ColumnSet, Comparison, Correlated, Direction, Expr, Node, Op, Plan, Step, StepKind,
+    ColumnId, ColumnSet, Comparison, Correlated, Direction, Expr, Modifier, Node, Op, Plan, Step,
+    StepKind,
 };
 use crate::engine::types::{Type, Value};
 
@@ -246,7 +247,17 @@ impl Binder<'_> {
 
     pub(super) fn array_subquery(&mut self, query: &ast::Query) -> Result<Expr> {
         let relation = self.typed_query(query)?;
-        self.collect(relation)
+        self.digits.add(&self.steps, &relation.plan);
+        let digits = self.digits.of(&only_column(&relation)?);
+        let array = self.collect(relation)?;
+
+        // Unlike `array_agg`, it keeps the digits of its elements. The cast changes no value.
+        let Some((precision, scale)) = digits else {
+            return Ok(array);
+        };
+        let ty = array.ty;
+        let cast = Op::Cast(Modifier::Digits { precision, scale });
+        Ok(Expr::new(cast, vec![array], ty))
     }
 
     pub(super) fn quantified_subquery(
