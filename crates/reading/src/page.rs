@@ -423,9 +423,10 @@ impl<'a, S: Sink> Page<'a, S> {
         };
 
         // The admission of an old snapshot does not cover streams without events. To compare the permission on one
-        // would reveal when it was closed, and the link leads to nothing anyway.
+        // would reveal when it was closed, and the link leads to nothing anyway, unless it names an index.
         let is_old = |past: &Past| !past.moment.is_recent();
         if self.past.as_ref().is_some_and(is_old)
+            && !stream.is_system()
             && !self.scope().includes(self.store, &stream)?
             && self.store.stream_len_at(&stream, self.tail())? == 0
         {

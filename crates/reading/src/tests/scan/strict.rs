@@ -286,3 +286,22 @@ fn an_old_snapshot_does_not_reveal_when_the_target_of_a_link_was_closed() {
         assert!(read.expect("read").is_empty());
     }
 }
+
+#[test]
+fn an_old_snapshot_does_not_lose_a_link_to_an_index_that_was_closed() {
+    let (_directory, store) = started_store();
+    write_now(&store, "a-1", "{}");
+    write_now(&store, "$$$ce-a", r#"{"$acl":{"$r":"ann"}}"#);
+    let index = store.mark().expect("a mark").index + 1;
+    append(&store, index, "b-1", "$>", "0@$ce-a");
+    let old = Snapshot {
+        time: Timestamp::from_ticks(1),
+        ..Snapshot::take(&store, &scope_of_ann())
+    };
+    let links = Request::new("$ce-b");
+    assert_eq!(links.run(&store, Some(old)).expect("read").len(), 1);
+
+    write_now(&store, "$$$ce-a", "{}");
+    let read = links.run(&store, Some(old));
+    assert!(matches!(read, Err(Error::Overtaken)), "{read:?}");
+}
