@@ -91,8 +91,9 @@ impl Type {
     /// Returns the type of arrays of this type. There are no arrays of arrays.
     pub(crate) fn array(self) -> super::error::Result<Type> {
         match elements().find(|(element, ..)| *element == self) {
-            Some((element, ..)) => Ok(Type::Array(element)),
-            None => Err(super::Error::unsupported(format!("an array of {self}"))),
+            // The functions on arrays would not ignore the trailing blanks of their other arguments.
+            Some((element, ..)) if self != system::CHARACTER => Ok(Type::Array(element)),
+            Some(_) | None => Err(super::Error::unsupported(format!("an array of {self}"))),
         }
     }
 
@@ -118,6 +119,7 @@ impl Type {
     pub(crate) fn from_wire(wire: &WireType) -> Option<Type> {
         match *wire {
             WireType::UNKNOWN => Some(Type::Unknown),
+            WireType::BPCHAR_ARRAY => None,
             WireType::VARCHAR | WireType::NAME => Some(Type::Text),
             WireType::VARCHAR_ARRAY | WireType::NAME_ARRAY => Some(Type::Array(&Type::Text)),
             _ => Type::with_wire(wire),
