@@ -8,7 +8,7 @@ use std::collections::HashMap;
 
 use annals_core::filter::TooCostly;
 use annals_core::tag::Tag;
-use annals_core::{EventType, Position, Revision, StreamName, Timestamp, access};
+use annals_core::{EventType, Position, Revision, StreamName, Timestamp, access, query};
 use annals_store::{Direction, IndexName, Link, PageLimit, Record, Store, StreamView};
 
 use crate::event::{Entry, reported_deletion};
@@ -426,7 +426,7 @@ impl<'a, S: Sink> Page<'a, S> {
         // would reveal when it was closed, and the link leads to nothing anyway, unless it names an index.
         let is_old = |past: &Past| !past.moment.is_recent();
         if self.past.as_ref().is_some_and(is_old)
-            && !stream.is_system()
+            && !query::is_index(&stream)
             && !self.scope().includes(self.store, &stream)?
             && self.store.stream_len_at(&stream, self.tail())? == 0
         {

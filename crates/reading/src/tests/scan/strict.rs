@@ -277,8 +277,10 @@ fn an_old_snapshot_does_not_reveal_when_the_target_of_a_link_was_closed() {
         ..Snapshot::take(&store, &scope_of_ann())
     };
     link_now(&store, "b-1");
+    let index = store.mark().expect("a mark").index + 1;
+    append(&store, index, "b-1", "$>", "0@$$a-1");
     let before = forge();
-    write_now(&store, "$$a-1", r#"{"$acl":{"$r":"bob"}}"#);
+    write_now(&store, "$$a-1", r#"{"$acl":{"$r":"bob","$mr":"bob"}}"#);
     let after = forge();
     write_now(&store, "a-1", "{}");
     for snapshot in [before, after] {
@@ -291,7 +293,6 @@ fn an_old_snapshot_does_not_reveal_when_the_target_of_a_link_was_closed() {
 fn an_old_snapshot_does_not_lose_a_link_to_an_index_that_was_closed() {
     let (_directory, store) = started_store();
     write_now(&store, "a-1", "{}");
-    write_now(&store, "$$$ce-a", r#"{"$acl":{"$r":"ann"}}"#);
     let index = store.mark().expect("a mark").index + 1;
     append(&store, index, "b-1", "$>", "0@$ce-a");
     let old = Snapshot {
@@ -301,7 +302,7 @@ fn an_old_snapshot_does_not_lose_a_link_to_an_index_that_was_closed() {
     let links = Request::new("$ce-b");
     assert_eq!(links.run(&store, Some(old)).expect("read").len(), 1);
 
-    write_now(&store, "$$$ce-a", "{}");
+    write_now(&store, "$$$ce-a", r#"{"$acl":{"$r":"bob"}}"#);
     let read = links.run(&store, Some(old));
     assert!(matches!(read, Err(Error::Overtaken)), "{read:?}");
 }
