@@ -448,10 +448,15 @@ impl Moment {
             let has_max_count = current.head.metadata.max_count.is_some();
             return Ok(has_max_count && has_grown(store, stream, self.position)?);
         };
-        let parent_has_max_count = store.head(&parent)?.metadata.max_count.is_some();
-        Ok(has_grown(store, stream, self.position)?
+        // Snapshots end when the first visible event of their stream changes.
+        let retention = store.head(&parent)?.metadata;
+        let may_have_expired = retention.max_age_seconds.is_some() && store.tail() > self.position;
+        let growth_moves_first =
+            retention.max_count.is_some() || store.stream_len_at(&parent, self.position)? == 0;
+        Ok(may_have_expired
+            || has_grown(store, stream, self.position)?
             || self.precedes_metadata(store, &parent)?
-            || (parent_has_max_count && has_grown(store, &parent, self.position)?))
+            || (growth_moves_first && has_grown(store, &parent, self.position)?))
     }
 
     /// True if a stream has got new metadata or a tombstone since this moment.

@@ -306,3 +306,12 @@ fn an_old_snapshot_does_not_lose_a_link_to_an_index_that_was_closed() {
     let read = links.run(&store, Some(old));
     assert!(matches!(read, Err(Error::Overtaken)), "{read:?}");
 }
+
+#[test]
+fn the_first_event_of_a_stream_fails_a_strict_read_of_its_earlier_snapshots() {
+    let (_directory, store) = started_store();
+    perform(&store, Write::Snapshot(0), store.now());
+    let snapshots = Request::new("$snapshot-s@a-1");
+    let append = || write_now(&store, "a-1", "{}");
+    assert!(is_overtaken(&store, &snapshots, append));
+}
