@@ -280,6 +280,8 @@ pub(crate) struct Moment {
     started: Timestamp,
     /// True if the snapshot was the present state at most [`RECENT_SECONDS`] before that.
     is_recent: bool,
+    /// True if a scavenge has run at some time from the snapshot to the start of the call.
+    overlaps_scavenge: bool,
 }
 
 impl Moment {
@@ -289,14 +291,22 @@ impl Moment {
             snapshot.unwrap_or_else(|| Snapshot::take(store, &ReadScope::ALL));
         let started = store.now();
 
+        // Read this first. A scavenge that ends afterwards writes an event, which moves the end of the log.
+        let scavenge = store.registers().scavenge;
+
         // The log, not the reader, says when the position stopped being its end.
         let next = store.created(Position::new(position.get() + 1))?;
         let valid_at = next.map_or(time, |next| next.min(time));
+        let overlaps_scavenge = scavenge.is_some_and(|scavenge| match scavenge.ended {
+            Some(ended) => next.is_some_and(|next| ended >= next),
+            None => true,
+        });
         Ok(Moment {
             position,
             time,
             started,
             is_recent: valid_at >= started.minus_seconds(RECENT_SECONDS),
+            overlaps_scavenge,
         })
     }
 
@@ -307,12 +317,11 @@ impl Moment {
 
     /// True if a scavenge may have removed events that were visible at this moment.
     pub(crate) fn precedes_scavenge(self, store: &Store) -> bool {
-        let Some(scavenge) = store.registers().scavenge else {
-            return false;
-        };
-        let has_started_since = scavenge.point > self.position || scavenge.started > self.time;
-        let has_run_since = scavenge.ended.is_none_or(|ended| ended >= self.time);
-        has_started_since || (has_run_since && store.tail() > self.position)
+        // This does not compare with the time of the snapshot, which may be from another clock. A scavenge writes an
+        // event after its point when it starts.
+        let scavenge = store.registers().scavenge;
+        let has_started_since = scavenge.is_some_and(|scavenge| scavenge.point >= self.position);
+        self.overlaps_scavenge || (has_started_since && store.tail() > self.position)
     }
 
     /// Returns a stream as it was at this moment. `None` if the reader could not read it. Blocking.

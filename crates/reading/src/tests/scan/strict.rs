@@ -315,3 +315,41 @@ fn the_first_event_of_a_stream_fails_a_strict_read_of_its_earlier_snapshots() {
     let append = || write_now(&store, "a-1", "{}");
     assert!(is_overtaken(&store, &snapshots, append));
 }
+
+#[test]
+fn a_scavenge_fails_a_strict_read_of_the_log_whatever_the_clocks_say() {
+    for is_running in [false, true] {
+        let (_directory, store) = started_store();
+        write_now(&store, "a-1", "{}");
+        write_now(&store, "a-1", "{}");
+        write_now(&store, "$$a-1", r#"{"$tb":1}"#);
+        let start = || {
+            let id = Uuid::from_u128(1);
+            next(
+                &store,
+                Command::Housekeeping(Housekeeping::StartScavenge { id }),
+            );
+        };
+        if is_running {
+            start();
+        }
+
+        // The entries of this scavenge have a time before that of the snapshot.
+        let reclaim = || {
+            if !is_running {
+                start();
+            }
+            let running = store.registers().scavenge.expect("started");
+            let limit = ScanLimit {
+                records: 2,
+                bytes: 1 << 20,
+            };
+            let gone = store.find_gone(&running, limit).expect("read");
+            next(
+                &store,
+                Command::Housekeeping(Housekeeping::Reclaim(gone.step)),
+            );
+        };
+        assert!(is_overtaken(&store, &Request::new("$all"), reclaim));
+    }
+}
