@@ -233,6 +233,8 @@ pub(crate) fn data_type(written: &DataType) -> Result<(Type, Modifier, String)> 
         other => other.to_string().to_ascii_lowercase(),
     };
     match Type::from_name(&name) {
+        // An array that is named like `_bpchar` has the restrictions of `bpchar[]`.
+        Some(Type::Array(element)) => Ok((element.array()?, modifier, name)),
         Some(ty) => Ok((ty, modifier, name)),
         None => Err(Error::unsupported(format!("the type {name}"))),
     }

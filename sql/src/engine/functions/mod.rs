@@ -31,6 +31,7 @@ use self::window::Ranking;
 use super::Settings;
 use super::catalog::{Catalog, SessionState};
 use super::error::{Error, Result, code};
+use super::types::system::CHARACTER;
 use super::types::{Type, Value, Zone};
 
 static REGISTRY: LazyLock<Registry> = LazyLock::new(|| {
@@ -254,6 +255,11 @@ fn is_operator(name: &str) -> bool {
 
 /// Chooses the overload that PostgreSQL would (chapter "Type Conversion" of its manual).
 pub(crate) fn resolve(name: &str, arguments: &[Type]) -> Result<&'static Function> {
+    // PostgreSQL would often choose a variant that ignores the trailing blanks of the other arguments.
+    if arguments.contains(&CHARACTER) {
+        let error = Error::unsupported(format!("{name} with an argument of type character"));
+        return Err(error.with_hint("Cast it to text."));
+    }
     let mut candidates: Vec<&'static Function> = REGISTRY
         .0
         .iter()
