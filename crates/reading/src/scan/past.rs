@@ -282,6 +282,8 @@ pub(crate) struct Moment {
     is_recent: bool,
     /// True if a scavenge has run at some time from the snapshot to the start of the call.
     overlaps_scavenge: bool,
+    /// The point of the latest scavenge that was known at the start of the call.
+    known_scavenge: Option<Position>,
 }
 
 impl Moment {
@@ -307,6 +309,7 @@ impl Moment {
             started,
             is_recent: valid_at >= started.minus_seconds(RECENT_SECONDS),
             overlaps_scavenge,
+            known_scavenge: scavenge.map(|scavenge| scavenge.point),
         })
     }
 
@@ -319,9 +322,11 @@ impl Moment {
     pub(crate) fn precedes_scavenge(self, store: &Store) -> bool {
         // This does not compare with the time of the snapshot, which may be from another clock. A scavenge writes an
         // event after its point when it starts.
-        let scavenge = store.registers().scavenge;
-        let has_started_since = scavenge.is_some_and(|scavenge| scavenge.point >= self.position);
-        self.overlaps_scavenge || (has_started_since && store.tail() > self.position)
+        let point = store.registers().scavenge.map(|scavenge| scavenge.point);
+        let has_started_since = point >= Some(self.position) && store.tail() > self.position;
+
+        // The registers are published after the end of the log, so a snapshot may include a start that they lacked.
+        self.overlaps_scavenge || has_started_since || point != self.known_scavenge
     }
 
     /// Returns a stream as it was at this moment. `None` if the reader could not read it. Blocking.
