@@ -28,6 +28,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod batch;
 mod error_code;
 mod unary;
 

@@ -287,6 +287,7 @@ fn query(
         ids: Ids::Structured,
         compatibility: 1,
         strict: None,
+        is_batched: false,
     })
 }
 

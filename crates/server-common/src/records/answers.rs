@@ -5,6 +5,7 @@ use std::borrow::{Borrow, Cow};
 
 use annals_core::Position;
 use annals_log::Failure;
+use annals_proto::batch;
 use annals_proto::event_store::client::streams::ReadResp;
 use annals_proto::event_store::client::streams::read_resp::{Checkpoint, Content as Answer};
 use annals_reading::{RecordedEvent, ResolvedEvent, Sink};
@@ -31,6 +32,8 @@ pub const BYTES_MAX: usize = 4 * 1024 * 1024;
 pub struct Answers {
     frames: Frames,
     ids: Ids,
+    /// True if small events are sent in [batches](batch).
+    is_batched: bool,
     /// If the first event is not below this revision, its revision is sent to the reader first.
     looked_at: Option<u64>,
     /// None for a page without events of a reader.
@@ -97,6 +100,7 @@ impl Answers {
         Answers {
             frames: Frames::default(),
             ids,
+            is_batched: false,
             looked_at: None,
             allowance: None,
         }
@@ -108,6 +112,11 @@ impl Answers {
             allowance: Some(allowance),
             ..Answers::new(ids)
         }
+    }
+
+    /// Sets whether small events are sent in [batches](batch).
+    pub fn batched(self, is_batched: bool) -> Self {
+        Answers { is_batched, ..self }
     }
 
     /// Returns the bytes of the event before which the page has ended for lack of memory.
@@ -147,6 +156,16 @@ impl Answers {
             Some(charge) => charge.hold(page),
             None => page,
         }
+    }
+
+    /// Adds an event to a batch. Returns false if it is too large for that.
+    fn push_batched(&mut self, resolved: &ResolvedEvent<&Record>) -> bool {
+        let event = resolved.event.as_ref().map(Recorded::from);
+        let link = resolved.link.as_ref().map(Recorded::from);
+        self.frames.push_batched(&batch::Entry {
+            event: event.as_ref().map(Recorded::batched),
+            link: link.as_ref().map(Recorded::batched),
+        })
     }
 
     /// Charges an event that is larger than the smallest page, or adds it without its content.
@@ -199,6 +218,9 @@ impl Sink for Answers {
             if first >= looked_at {
                 self.push_response(Answer::FirstStreamPosition(first));
             }
+        }
+        if self.is_batched && bytes <= batch::BYTES_MAX && self.push_batched(resolved) {
+            return Ok(());
         }
         let frames = &mut self.frames;
         let ids = self.ids;

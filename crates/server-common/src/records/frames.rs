@@ -12,10 +12,12 @@
 //! there; here it is fixed.
 
 use std::borrow::{Borrow, Cow};
+use std::ops::Range;
 
 use annals_core::limits::EVENT_BYTES_MAX;
 use annals_core::{Content, EventType, Timestamp};
 use annals_log::Failure;
+use annals_proto::batch;
 use annals_reading::metadata::custom_metadata;
 use annals_reading::{RecordedEvent, WITHHELD};
 use annals_store::Record;
@@ -43,7 +45,11 @@ pub const EVENT: u8 = tag::READ_RESP_EVENT << 3 | 2;
 
 /// Responses in the order in which they are sent.
 #[derive(Default)]
-pub struct Frames(Vec<u8>);
+pub struct Frames {
+    bytes: Vec<u8>,
+    /// The entries of the latest batch. It can grow while they are the last bytes.
+    batch: Option<Range<usize>>,
+}
 
 /// An event in a response: a record, or an entry of an index.
 pub struct Recorded<'a> {
@@ -114,6 +120,23 @@ impl<'a, R: Borrow<Record>> From<&'a RecordedEvent<R>> for Recorded<'a> {
 }
 
 impl Recorded<'_> {
+    /// Returns the event as a part of a batch.
+    #[inline]
+    pub fn batched(&self) -> batch::Event<'_> {
+        batch::Event {
+            id: self.id.into_bytes(),
+            revision: self.revision,
+            position: self.position,
+            created: self.created.ticks(),
+            is_json: self.content == Content::Json,
+            stream: self.stream,
+            event_type: self.event_type,
+            created_by: self.created_by.unwrap_or_default(),
+            metadata: &self.custom_metadata,
+            data: self.data,
+        }
+    }
+
     /// Puts a note in place of the event's metadata, if they are large.
     pub(super) fn leave_metadata_out(&mut self) {
         /// Metadata up to this size fit into a response beside the data, even those of an event and
@@ -129,24 +152,24 @@ impl Recorded<'_> {
 impl Frames {
     /// Reserves this many further bytes.
     pub fn reserve(&mut self, bytes: usize) {
-        self.0.reserve(bytes);
+        self.bytes.reserve(bytes);
     }
 
     /// Returns true if there is no response.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.bytes.is_empty()
     }
 
     /// Returns the bytes of all responses.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.bytes.len()
     }
 
     /// Adds a response that is not an event.
     pub fn push_response(&mut self, answer: &impl Message) {
-        self.0.extend_from_slice(&prefix(answer.encoded_len()));
+        self.bytes.extend_from_slice(&prefix(answer.encoded_len()));
         answer
-            .encode(&mut self.0)
+            .encode(&mut self.bytes)
             .expect("a vector takes every byte");
     }
 
@@ -176,9 +199,9 @@ impl Frames {
         }
 
         // Grow the page once. Writing into a slice is cheaper than pushing each byte to a vector.
-        let begin = self.0.len();
-        self.0.resize(begin + PREFIX + length, 0);
-        let mut out = Out(&mut self.0[begin..]);
+        let begin = self.bytes.len();
+        self.bytes.resize(begin + PREFIX + length, 0);
+        let mut out = Out(&mut self.bytes[begin..]);
         out.next(PREFIX).copy_from_slice(&prefix(length));
         out.head(tag::READ_RESP_EVENT, read_event);
         if let Some(event) = event {
@@ -195,9 +218,34 @@ impl Frames {
         Ok(())
     }
 
+    /// Adds an entry to the batch that is the last response, or to a new one. Returns false, and adds
+    /// nothing, if it is too large for any batch.
+    pub fn push_batched(&mut self, entry: &batch::Entry<'_>) -> bool {
+        const BEFORE_ENTRIES: usize = PREFIX + batch::HEAD_BYTES;
+        let Some(others_max) = batch::BYTES_MAX.checked_sub(entry.encoded_len()) else {
+            return false;
+        };
+        let start = match &self.batch {
+            Some(last) if last.end == self.bytes.len() && last.len() <= others_max => last.start,
+            Some(_) | None => {
+                self.bytes.extend_from_slice(&[0; BEFORE_ENTRIES]);
+                self.bytes.len()
+            }
+        };
+        entry.encode(&mut self.bytes);
+
+        // Update both lengths, so that the page always consists of whole responses.
+        let entries = start..self.bytes.len();
+        let lengths = &mut self.bytes[start - BEFORE_ENTRIES..start];
+        lengths[..PREFIX].copy_from_slice(&prefix(batch::HEAD_BYTES + entries.len()));
+        lengths[PREFIX..].copy_from_slice(&batch::head(entries.len()));
+        self.batch = Some(entries);
+        true
+    }
+
     /// Returns the bytes for the connection.
     pub fn into_bytes(self) -> Bytes {
-        Bytes::from(self.0)
+        Bytes::from(self.bytes)
     }
 }
 
@@ -476,14 +524,14 @@ mod tests {
     }
 
     /// Returns the messages in these bytes, parsed as any gRPC client does.
-    fn messages(mut bytes: Bytes) -> Vec<(usize, ReadResp)> {
+    fn messages<M: Message + Default>(mut bytes: Bytes) -> Vec<(usize, M)> {
         let mut messages = Vec::new();
         while bytes.has_remaining() {
             assert_eq!(bytes.get_u8(), 0, "not compressed");
             let length = bytes.get_u32() as usize;
             messages.push((
                 length,
-                ReadResp::decode(bytes.split_to(length)).expect("a message"),
+                M::decode(bytes.split_to(length)).expect("a message"),
             ));
         }
         messages
@@ -561,6 +609,53 @@ mod tests {
             let expected = event(target.map(|record| reference(record, ids)), link.map(|record| reference(record, ids)), position);
             // With equal length and equal meaning, both leave out the same fields.
             prop_assert_eq!(messages(frames.into_bytes()), [(expected.encoded_len(), expected)]);
+        }
+
+        #[test]
+        fn batches_keep_their_entries_and_their_place_among_other_responses(
+            records in proptest::collection::vec((record(), 0..3, proptest::bool::weighted(0.03)), 1..60),
+        ) {
+            let recorded: Vec<_> = records.iter().map(|(record, ..)| Recorded::from(record)).collect();
+            let mut frames = Frames::default();
+            let mut expected = Vec::new();
+            for (event, (_, form, ends_batch)) in recorded.iter().zip(&records) {
+                let entry = batch::Entry {
+                    event: (*form != 0).then(|| event.batched()),
+                    link: (*form != 1).then(|| recorded[0].batched()),
+                };
+                prop_assert!(frames.push_batched(&entry));
+                expected.push(Some(entry));
+                if *ends_batch {
+                    frames.push_response(&ReadResp { content: Some(Answer::LastStreamPosition(7)) });
+                    expected.push(None);
+                }
+            }
+
+            let responses = messages::<batch::Response>(frames.into_bytes());
+            let mut found = Vec::new();
+            for (_, response) in &responses {
+                prop_assert_eq!(response.content.is_some(), response.batch.is_empty());
+                if response.content.is_some() {
+                    found.push(None);
+                }
+                let mut rest = &response.batch[..];
+                while !rest.is_empty() {
+                    found.push(Some(batch::Entry::decode(&mut rest).expect("an entry")));
+                }
+            }
+            prop_assert_eq!(found, expected);
+        }
+
+        #[test]
+        fn a_truncated_entry_of_a_batch_is_malformed(record in record()) {
+            let recorded = Recorded::from(&record);
+            let entry = batch::Entry { event: Some(recorded.batched()), link: Some(recorded.batched()) };
+            let mut encoded = Vec::new();
+            entry.encode(&mut encoded);
+            prop_assert_eq!(encoded.len(), entry.encoded_len());
+            for length in 0..encoded.len() {
+                prop_assert_eq!(batch::Entry::decode(&mut &encoded[..length]), None);
+            }
         }
 
         #[test]

@@ -122,10 +122,15 @@ async fn open<T>(
     let caller = context.caller(&request).await?;
     let quota = context.quota(&caller, request.extensions());
     let is_via_console = request.extensions().get::<ViaConsole>().is_some();
-    let fell_behind = request.metadata().get(FELL_BEHIND);
-    let wants_fell_behind = fell_behind.is_some_and(|value| value == "true");
-    let placeholders = request.metadata().get(PLACEHOLDERS);
-    let wants_placeholders = placeholders.is_some_and(|value| value == "true");
+    let is_set = |header| {
+        request
+            .metadata()
+            .get(header)
+            .is_some_and(|value| value == "true")
+    };
+    let wants_fell_behind = is_set(FELL_BEHIND);
+    let wants_placeholders = is_set(PLACEHOLDERS);
+    let is_batched = is_set(annals_proto::batch::HEADER);
     let strict = Strict::from_headers(request.metadata())?;
     // Take a read slot before parsing, because a compiled filter is larger than its source.
     let memory = ReadMemory::open(context, &caller).await?;
@@ -134,6 +139,7 @@ async fn open<T>(
         return Err(Failure::invalid(STRICT, "a subscription cannot be strict"));
     }
     query.strict = strict;
+    query.is_batched = is_batched;
     // Wait for the required consistency, then check permissions against that state.
     let checkpoint = query.checkpoint();
     let wanted = wanted.covering(query.span.needs()).covering(checkpoint);
@@ -189,6 +195,7 @@ async fn open<T>(
                 guarded: guarded.clone(),
                 is_via_console,
                 wants_fell_behind,
+                is_batched,
                 unconfirmed,
             };
             let opened = subscribe::open(

@@ -41,6 +41,8 @@ pub(crate) struct Query {
     pub(crate) compatibility: u32,
     /// Set from the headers, after parsing.
     pub(crate) strict: Option<Strict>,
+    /// True if the client accepts [batches](annals_proto::batch). Also set from the headers.
+    pub(crate) is_batched: bool,
 }
 
 /// The number of events to read.
@@ -107,6 +109,7 @@ impl Query {
             ids,
             compatibility,
             strict: None,
+            is_batched: false,
         })
     }
 

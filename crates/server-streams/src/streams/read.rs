@@ -68,6 +68,7 @@ pub(super) async fn open(
         ids,
         compatibility,
         strict,
+        is_batched,
         ..
     }: Query,
     span: Span,
@@ -77,6 +78,7 @@ pub(super) async fn open(
     let mut measured = Measured::new(api(&source), context.metrics.clone());
     let style = Style {
         ids,
+        is_batched,
         positions: compatibility >= 1,
     };
     let is_loaded = matches!(source, Source::Loaded { .. });
@@ -212,6 +214,7 @@ type BuiltPage = (Bytes, usize);
 #[derive(Clone, Copy)]
 struct Style {
     ids: Ids,
+    is_batched: bool,
     /// True if the client understands responses with stream positions.
     positions: bool,
 }
@@ -363,7 +366,7 @@ impl Reading {
             bytes: answers::BYTES_MAX,
         };
         let allowance = Allowance::new(memory, IN_MEMORY_LIMIT.bytes, None);
-        let answers = Answers::within(style.ids, allowance).beginning(reading.looked_at.take());
+        let answers = reading.answers(allowance);
         let mut page = Page::new(&reading.store, &reading.options, None, limit, answers);
         let read = reading.cursor.try_read(&mut page, IN_MEMORY_LIMIT)?;
         let events = page.events();
@@ -426,7 +429,7 @@ impl Reading {
             bytes: space.bytes(),
         };
         let allowance = Allowance::new(&self.memory, space.bytes(), prepaid);
-        let answers = Answers::within(self.style.ids, allowance).beginning(self.looked_at.take());
+        let answers = self.answers(allowance);
         let mut page =
             Page::new(&self.store, &self.options, None, limit, answers).within(step_limit);
         let step = match &mut self.strict {
@@ -456,6 +459,13 @@ impl Reading {
             None
         };
         Ok((space.hold(self.finish(&step, last, answers)), events))
+    }
+
+    /// Returns the sink for the next page.
+    fn answers(&mut self, allowance: Allowance) -> Answers {
+        Answers::within(self.style.ids, allowance)
+            .batched(self.style.is_batched)
+            .beginning(self.looked_at.take())
     }
 
     /// Finishes a page. The last one reports where the stream ends.

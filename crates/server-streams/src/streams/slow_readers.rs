@@ -25,6 +25,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use annals_log::Failure;
+use annals_proto::batch;
 use annals_proto::event_store::client::streams::ReadResp;
 use annals_proto::event_store::client::streams::read_resp::Content as Answer;
 use annals_quota::{Key, Pool};
@@ -51,6 +52,9 @@ const SLOW: Duration = Duration::from_millis(250);
 /// The largest rest of a response that is kept for a parked reader, in bytes. Larger ones are read
 /// again.
 const KEPT_BYTES_MAX: usize = 16 * 1024;
+
+// A partly sent batch is always kept, because a new page might divide its events differently.
+const _: () = assert!(PREFIX + batch::HEAD_BYTES + batch::BYTES_MAX <= KEPT_BYTES_MAX);
 
 /// The time without progress after which a reader gives up a large event that others wait for.
 const SHORT_STALL: Duration = Duration::from_secs(1);
@@ -296,14 +300,14 @@ impl Sending {
         let at = self.at;
         let is_kept = |answer: &Span| answer.begin < at && answer.end - at <= KEPT_BYTES_MAX;
         let mut rest = answers(&self.page)
-            .filter(|answer| answer.end > at && answer.is_event && !is_kept(answer));
+            .filter(|answer| answer.end > at && answer.events > 0 && !is_kept(answer));
         let first = rest
             .next()
             .and_then(|first| Some((first, first.place(&self.page)?)));
-        let dropped = first.map(|(_, (revision, position))| Dropped {
+        let dropped = first.map(|(first, (revision, position))| Dropped {
             revision,
             position,
-            events: 1 + rest.count(),
+            events: first.events + rest.map(|answer| answer.events).sum::<usize>(),
         });
         // If the first dropped event was partly sent, remember where to continue in it.
         if let Some((first, event)) = first.filter(|(first, _)| first.begin < at) {
@@ -334,14 +338,20 @@ impl Sending {
 struct Span {
     begin: usize,
     end: usize,
-    is_event: bool,
+    /// The number of its events. Only a batch has several.
+    events: usize,
 }
 
 impl Span {
-    /// Returns the place of its event as the reader counts: that of the link, if there is one, not
+    /// Returns the place of its first event as the reader counts: that of the link, if there is one, not
     /// of its target.
     fn place(&self, page: &Bytes) -> Option<ReadPosition> {
-        let answer = ReadResp::decode(page.slice(self.begin + PREFIX..self.end)).ok()?;
+        let response = page.slice(self.begin + PREFIX..self.end);
+        if let Some(entry) = batch_entries(&response).next() {
+            let event = entry.link.or(entry.event)?;
+            return Some((event.revision, event.position));
+        }
+        let answer = ReadResp::decode(response).ok()?;
         let Some(Answer::Event(event)) = answer.content else {
             return None;
         };
@@ -356,15 +366,25 @@ fn answers(page: &[u8]) -> impl Iterator<Item = Span> {
     std::iter::from_fn(move || {
         let [_, length @ ..] = <[u8; PREFIX]>::try_from(page.get(begin..begin + PREFIX)?).ok()?;
         let end = begin + PREFIX + u32::from_be_bytes(length) as usize;
-        let is_event = page.get(begin + PREFIX) == Some(&EVENT);
-        let answer = Span {
-            begin,
-            end,
-            is_event,
+        let response = page.get(begin + PREFIX..end)?;
+        let events = if response.starts_with(&[EVENT]) {
+            1
+        } else {
+            batch_entries(response).count()
         };
+        let answer = Span { begin, end, events };
         begin = end;
-        (end <= page.len()).then_some(answer)
+        Some(answer)
     })
+}
+
+/// Returns the entries of a response if it is a batch, and none otherwise.
+fn batch_entries(response: &[u8]) -> impl Iterator<Item = batch::Entry<'_>> {
+    let mut entries: &[u8] = &[];
+    if response.starts_with(&batch::KEY) {
+        entries = &response[batch::HEAD_BYTES..];
+    }
+    std::iter::from_fn(move || batch::Entry::decode(&mut entries))
 }
 
 #[cfg(test)]
@@ -384,6 +404,7 @@ mod tests {
         sizes: Vec<usize>,
         next: usize,
         per_page: usize,
+        is_batched: bool,
     }
 
     impl Log {
@@ -414,7 +435,19 @@ mod tests {
             }
             let mut page = Frames::default();
             for number in self.next..end {
-                page.push_response(&self.event(number));
+                let event = batch::Event {
+                    revision: number as u64,
+                    position: 100 + number as u64,
+                    data: &vec![number as u8; self.sizes[number]],
+                    ..Default::default()
+                };
+                let entry = batch::Entry {
+                    event: Some(event),
+                    link: None,
+                };
+                if !(self.is_batched && page.push_batched(&entry)) {
+                    page.push_response(&self.event(number));
+                }
                 if number % 3 == 0 {
                     page.push_response(&ReadResp {
                         content: Some(Answer::Checkpoint(Checkpoint::default())),
@@ -448,6 +481,7 @@ mod tests {
             sizes: sizes.to_vec(),
             next: 0,
             per_page,
+            is_batched: false,
         });
         Sending::new(
             Opened {
@@ -521,6 +555,30 @@ mod tests {
             let parked = all(&mut sending(&sizes, per_page), parks.into_iter());
             prop_assert!(parked == expected, "{} bytes instead of {}", parked.len(), expected.len());
         }
+
+        #[test]
+        fn a_reader_of_batches_that_is_parked_gets_every_event_once(
+            sizes in proptest::collection::vec(prop_oneof![9 => 0..7_000_usize, 1 => 15_000..90_000_usize], 1..100),
+            per_page in 1..60_usize,
+            parks in proptest::collection::vec(any::<bool>(), 0..30),
+        ) {
+            let mut sending = sending(&[], 1);
+            sending.pages = Box::new(Log { sizes: sizes.clone(), next: 0, per_page, is_batched: true });
+            let received = all(&mut sending, parks.into_iter());
+
+            let mut found = Vec::new();
+            for answer in answers(&received) {
+                let message = &received[answer.begin + PREFIX..answer.end];
+                for entry in batch_entries(message) {
+                    found.push(entry.event.expect("an event").data.to_vec());
+                }
+                if let Some(Answer::Event(event)) = ReadResp::decode(message).expect("a response").content {
+                    found.push(event.event.expect("an event").data.to_vec());
+                }
+            }
+            let expected = sizes.iter().enumerate().map(|(number, size)| vec![number as u8; *size]);
+            prop_assert!(expected.eq(found));
+        }
     }
 
     #[test]
@@ -537,6 +595,7 @@ mod tests {
                 sizes: vec![200_000; 2],
                 next,
                 per_page: 1,
+                is_batched: false,
             });
             let rejected = take(&mut sending).expect_err("its rest is gone");
             assert_eq!(rejected.code(), tonic::Code::Aborted);

@@ -199,6 +199,8 @@ pub(super) struct Watched {
     pub(super) is_via_console: bool,
     /// True if each page that does not reach the end is followed by a `fell_behind` response.
     pub(super) wants_fell_behind: bool,
+    /// True if it accepts [batches](annals_proto::batch).
+    pub(super) is_batched: bool,
     /// The entries of an index up to its checkpoint that did not exist when it subscribed.
     pub(super) unconfirmed: Option<SkippedEntries>,
 }
@@ -313,7 +315,7 @@ impl Subscription {
             let is_quick = self.live && is_near_tail && prepaid.is_none();
             let allowance = Allowance::new(&self.watched.memory, page_bytes, prepaid)
                 .omitting_content(self.watched.is_via_console);
-            let answers = Answers::within(self.ids, allowance);
+            let answers = Answers::within(self.ids, allowance).batched(self.watched.is_batched);
             let read = if is_quick && self.cursor.stays_in_memory(self.options.resolve_links) {
                 read(
                     &mut self.cursor,
