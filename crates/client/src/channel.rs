@@ -27,6 +27,9 @@ use crate::{Error, Host, NodePreference, Settings};
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 
+/// The largest HTTP/2 frame that the client accepts. A node sends a long read in pieces of this size.
+const FRAME_BYTES_MAX: u32 = 64 * 1024;
+
 /// How long discovery waits for one host before it also asks the next. A machine that is down does
 /// not refuse connections, and would otherwise cost every new client the whole gossip timeout.
 pub(crate) const NEXT_HOST_DELAY: Duration = Duration::from_millis(500);
@@ -252,6 +255,7 @@ impl Connector {
             .map_err(|error| Error::NoNode(format!("{host} is not a valid address: {error}")))?
             .connect_timeout(self.settings.gossip_timeout)
             .tcp_nodelay(true)
+            .max_frame_size(FRAME_BYTES_MAX)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         if let Some(interval) = self.settings.keep_alive_interval {

@@ -382,13 +382,8 @@ impl Client {
     }
 
     async fn start_read(&self, source: &Source, request: ReadReq) -> Result<Reading, Error> {
-        let messages = self
-            .call(|channel| {
-                let request = self.request(request.clone(), Deadline::None);
-                async move { streams(channel).read(request).await.map(Response::new) }
-            })
-            .await?;
-        Ok(Reading::new(messages, source.stream().map(str::to_owned)))
+        let path = "/event_store.client.streams.Streams/Read";
+        Reading::open(self, path, request, source.stream().map(str::to_owned)).await
     }
 
     /// Returns the underlying channel, connecting if necessary. It is for programs that use the

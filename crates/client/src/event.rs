@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use annals_proto::batch;
 use annals_proto::event_store::client::streams::read_resp;
 use annals_proto::event_store::client::uuid::Value;
 use annals_system_streams::{ERASED_EVENT_TYPE, metadata_keys, names};
@@ -167,6 +168,30 @@ impl Recorded {
         is_index_entry && annals_json::last_value(&self.metadata, metadata_keys::DELETED).is_some()
     }
 
+    /// Converts an event that was decoded from `batch`. Its content shares the memory of the batch.
+    pub(crate) fn from_batch(event: batch::Event<'_>, batch: &Bytes) -> Result<Self, Error> {
+        let name = |bytes: &[u8]| {
+            String::from_utf8(bytes.to_vec()).map_err(|_| Error::Protocol("a name is not UTF-8"))
+        };
+        let created_by = match event.created_by {
+            [] => None,
+            author => Some(name(author)?),
+        };
+        let content_type = if event.is_json { JSON } else { BINARY };
+        Ok(Recorded {
+            stream: name(event.stream)?,
+            revision: event.revision,
+            position: event.position,
+            id: Uuid::from_bytes(event.id),
+            created: time_of(event.created),
+            created_by,
+            event_type: name(event.event_type)?,
+            content_type: content_type.to_owned(),
+            metadata: batch.slice_ref(event.metadata),
+            data: batch.slice_ref(event.data),
+        })
+    }
+
     pub(crate) fn read(event: read_resp::read_event::RecordedEvent) -> Result<Self, Error> {
         let id = match event.id.and_then(|id| id.value) {
             Some(Value::String(text)) => {
@@ -207,5 +232,9 @@ fn created(metadata: &HashMap<String, String>) -> Result<SystemTime, Error> {
         .get("created")
         .and_then(|text| text.parse().ok())
         .ok_or(Error::Protocol("an event has no time"))?;
-    Ok(UNIX_EPOCH + Duration::from_nanos(ticks.saturating_mul(100)))
+    Ok(time_of(ticks))
+}
+
+fn time_of(ticks: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_nanos(ticks.saturating_mul(100))
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_proto::annals::v1::{self as pb, EventsRequest, LocateRequest};
-use tonic::{Response, Status};
+use tonic::Status;
 
 use crate::client::{Deadline, rpc};
 use crate::read::{WINDOW, service};
@@ -107,13 +107,8 @@ impl Events {
     /// # Errors
     /// The node cannot be reached, or rejects the read.
     pub async fn read(&self, query: &Query) -> Result<Reading, Error> {
-        let message = query.request();
-        let call = |channel| {
-            let request = self.client.request(message.clone(), Deadline::None);
-            async move { service(channel).read(request).await.map(Response::new) }
-        };
-        let response = self.client.call(call).await?;
-        Ok(Reading::new(response, query.stream.clone()))
+        let path = "/annals.v1.Events/Read";
+        Reading::open(&self.client, path, query.request(), query.stream.clone()).await
     }
 
     /// Starts a scan: the events that match all conditions of a query, as of one position. The node
@@ -136,13 +131,8 @@ impl Events {
     }
 
     pub(crate) async fn watch_once(&self, query: &Query) -> Result<Reading, Error> {
-        let message = query.request();
-        let call = |channel| {
-            let request = self.client.request(message.clone(), Deadline::None);
-            async move { service(channel).watch(request).await.map(Response::new) }
-        };
-        let response = self.client.call(call).await?;
-        Ok(Reading::new(response, query.stream.clone()))
+        let path = "/annals.v1.Events/Watch";
+        Reading::open(&self.client, path, query.request(), query.stream.clone()).await
     }
 
     /// Finds the latest event with an id, at or before a position. Without an id, finds the event

@@ -1,6 +1,7 @@
 //! The options and the results of reads.
 
 use annals_proto::annals::v1::events_client::EventsClient;
+use annals_proto::batch;
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::streams::read_req::Options;
 use annals_proto::event_store::client::streams::read_req::options::filter_options::{
@@ -11,13 +12,15 @@ use annals_proto::event_store::client::streams::read_req::options::{
     StreamOption, StreamOptions, SubscriptionOptions, UuidOption, all_options, stream_options,
     uuid_option,
 };
-use annals_proto::event_store::client::streams::{ReadReq, ReadResp, read_resp};
+use annals_proto::event_store::client::streams::{ReadReq, read_resp};
+use bytes::{Buf as _, Bytes};
+use tonic::client::Grpc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Response, Streaming};
 
-use crate::client::{MESSAGE_BYTES_MAX, identifier};
-use crate::{Error, Recorded, Resolved};
+use crate::client::{Deadline, MESSAGE_BYTES_MAX, identifier};
+use crate::{Client, Error, Recorded, Resolved};
 
 /// The start of a read or a subscription. A read includes it (except backwards in `$all`), and a
 /// subscription starts after it.
@@ -241,7 +244,9 @@ pub struct ReadSnapshot(pub(crate) MetadataValue<Ascii>);
 
 /// A read or a subscription in progress.
 pub struct Reading {
-    messages: Streaming<ReadResp>,
+    messages: Streaming<batch::Response>,
+    /// The entries of the latest batch that have not been returned yet.
+    batch: Bytes,
     stream: Option<String>,
     as_of: Option<u64>,
     caveats: Caveats,
@@ -265,7 +270,22 @@ pub struct Caveats {
 }
 
 impl Reading {
-    pub(crate) fn new(response: Response<Streaming<ReadResp>>, stream: Option<String>) -> Self {
+    /// Starts a call of a method that responds with events. `stream` is the name for errors.
+    pub(crate) async fn open<M: prost::Message + Clone + 'static>(
+        client: &Client,
+        path: &'static str,
+        message: M,
+        stream: Option<String>,
+    ) -> Result<Self, Error> {
+        let call = |channel| {
+            let grpc = Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+            let request = client.request(message.clone(), Deadline::None);
+            async move { batch::call(grpc, path, request).await.map(Response::new) }
+        };
+        Ok(Reading::new(client.call(call).await?, stream))
+    }
+
+    fn new(response: Response<Streaming<batch::Response>>, stream: Option<String>) -> Self {
         let position = |header: &str| -> Option<u64> {
             response.metadata().get(header)?.to_str().ok()?.parse().ok()
         };
@@ -279,6 +299,7 @@ impl Reading {
         let snapshot = response.metadata().get(STRICT).cloned().map(ReadSnapshot);
         Reading {
             messages: response.into_inner(),
+            batch: Bytes::new(),
             stream,
             as_of,
             caveats,
@@ -355,7 +376,14 @@ impl Reading {
     /// broke.
     pub async fn next(&mut self) -> Result<Option<Item>, Error> {
         use read_resp::Content;
-        while let Some(message) = self.messages.message().await? {
+        while self.batch.is_empty() {
+            let Some(message) = self.messages.message().await? else {
+                return Ok(None);
+            };
+            if !message.batch.is_empty() {
+                self.batch = message.batch;
+                break;
+            }
             let content = message
                 .content
                 .ok_or(Error::Protocol("a message of a read has no content"))?;
@@ -387,7 +415,24 @@ impl Reading {
                 Content::FirstStreamPosition(_) | Content::LastAllStreamPosition(_) => continue,
             }));
         }
-        Ok(None)
+        Ok(Some(Item::Event(Box::new(self.take_from_batch()?))))
+    }
+
+    fn take_from_batch(&mut self) -> Result<Resolved, Error> {
+        let Some(entry) = batch::Entry::decode(&mut &self.batch[..]) else {
+            return Err(Error::Protocol("a batch of events is malformed"));
+        };
+        let recorded = |event| Recorded::from_batch(event, &self.batch);
+        let resolved = Resolved {
+            event: entry.event.map(recorded).transpose()?,
+            link: entry.link.map(recorded).transpose()?,
+        };
+        self.batch.advance(entry.encoded_len());
+        if self.batch.is_empty() {
+            // Even an empty slice would keep the receive buffer in memory.
+            self.batch = Bytes::new();
+        }
+        Ok(resolved)
     }
 }
 
