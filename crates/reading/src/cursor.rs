@@ -10,6 +10,7 @@
 
 mod backlog;
 mod begin;
+mod fork;
 mod matching;
 mod missing;
 mod scan;
@@ -23,6 +24,7 @@ use annals_store::{
 };
 
 pub use self::backlog::Backlog;
+pub use self::fork::Fork;
 use self::matching::Matching;
 pub use self::strict::StrictRead;
 use self::union::Union;
@@ -458,7 +460,7 @@ impl Cursor {
         let mut at_end = false;
         let mut examined = 0;
         while let Some(from) = self.reachable() {
-            if page.is_full() || examined >= page.examined_max() {
+            if page.is_full() || examined >= page.examined_max() || page.numbers_from(from) == 0 {
                 break;
             }
             // If no event has matched so far, read a larger range.
@@ -469,6 +471,7 @@ impl Cursor {
                 self.left
             };
             let wanted = wanted.min(self.short_range.map_or(u64::MAX, u64::from));
+            let wanted = wanted.min(page.numbers_from(from));
             let (count, taken) = self.read_range(page, from, wanted)?;
             if taken == Taken::Whole {
                 self.skip_stubs(page)?;

@@ -101,6 +101,8 @@ pub struct Page<'a, S> {
     views: HashMap<StreamName, Option<StreamView>>,
     limit: PageLimit,
     examined_max: usize,
+    /// The number of the entry before which the page of a [fork](crate::Fork) ends.
+    end: Option<u64>,
     events: usize,
     tally: Tally,
     /// Set for a [strict read](crate::StrictRead).
@@ -169,6 +171,7 @@ impl<'a, S: Sink> Page<'a, S> {
             views: HashMap::new(),
             limit,
             examined_max: EXAMINED_MAX,
+            end: None,
             events: 0,
             tally: Tally::default(),
             past: None,
@@ -185,6 +188,18 @@ impl<'a, S: Sink> Page<'a, S> {
         self.limit.bytes = self.limit.bytes.min(step.bytes);
         self.examined_max = self.examined_max.min(step.records);
         self
+    }
+
+    /// Ends the page of a forward read before the entry with this number, if one is given.
+    #[must_use]
+    pub fn before(mut self, end: Option<u64>) -> Self {
+        self.end = end;
+        self
+    }
+
+    /// Returns how many entries the page may have from this number on.
+    pub(crate) fn numbers_from(&self, number: u64) -> u64 {
+        self.end.map_or(u64::MAX, |end| end.saturating_sub(number))
     }
 
     /// Makes the page fail where it would have differed at a moment.

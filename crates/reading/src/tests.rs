@@ -2,6 +2,7 @@
 
 mod access_changes;
 mod erased;
+mod fork;
 mod scan;
 mod scope;
 mod skip;

@@ -209,7 +209,10 @@ impl Cursor {
         // Find the candidates, and read as many as fit on the page.
         let store = page.store;
         let end = match self.direction {
-            Direction::Forward => matching.tail,
+            Direction::Forward => {
+                let last = from.saturating_add(page.numbers_from(from) - 1);
+                matching.tail.min(Position::new(last))
+            }
             Direction::Backward => Position::new(self.bounds.first.max(1)),
         };
         let limit = page.remaining();
