@@ -164,6 +164,11 @@ impl Permit {
         }
     }
 
+    /// True if the time of the step counts towards the budget.
+    pub fn is_charged(&self) -> bool {
+        self.charge.is_some()
+    }
+
     /// Returns the size of the step, given the size that the task would use on an idle node.
     pub fn size(&self, wanted: StepSize) -> StepSize {
         StepSize {

@@ -118,6 +118,15 @@ impl From<Permit> for PagePermit {
 }
 
 impl PagePermit {
+    /// True if the page is background work, and may have at least this size.
+    pub fn has_budget_for(&self, limit: PageLimit) -> bool {
+        let wanted = StepSize {
+            entries: limit.records,
+            bytes: limit.bytes,
+        };
+        self.0.is_charged() && self.0.size(wanted) == wanted
+    }
+
     /// Reads the page and charges the time that it takes. `read` gets the limit of the step, which it
     /// must apply in addition to its own, for example with [`annals_reading::Page::within`].
     pub fn run<T>(self, read: impl FnOnce(PageLimit) -> T) -> T {

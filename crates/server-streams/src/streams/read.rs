@@ -1,7 +1,7 @@
 //! Counted reads: of a stream, of an index, of the whole log.
 //!
-//! A read is a cursor that builds one page at a time, each on a blocking thread. While the
-//! connection sends a page, only the next one is prefetched: a reader holds two pages, and none
+//! A read is a cursor that builds pages, each on a blocking thread. While the connection
+//! sends a page, at most two are prefetched ([`ahead`]): a reader holds three pages, and none
 //! once it is parked ([`super::slow_readers`]). A read ends at the last event that existed when it
 //! started, even if others keep writing. The read's stamp is that position: a stream or an index is
 //! read as of exactly the position that is reported to the client.
@@ -10,7 +10,8 @@
 //! costs more than the read. So the first page of a stream is a small one, built immediately if
 //! everything is in memory. The pages of a long read are background work ([`ReadPacer`]).
 
-use std::pin::Pin;
+mod ahead;
+
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
@@ -30,9 +31,9 @@ use annals_server_common::status::ToStatus as _;
 use annals_server_monitoring::metrics::Metrics;
 use annals_store::{Direction, PageLimit, Store};
 use bytes::Bytes;
-use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
+use self::ahead::{PagesAhead, stride_after};
 use super::pages::{Dropped, Opened, Pages};
 use super::query::Query;
 use super::scan::request::parse_snapshot;
@@ -44,6 +45,12 @@ use crate::context::Shared;
 const IN_MEMORY_LIMIT: PageLimit = PageLimit {
     records: 64,
     bytes: 64 * 1024,
+};
+
+/// The limits of the largest page.
+const FULL_PAGE: PageLimit = PageLimit {
+    records: answers::EVENTS_MAX,
+    bytes: answers::BYTES_MAX,
 };
 
 /// The bytes of the first page that is made on another thread. Each further one has [`PAGE_GROWTH`]
@@ -124,7 +131,7 @@ pub(super) async fn open(
             }
             (reading, first)
         }
-        None => reading.next_page().await,
+        None => reading.next_page(None).await,
     };
     let first = measured
         .record(first)
@@ -142,7 +149,8 @@ pub(super) async fn open(
         let cursor = reading.cursor.clone();
         first_missing = blocking(move || cursor.first_missing(&store, &span)).await?;
     }
-    let ahead = reading.prefetch();
+    let mut ahead = PagesAhead::default();
+    ahead.start(&reading);
     Ok((
         stamp,
         Opened {
@@ -165,39 +173,26 @@ pub(super) async fn open(
 struct Following {
     /// The state of the read after the page that is being sent.
     reading: Reading,
-    /// The page after that one, made while the connection sends the current one.
-    ahead: Option<Prefetch>,
+    ahead: PagesAhead,
     stamp: Stamp,
     measured: Measured,
 }
 
-/// A page being made, with the state of the read after it.
-type Prefetch = AbortOnDropHandle<(Reading, Result<BuiltPage, Failure>)>;
-
 impl Pages for Following {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
-        // If the reader was parked, no page was made ahead.
-        let ahead = self.ahead.take().or_else(|| self.reading.prefetch());
-        let Some(ahead) = ahead else {
+        let Some(page) = ready!(self.ahead.poll_next(&mut self.reading, cx)) else {
             self.measured.end("ok");
             return Poll::Ready(None);
         };
-        let made = ready!(Pin::new(self.ahead.insert(ahead)).poll(cx));
-        let (reading, page) =
-            made.expect("a read does not panic, and the runtime outlives its calls");
-        self.reading = reading;
-        self.ahead = None;
-        Poll::Ready(Some(match self.measured.record(page) {
-            Ok(page) => {
-                self.ahead = self.reading.prefetch();
-                Ok(page)
-            }
-            Err(failure) => Err(self.stamp.rejection(failure.v1())),
-        }))
+        let page = self.measured.record(page);
+        Poll::Ready(Some(
+            page.map_err(|failure| self.stamp.rejection(failure.v1())),
+        ))
     }
 
     fn park(&mut self, dropped: Option<Dropped>) {
-        self.ahead = None;
+        self.ahead = PagesAhead::default();
+        self.reading.stride = None;
         if let Some(Dropped { events, .. }) = dropped {
             self.measured.events = self.measured.events.saturating_sub(events);
             self.reading.dropped = dropped;
@@ -277,6 +272,8 @@ struct Reading {
     lacking: Option<usize>,
     /// The bytes of the next page, if the budget allows.
     page_bytes: usize,
+    /// The entries of each of the next pages, if they can be built in parallel.
+    stride: Option<u64>,
 }
 
 /// A read that has started, and its first page.
@@ -306,6 +303,7 @@ impl Reading {
             pacer: context.log.read_pacer(Kind::Read, memory.caller().name()),
             lacking: None,
             page_bytes: PAGE_BYTES_FIRST,
+            stride: None,
         }
     }
 
@@ -336,7 +334,7 @@ impl Reading {
             Err(failure) => return Ok((reading, Some(Err(failure)))),
         }
         let permit = reading.pacer.admit_if_short(&reading.cursor);
-        let first = permit.map(|permit| permit.run(|step| reading.page(None, step)));
+        let first = permit.map(|permit| permit.run(|step| reading.page(None, step, None)));
         Ok((reading, first))
     }
 
@@ -361,13 +359,9 @@ impl Reading {
             None
         };
         let mut reading = Reading::new(context, memory, options.clone(), style, cursor, looked_at);
-        let limit = PageLimit {
-            records: answers::EVENTS_MAX,
-            bytes: answers::BYTES_MAX,
-        };
         let allowance = Allowance::new(memory, IN_MEMORY_LIMIT.bytes, None);
         let answers = reading.answers(allowance);
-        let mut page = Page::new(&reading.store, &reading.options, None, limit, answers);
+        let mut page = Page::new(&reading.store, &reading.options, None, FULL_PAGE, answers);
         let read = reading.cursor.try_read(&mut page, IN_MEMORY_LIMIT)?;
         let events = page.events();
         let answers = page.into_sink();
@@ -379,22 +373,28 @@ impl Reading {
         Some((reading, first))
     }
 
-    /// Starts prefetching the next page, if there is one.
-    fn prefetch(&self) -> Option<Prefetch> {
-        if self.is_over {
-            return None;
-        }
-        let next_page = self.clone().next_page();
-        Some(AbortOnDropHandle::new(tokio::spawn(next_page)))
-    }
-
-    /// Waits for the budget and for memory, and builds the next page.
-    async fn next_page(mut self) -> Started {
+    /// Waits for the budget and for memory, and builds the next page. `end` is that of its fork.
+    async fn next_page(mut self, end: Option<u64>) -> Started {
         let permit = self.pacer.admit(&self.cursor).await;
         let memory = self.memory.clone();
         let prepaid = memory.wait_for(self.lacking).await;
+        // The checks of a strict read depend on its earlier pages.
+        let may_fork = permit.has_budget_for(FULL_PAGE)
+            && self.page_bytes == FULL_PAGE.bytes
+            && self.dropped.is_none()
+            && self.strict.is_none();
         let make = move || {
-            let made = permit.run(|step| self.page(prepaid, step));
+            let start = self.cursor.next();
+            let made = permit.run(|step| self.page(prepaid, step, end));
+
+            self.stride = None;
+            if may_fork
+                && self.lacking.is_none()
+                && let Ok(page) = &made
+                && let Some((start, next)) = start.zip(self.cursor.next())
+            {
+                self.stride = stride_after(page, next.abs_diff(start), Some(next) == end);
+            }
             (self, made)
         };
         memory.in_turn(make).await
@@ -406,6 +406,7 @@ impl Reading {
         &mut self,
         prepaid: Option<LargeEventCharge>,
         step_limit: PageLimit,
+        end: Option<u64>,
     ) -> Result<BuiltPage, Failure> {
         if let Some(Dropped {
             revision,
@@ -430,8 +431,9 @@ impl Reading {
         };
         let allowance = Allowance::new(&self.memory, space.bytes(), prepaid);
         let answers = self.answers(allowance);
-        let mut page =
-            Page::new(&self.store, &self.options, None, limit, answers).within(step_limit);
+        let mut page = Page::new(&self.store, &self.options, None, limit, answers)
+            .within(step_limit)
+            .before(end);
         let step = match &mut self.strict {
             Some(strict) => strict.read(&mut self.cursor, &mut page),
             None => self.cursor.read(&mut page),
