@@ -9,7 +9,7 @@
 //!   more;
 //! - the cursor alone decides what comes next, and only moves over events that were put on a page.
 //!
-//! The connection pulls pages: nothing is read for a client that does not read. Truncated events
+//! The connection pulls pages: at most one is read ahead, while catching up. Truncated events
 //! stay hidden while catching up. Once live, every new event is delivered, even if it was truncated
 //! before its page was read.
 //!
@@ -33,13 +33,15 @@ use annals_server_common::consistency;
 use annals_server_common::limits::Seat;
 use annals_server_common::records::answers::{Allowance, Answers, EVENTS_MAX, checkpoint};
 use annals_server_common::records::convert::Ids;
-use annals_server_common::records::page_budget::PageBudget;
+use annals_server_common::records::page_budget::{PageBudget, Space};
 use annals_server_common::records::read_memory::{LargeEventCharge, ReadMemory};
 use annals_server_common::records::span::{revision_beyond_end, source_problem};
 use annals_server_monitoring::metrics::Counted;
 use annals_store::{PageLimit, Store};
 use bytes::Bytes;
+use futures::FutureExt as _;
 use tokio_util::sync::{CancellationToken, ReusableBoxFuture};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use uuid::Uuid;
 
@@ -98,6 +100,7 @@ pub(super) async fn open(
         ended: None,
         dropped: None,
         lacking: None,
+        prefetched: None,
         counted: context.metrics.subscription(kind),
         seat,
         leaving: context.leaving.token(),
@@ -145,8 +148,9 @@ impl Pages for Following {
     }
 
     fn park(&mut self, dropped: Option<Dropped>) {
-        if let (Some(dropped), Some(subscription)) = (dropped, &mut self.resting) {
-            subscription.dropped = Some(dropped);
+        if let Some(subscription) = &mut self.resting {
+            subscription.prefetched = None;
+            subscription.dropped = dropped.or(subscription.dropped);
         }
     }
 }
@@ -225,6 +229,8 @@ struct Subscription {
     dropped: Option<Dropped>,
     /// The bytes of the next event, if the last page has ended because there was no memory for it.
     lacking: Option<usize>,
+    /// The page after the cursor. Dropping it loses nothing.
+    prefetched: Option<Prefetched>,
     #[expect(dead_code, reason = "held for its drop")]
     counted: Counted,
     #[expect(dead_code, reason = "held for its drop")]
@@ -300,53 +306,17 @@ impl Subscription {
             if self.leaving.is_cancelled() {
                 return Err(self.context.leaving.failure());
             }
-            // Both waits come before the permission check, which must be valid for the page.
-            let permit = self.wait_for_budget().await?;
-            let prepaid = self.wait_for_memory().await?;
-            // Mark the tail as seen before the page is read, so that no wakeup is lost.
-            let tail = self.wakeup.mark_seen();
-            let as_of = self.recheck_permission()?;
-            self.check_skipped_entries().await?;
-            // Read a page. A live subscription that is close to the tail reads from memory on this
-            // thread; any other uses a blocking thread.
-            let is_near_tail = tail.get().saturating_sub(self.seen.get()) <= IN_MEMORY;
-            let space = self.watched.memory.space(page_bytes);
-            let page_bytes = space.bytes();
-            let is_quick = self.live && is_near_tail && prepaid.is_none();
-            let allowance = Allowance::new(&self.watched.memory, page_bytes, prepaid)
-                .omitting_content(self.watched.is_via_console);
-            let answers = Answers::within(self.ids, allowance).batched(self.watched.is_batched);
-            let read = if is_quick && self.cursor.stays_in_memory(self.options.resolve_links) {
-                read(
-                    &mut self.cursor,
-                    &self.store,
-                    &self.options,
-                    answers,
-                    as_of,
-                    page_bytes,
-                    permit,
-                )?
-            } else {
-                let store = self.store.clone();
-                let options = self.options.clone();
-                let mut cursor = self.cursor;
-                let make = move || {
-                    let read = read(
-                        &mut cursor,
-                        &store,
-                        &options,
-                        answers,
-                        as_of,
-                        page_bytes,
-                        permit,
-                    );
-                    (cursor, read)
-                };
-                let (cursor, read) = self.watched.memory.in_turn(make).await;
-                self.cursor = cursor;
-                read?
+            let built = match self.prefetched.take() {
+                Some(prefetched) => self.adopt(prefetched).await?,
+                None => self.read_page(page_bytes).await?,
             };
-            let (mut answers, events, Step { at_end, deleted }) = read;
+            let BuiltPage {
+                mut answers,
+                events,
+                step: Step { at_end, deleted },
+                space,
+                tail,
+            } = built;
             // If there was no memory for the first event, wait for it and read again.
             self.lacking = answers.lacking();
             if self.lacking.is_some() && answers.is_empty() {
@@ -376,6 +346,7 @@ impl Subscription {
             if !answers.is_empty() {
                 let page = answers.into_bytes();
                 self.pace.begin(page.len());
+                self.prefetch(space.bytes());
                 return Ok((self, space.hold(page)));
             }
             // A subscription that waits holds no memory.
@@ -387,6 +358,92 @@ impl Subscription {
                 return Ok((self, single_response_page(checkpoint(at))));
             }
         }
+    }
+
+    /// Waits for the budget and for memory, and reads the next page.
+    async fn read_page(&mut self, page_bytes: usize) -> Result<BuiltPage, Failure> {
+        // Both waits come before the permission check, which must be valid for the page.
+        let permit = self.wait_for_budget().await?;
+        let prepaid = self.wait_for_memory().await?;
+        let has_large_event = prepaid.is_some();
+        let page = self.begin_page(page_bytes, permit, prepaid)?;
+        self.check_skipped_entries().await?;
+
+        // A live subscription that is close to the tail reads from memory on this thread.
+        let is_near_tail = page.tail.get().saturating_sub(self.seen.get()) <= IN_MEMORY;
+        let is_quick = self.live && is_near_tail && !has_large_event;
+        if is_quick && self.cursor.stays_in_memory(self.options.resolve_links) {
+            return page.read(&mut self.cursor, &self.store, &self.options);
+        }
+        // Without the box, every idle subscription would reserve the memory of this future.
+        let (cursor, built) = Box::pin(self.read_in_turn(page)).await?;
+        self.cursor = cursor;
+        Ok(built)
+    }
+
+    /// Checks the permission for the next page, and takes its memory.
+    fn begin_page(
+        &mut self,
+        page_bytes: usize,
+        permit: PagePermit,
+        prepaid: Option<LargeEventCharge>,
+    ) -> Result<EmptyPage, Failure> {
+        // Mark the tail as seen before the page is read, so that no wakeup is lost.
+        let tail = self.wakeup.mark_seen();
+        let as_of = self.recheck_permission()?;
+        let space = self.watched.memory.space(page_bytes);
+        let allowance = Allowance::new(&self.watched.memory, space.bytes(), prepaid)
+            .omitting_content(self.watched.is_via_console);
+        let answers = Answers::within(self.ids, allowance).batched(self.watched.is_batched);
+        Ok(EmptyPage {
+            answers,
+            space,
+            permit,
+            as_of,
+            tail,
+        })
+    }
+
+    /// Reads a page on a blocking thread, with a copy of the cursor.
+    fn read_in_turn(
+        &self,
+        page: EmptyPage,
+    ) -> impl Future<Output = Result<(Cursor, BuiltPage), Failure>> + use<> {
+        let memory = self.watched.memory.clone();
+        let store = self.store.clone();
+        let options = self.options.clone();
+        let mut cursor = self.cursor.clone();
+        let read = move || {
+            let built = page.read(&mut cursor, &store, &options)?;
+            Ok((cursor, built))
+        };
+        async move { memory.in_turn(read).await }
+    }
+
+    /// Starts the next page of a fast subscriber that is catching up, unless it would have to wait for anything.
+    fn prefetch(&mut self, page_bytes: usize) {
+        let is_replaying = !self.live && self.ended.is_none() && page_bytes == PAGE_BYTES_MAX;
+        if !is_replaying || self.lacking.is_some() || self.watched.unconfirmed.is_some() {
+            return;
+        }
+        let Some(permit) = self.pacer.admit(&self.cursor).now_or_never() else {
+            return;
+        };
+        // Without the permission, the regular read of this page reports the failure.
+        if let Ok(page) = self.begin_page(page_bytes, permit, None) {
+            let task = tokio::spawn(self.read_in_turn(page));
+            self.prefetched = Some(AbortOnDropHandle::new(task));
+        }
+    }
+
+    /// Returns a prefetched page, unless the subscriber has lost its permission since.
+    async fn adopt(&mut self, prefetched: Prefetched) -> Result<BuiltPage, Failure> {
+        let result = prefetched.await;
+        let (cursor, built) =
+            result.expect("a read does not panic, and the runtime outlives its calls")?;
+        self.recheck_permission()?;
+        self.cursor = cursor;
+        Ok(built)
     }
 
     /// Waits until the next page may be read. Catching up is background work.
@@ -412,6 +469,7 @@ impl Subscription {
     /// Goes back to the first of these events, which had been read but not sent.
     async fn rewind(mut self, to: Dropped) -> Result<Self, Failure> {
         let store = self.store.clone();
+        assert!(self.prefetched.is_none(), "parking has dropped it");
         let mut cursor = self.cursor;
         let Dropped {
             revision,
@@ -476,38 +534,65 @@ impl Subscription {
     }
 }
 
-/// Reads a page of a subscription, and nothing on it that is newer than `as_of`. Blocking.
-fn read(
-    cursor: &mut Cursor,
-    store: &Store,
-    options: &ReadOptions,
+/// A page that is ready to be read.
+struct EmptyPage {
     answers: Answers,
-    as_of: Position,
-    page_bytes: usize,
+    space: Space,
     permit: PagePermit,
-) -> Result<(Answers, usize, Step), Failure> {
-    let limit = PageLimit {
-        records: EVENTS_MAX,
-        bytes: page_bytes,
-    };
-    let (step, page) = permit.run(|step_limit| {
-        let mut page = Page::new(store, options, Some(as_of), limit, answers).within(step_limit);
-        (cursor.read(&mut page), page)
-    });
-    let events = page.events();
-    let answers = page.into_sink();
-    if answers.lacking().is_some() {
-        // The page has counted the event that it could not take.
-        return Ok((
-            answers,
-            events - 1,
-            Step {
+    /// The position up to which the permission check is valid.
+    as_of: Position,
+    /// The tail that was marked as seen before that check.
+    tail: Position,
+}
+
+/// A page with its events.
+struct BuiltPage {
+    answers: Answers,
+    events: usize,
+    step: Step,
+    space: Space,
+    /// See [`EmptyPage::tail`].
+    tail: Position,
+}
+
+/// A page that is being read ahead, with the cursor after it.
+type Prefetched = AbortOnDropHandle<Result<(Cursor, BuiltPage), Failure>>;
+
+impl EmptyPage {
+    /// Reads the page, and advances the cursor. Blocking.
+    fn read(
+        self,
+        cursor: &mut Cursor,
+        store: &Store,
+        options: &ReadOptions,
+    ) -> Result<BuiltPage, Failure> {
+        let limit = PageLimit {
+            records: EVENTS_MAX,
+            bytes: self.space.bytes(),
+        };
+        let page = Page::new(store, options, Some(self.as_of), limit, self.answers);
+        let (mut step, page) = self.permit.run(|step_limit| {
+            let mut page = page.within(step_limit);
+            (cursor.read(&mut page), page)
+        });
+        let mut events = page.events();
+        let answers = page.into_sink();
+        if answers.lacking().is_some() {
+            // The page has counted the event that it could not take.
+            events -= 1;
+            step = Ok(Step {
                 at_end: false,
                 deleted: None,
-            },
-        ));
+            });
+        }
+        Ok(BuiltPage {
+            answers,
+            events,
+            step: step?,
+            space: self.space,
+            tail: self.tail,
+        })
     }
-    Ok((answers, events, step?))
 }
 
 /// Returns the caught-up notification, with the position that the client has reached.
