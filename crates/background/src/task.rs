@@ -68,6 +68,11 @@ impl Task {
         }
     }
 
+    /// Returns the owner with which it was created.
+    pub fn owner(&self) -> &str {
+        &self.queue.1
+    }
+
     /// Waits until the budget allows a step. The future may be dropped at any time.
     pub async fn admit(&self) -> Permit {
         let admission = self.budget.admit(&self.queue).await;

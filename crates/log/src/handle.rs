@@ -16,6 +16,7 @@ use crate::audit::Audit;
 use crate::authorization::Principals;
 use crate::deadline::Deadline;
 use crate::failure::Failure;
+use crate::pacing::ReadLoops;
 use crate::resumable::Resumable;
 use crate::tracer::ProposalTracer;
 
@@ -40,6 +41,7 @@ pub struct Log {
     pub(crate) node: Node,
     pub(crate) principals: Arc<dyn Principals>,
     pub(crate) audit: Audit,
+    pub(crate) read_loops: Arc<ReadLoops>,
     pub(crate) resumable: Resumable,
     pub(crate) tracer: Option<Box<dyn ProposalTracer>>,
     pub(crate) settings: Settings,
@@ -63,6 +65,7 @@ impl Log {
             node,
             principals,
             audit: Audit::default(),
+            read_loops: Arc::new(ReadLoops::new()),
             resumable,
             tracer,
             settings,

@@ -2,12 +2,18 @@
 //!
 //! Clients do not say whether a read is a replay, so it is judged by its cursor. A page is foreground
 //! work if the reader is live, or if the read is short. Any other page waits for the
-//! [budget](annals_background) of the node.
+//! [budget](annals_background) of the node. A [loop](loops) of reads is judged like one long read.
+
+mod loops;
+
+use std::sync::Arc;
 
 use annals_background::{Kind, Permit, Progress, StepSize, Task};
 use annals_reading::{Backlog, Cursor};
 use annals_store::{PageLimit, Store};
 
+use self::loops::ReadLoop;
+pub(crate) use self::loops::ReadLoops;
 use crate::Log;
 
 /// A read of one stream with at most this many events is short: an application is loading an
@@ -32,6 +38,18 @@ pub struct ReadPacer {
     kind: Kind,
     /// The pages that were admitted because the read was short.
     short_pages: u16,
+    /// Set for a counted read that is far from the end of its list.
+    in_loop: Option<Box<InLoop>>,
+}
+
+/// The place of a read in its loop, which may have no other read.
+#[derive(Clone)]
+struct InLoop {
+    loops: Arc<ReadLoops>,
+    /// The events that the earlier reads have returned.
+    earlier_events: u64,
+    /// The count of this read.
+    count: u64,
 }
 
 /// The permission to read one page.
@@ -46,7 +64,34 @@ impl Log {
             store: self.store().clone(),
             kind,
             short_pages: 0,
+            in_loop: None,
         }
+    }
+
+    /// True if a counted read from this cursor continues an earlier one. Only its first pacer would know that.
+    pub fn continues_read_loop(&self, owner: &str, cursor: &Cursor) -> bool {
+        let start = cursor.bookmark_beyond(SHORT_ENTRIES);
+        start.is_some_and(|start| self.read_loops.has(owner, &start))
+    }
+
+    /// Returns the pacer for a client's counted read, which starts at this cursor and may continue an earlier
+    /// one. Call [`ReadPacer::finish`] after its last page.
+    pub fn counted_read_pacer(&self, owner: &str, cursor: &Cursor) -> ReadPacer {
+        let mut pacer = self.read_pacer(Kind::Read, owner);
+        let Some(start) = cursor.bookmark_beyond(SHORT_ENTRIES) else {
+            return pacer;
+        };
+        let mut earlier_events = 0;
+        if let Some(earlier) = self.read_loops.resume(owner, &start) {
+            earlier_events = earlier.events;
+            pacer.task = earlier.task;
+        }
+        pacer.in_loop = Some(Box::new(InLoop {
+            loops: self.read_loops.clone(),
+            earlier_events,
+            count: start.wanted,
+        }));
+        pacer
     }
 }
 
@@ -68,6 +113,17 @@ impl ReadPacer {
                     let end = self.store.tail().get();
                     self.task.admit_at(Progress { done, end }).await
                 }
+                // Each read of a loop sees a later end, so the loop earns credit like a subscription.
+                None if self.is_in_long_loop()
+                    && let Some(place) = cursor.bookmark_beyond(0)
+                    && place.is_forward =>
+                {
+                    let progress = Progress {
+                        done: place.next,
+                        end: place.end,
+                    };
+                    self.task.admit_at(progress).await
+                }
                 Some(_) | None => self.task.admit().await,
             },
             // The first page shows how far behind the subscription is.
@@ -78,11 +134,31 @@ impl ReadPacer {
 
     /// Admits the next page of this cursor if it belongs to a short read. It never waits.
     pub fn admit_if_short(&mut self, cursor: &Cursor) -> Option<PagePermit> {
-        if self.short_pages >= short_pages_max(self.kind, cursor.backlog()) {
+        if self.is_in_long_loop()
+            || self.short_pages >= short_pages_max(self.kind, cursor.backlog())
+        {
             return None;
         }
         self.short_pages += 1;
         Some(PagePermit(Permit::foreground()))
+    }
+
+    /// True if the read continues others that together were not short. None of its pages is then.
+    fn is_in_long_loop(&self) -> bool {
+        self.in_loop
+            .as_ref()
+            .is_some_and(|in_loop| in_loop.earlier_events >= SHORT_ENTRIES)
+    }
+
+    /// Records that a counted read has ended at this cursor.
+    pub fn finish(&self, cursor: &Cursor) {
+        if let Some(in_loop) = &self.in_loop
+            && let Some(end) = cursor.bookmark_beyond(SHORT_ENTRIES)
+        {
+            let events = in_loop.earlier_events + in_loop.count.saturating_sub(end.wanted);
+            let task = self.task.clone();
+            in_loop.loops.pause(&end, ReadLoop { events, task });
+        }
     }
 }
 

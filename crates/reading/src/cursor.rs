@@ -23,7 +23,7 @@ use annals_store::{
     Direction, IndexName, Link, ListWatch, PageLimit, Record, Store, StreamPage, StreamView,
 };
 
-pub use self::backlog::Backlog;
+pub use self::backlog::{Backlog, Bookmark};
 pub use self::fork::Fork;
 use self::matching::Matching;
 pub use self::strict::StrictRead;

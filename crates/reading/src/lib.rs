@@ -48,7 +48,7 @@ mod view;
 mod wakeup;
 
 pub use access_changes::may_have_read_others;
-pub use cursor::{Backlog, Cursor, Fork, Step, StrictRead};
+pub use cursor::{Backlog, Bookmark, Cursor, Fork, Step, StrictRead};
 pub use delegation::acts_for;
 pub use error::Error;
 pub use event::{Entry, RecordedEvent, ResolvedEvent, WITHHELD, link_target};

@@ -1,6 +1,6 @@
 //! How much a cursor has yet to read. Readers use it to tell replays from short and live reads.
 
-use annals_core::State;
+use annals_core::{State, StreamName};
 use annals_store::Direction;
 
 use super::{Cursor, List, Matching};
@@ -31,7 +31,49 @@ pub enum Backlog {
     Unknown,
 }
 
+/// The place of a counted read in its list, by which a read that continues it can be recognized.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bookmark {
+    /// The stream or index. `None` if the entries are numbered by position.
+    pub list: Option<StreamName>,
+    /// True if the numbers ascend.
+    pub is_forward: bool,
+    /// The number of the next entry.
+    pub next: u64,
+    /// The number after the last entry of the list.
+    pub end: u64,
+    /// The events that are left of the read's count.
+    pub wanted: u64,
+}
+
 impl Cursor {
+    /// Returns the place of a counted read, if more than `distance` entries of its list follow it.
+    pub fn bookmark_beyond(&self, distance: u64) -> Option<Bookmark> {
+        let next = self.next?;
+        let end = self.list_end()?;
+        let is_forward = self.direction == Direction::Forward;
+        let following = if is_forward {
+            end.saturating_sub(next)
+        } else {
+            next
+        };
+        if following <= distance {
+            return None;
+        }
+        let list = match &self.list {
+            List::Stream { name, .. } | List::Index { name, .. } => Some(name.clone()),
+            List::Selected { index, .. } => Some(index.name()),
+            List::All { .. } | List::Merged { .. } | List::Union(_) | List::Matching(_) => None,
+        };
+        Some(Bookmark {
+            list,
+            is_forward,
+            next,
+            end,
+            wanted: self.left,
+        })
+    }
+
     /// Returns what this cursor has yet to read. It does not access the store.
     pub fn backlog(&self) -> Backlog {
         if self.as_of.is_none() {

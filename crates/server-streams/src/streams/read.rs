@@ -16,7 +16,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use annals_access::register;
-use annals_background::{Kind, Signal};
+use annals_background::Signal;
 use annals_core::{Position, StreamName};
 use annals_log::{Failure, ReadPacer, blocking};
 use annals_proto::event_store::client::StreamIdentifier;
@@ -293,6 +293,9 @@ impl Reading {
             options,
             style,
             as_of: cursor.as_of().expect("a counted read has a fixed position"),
+            pacer: context
+                .log
+                .counted_read_pacer(memory.caller().name(), &cursor),
             cursor,
             strict: None,
             looked_at,
@@ -300,7 +303,6 @@ impl Reading {
             has_events: false,
             dropped: None,
             memory: memory.clone(),
-            pacer: context.log.read_pacer(Kind::Read, memory.caller().name()),
             lacking: None,
             page_bytes: PAGE_BYTES_FIRST,
             stride: None,
@@ -353,6 +355,12 @@ impl Reading {
             return None;
         }
         let cursor = Cursor::try_counted(context.log.store(), source, direction, count)?;
+        if context
+            .log
+            .continues_read_loop(memory.caller().name(), &cursor)
+        {
+            return None;
+        }
         let looked_at = if style.positions {
             looked_at(&cursor, direction, count)
         } else {
@@ -473,6 +481,9 @@ impl Reading {
     /// Finishes a page. The last one reports where the stream ends.
     fn finish(&mut self, step: &Step, last: Option<u64>, mut answers: Answers) -> Bytes {
         self.is_over = step.at_end;
+        if self.is_over {
+            self.pacer.finish(&self.cursor);
+        }
         match (self.cursor.missing(), last) {
             // The list of accounts always exists: test suites of official clients wait for it
             // before they begin.

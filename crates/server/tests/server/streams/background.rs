@@ -104,6 +104,34 @@ async fn only_long_reads_and_catching_up_are_charged_to_the_budget() {
 }
 
 #[tokio::test]
+async fn a_loop_of_short_reads_is_charged_like_one_long_read() {
+    let node = start();
+    let channel = connect(&node.address).await;
+    let long = fresh("long");
+    let aggregate = fresh("aggregate");
+    fill(&channel, &long, 24_000).await;
+    must_append(&channel, &aggregate, &events(2)).await;
+    let is_charged = async |options| {
+        let before = metric(&node.address, READ_WORK);
+        read(&channel, options).await.expect("read");
+        metric(&node.address, READ_WORK) > before
+    };
+
+    // The first and the last 10,000 events are foreground work, and so are all reads beside the loop.
+    for from in (0..24_000).step_by(2_000) {
+        let page = limited(from_revision(&long, from), 2_000);
+        assert_eq!(
+            is_charged(page).await,
+            (10_000..14_000).contains(&from),
+            "{from}"
+        );
+        assert!(!is_charged(forwards(&aggregate)).await);
+        assert!(!is_charged(limited(from_revision(&long, 7), 2)).await);
+    }
+    node.stop.cancel();
+}
+
+#[tokio::test]
 async fn readers_on_a_busy_node_get_every_event_once() {
     let node = start();
     let channel = connect(&node.address).await;
