@@ -18,8 +18,20 @@ pub(crate) enum Contestant {
     /// and conditions, or reads a category.
     #[value(skip)]
     AnnalsPlain,
+    /// Annals with TLS, and an ordinary account with a password.
+    #[value(skip)]
+    AnnalsTls,
+    /// Annals in a replay, with a subscription in place of a read.
+    #[value(skip)]
+    AnnalsSubscription,
+    /// Annals in a replay, with its own Rust client, which receives batches.
+    #[value(skip)]
+    AnnalsOwnClient,
     Etcd,
+    /// Without an fsync before the acknowledgement, which is its default.
     Nats,
+    /// With `sync_interval: always`.
+    NatsFsync,
     /// Without an fsync before the acknowledgement, which is its default.
     Kafka,
     /// With `flush.messages=1`.
@@ -44,7 +56,13 @@ impl Contestant {
     pub(crate) fn is_annals(self) -> bool {
         matches!(
             self,
-            Self::Annals | Self::Baseline | Self::AnnalsUnary | Self::AnnalsPlain
+            Self::Annals
+                | Self::Baseline
+                | Self::AnnalsUnary
+                | Self::AnnalsPlain
+                | Self::AnnalsTls
+                | Self::AnnalsSubscription
+                | Self::AnnalsOwnClient
         )
     }
 
@@ -54,6 +72,10 @@ impl Contestant {
             Self::Annals => "Annals",
             Self::AnnalsUnary => "Annals, unary",
             Self::AnnalsPlain => "Annals, plain",
+            Self::AnnalsTls => "Annals + TLS",
+            Self::AnnalsSubscription => "Annals, subscription",
+            Self::AnnalsOwnClient => "Annals, own client",
+            Self::NatsFsync => "NATS + fsync",
             Self::Baseline => "Annals, baseline",
             Self::Kafka => "Kafka",
             Self::KafkaFsync => "Kafka + fsync",

@@ -24,7 +24,8 @@ use annals_bench::load::{Pace, Plan, Worker, run};
 use crate::contestant::Contestant;
 use crate::place::Place;
 use crate::rows::{Figure, Fill, Load, Row};
-use crate::system::annals::Annals;
+use crate::system::annals::tls::AnnalsTls;
+use crate::system::annals::{Annals, Replay};
 use crate::system::conditional::ConditionalSystem;
 use crate::system::etcd::Etcd;
 use crate::system::kafka::{Flush, Kafka};
@@ -100,9 +101,18 @@ impl Setup<'_> {
                 .await
             }
             Contestant::AnnalsPlain => self.without_tags(row).await,
+            Contestant::AnnalsTls => self.on::<AnnalsTls>(row.nodes, row.load).await,
+            Contestant::AnnalsSubscription => self.replaying(row, Replay::Subscription).await,
+            Contestant::AnnalsOwnClient => self.replaying(row, Replay::OwnClient).await,
             Contestant::Etcd => self.on::<Etcd>(row.nodes, row.load).await,
-            Contestant::Nats => self.on::<Nats>(row.nodes, row.load).await,
-            Contestant::Postgres => self.on_one_node::<Postgres>(row.load).await,
+            Contestant::Nats => self.on::<Nats<false>>(row.nodes, row.load).await,
+            Contestant::NatsFsync => self.on::<Nats<true>>(row.nodes, row.load).await,
+            Contestant::Postgres => match row.load {
+                Load::ReadIndex { events, index } => {
+                    self.read_index::<Postgres>(events, index).await
+                }
+                load => self.on_one_node::<Postgres>(load).await,
+            },
             Contestant::PostgresStandby => self.on::<Postgres>(2, row.load).await,
             Contestant::UmaDb => self.on_one_node::<UmaDb>(row.load).await,
         }
@@ -117,9 +127,15 @@ impl Setup<'_> {
                 self.conditional::<Annals>(clients, basis).await
             }
             Load::TaggedAppend { clients, events } => self.tagged_appends(clients, events).await,
-            Load::ReadIndex { events, index } => self.read_index(events, index).await,
+            Load::ReadIndex { events, index } => self.read_index::<Annals>(events, index).await,
             load => self.on::<Annals>(row.nodes, load).await,
         }
+    }
+
+    async fn replaying(&self, row: &Row, replay: Replay) -> anyhow::Result<Figures> {
+        let mut system = Annals::start(self.programs, self.place, row.nodes).await?;
+        system.replay = replay;
+        self.apply(&mut system, row.load).await
     }
 
     async fn on_one_node<S: ConditionalSystem>(&self, load: Load) -> anyhow::Result<Figures> {

@@ -6,8 +6,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::contestant::Contestant::{
-    self, Annals, AnnalsPlain, AnnalsUnary, Etcd, Kafka, KafkaFsync, Nats, Postgres,
-    PostgresStandby, UmaDb,
+    self, Annals, AnnalsOwnClient, AnnalsPlain, AnnalsSubscription, AnnalsTls, AnnalsUnary, Etcd,
+    Kafka, KafkaFsync, Nats, NatsFsync, Postgres, PostgresStandby, UmaDb,
 };
 
 /// One load, for every system that supports it.
@@ -164,7 +164,16 @@ pub(crate) enum Claim {
 
 use Claim::{AtLeast, AtMost, TimesAtLeast, TimesAtMost};
 
-const REPLICATED: &[Contestant] = &[Annals, Etcd, Nats, Kafka, KafkaFsync, PostgresStandby];
+const REPLICATED: &[Contestant] = &[
+    Annals,
+    AnnalsTls,
+    Etcd,
+    Nats,
+    NatsFsync,
+    Kafka,
+    KafkaFsync,
+    PostgresStandby,
+];
 const SUBSCRIBABLE: &[Contestant] = &[Annals, Nats, Kafka, KafkaFsync, PostgresStandby];
 const ALONE: &[Contestant] = &[Annals, Postgres, UmaDb];
 
@@ -238,7 +247,7 @@ pub(crate) const ROWS: &[Row] = &[
         name: "batch-3-16",
         title: "Replicated, BatchAppend: 16 streams, 256 single appends in flight on each",
         nodes: 3,
-        contestants: &[Annals, AnnalsUnary],
+        contestants: &[Annals, AnnalsUnary, Kafka, KafkaFsync],
         load: Load::BatchAppend {
             streams: 16,
             in_flight: 256,
@@ -258,6 +267,7 @@ pub(crate) const ROWS: &[Row] = &[
             Annals,
             Etcd,
             Nats,
+            NatsFsync,
             Kafka,
             KafkaFsync,
             PostgresStandby,
@@ -357,7 +367,7 @@ pub(crate) const ROWS: &[Row] = &[
         name: "tag-stream",
         title: "One reader reads 1,000,000 events from the streams of ten tags, or of ten categories",
         nodes: 1,
-        contestants: &[Annals, AnnalsPlain],
+        contestants: &[Annals, AnnalsPlain, Postgres],
         load: Load::ReadIndex {
             events: 1_000_000,
             index: Index::TagStream,
@@ -369,7 +379,7 @@ pub(crate) const ROWS: &[Row] = &[
         name: "tag-query",
         title: "One reader reads 1,000,000 events by queries for ten tags, or from ten categories",
         nodes: 1,
-        contestants: &[Annals, AnnalsPlain],
+        contestants: &[Annals, AnnalsPlain, Postgres],
         load: Load::ReadIndex {
             events: 1_000_000,
             index: Index::Query,
@@ -381,7 +391,17 @@ pub(crate) const ROWS: &[Row] = &[
         name: "catch-up",
         title: "One consumer reads 1,000,000 events from the start",
         nodes: 3,
-        contestants: &[Annals, Etcd, Nats, Kafka, PostgresStandby, UmaDb],
+        contestants: &[
+            Annals,
+            AnnalsTls,
+            AnnalsSubscription,
+            AnnalsOwnClient,
+            Etcd,
+            Nats,
+            Kafka,
+            PostgresStandby,
+            UmaDb,
+        ],
         load: Load::CatchUp(Fill {
             clients: 16,
             streams: 1_000,
@@ -399,7 +419,7 @@ pub(crate) const ROWS: &[Row] = &[
         name: "streams",
         title: "64 readers read whole streams of 20 events, picked among 10,000",
         nodes: 3,
-        contestants: &[Annals, Etcd, Nats, PostgresStandby, UmaDb],
+        contestants: &[Annals, AnnalsTls, Etcd, Nats, PostgresStandby, UmaDb],
         load: Load::Streams {
             fill: Fill {
                 clients: 64,

@@ -11,13 +11,16 @@ use crate::system::{Programs, kafka};
 /// Returns the version that the system's server reports, in one line.
 pub(crate) fn of(contestant: Contestant, programs: &Programs) -> anyhow::Result<String> {
     let program = match contestant {
-        Contestant::Annals | Contestant::AnnalsUnary | Contestant::AnnalsPlain => {
-            programs.annals.clone()
-        }
+        Contestant::Annals
+        | Contestant::AnnalsUnary
+        | Contestant::AnnalsPlain
+        | Contestant::AnnalsTls
+        | Contestant::AnnalsSubscription
+        | Contestant::AnnalsOwnClient => programs.annals.clone(),
         Contestant::Baseline => programs.with_baseline()?.annals,
         Contestant::Kafka | Contestant::KafkaFsync => return kafka::version(programs),
         Contestant::Etcd => programs.etcd.clone(),
-        Contestant::Nats => programs.nats.clone(),
+        Contestant::Nats | Contestant::NatsFsync => programs.nats.clone(),
         Contestant::Postgres | Contestant::PostgresStandby => programs.postgres.join("postgres"),
         Contestant::UmaDb => programs.umadb.clone(),
     };

@@ -39,7 +39,12 @@ impl Setup<'_> {
             None => self.start_kafka(row.nodes).await?,
         };
         assert_eq!(kafka.processes().len(), row.nodes, "rows share the cluster");
-        let mut figures = self.on_new_topic(&mut kafka, row.load, flush).await?;
+        // The producer batches the appends of its clients, as a `BatchAppend` call does.
+        let load = match row.load {
+            Load::BatchAppend { streams, in_flight } => appends(streams * in_flight, 1),
+            load => load,
+        };
+        let mut figures = self.on_new_topic(&mut kafka, load, flush).await?;
         // The peak would be that of all measurements so far, and shows only the size of the heap.
         figures.remove(&Figure::MemoryMb);
         self.kafka.set(Some(kafka));

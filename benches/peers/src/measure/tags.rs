@@ -22,7 +22,7 @@ use super::{Figures, Setup, servers};
 use crate::rows::{Basis, Figure, Index, Load, Row};
 use crate::system::System;
 use crate::system::annals::Annals;
-use crate::system::conditional::{ConditionalClient, ConditionalSystem, Tagged};
+use crate::system::conditional::{ConditionalSystem, IndexClient, Tagged};
 use crate::usage::Usage;
 
 /// Appends of each writer before conditional appends are measured. After them, the tags of two
@@ -75,7 +75,9 @@ impl Setup<'_> {
             Load::TaggedAppend { clients, events } => {
                 self.unconditional(clients, events, Labels::None).await
             }
-            Load::ReadIndex { events, .. } => self.read_index(events, Index::Category).await,
+            Load::ReadIndex { events, .. } => {
+                self.read_index::<Annals>(events, Index::Category).await
+            }
             load => anyhow::bail!("{load:?} has no tags"),
         }
     }
@@ -130,8 +132,12 @@ impl Setup<'_> {
 
     /// Measures one reader that reads every group of events through an index. Each group is both a
     /// category and a tag, so all indexes return the same events.
-    pub(super) async fn read_index(&self, events: usize, index: Index) -> anyhow::Result<Figures> {
-        let mut system = Annals::start(self.programs, self.place, 1).await?;
+    pub(super) async fn read_index<S: ConditionalSystem<Conditional: IndexClient>>(
+        &self,
+        events: usize,
+        index: Index,
+    ) -> anyhow::Result<Figures> {
+        let mut system = S::start(self.programs, self.place, 1).await?;
         let mut client = system.conditional_clients(1).await?.remove(0);
 
         // Consecutive events belong to different groups, so no index can read the log in one piece.
@@ -141,21 +147,20 @@ impl Setup<'_> {
         for batch in 0..batches {
             let members = (0..FILL_BATCH).map(|number| group_member(&mut source, batch, number));
             let members: Vec<Tagged> = members.collect();
-            let last = client.append(&members).await?;
+            let last = client.fill(&members).await?;
             for (number, position) in ledger::positions(last, FILL_BATCH)?.enumerate() {
                 expected[number % GROUPS].push(position);
             }
         }
 
+        client.prepare_reads().await?;
+
         let before = Usage::of(system.processes())?;
         let begin = Instant::now();
         for (group, positions) in expected.iter().enumerate() {
             let tag = group_tag(group);
-            let matches = match index {
-                Index::Category => client.read_index(format!("$ce-group{group}")).await?,
-                Index::TagStream => client.read_index(format!("$tag-{tag}")).await?,
-                Index::Query => client.read_matches(&[tag]).await?,
-            };
+            let category = format!("group{group}");
+            let matches = client.read_group(index, &category, &tag).await?;
             ensure!(
                 matches.positions == *positions,
                 "the {} events read from group {group} are not its {} events",

@@ -4,11 +4,12 @@
 //! strings for every event would cost more than the work of the server.
 
 pub(crate) mod conditional;
+pub(crate) mod tls;
 
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use annals_client::{Cursor, Group, Lifetime, NewGroup};
+use annals_client::{Cursor, Group, Lifetime, NewGroup, Query};
 use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
 use annals_proto::event_store::client::streams::read_req::Options;
 use annals_proto::event_store::client::streams::read_req::options::{
@@ -58,7 +59,55 @@ pub(crate) struct Annals {
     // Declared before its data, so that no process outlives the data.
     processes: Vec<Process>,
     ports: Vec<u16>,
+    pub(crate) replay: Replay,
     _data: TempDir,
+}
+
+/// The way in which clients read the whole log.
+#[derive(Clone, Copy)]
+pub(crate) enum Replay {
+    Read,
+    Subscription,
+    /// With `annals-client`, which decodes every field.
+    OwnClient,
+}
+
+impl Annals {
+    /// Starts the nodes with these arguments, without waiting for them.
+    fn launch(
+        programs: &Programs,
+        place: &Place,
+        nodes: usize,
+        security: &[String],
+    ) -> anyhow::Result<Self> {
+        let data = place.directory()?;
+        let ports = place.ports(nodes)?;
+        let list: Vec<String> = ports
+            .iter()
+            .map(|port| format!("127.0.0.1:{port}"))
+            .collect();
+        let mut processes = Vec::with_capacity(nodes);
+        for address in &list {
+            let mut command = Command::new(&programs.annals);
+            command.arg("serve").args(security).args([
+                "--listen",
+                address,
+                "--bootstrap",
+                &list.join(","),
+                "--log",
+                "warn",
+            ]);
+            command.arg("--data").arg(data.path().join(address));
+            let log = data.path().join(format!("{address}.log"));
+            processes.push(Process::start(command, &log, Farewell::Kill)?);
+        }
+        Ok(Self {
+            replay: Replay::Read,
+            processes,
+            ports,
+            _data: data,
+        })
+    }
 }
 
 impl System for Annals {
@@ -71,33 +120,7 @@ impl System for Annals {
     };
 
     async fn start(programs: &Programs, place: &Place, nodes: usize) -> anyhow::Result<Self> {
-        let data = place.directory()?;
-        let ports = place.ports(nodes)?;
-        let list: Vec<String> = ports
-            .iter()
-            .map(|port| format!("127.0.0.1:{port}"))
-            .collect();
-        let mut processes = Vec::with_capacity(nodes);
-        for address in &list {
-            let mut command = Command::new(&programs.annals);
-            command.arg("serve").args([
-                "--insecure",
-                "--listen",
-                address,
-                "--bootstrap",
-                &list.join(","),
-                "--log",
-                "warn",
-            ]);
-            command.arg("--data").arg(data.path().join(address));
-            let log = data.path().join(format!("{address}.log"));
-            processes.push(Process::start(command, &log, Farewell::Kill)?);
-        }
-        let mut this = Self {
-            processes,
-            ports,
-            _data: data,
-        };
+        let mut this = Self::launch(programs, place, nodes, &["--insecure".to_owned()])?;
         for node in 0..nodes {
             let port = this.ports[node];
             until("Annals is ready", &mut this.processes, async || {
@@ -136,8 +159,17 @@ impl System for Annals {
     }
 
     async fn clients(&mut self, node: usize, count: usize) -> anyhow::Result<Vec<AnnalsClient>> {
-        let channels = channels(self.ports[node], count).await?;
-        Ok(channels.into_iter().map(AnnalsClient::new).collect())
+        let port = self.ports[node];
+        let channels = match self.replay {
+            Replay::Read | Replay::Subscription => channels(port, count).await?,
+            Replay::OwnClient => {
+                let url = format!("kurrentdb://127.0.0.1:{port}?tls=false");
+                let own = annals_client::Client::from_connection_string(&url)?;
+                vec![own.channel().await?; count]
+            }
+        };
+        let client = |channel| AnnalsClient::new(channel, MetadataMap::new(), self.replay);
+        Ok(channels.into_iter().map(client).collect())
     }
 }
 
@@ -185,16 +217,25 @@ pub(crate) struct AnnalsClient {
     reads: Grpc<Channel>,
     /// For consumer groups and projections.
     full: annals_client::Client,
+    /// The credentials, if there are accounts.
+    headers: MetadataMap,
+    replay: Replay,
 }
 
 impl AnnalsClient {
-    fn new(channel: Channel) -> Self {
+    fn new(channel: Channel, headers: MetadataMap, replay: Replay) -> Self {
         Self {
             streams: StreamsClient::new(channel.clone())
                 .max_decoding_message_size(MESSAGE_BYTES_MAX),
-            full: annals_client::Client::on_channel(channel.clone(), MetadataMap::new()),
+            full: annals_client::Client::on_channel(channel.clone(), headers.clone()),
+            headers,
+            replay,
             reads: Grpc::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX),
         }
+    }
+
+    fn request<T>(&self, message: T) -> tonic::Request<T> {
+        tonic::Request::from_parts(self.headers.clone(), Default::default(), message)
     }
 
     /// Returns the inner client, for calls that the other clients do not have.
@@ -210,7 +251,7 @@ impl AnnalsClient {
     where
         E: Part + 'static,
     {
-        let mut request = tonic::Request::new(ReadReq {
+        let mut request = self.request(ReadReq {
             options: Some(options),
         });
         if linearizable {
@@ -230,12 +271,14 @@ impl AnnalsClient {
             .into_inner())
     }
 
-    /// Reads at most `limit` events from the start of the log. Returns the number of all events,
+    /// Reads from the start of the log, until the read ends or has caught up. Returns the number of all events,
     /// and of those that the benchmark wrote.
-    async fn read_log(&mut self, limit: u64, progress: &Progress) -> anyhow::Result<(u64, u64)> {
-        let mut answers = self
-            .read::<OfAll>(all_options(CountOption::Count(limit)), false)
-            .await?;
+    async fn read_log(
+        &mut self,
+        count: CountOption,
+        progress: &Progress,
+    ) -> anyhow::Result<(u64, u64)> {
+        let mut answers = self.read::<OfAll>(all_options(count), false).await?;
         let mut all = 0;
         let mut ours = 0;
         let mut last = None;
@@ -251,6 +294,24 @@ impl AnnalsClient {
             }
         }
         Ok((all, ours))
+    }
+
+    async fn read_all_in_batches(&self, events: u64) -> anyhow::Result<()> {
+        let mut reading = self.full.events().read(&Query::default()).await?;
+        let mut ours = 0;
+        let mut last = 0;
+        while let Some(resolved) = reading.next_event().await? {
+            let event = resolved.event.context("an event without its record")?;
+            anyhow::ensure!(
+                event.position > last,
+                "position {} came after {last}",
+                event.position
+            );
+            last = event.position;
+            ours += u64::from(!event.stream.starts_with('$') && !event.data.is_empty());
+        }
+        anyhow::ensure!(ours == events, "{ours} events were read, not {events}");
+        Ok(())
     }
 
     /// Subscribes, and waits for the confirmation.
@@ -297,10 +358,10 @@ impl super::Client for AnnalsClient {
         events: &[Event],
     ) -> anyhow::Result<()> {
         use append_resp::success::CurrentRevisionOption;
-        let request = append_request(stream, *head, events);
+        let request = self.request(tokio_stream::iter(append_request(stream, *head, events)));
         let answer = self
             .streams
-            .append(tokio_stream::iter(request))
+            .append(request)
             .await
             .context("an append failed")?;
         let Some(append_resp::Result::Success(success)) = answer.into_inner().result else {
@@ -337,14 +398,18 @@ impl super::Client for AnnalsClient {
     }
 
     async fn read_all(&mut self, events: u64) -> anyhow::Result<()> {
-        let limit = u64::from(u32::MAX);
-        let (_, ours) = self.read_log(limit, &Progress::default()).await?;
+        let count = match self.replay {
+            Replay::Read => CountOption::Count(u32::MAX.into()),
+            Replay::Subscription => CountOption::Subscription(SubscriptionOptions {}),
+            Replay::OwnClient => return self.read_all_in_batches(events).await,
+        };
+        let (_, ours) = self.read_log(count, &Progress::default()).await?;
         anyhow::ensure!(ours == events, "{ours} events were read, not {events}");
         Ok(())
     }
 
     async fn replay(&mut self, events: u64, progress: &Progress) -> anyhow::Result<()> {
-        let (all, _) = self.read_log(events, progress).await?;
+        let (all, _) = self.read_log(CountOption::Count(events), progress).await?;
         anyhow::ensure!(all == events, "{all} events were read, not {events}");
         Ok(())
     }
@@ -455,6 +520,9 @@ fn is_ours(event: &OfAll) -> bool {
 async fn next_event<E: Part>(answers: &mut Streaming<Answer<E>>) -> anyhow::Result<Option<E>> {
     while let Some(answer) = answers.message().await? {
         anyhow::ensure!(answer.stream_not_found.is_none(), "a stream was not found");
+        if answer.caught_up.is_some() {
+            break;
+        }
         if let Some(event) = answer.event {
             return Ok(Some(event.event.context("an event without its record")?));
         }
@@ -477,6 +545,8 @@ struct Answer<E: Part> {
     confirmation: Option<Anything>,
     #[prost(message, optional, tag = "4")]
     stream_not_found: Option<Anything>,
+    #[prost(message, optional, tag = "8")]
+    caught_up: Option<Anything>,
 }
 
 /// `ReadEvent` without its link: links are never followed here.

@@ -6,6 +6,7 @@
 use std::future::Future;
 
 use super::{Event, System};
+use crate::rows::Index;
 
 /// An event with tags.
 #[derive(Clone, Debug)]
@@ -77,4 +78,23 @@ pub(crate) trait ConditionalClient: Send + 'static {
     /// Calls `visit` with the position, the tags and the content of every event, in the order of
     /// the log.
     async fn read_back(&mut self, visit: impl FnMut(u64, &[String], &Event)) -> anyhow::Result<()>;
+}
+
+/// The only client of a node, in a replay through an index.
+pub(crate) trait IndexClient {
+    /// Appends events without a condition, and returns the position of the last one.
+    async fn fill(&mut self, events: &[Tagged]) -> anyhow::Result<u64>;
+
+    /// Does the maintenance that the system would have done long before a real replay.
+    async fn prepare_reads(&mut self) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    /// Reads the events of a group, which is both this category and this tag.
+    async fn read_group(
+        &mut self,
+        index: Index,
+        category: &str,
+        tag: &str,
+    ) -> anyhow::Result<Matches>;
 }

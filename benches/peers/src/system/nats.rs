@@ -1,6 +1,6 @@
 //! NATS JetStream: one JetStream stream, with a subject for each stream of events.
 //!
-//! An append is a publish that names the last sequence of its subject. This version takes one
+//! An append is a publish that names the last sequence of its subject. The client sends one
 //! message per publish, so many events in one request are many publishes in flight at once. Only
 //! the first one can carry an expectation, because the next one cannot know the sequence that the
 //! first will get.
@@ -32,13 +32,14 @@ const STREAM: &str = "events";
 /// Time limit for one request while waiting for a leader. Without a leader, nobody responds.
 const ATTEMPT: Duration = Duration::from_millis(500);
 
-pub(crate) struct Nats {
+/// With `FSYNC`, every write of a server is synced to its disk.
+pub(crate) struct Nats<const FSYNC: bool> {
     processes: Vec<Process>,
     ports: Vec<u16>,
     _data: TempDir,
 }
 
-impl System for Nats {
+impl<const FSYNC: bool> System for Nats<FSYNC> {
     type Client = NatsClient;
 
     const MIXED: Parts = Parts {
@@ -69,6 +70,11 @@ impl System for Nats {
                 "-sd",
             ]);
             command.arg(data.path().join(format!("n{node}")));
+            if FSYNC {
+                let config = data.path().join(format!("n{node}.conf"));
+                std::fs::write(&config, "jetstream { sync_interval: always }\n")?;
+                command.arg("-c").arg(config);
+            }
             if nodes > 1 {
                 command.args([
                     "--cluster_name",
@@ -250,7 +256,7 @@ impl Client for NatsClient {
     }
 
     async fn read_stream(&mut self, stream: &str, events: u64) -> anyhow::Result<()> {
-        // Message by message: creating a consumer for each read is half as fast in this version.
+        // Message by message: creating a consumer for each read was half as fast with NATS 2.9.
         let subject = subject(stream);
         let end = self
             .events

@@ -174,7 +174,7 @@ impl Installed {
     fn new(programs: &Path, directory: &Path) -> anyhow::Result<Self> {
         let root = rustix::process::geteuid().is_root();
         let user = if root {
-            Some(user("postgres").context("no user postgres to run as")?)
+            Some(user("nobody").context("no user nobody to run as")?)
         } else {
             None
         };

@@ -12,7 +12,10 @@ use tonic::transport::Channel;
 use tonic_prost::ProstCodec;
 
 use super::{Annals, Answer, OfAll, next_event};
-use crate::system::conditional::{ConditionalClient, ConditionalSystem, Matches, Outcome, Tagged};
+use crate::rows::Index;
+use crate::system::conditional::{
+    ConditionalClient, ConditionalSystem, IndexClient, Matches, Outcome, Tagged,
+};
 use crate::system::grpc::{MESSAGE_BYTES_MAX, channels};
 use crate::system::{EVENT_TYPE, Event};
 
@@ -52,7 +55,7 @@ impl AnnalsEvents {
     }
 
     /// Reads the events of an index such as `$ce-order` or `$tag-X`.
-    pub(crate) async fn read_index(&mut self, name: String) -> anyhow::Result<Matches> {
+    async fn read_index(&mut self, name: String) -> anyhow::Result<Matches> {
         let request = pb::EventsRequest {
             stream: name,
             resolve_links: true,
@@ -80,6 +83,25 @@ impl AnnalsEvents {
             matches.add(event.commit_position, &event.data)?;
         }
         Ok(matches)
+    }
+}
+
+impl IndexClient for AnnalsEvents {
+    async fn fill(&mut self, events: &[Tagged]) -> anyhow::Result<u64> {
+        self.append(events).await
+    }
+
+    async fn read_group(
+        &mut self,
+        index: Index,
+        category: &str,
+        tag: &str,
+    ) -> anyhow::Result<Matches> {
+        match index {
+            Index::Category => self.read_index(format!("$ce-{category}")).await,
+            Index::TagStream => self.read_index(format!("$tag-{tag}")).await,
+            Index::Query => self.read_matches(&[tag.to_owned()]).await,
+        }
     }
 }
 

@@ -14,7 +14,10 @@ use tokio_postgres::Statement;
 use tokio_postgres::error::SqlState;
 
 use super::{PAGE, Postgres, connect};
-use crate::system::conditional::{ConditionalClient, ConditionalSystem, Matches, Outcome, Tagged};
+use crate::rows::Index;
+use crate::system::conditional::{
+    ConditionalClient, ConditionalSystem, IndexClient, Matches, Outcome, Tagged,
+};
 use crate::system::{EVENT_TYPE, Event};
 
 const SCHEMA: &str = "
@@ -46,6 +49,23 @@ const APPEND: &str = "
 const READ_MATCHES: &str = "
     select position, id, type, tags, data from tagged_events
     where position = any(array(select position from tags where tag = any($1::text[])))
+    order by position";
+
+/// Parameters: the type, and arrays of the ids, the tags (separated by spaces) and the data.
+const FILL: &str = "
+    with added as (
+        insert into tagged_events (id, type, tags, data)
+        select id, $1::text, string_to_array(tags, ' '), data
+        from unnest($2::uuid[], $3::text[], $4::bytea[]) with ordinality as new (id, tags, data, turn)
+        order by turn returning position, tags),
+    indexed as (
+        insert into tags (tag, position) select unnest(tags), position from added)
+    select max(position) from added";
+
+const READ_PAGE_OF_TAG: &str = "
+    select position, id, type, tags, data from tagged_events
+    where position = any(array(
+        select position from tags where tag = $1 and position > $2 order by position limit $3))
     order by position";
 
 const READ_PAGE: &str = "
@@ -85,6 +105,39 @@ impl PostgresTags {
             read_matches: reader.prepare(READ_MATCHES).await?,
             reader,
         })
+    }
+}
+
+impl IndexClient for PostgresTags {
+    async fn fill(&mut self, events: &[Tagged]) -> anyhow::Result<u64> {
+        let ids: Vec<_> = events.iter().map(|one| one.event.id).collect();
+        let tags: Vec<_> = events.iter().map(|one| one.tags.join(" ")).collect();
+        let data: Vec<_> = events.iter().map(|one| &one.event.data[..]).collect();
+        let row = self
+            .writer
+            .query_one(FILL, &[&EVENT_TYPE, &ids, &tags, &data])
+            .await?;
+        position_of(&row)
+    }
+
+    async fn prepare_reads(&mut self) -> anyhow::Result<()> {
+        Ok(self.reader.batch_execute("vacuum analyze").await?)
+    }
+
+    /// The index of tags stands for all three kinds.
+    async fn read_group(&mut self, _: Index, _: &str, tag: &str) -> anyhow::Result<Matches> {
+        let page = self.reader.prepare(READ_PAGE_OF_TAG).await?;
+        let mut matches = Matches::default();
+        loop {
+            let after = i64::try_from(matches.after)?;
+            let rows = self.reader.query(&page, &[&tag, &after, &PAGE]).await?;
+            if rows.is_empty() {
+                return Ok(matches);
+            }
+            for row in rows {
+                matches.add(position_of(&row)?, row.get(4))?;
+            }
+        }
     }
 }
 
