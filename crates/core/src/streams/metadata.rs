@@ -314,13 +314,21 @@ fn id_in(value: &str) -> Option<String> {
 
 /// True if metadata has the bytes of a key. That holds for JSON and for a protobuf `Struct` with this key.
 pub fn may_have_key(metadata: &[u8], key: &str) -> bool {
-    memchr::memmem::find(metadata, key.as_bytes()).is_some()
+    /// Up to this size, preparing a substring search costs more than trying each occurrence of the first byte.
+    const SHORT_BYTES: usize = 128;
+    let key = key.as_bytes();
+    if metadata.len() <= SHORT_BYTES
+        && let Some(first) = key.first()
+    {
+        return memchr::memchr_iter(*first, metadata).any(|at| metadata[at..].starts_with(key));
+    }
+    memchr::memmem::find(metadata, key).is_some()
 }
 
 /// True if JSON metadata is an object with this ASCII key, however the key is escaped.
 pub fn has_key(json: &[u8], key: &str) -> bool {
     // Searching is cheaper than parsing.
-    let is_possible = may_have_key(json, key) || memchr::memmem::find(json, b"\\u00").is_some();
+    let is_possible = may_have_key(json, key) || may_have_key(json, "\\u00");
     is_possible && last_value(json, key).is_some()
 }
 
@@ -336,6 +344,15 @@ pub fn id_under(json: &[u8], key: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_is_found_in_metadata_of_any_length() {
+        for padding in 0..200 {
+            let metadata = format!("{}$key", "$".repeat(padding));
+            assert!(may_have_key(metadata.as_bytes(), "$key"));
+            assert!(!may_have_key(metadata.as_bytes(), "$keys"));
+        }
+    }
 
     #[test]
     fn the_soft_delete_metadata_hides_everything() {
