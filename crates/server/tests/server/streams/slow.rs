@@ -3,6 +3,7 @@
 use annals_proto::annals::v1::cluster_client::ClusterClient;
 use annals_proto::annals::v1::events_client::EventsClient;
 use annals_proto::annals::v1::{AppendRequest, ListStreamsRequest, NewEvent};
+use annals_proto::batch;
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::streams as s;
 use bytes::Bytes;
@@ -162,6 +163,72 @@ async fn a_stalled_reader_resumes_transparently() {
             .content
             .expect("set");
         assert_eq!(revisions(&[next]), [80]);
+    }
+    node.stop.cancel();
+}
+
+/// Reads in batches, and stalls after 15,000 events until it is parked. Returns the revisions of the events.
+async fn replay_with_a_stall(node: &Node, channel: &Channel, options: Options) -> Vec<u64> {
+    let parked_before = parked(&node.address);
+    let grpc = tonic::client::Grpc::new(channel.clone());
+    let request = tonic::Request::new(s::ReadReq {
+        options: Some(options),
+    });
+    let call = batch::call(grpc, "/event_store.client.streams.Streams/Read", request);
+    let mut responses = call.await.expect("opened").into_inner();
+
+    let mut revisions = Vec::new();
+    while let Some(response) = responses.message().await.expect("no error") {
+        let received_before = revisions.len();
+        let mut entries = &response.batch[..];
+        while let Some(entry) = batch::Entry::decode(&mut entries) {
+            revisions.push(entry.event.expect("an event").revision);
+        }
+        match response.content {
+            Some(Content::Event(single)) => {
+                let event = single.event.expect("an event");
+                assert!(
+                    event.data.len() > batch::BYTES_MAX,
+                    "small events come in batches"
+                );
+                revisions.push(event.stream_revision);
+            }
+            Some(Content::CaughtUp(_)) => break,
+            Some(_) | None => {}
+        }
+        if (received_before..revisions.len()).contains(&15_000) {
+            until_parked(&node.address, parked_before + 1).await;
+        }
+    }
+    revisions
+}
+
+/// These replays are long enough for pages to be built ahead, and in parallel.
+#[tokio::test]
+async fn a_replay_in_batches_that_stalls_gets_every_event_once() {
+    const EVENTS: u64 = 45_000;
+    let (node, channel) = slow_client().await;
+    for thousand in 0..EVENTS / 1_000 {
+        let mut events = events(1_000);
+        // These fill a page early, so that the one after it is discarded.
+        if (30..33).contains(&thousand) {
+            events[500] = sized(2_500_000);
+        }
+        must_append(&channel, "long-1", &events).await;
+    }
+
+    let of_log = filtered(
+        options(of_all(AllOption::Start(Empty {}))),
+        by_prefix("long"),
+    );
+    for (options, count) in [
+        (subscribing(forwards("long-1")), EVENTS),
+        (limited(forwards("long-1"), EVENTS - 7), EVENTS - 7),
+        (limited(resolving(forwards("$ce-long")), u64::MAX), EVENTS),
+        (limited(of_log, u64::MAX), EVENTS),
+    ] {
+        let revisions = replay_with_a_stall(&node, &channel, options.clone()).await;
+        assert!(revisions.into_iter().eq(0..count), "{options:?}");
     }
     node.stop.cancel();
 }
