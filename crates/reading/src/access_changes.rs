@@ -1,9 +1,9 @@
 //! Finds out whether a reader's permissions have changed since a position.
 
 use annals_core::access;
-use annals_core::system_streams::names;
+use annals_core::system_streams::{StreamKind, kind_of, names};
 use annals_core::{Permission, Position, Principal, Revision, StreamName};
-use annals_store::Store;
+use annals_store::{Direction, PageLimit, Record, Store};
 
 use crate::Error;
 use crate::access_state::{AccessState, has_grown};
@@ -46,6 +46,43 @@ pub fn may_have_read_others(
         }
     }
     Ok(false)
+}
+
+/// True unless it is certain that no event after `since` has changed which earlier events any reader gets, as a
+/// deletion, an erasure or an ACL does. It is for pages that were read ahead, and examines only events in memory.
+pub fn may_have_changed_visibility(store: &Store, since: Position) -> bool {
+    const LIMIT: PageLimit = PageLimit {
+        records: 4_096,
+        bytes: 4 * 1024 * 1024,
+    };
+    let tail = store.tail();
+    if tail <= since {
+        return false;
+    }
+    if !store.is_recent(since.next()) {
+        return true;
+    }
+    let Ok(records) = store.read_all(since.next(), Direction::Forward, LIMIT) else {
+        return true;
+    };
+    let is_complete = records.last().is_some_and(|last| last.position() >= tail);
+    !is_complete || records.iter().any(may_change_visibility)
+}
+
+/// An append can push events beyond `$maxCount`. That does not count: like `$maxAge`, it only hides the oldest ones.
+fn may_change_visibility(record: &Record) -> bool {
+    if record.revision() == Revision::TOMBSTONE || record.is_of_metastream() {
+        return true;
+    }
+    if !record.stream_slice().starts_with(b"$") {
+        return false;
+    }
+    // These are written all the time, and no permission depends on them.
+    let is_routine = matches!(
+        kind_of(record.stream()),
+        Some(StreamKind::Snapshot | StreamKind::Audit | StreamKind::Group | StreamKind::Connector)
+    );
+    !is_routine
 }
 
 /// Returns the stream and the position of each change of metadata after `since`, or `None` if there are too many.

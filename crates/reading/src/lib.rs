@@ -47,7 +47,7 @@ mod tests;
 mod view;
 mod wakeup;
 
-pub use access_changes::may_have_read_others;
+pub use access_changes::{may_have_changed_visibility, may_have_read_others};
 pub use cursor::{Backlog, Bookmark, Cursor, Fork, Step, StrictRead};
 pub use delegation::acts_for;
 pub use error::Error;

@@ -93,3 +93,27 @@ fn forks_of_any_length_skip_and_repeat_nothing() {
         assert!(used_ahead > 0, "source {kind}");
     }
 }
+
+#[test]
+fn a_page_that_was_read_ahead_is_outdated_by_anything_but_ordinary_appends() {
+    let (_directory, store) = store(&["a-1"]);
+    let cases = [
+        ("a-1", false),
+        ("$$a-1", true),
+        ("$settings", true),
+        ("$user-ann", true),
+        ("$unlisted", true),
+        ("b", false),
+    ];
+    for (index, (stream, is_outdated)) in (2..).step_by(2).zip(cases) {
+        let since = store.tail();
+        assert!(!crate::may_have_changed_visibility(&store, since));
+        append(&store, index, stream, "T", "{}");
+        append(&store, index + 1, "b", "T", "");
+        assert_eq!(
+            crate::may_have_changed_visibility(&store, since),
+            is_outdated,
+            "{stream}"
+        );
+    }
+}

@@ -28,7 +28,9 @@ use annals_log::{Caller, Failure, Log, PagePermit, ReadPacer, blocking};
 use annals_proto::event_store::client::streams::read_resp::{
     CaughtUp, Content as Answer, FellBehind, Position as Place, SubscriptionConfirmation,
 };
-use annals_reading::{Cursor, Page, ReadOptions, SkippedEntries, Source, Step, Wakeup};
+use annals_reading::{
+    Cursor, Page, ReadOptions, SkippedEntries, Source, Step, Wakeup, may_have_changed_visibility,
+};
 use annals_server_common::consistency;
 use annals_server_common::limits::Seat;
 use annals_server_common::records::answers::{Allowance, Answers, EVENTS_MAX, checkpoint};
@@ -310,6 +312,9 @@ impl Subscription {
                 Some(prefetched) => self.adopt(prefetched).await?,
                 None => self.read_page(page_bytes).await?,
             };
+            let Some(built) = built else {
+                continue;
+            };
             let BuiltPage {
                 mut answers,
                 events,
@@ -360,8 +365,8 @@ impl Subscription {
         }
     }
 
-    /// Waits for the budget and for memory, and reads the next page.
-    async fn read_page(&mut self, page_bytes: usize) -> Result<BuiltPage, Failure> {
+    /// Waits for the budget and for memory, and reads the next page. Returns `None` if it must be read again.
+    async fn read_page(&mut self, page_bytes: usize) -> Result<Option<BuiltPage>, Failure> {
         // Both waits come before the permission check, which must be valid for the page.
         let permit = self.wait_for_budget().await?;
         let prepaid = self.wait_for_memory().await?;
@@ -373,12 +378,19 @@ impl Subscription {
         let is_near_tail = page.tail.get().saturating_sub(self.seen.get()) <= IN_MEMORY;
         let is_quick = self.live && is_near_tail && !has_large_event;
         if is_quick && self.cursor.stays_in_memory(self.options.resolve_links) {
-            return page.read(&mut self.cursor, &self.store, &self.options);
+            return page
+                .read(&mut self.cursor, &self.store, &self.options)
+                .map(Some);
         }
         // Without the box, every idle subscription would reserve the memory of this future.
         let (cursor, built) = Box::pin(self.read_in_turn(page)).await?;
+
+        // The body discards its pages after a redaction, but cannot reach one that is being read.
+        if self.store.registers().last_redaction > Some(built.tail) {
+            return Ok(None);
+        }
         self.cursor = cursor;
-        Ok(built)
+        Ok(Some(built))
     }
 
     /// Checks the permission for the next page, and takes its memory.
@@ -426,6 +438,10 @@ impl Subscription {
         if !is_replaying || self.lacking.is_some() || self.watched.unconfirmed.is_some() {
             return;
         }
+        // After such a change during the last page, another one would probably outdate the next.
+        if may_have_changed_visibility(&self.store, self.seen) {
+            return;
+        }
         let Some(permit) = self.pacer.admit(&self.cursor).now_or_never() else {
             return;
         };
@@ -436,14 +452,17 @@ impl Subscription {
         }
     }
 
-    /// Returns a prefetched page, unless the subscriber has lost its permission since.
-    async fn adopt(&mut self, prefetched: Prefetched) -> Result<BuiltPage, Failure> {
+    /// Returns a prefetched page, or `None` if the subscriber might not get the same events now.
+    async fn adopt(&mut self, prefetched: Prefetched) -> Result<Option<BuiltPage>, Failure> {
         let result = prefetched.await;
         let (cursor, built) =
             result.expect("a read does not panic, and the runtime outlives its calls")?;
         self.recheck_permission()?;
+        if may_have_changed_visibility(&self.store, built.tail) {
+            return Ok(None);
+        }
         self.cursor = cursor;
-        Ok(built)
+        Ok(Some(built))
     }
 
     /// Waits until the next page may be read. Catching up is background work.

@@ -6,14 +6,16 @@
 //!
 //! # Invariants
 //! - The first page here is the next page of the read.
+//! - No page reflects older permissions or deletions than the one before it, which would leave a gap in a stream.
 //! - A page that waits for memory is the only one, so a reader never waits for itself.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use annals_core::Position;
 use annals_log::Failure;
-use annals_reading::Fork;
+use annals_reading::{Fork, may_have_changed_visibility};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{BuiltPage, FULL_PAGE, Reading, Started};
@@ -30,6 +32,8 @@ pub(super) struct PagesAhead(VecDeque<Building>);
 
 struct Building {
     fork: Option<Fork>,
+    /// The tail of the log before the page was started.
+    since: Position,
     task: AbortOnDropHandle<Started>,
 }
 
@@ -66,8 +70,16 @@ impl PagesAhead {
         if let Some(fork) = first.fork.take() {
             fork.join(&reading.cursor, &mut advanced.cursor);
         }
+        let since = first.since;
         self.0.pop_front();
         *reading = advanced;
+
+        // While permissions change or streams are deleted, build one page after the other.
+        let has_forks = reading.stride.is_some() || !self.0.is_empty();
+        if has_forks && may_have_changed_visibility(&reading.store, since) {
+            reading.stride = None;
+            self.0.clear();
+        }
 
         // Keep the later pages only if they continue this one.
         let next_fork = self.0.front().and_then(|next| next.fork.as_ref());
@@ -98,9 +110,10 @@ impl PagesAhead {
     }
 
     fn spawn(&mut self, reading: Reading, fork: Option<Fork>) {
+        let since = reading.store.tail();
         let page = reading.next_page(fork.as_ref().map(Fork::end));
         let task = AbortOnDropHandle::new(tokio::spawn(page));
-        self.0.push_back(Building { fork, task });
+        self.0.push_back(Building { fork, since, task });
     }
 }
 

@@ -234,6 +234,32 @@ async fn a_replay_in_batches_that_stalls_gets_every_event_once() {
 }
 
 #[tokio::test]
+async fn a_page_that_was_read_ahead_of_a_subscriber_does_not_outlive_a_truncation() {
+    // The subscriber is not parked, which would also discard that page.
+    let node = start();
+    connect(&node.address).await;
+    let endpoint: Endpoint = format!("http://{}", node.address)
+        .parse()
+        .expect("an address");
+    let endpoint = endpoint.initial_stream_window_size(65_535);
+    let channel = endpoint.connect().await.expect("it listens");
+    let events: Vec<_> = (0..1_000).map(|_| sized(10_000)).collect();
+    must_append(&channel, "ahead-1", &events).await;
+
+    // A full page has about 100 of these events, and the connection holds about 20.
+    let mut subscription = open(&channel, subscribing(forwards("ahead-1")))
+        .await
+        .expect("opened");
+    for _ in 0..530 {
+        subscription.message().await.expect("no error");
+    }
+    must_append(&channel, "$$ahead-1", &[metadata_event(r#"{"$tb":999}"#)]).await;
+    let late = revisions(&rest(&mut subscription).await).len();
+    assert!(late <= 150, "{late} events are more than one page");
+    node.stop.cancel();
+}
+
+#[tokio::test]
 async fn a_partly_sent_event_is_completed_after_truncation() {
     let (node, channel) = slow_client().await;
     must_append(&channel, "large-1", &[sized(1_000_000), sized(1_000_000)]).await;
