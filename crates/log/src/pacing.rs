@@ -68,7 +68,8 @@ impl Log {
         }
     }
 
-    /// True if a counted read from this cursor continues an earlier one. Only its first pacer would know that.
+    /// True if a counted read from this cursor continues an earlier one. Creating its pacer takes over that
+    /// loop, so a caller that may discard the pacer asks this first.
     pub fn continues_read_loop(&self, owner: &str, cursor: &Cursor) -> bool {
         let start = cursor.bookmark_beyond(SHORT_ENTRIES);
         start.is_some_and(|start| self.read_loops.has(owner, &start))

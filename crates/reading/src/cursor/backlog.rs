@@ -52,12 +52,7 @@ impl Cursor {
         let next = self.next?;
         let end = self.list_end()?;
         let is_forward = self.direction == Direction::Forward;
-        let following = if is_forward {
-            end.saturating_sub(next)
-        } else {
-            next
-        };
-        if following <= distance {
+        if self.entries_from(next) <= distance {
             return None;
         }
         let list = match &self.list {
@@ -82,25 +77,16 @@ impl Cursor {
                 None => Backlog::Unknown,
             };
         }
-        // Truncated and expired events are skipped without being read.
-        let first = match &self.list {
-            List::Stream { first_shown, .. } => self.bounds.first.max(first_shown.get()),
-            _ => self.bounds.first,
-        };
-        let entries = match (self.reachable(), self.direction) {
-            (None, _) => 0,
-            (Some(next), _) if let List::Union(union) = &self.list => union.remaining(next),
-            (Some(_), _)
+        let entries = match self.reachable() {
+            None => 0,
+            Some(next) if let List::Union(union) = &self.list => union.remaining(next),
+            Some(_)
                 if let List::Matching(matching) = &self.list
                     && matching.examined < QUERY_EXAMINED_MAX =>
             {
                 FEW_ENTRIES
             }
-            (Some(next), Direction::Forward) => {
-                let end = self.list_end().unwrap_or(0).min(self.bounds.end);
-                end.saturating_sub(next.max(first))
-            }
-            (Some(next), Direction::Backward) => next.saturating_add(1).saturating_sub(first),
+            Some(next) => self.entries_from(next),
         };
         let is_of_stream = match &self.list {
             List::Union(union) => union.is_of_stream(),
@@ -109,6 +95,22 @@ impl Cursor {
         Backlog::Counted {
             remaining: entries.min(self.left),
             is_of_stream,
+        }
+    }
+
+    /// Returns the entries from this number to the end of a counted read, whatever its count.
+    fn entries_from(&self, next: u64) -> u64 {
+        // Truncated and expired events are skipped without being read.
+        let first = match &self.list {
+            List::Stream { first_shown, .. } => self.bounds.first.max(first_shown.get()),
+            _ => self.bounds.first,
+        };
+        match self.direction {
+            Direction::Forward => {
+                let end = self.list_end().unwrap_or(0).min(self.bounds.end);
+                end.saturating_sub(next.max(first))
+            }
+            Direction::Backward => next.saturating_add(1).saturating_sub(first),
         }
     }
 

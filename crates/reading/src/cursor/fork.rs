@@ -38,6 +38,7 @@ impl Fork {
     /// Unless the fork [follows](Fork::follows) the cursor.
     pub fn join(self, cursor: &Cursor, forked: &mut Cursor) {
         assert!(self.follows(cursor));
+        // The count exceeded the numbers up to the fork's end, and a page has no more events than numbers.
         let events = self.left - forked.left;
         assert!(events < cursor.left, "an entry yields at most one event");
         forked.left = cursor.left - events;
