@@ -16,7 +16,7 @@ use crate::audit::Audit;
 use crate::authorization::Principals;
 use crate::deadline::Deadline;
 use crate::failure::Failure;
-use crate::pacing::ReadLoops;
+use crate::read_loops::ReadLoops;
 use crate::resumable::Resumable;
 use crate::tracer::ProposalTracer;
 

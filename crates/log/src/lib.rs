@@ -24,6 +24,7 @@ mod deadline;
 mod failure;
 mod handle;
 mod pacing;
+mod read_loops;
 pub mod resumable;
 mod scrub;
 pub mod stream_state;

@@ -2,9 +2,7 @@
 //!
 //! Clients do not say whether a read is a replay, so it is judged by its cursor. A page is foreground
 //! work if the reader is live, or if the read is short. Any other page waits for the
-//! [budget](annals_background) of the node. A [loop](loops) of reads is judged like one long read.
-
-mod loops;
+//! [budget](annals_background) of the node. A [loop](crate::read_loops) of reads is judged like one long read.
 
 use std::sync::Arc;
 
@@ -12,9 +10,8 @@ use annals_background::{Kind, Permit, Progress, StepSize, Task};
 use annals_reading::{Backlog, Cursor};
 use annals_store::{PageLimit, Store};
 
-use self::loops::ReadLoop;
-pub(crate) use self::loops::ReadLoops;
 use crate::Log;
+use crate::read_loops::{ReadLoop, ReadLoops};
 
 /// A read of one stream with at most this many events is short: an application is loading an
 /// aggregate. The same goes for a subscription that resumes this close to the end.

@@ -25,11 +25,11 @@ pub(crate) struct ReadLoops {
 }
 
 /// The state that one read of a loop passes to the next.
-pub(super) struct ReadLoop {
+pub(crate) struct ReadLoop {
     /// The events that its reads have returned.
-    pub(super) events: u64,
+    pub(crate) events: u64,
     /// Its background task, with the credit that lets it keep pace with its list.
-    pub(super) task: Task,
+    pub(crate) task: Task,
 }
 
 struct Paused {
@@ -48,19 +48,19 @@ impl ReadLoops {
     }
 
     /// Records that a read of a loop has ended here.
-    pub(super) fn pause(&self, end: &Bookmark, state: ReadLoop) {
+    pub(crate) fn pause(&self, end: &Bookmark, state: ReadLoop) {
         let hash = self.hash(state.task.owner(), end, end.next);
         let since = Instant::now();
         self.slots.lock()[hash as usize % SLOTS] = Some(Box::new(Paused { hash, since, state }));
     }
 
     /// True if a read from here continues a loop.
-    pub(super) fn has(&self, owner: &str, start: &Bookmark) -> bool {
+    pub(crate) fn has(&self, owner: &str, start: &Bookmark) -> bool {
         self.find(&self.slots.lock(), owner, start).is_some()
     }
 
     /// Removes and returns the loop that a read from here continues.
-    pub(super) fn resume(&self, owner: &str, start: &Bookmark) -> Option<ReadLoop> {
+    pub(crate) fn resume(&self, owner: &str, start: &Bookmark) -> Option<ReadLoop> {
         let mut slots = self.slots.lock();
         let slot = self.find(&slots, owner, start)?;
         Some(slots[slot].take()?.state)
