@@ -76,6 +76,15 @@ async fn propose(log: &Log, author: Author<'_>, append: Append) -> Result<Revisi
     }
 }
 
+/// Waits until every write that this leader has proposed for groups is applied. A read barrier waits only
+/// for those that are committed. This appends no event.
+pub(crate) async fn write_barrier(log: &Log) -> Result<(), Failure> {
+    let stream = StreamName::new(CONFIGURATION.to_owned())?;
+    let nothing = Append::single(stream, Expected::Any, Vec::new());
+    propose(log, AUTHOR, nothing).await?;
+    Ok(())
+}
+
 fn json(
     id: EventId,
     event_type: &str,

@@ -1,20 +1,17 @@
 //! The leader's work for consumer groups: it starts their tasks, and creates, changes and deletes groups.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use annals_core::group::GroupName;
 use annals_core::share::{self, Kind};
-use annals_log::{Caller, Failure, Log, blocking};
+use annals_log::{Caller, Failure, blocking};
 use annals_raft::{LeaderTask, Leadership};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, watch};
-use tokio_util::sync::CancellationToken;
 
 use crate::definition::Definition;
 use crate::definition_log::{Change, Definitions};
-use crate::handle::Handle;
 use crate::registry::{Groups, Leading};
 use crate::{journal, runner};
 
@@ -56,10 +53,15 @@ async fn serve(groups: Arc<Groups>, leadership: Leadership) -> Result<(), Failur
             () = leadership.stop.cancelled() => break,
             () = groups.reload.notified() => groups.end(),
         }
+
+        // The runners were cancelled. Their last writes, and the change that failed, may still commit.
+        let settled = journal::write_barrier(&groups.log);
+        let settled = leadership.stop.run_until_cancelled(settled).await;
+        settled.transpose()?;
     }
     if !leadership.lost.is_cancelled() {
         // This node is still the leader, so the runners can write their final checkpoints.
-        groups.close_all(|_| Failure::ShuttingDown).await;
+        groups.close_all().await;
     }
     groups.end();
     Ok(())
@@ -81,18 +83,18 @@ impl Leading {
             tracing::warn!(group = %name, failure = failure.message(), "cannot delete the streams of a deleted group");
         }
 
-        let stop = leadership.lost.child_token();
-        let shared = Arc::new(runner::Shared::default());
-        let handles = start_runners(log, &shared, &definitions, &stop);
-        Ok(Arc::new(Leading {
+        let leading = Arc::new(Leading {
             log: log.clone(),
             reload: groups.reload.clone(),
             term: leadership.term,
-            stop,
-            shared,
+            stop: leadership.lost.child_token(),
+            shared: Arc::default(),
             definitions: Arc::new(tokio::sync::Mutex::new(definitions)),
-            handles: Mutex::new(handles),
-        }))
+            handles: Mutex::default(),
+        });
+        let stored = leading.lock_definitions().await;
+        leading.start_runners(&stored).await;
+        Ok(leading)
     }
 
     /// Creates a group and starts its runner. Durable on return.
@@ -144,7 +146,7 @@ impl Leading {
         let caller = caller.clone();
         to_completion(async move {
             leading.save(&caller, &mut stored, change).await?;
-            leading.start_runner(name, definition);
+            leading.start_runner(definition).await;
             Ok(())
         })
         .await
@@ -171,13 +173,9 @@ impl Leading {
         let change = stored.defining(definition.clone());
         let leading = self.clone();
         let caller = caller.clone();
-        let name = name.clone();
         to_completion(async move {
             leading.save(&caller, &mut stored, change).await?;
-
-            // The old runner writes its final checkpoint before the new one loads it.
-            leading.close_runner(&name).await;
-            leading.start_runner(name, definition);
+            leading.start_runner(definition).await;
             Ok(())
         })
         .await
@@ -213,22 +211,39 @@ impl Leading {
     }
 
     /// Restarts all groups. Their consumers are disconnected.
-    pub async fn restart(&self) {
-        let stored = self.definitions.lock().await;
-        self.close_all(|name| Failure::GroupDropped(name.clone()))
-            .await;
-        let handles = start_runners(&self.log, &self.shared, &stored, &self.stop);
-        *self.handles.lock() = handles;
+    ///
+    /// # Errors
+    /// The node is stopping.
+    pub async fn restart(self: &Arc<Self>) -> Result<(), Failure> {
+        let stored = self.lock_definitions().await;
+        let leading = self.clone();
+        to_completion(async move {
+            leading.start_runners(&stored).await;
+            Ok(())
+        })
+        .await
     }
 
-    fn start_runner(&self, name: GroupName, definition: Definition) {
-        let handle = runner::start(
+    /// Starts a runner for a group, after the previous one has written its final checkpoint. Requests
+    /// that arrive meanwhile wait for the new runner.
+    async fn start_runner(&self, definition: Definition) {
+        let name = definition.name.clone();
+        let (handle, runner) = runner::prepare(
             self.log.clone(),
             self.shared.clone(),
             definition,
             self.stop.clone(),
         );
-        self.handles.lock().insert(name, handle);
+        let previous = self.handles.lock().insert(name.clone(), handle);
+        if let Some(previous) = previous {
+            previous.close(Failure::GroupDropped(name)).await;
+        }
+        tokio::spawn(runner);
+    }
+
+    async fn start_runners(&self, definitions: &Definitions) {
+        let all = definitions.iter().cloned();
+        futures::future::join_all(all.map(|definition| self.start_runner(definition))).await;
     }
 
     /// Unregisters the runner of a group and waits until it has closed.
@@ -289,26 +304,6 @@ async fn to_completion(
         Ok(result) => result,
         Err(error) => Err(Failure::broken("changing a group", &error)),
     }
-}
-
-/// Starts a runner for each group.
-fn start_runners(
-    log: &Arc<Log>,
-    shared: &Arc<runner::Shared>,
-    definitions: &Definitions,
-    stop: &CancellationToken,
-) -> BTreeMap<GroupName, Handle> {
-    let mut handles = BTreeMap::new();
-    for definition in definitions.iter() {
-        let handle = runner::start(
-            log.clone(),
-            shared.clone(),
-            definition.clone(),
-            stop.clone(),
-        );
-        handles.insert(definition.name.clone(), handle);
-    }
-    handles
 }
 
 /// Logs the settings that may have no effect. The protocol cannot return a warning.

@@ -95,10 +95,16 @@ impl Groups {
         }
     }
 
-    pub(crate) async fn close_all(&self, why: impl Fn(&GroupName) -> Failure) {
-        if let Some(leading) = self.leading() {
-            leading.close_all(why).await;
-        }
+    /// Lets all runners write their final checkpoints, and disconnects their consumers.
+    pub(crate) async fn close_all(&self) {
+        let Some(leading) = self.leading() else {
+            return;
+        };
+        let all = leading.all();
+        let closing = all
+            .iter()
+            .map(|(_, handle)| handle.close(Failure::ShuttingDown));
+        futures::future::join_all(closing).await;
     }
 }
 
@@ -127,10 +133,5 @@ impl Leading {
             .iter()
             .map(|(name, handle)| (name.clone(), handle.clone()))
             .collect()
-    }
-
-    pub(crate) async fn close_all(&self, why: impl Fn(&GroupName) -> Failure) {
-        let all = self.all();
-        futures::future::join_all(all.iter().map(|(name, handle)| handle.close(why(name)))).await;
     }
 }

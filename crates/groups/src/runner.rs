@@ -20,6 +20,7 @@
 //! - At most one source read and one checkpoint write are in progress. They run in the background,
 //!   and are retried after a delay if they fail.
 //! - The loop itself waits for I/O only to handle an info, replay, truncate or close request.
+//! - A runner that closes waits for its checkpoints, so its successor loads the last one.
 //! - If a checkpoint is rejected, the runner discards its state and restarts from the last stored
 //!   checkpoint. Events may then be delivered again, but none is skipped.
 
@@ -179,22 +180,22 @@ struct Runner {
     stats: watch::Sender<GroupStats>,
 }
 
-/// Spawns the runner of a group. This node must be the leader. Cancelling `stop` ends the runner
-/// immediately, without a final checkpoint.
-pub(crate) fn start(
+/// Returns the handle of a new runner, and the task to spawn. This node must be the leader. Cancelling
+/// `stop` ends the runner immediately, without a final checkpoint.
+pub(crate) fn prepare(
     log: Arc<Log>,
     shared: Arc<Shared>,
     definition: Definition,
     stop: CancellationToken,
-) -> Handle {
+) -> (Handle, BoxFuture<'static, ()>) {
     let (handle, requests, stats) = Handle::new();
-    tokio::spawn(async move {
+    let task = Box::pin(async move {
         tokio::select! {
             () = stop.cancelled() => {}
             () = keep_serving(log, shared, definition, requests, stats) => {}
         }
     });
-    handle
+    (handle, task)
 }
 
 /// Serves a group until it is closed. After a failure, restarts it from the last checkpoint.
@@ -653,10 +654,10 @@ impl Runner {
         }
     }
 
-    /// Writes a final checkpoint, unless one is being written, and disconnects all consumers.
+    /// Writes a final checkpoint, and disconnects all consumers.
     async fn close(&mut self, why: &Failure) {
-        if let Some(at) = self.group.last_checkpoint()
-            && !self.writing_checkpoint
+        if self.await_checkpoint().await.is_ok()
+            && let Some(at) = self.group.last_checkpoint()
         {
             // If this fails, more events are delivered again, but none is lost.
             let checkpoint = self.checkpoint_for(at);
@@ -665,6 +666,25 @@ impl Runner {
                 journal::save_checkpoint(&self.log, &self.definition, expected, checkpoint).await;
         }
         self.consumers.disconnect_all(why);
+    }
+
+    /// Waits for the checkpoint that is being written. Dropping its future would not withdraw it from
+    /// the Raft log, and the next runner could load the checkpoint before it.
+    ///
+    /// # Errors
+    /// The write has failed.
+    async fn await_checkpoint(&mut self) -> Result<(), Failure> {
+        while self.writing_checkpoint {
+            let completion = self.background.next().await;
+            match completion.expect("the checkpoint is being written") {
+                Completion::Checkpoint {
+                    result: Err(failure),
+                    ..
+                } => return Err(failure),
+                completion => self.handle_completion(completion)?,
+            }
+        }
+        Ok(())
     }
 }
 

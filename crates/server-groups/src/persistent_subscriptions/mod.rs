@@ -510,7 +510,7 @@ impl PersistentSubscriptions for Service {
     async fn restart_subsystem(&self, request: Request<Empty>) -> Result<Response<Empty>, Status> {
         on_leader!(self, request, restart_subsystem, leading, caller => {
             self.context.log.permit_operator(&caller, "subscriptions:restart")?;
-            leading.restart().await;
+            leading.restart().await?;
             self.context.log.audit_operation(&caller, "subscriptions:restart", "").await;
             Ok(Empty {})
         })

@@ -213,6 +213,60 @@ async fn a_group_skips_the_loaded_events_of_a_deleted_stream() {
     assert_eq!(first.event.expect("an event").stream_revision, 40);
 }
 
+/// Needs a node, because the race is with a checkpoint in the Raft log.
+#[tokio::test]
+async fn a_restart_keeps_the_acks_that_arrived_while_a_checkpoint_was_written() {
+    let (_node, channel) = serving().await;
+    let name = fresh("restarted");
+    let eager = p::create_req::Settings {
+        max_checkpoint_count: 1,
+        ..settings()
+    };
+    create(&channel, &name, eager).await;
+    must_append(&channel, &name, &events(101)).await;
+
+    for first_unacked in (0..100).step_by(5) {
+        // With one slot, each delivery proves that the group has received the previous ack.
+        let (requests, receiver) = futures::channel::mpsc::unbounded();
+        let send = |content| {
+            let content = Some(content);
+            requests
+                .unbounded_send(p::ReadReq { content })
+                .expect("open");
+        };
+        send(p::read_req::Content::Options(p::read_req::Options {
+            stream_option: identifier(&name)
+                .map(p::read_req::options::StreamOption::StreamIdentifier),
+            group_name: "g".to_owned(),
+            buffer_size: 1,
+            ..Default::default()
+        }));
+        let joined = groups(&channel).read(receiver).await;
+        let mut responses = joined.expect("joined").into_inner();
+        responses.message().await.expect("confirmed");
+
+        let last = first_unacked + 5;
+        for revision in first_unacked..=last {
+            let response = tokio::time::timeout(PATIENCE, responses.message()).await;
+            let response = response.expect("delivered").expect("no error");
+            let Some(p::read_resp::Content::Event(event)) = response.expect("not the end").content
+            else {
+                panic!("not an event")
+            };
+            let event = event.event.expect("an event");
+            assert_eq!(event.stream_revision, revision);
+            if revision < last {
+                send(p::read_req::Content::Ack(p::read_req::Ack {
+                    ids: event.id.into_iter().collect(),
+                    ..Default::default()
+                }));
+            }
+        }
+        let restarted = groups(&channel).restart_subsystem(Empty {}).await;
+        restarted.expect("restarted");
+    }
+}
+
 /// Applications enable these when they start.
 #[tokio::test]
 async fn the_standard_projections_are_enabled_and_others_are_not_there() {
