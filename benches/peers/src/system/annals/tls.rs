@@ -86,10 +86,14 @@ impl System for AnnalsTls {
         let mut clients = Vec::with_capacity(count);
         while clients.len() < count {
             let app = self.client("app")?;
+
+            // The header would make reads linearizable, which those of the other systems are not.
+            let mut headers = app.headers();
+            headers.remove("requires-leader");
             for _ in 0..CLIENTS_PER_CONNECTION.min(count - clients.len()) {
                 clients.push(AnnalsClient::new(
                     app.channel().await?,
-                    app.headers(),
+                    headers.clone(),
                     Replay::Read,
                 ));
             }
