@@ -6,6 +6,7 @@
 mod conditional;
 
 use std::collections::{BTreeMap, HashMap};
+use std::fmt::Display;
 use std::sync::Arc;
 
 use annals_core::limits::{APPEND_STREAMS_MAX, MESSAGE_BYTES_MAX};
@@ -227,7 +228,7 @@ impl Service {
             let field = format!("records[{at}]");
             let stream = writable(
                 record.stream.clone().unwrap_or_default(),
-                &format!("{field}.stream"),
+                format_args!("{field}.stream"),
             )?;
             let target = draft.write(&stream)?;
             if !written.contains(&target) {
@@ -412,11 +413,12 @@ fn exactly(number: i64) -> Option<Expected> {
         .map(Expected::Exactly)
 }
 
-fn stream(name: String, field: &str) -> Result<StreamName, Failure> {
-    StreamName::new(name).map_err(|invalid| Failure::invalid(field, invalid.to_string()))
+fn stream(name: String, field: impl Display) -> Result<StreamName, Failure> {
+    StreamName::new(name)
+        .map_err(|invalid| Failure::invalid(field.to_string(), invalid.to_string()))
 }
 
-fn writable(name: String, field: &str) -> Result<StreamName, Failure> {
+fn writable(name: String, field: impl Display) -> Result<StreamName, Failure> {
     convert::writable(stream(name, field)?)
 }
 
@@ -428,10 +430,10 @@ fn event(
 ) -> Result<(Event, usize), Failure> {
     let id = match record.record_id {
         Some(text) => {
-            let field = format!("{field}.record_id");
-            let id = Uuid::parse_str(&text)
-                .map_err(|_| Failure::invalid(field.clone(), "the record id is not a UUID"))?;
-            convert::event_id(id, &field)?
+            let id = Uuid::parse_str(&text).map_err(|_| {
+                Failure::invalid(format!("{field}.record_id"), "the record id is not a UUID")
+            })?;
+            convert::event_id(id, format_args!("{field}.record_id"))?
         }
         // A record without an id gets a random one, and cannot be recognised when it is sent again.
         None => convert::event_id(Uuid::new_v4(), field)?,
@@ -439,7 +441,6 @@ fn event(
     let schema = record
         .schema
         .ok_or_else(|| Failure::invalid(format!("{field}.schema"), "the schema is missing"))?;
-    let format_field = format!("{field}.schema.format");
     let (content, format) = match schema.format.map(SchemaFormat::try_from) {
         Some(Ok(SchemaFormat::Json)) => (Content::Json, None),
         Some(Ok(SchemaFormat::Protobuf)) => (Content::Binary, Some("Protobuf")),
@@ -447,16 +448,16 @@ fn event(
         Some(Ok(SchemaFormat::Bytes)) => (Content::Binary, Some("Bytes")),
         Some(Ok(SchemaFormat::Unspecified) | Err(_)) | None => {
             return Err(Failure::invalid(
-                format_field,
+                format!("{field}.schema.format"),
                 "the schema's format is missing or unknown",
             ));
         }
     };
     let name = schema.name.unwrap_or_default();
-    let name_field = format!("{field}.schema.name");
+    let name_field = || format!("{field}.schema.name");
     if name.is_empty() || !name.chars().all(is_name_character) {
         let why = "a schema name must be non-empty and contain only letters, digits and _ . $ : -";
-        return Err(Failure::invalid(name_field, why));
+        return Err(Failure::invalid(name_field(), why));
     }
     let schema_id = match schema.id {
         Some(text) if Uuid::parse_str(&text).is_err() => {
@@ -470,7 +471,7 @@ fn event(
     let properties = properties(record.properties, format, schema_id, field)?;
     let data = record.data.unwrap_or_default();
     let event_type = EventType::new(name)
-        .map_err(|invalid| Failure::invalid(name_field, invalid.to_string()))?;
+        .map_err(|invalid| Failure::invalid(name_field(), invalid.to_string()))?;
     let event = Event::new(
         id,
         event_type,

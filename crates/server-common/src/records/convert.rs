@@ -287,8 +287,9 @@ fn labels(metadata: Vec<MetadataEntry>) -> Result<(ByteString, ByteString), Fail
 }
 
 /// Checks that an id can be that of an event.
-pub fn event_id(id: Uuid, field: &str) -> Result<EventId, Failure> {
-    EventId::new(id).ok_or_else(|| Failure::invalid(field, "an event id must not be the nil UUID"))
+pub fn event_id(id: Uuid, field: impl std::fmt::Display) -> Result<EventId, Failure> {
+    EventId::new(id)
+        .ok_or_else(|| Failure::invalid(field.to_string(), "an event id must not be the nil UUID"))
 }
 
 /// Returns the value for [`CONTENT_TYPE`].

@@ -3,6 +3,8 @@
 //! It is submitted like `AppendRecords`, with the same memory budget and overload protection. Its events
 //! are those of the v1 protocol, so their metadata is stored as it was sent.
 
+use std::fmt::Display;
+
 use annals_core::query::Condition;
 use annals_core::{Content, Event, EventType, Position, Role, StreamName, tag};
 use annals_log::Failure;
@@ -63,17 +65,16 @@ impl Service {
         let mut events = EventBuffer::new(&self.context, &caller);
         let mut written: Vec<(u32, StreamName)> = Vec::new();
         for (number, mut event) in request.events.into_iter().enumerate() {
-            let field = format!("events[{number}]");
             let stream = writable(
                 std::mem::take(&mut event.stream),
-                &format!("{field}.stream"),
+                format_args!("events[{number}].stream"),
             )?;
             let is_first = draft
                 .index
                 .get(&stream)
                 .is_none_or(|target| draft.targets[*target as usize].role == Role::Check);
             let target = draft.write(&stream)?;
-            let event = parse_event(event, &stream, &field)?;
+            let event = parse_event(event, &stream, format_args!("events[{number}]"))?;
             let size = convert::measure(&stream, &event)?;
             draft.of.push(target);
             events.push(&self.context, &stream, event, size).await?;
@@ -127,11 +128,14 @@ fn add_check(draft: &mut Draft, check: StreamCheck, field: &str) -> Result<(), F
     Ok(())
 }
 
-fn parse_event(event: NewEvent, stream: &StreamName, field: &str) -> Result<Event, Failure> {
-    let id_field = format!("{field}.id");
+fn parse_event(
+    event: NewEvent,
+    stream: &StreamName,
+    field: impl Display,
+) -> Result<Event, Failure> {
     let id = Uuid::parse_str(&event.id)
-        .map_err(|_| Failure::invalid(id_field.clone(), "the event id is not a UUID"))?;
-    let id = convert::event_id(id, &id_field)?;
+        .map_err(|_| Failure::invalid(format!("{field}.id"), "the event id is not a UUID"))?;
+    let id = convert::event_id(id, format_args!("{field}.id"))?;
     let event_type = EventType::new(event.r#type)
         .map_err(|invalid| Failure::invalid(format!("{field}.type"), invalid.to_string()))?;
     let content = if event.is_json {
