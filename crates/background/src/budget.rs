@@ -159,11 +159,19 @@ impl Budget {
         }
     }
 
-    /// Records the latency of foreground work. It never waits for a background task.
-    pub fn record_latency(&self, signal: Signal, latency: Duration) {
+    /// Records a sample of [`Signal::Read`]. It never waits for a background task.
+    pub fn record_read(&self, latency: Duration) {
         let mut state = self.state.lock();
         state.controller.advance(Instant::now());
-        state.controller.record_latency(signal, latency);
+        state.controller.record_latency(Signal::Read, latency);
+    }
+
+    /// Records a sample of [`Signal::Write`]: a batch with this many events of clients. It never waits
+    /// for a background task.
+    pub fn record_write(&self, latency: Duration, events: usize) {
+        let mut state = self.state.lock();
+        state.controller.advance(Instant::now());
+        state.controller.record_write(latency, events);
     }
 
     /// Records that an append was rejected or held back because the node is overloaded. The share

@@ -4,7 +4,8 @@
 //! is relative to a *baseline*, the latency that the same node has without background work. The
 //! baseline is learned whenever no background work runs. If background work never stops, the
 //! controller *probes*: it holds the share at its minimum for a few seconds and measures then.
-//! A baseline from a heavier load needs no probe. It is replaced as soon as requests are much faster.
+//! A baseline from a heavier load is replaced as soon as requests are much faster, and is measured
+//! again when the [throughput](Throughput) of writes is much lower.
 //!
 //! Some work runs on all nodes at once, and each node's part slows the writes of the others. A node that
 //! measured its baseline alone would then accept more latency, and the others would follow. During such
@@ -19,6 +20,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::latency::Latency;
+use crate::throughput::Throughput;
 
 /// The interval at which the share is adjusted.
 const WINDOW: Duration = Duration::from_millis(100);
@@ -115,6 +117,7 @@ pub(crate) struct Controller {
     share: f64,
     phase: Phase,
     latencies: [Latency; Signal::ALL.len()],
+    throughput: Throughput,
     window_start: Instant,
     /// The time that steps took in this window.
     work: Duration,
@@ -143,6 +146,7 @@ impl Controller {
             share: SHARE_INITIAL.max(settings.share_min),
             phase: Phase::Adapting,
             latencies: Signal::ALL.map(|_| Latency::new()),
+            throughput: Throughput::default(),
             window_start: now,
             work: Duration::ZERO,
             was_throttled: false,
@@ -172,6 +176,12 @@ impl Controller {
     /// Records the latency of foreground work.
     pub(crate) fn record_latency(&mut self, signal: Signal, latency: Duration) {
         self.latencies[signal as usize].record(latency);
+    }
+
+    /// Records a batch of clients' writes.
+    pub(crate) fn record_write(&mut self, latency: Duration, events: usize) {
+        self.record_latency(Signal::Write, latency);
+        self.throughput.record(events);
     }
 
     /// Records that a step has ended, and how long it took.
@@ -243,6 +253,7 @@ impl Controller {
         for latency in &mut self.latencies {
             latency.clear_window();
         }
+        self.throughput.end_window();
         self.window_start = now;
         self.work = Duration::ZERO;
         self.was_throttled = false;
@@ -267,6 +278,13 @@ impl Controller {
                     self.last_probe = Some(now);
                 }
             }
+            Phase::Adapting if self.is_past_peak(now) => {
+                self.latencies[Signal::Write as usize].discard_baseline();
+                self.throughput = Throughput::default();
+                self.reset_share();
+                let until = now + SETTLE;
+                self.phase = Phase::Settling { until };
+            }
             Phase::Adapting if self.needs_probe(now) => {
                 let until = now + SETTLE;
                 self.phase = Phase::Settling { until };
@@ -283,13 +301,18 @@ impl Controller {
 
     /// Replaces the baselines that were measured under a heavier load.
     fn lower_outdated_baselines(&mut self, elapsed: Duration) {
-        for latency in &mut self.latencies {
-            if latency.lower_outdated_baseline(elapsed) {
+        for signal in Signal::ALL {
+            if self.latencies[signal as usize].lower_outdated_baseline(elapsed) {
                 // The new baseline includes the effect of the current share. If that is large, the
                 // next windows are much faster again, and replace it once more.
-                self.share = self.share.min(SHARE_INITIAL).max(self.settings.share_min);
+                self.reset_share();
             }
         }
+    }
+
+    /// Gives up a share that was reached with an outdated baseline.
+    fn reset_share(&mut self) {
+        self.share = self.share.min(SHARE_INITIAL).max(self.settings.share_min);
     }
 
     /// Starts a probe if the other nodes start theirs now.
@@ -312,6 +335,7 @@ impl Controller {
         for latency in &mut self.latencies {
             latency.learn(now);
         }
+        self.throughput.learn(now);
     }
 
     fn start_measuring(&mut self, now: Instant) {
@@ -325,16 +349,23 @@ impl Controller {
         self.latencies.iter().filter(|latency| latency.is_active())
     }
 
+    fn has_just_probed(&self, now: Instant) -> bool {
+        self.last_probe
+            .is_some_and(|at| now - at < PROBE_INTERVAL_MIN)
+    }
+
+    /// True if the baseline of writes is from a peak that is over, and this node may measure it again.
+    fn is_past_peak(&self, now: Instant) -> bool {
+        self.throughput.has_fallen() && self.cluster_wide.is_none() && !self.has_just_probed(now)
+    }
+
     /// True if protected work has no recent baseline.
     fn needs_probe(&self, now: Instant) -> bool {
-        let has_just_probed = self
-            .last_probe
-            .is_some_and(|at| now - at < PROBE_INTERVAL_MIN);
         let lacks_baseline = self.protected().any(|latency| {
             let age = latency.baseline_age(now);
             age.is_none_or(|age| age > BASELINE_AGE_MAX)
         });
-        lacks_baseline && !has_just_probed
+        lacks_baseline && !self.has_just_probed(now)
     }
 
     /// Moves the share towards the value at which the pressure is 1.
@@ -384,6 +415,8 @@ mod tests {
         now: Instant,
         /// The share that background work would use without a limit.
         demand: f64,
+        /// The events of each commit.
+        events: usize,
     }
 
     impl Simulation {
@@ -393,6 +426,7 @@ mod tests {
                 controller: Controller::new(Settings::default(), now),
                 now,
                 demand: 0.0,
+                events: 1,
             }
         }
 
@@ -416,7 +450,7 @@ mod tests {
             for commit in 1..=100 {
                 let seconds = millis(used) / 1e3 * (0.5 + f64::from(commit) / 200.0);
                 let latency = Duration::from_secs_f64(seconds);
-                self.controller.record_latency(Signal::Write, latency);
+                self.controller.record_write(latency, self.events);
             }
             self.now += WINDOW;
             self.controller.advance(self.now);
@@ -562,6 +596,31 @@ mod tests {
                 assert_near_tolerance(&node.run(30, contended));
             }
         }
+    }
+
+    #[test]
+    fn a_lower_throughput_ends_a_peak_even_if_the_latency_stays() {
+        // Requests that the node cannot keep up with queue in the clients, where it does not see them.
+        let capped = |share: f64| contended(share).min(5.5);
+        let mut node = Simulation::new();
+        node.events = 10;
+        node.run(5, |_| 5.5);
+        node.events = 5;
+        node.demand = 2.0;
+        assert_throttled(&node.run(60, capped));
+    }
+
+    #[test]
+    fn throughput_that_fluctuates_does_not_starve_background_work() {
+        let mut node = Simulation::new();
+        node.run(5, |_| 4.0);
+        node.demand = 1.0;
+        let mut shares = Vec::new();
+        for second in 0..600 {
+            node.events = if second % 2 == 0 { 10 } else { 1 };
+            shares.extend(node.run(1, |_| 4.0));
+        }
+        assert!(mean(&shares) > 0.7, "{}", mean(&shares));
     }
 
     #[test]

@@ -22,9 +22,9 @@ const SAMPLES_MIN: f64 = 10.0;
 /// The shortest time and the fewest samples from which a lower load is inferred.
 const RECENT_SPAN_MIN: Duration = Duration::from_millis(400);
 const RECENT_SAMPLES_MIN: f64 = 100.0;
-/// A baseline is out of date if its 90th percentile is this many times the recent one. A smaller
-/// factor would often be reached by chance.
-const OUTDATED_FACTOR: f64 = 1.5;
+/// A baseline is out of date if its 90th percentile or its throughput is this many times the recent
+/// one. A smaller factor would often be reached by chance.
+pub(crate) const OUTDATED_FACTOR: f64 = 1.5;
 
 /// The histogram has this many buckets for each doubling of latency, so one is 4.4 % wide.
 const BUCKETS_PER_DOUBLING: f64 = 16.0;
@@ -103,7 +103,7 @@ impl Latency {
             return;
         }
         let age = now - self.learned_at.unwrap_or(now);
-        let retained = (-age.div_duration_f64(MEMORY)).exp();
+        let retained = retained_weight(age);
         for (weight, count) in self.baseline.iter_mut().zip(self.window.iter()) {
             *weight = *weight * retained + f64::from(*count);
         }
@@ -133,6 +133,11 @@ impl Latency {
         }
         self.clear_recent();
         is_outdated
+    }
+
+    /// Discards the baseline, so that none of it remains in the next one.
+    pub(crate) fn discard_baseline(&mut self) {
+        self.baseline.fill(0.0);
     }
 
     fn clear_recent(&mut self) {
@@ -175,6 +180,11 @@ impl Latency {
         self.samples = 0;
         self.slowest = Duration::ZERO;
     }
+}
+
+/// Returns the weight that a sample of this age has in a baseline, from 1 down to 0.
+pub(crate) fn retained_weight(age: Duration) -> f64 {
+    (-age.div_duration_f64(MEMORY)).exp()
 }
 
 /// Returns a quantile in seconds, rounded up to its bucket, or `None` if there are too few samples.

@@ -39,6 +39,7 @@ mod ceiling;
 mod controller;
 mod latency;
 mod task;
+mod throughput;
 
 pub use budget::{Budget, ClusterWideGuard, Kind, KindUsage, Usage, WAIT_MAX};
 pub use ceiling::Ceiling;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use annals_background::{Budget, Kind, Progress, Settings, Signal, StepSize, Task, WAIT_MAX};
+use annals_background::{Budget, Kind, Progress, Settings, StepSize, Task, WAIT_MAX};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
@@ -27,7 +27,7 @@ async fn struggling_node() -> (Arc<Budget>, JoinHandle<()>) {
         let started = Instant::now();
         loop {
             let latency = Duration::from_millis(1).mul_f64(started.elapsed().as_secs_f64().exp2());
-            observed.record_latency(Signal::Read, latency.min(Duration::from_secs(60)));
+            observed.record_read(latency.min(Duration::from_secs(60)));
             sleep(Duration::from_millis(10)).await;
         }
     });

@@ -16,8 +16,9 @@ pub trait Observer: Send + Sync + 'static {
     /// A batch was applied to the state.
     fn applied(&self, took: Duration, events: usize) {}
     /// A batch with a client's write to a stream that is not a system stream was applied. `took` is
-    /// measured from its proposal on the leader, and from its arrival on a follower.
-    fn client_write_applied(&self, took: Duration) {}
+    /// measured from its proposal on the leader, and from its arrival on a follower. `events` counts
+    /// only the events of such writes.
+    fn client_write_applied(&self, took: Duration, events: usize) {}
     /// A command was proposed and its outcome is unknown.
     fn proposal_failed(&self) {}
     /// Commands were proposed as one entry.

@@ -253,7 +253,8 @@ impl<S: EventStore, L: SnapshotStorage> Shared<S, L> {
             self.observer.applied(took, contents.events);
         }
         if let Some(arrived) = contents.client_write_arrived {
-            self.observer.client_write_applied(arrived.elapsed());
+            self.observer
+                .client_write_applied(arrived.elapsed(), contents.client_events);
         }
         self.applied.send_replace(log_id.index() + 1);
     }
@@ -295,6 +296,8 @@ fn decode(log_id: &LogId, batch: Bytes) -> Batch {
 #[derive(Clone, Copy, Default)]
 struct Contents {
     events: usize,
+    /// The part of `events` that clients have written.
+    client_events: usize,
     /// The time at which the batch arrived, if it has a client's write.
     client_write_arrived: Option<Instant>,
 }
@@ -303,8 +306,10 @@ impl Contents {
     fn of(batch: &Batch, arrived: Instant) -> Contents {
         let commands = || batch.proposals.iter().map(|proposal| &proposal.command);
         let has_client_write = commands().any(is_client_write);
+        let client_writes = commands().filter(|command| is_client_write(command));
         Contents {
             events: commands().map(events).sum(),
+            client_events: client_writes.map(events).sum(),
             client_write_arrived: has_client_write.then_some(arrived),
         }
     }

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use annals_background::Signal;
 use annals_raft::Observer;
 
 use super::Metrics;
@@ -29,8 +28,8 @@ impl Observer for Metrics {
         self.0.raft.events_applied.inc_by(events as u64);
     }
 
-    fn client_write_applied(&self, took: Duration) {
-        self.background().record_latency(Signal::Write, took);
+    fn client_write_applied(&self, took: Duration, events: usize) {
+        self.background().record_write(took, events);
     }
 
     fn proposal_failed(&self) {

@@ -16,7 +16,6 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use annals_access::register;
-use annals_background::Signal;
 use annals_core::{Position, StreamName};
 use annals_log::{Failure, ReadPacer, blocking};
 use annals_proto::event_store::client::StreamIdentifier;
@@ -124,10 +123,7 @@ pub(super) async fn open(
         Some(first) => {
             if is_of_application_stream {
                 let latency = measured.started.elapsed();
-                context
-                    .log
-                    .background()
-                    .record_latency(Signal::Read, latency);
+                context.log.background().record_read(latency);
             }
             (reading, first)
         }
