@@ -24,6 +24,8 @@ pub(crate) enum Farewell {
     Kill,
     /// Ask the parent to end its children, which have left its group (PostgreSQL).
     AskParent,
+    /// SIGTERM first. An instrumented program writes its profile only when it exits.
+    Terminate,
 }
 
 impl Process {
@@ -101,8 +103,13 @@ impl Process {
         let Some(pid) = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw) else {
             return;
         };
-        if self.farewell == Farewell::AskParent {
-            let _ = kill_process(pid, Signal::QUIT);
+        let signal = match self.farewell {
+            Farewell::Kill => None,
+            Farewell::Terminate => Some(Signal::TERM),
+            Farewell::AskParent => Some(Signal::QUIT),
+        };
+        if let Some(signal) = signal {
+            let _ = kill_process(pid, signal);
             let begin = Instant::now();
             while begin.elapsed() < Duration::from_secs(10) {
                 if matches!(self.child.try_wait(), Ok(Some(_))) {

@@ -99,7 +99,7 @@ impl Annals {
             ]);
             command.arg("--data").arg(data.path().join(address));
             let log = data.path().join(format!("{address}.log"));
-            processes.push(Process::start(command, &log, Farewell::Kill)?);
+            processes.push(Process::start(command, &log, Farewell::Terminate)?);
         }
         Ok(Self {
             replay: Replay::Read,
