@@ -4,7 +4,7 @@
 //! The event id of a parked message is derived from its place. An append that is retried after an
 //! unknown outcome is therefore written only once.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use annals_core::group::{GroupName, Origin};
 use annals_core::metadata::with_truncate_before;
@@ -76,13 +76,22 @@ async fn propose(log: &Log, author: Author<'_>, append: Append) -> Result<Revisi
     }
 }
 
-/// Waits until every write that this leader has proposed for groups is applied. A read barrier waits only
-/// for those that are committed. This appends no event.
-pub(crate) async fn write_barrier(log: &Log) -> Result<(), Failure> {
-    let stream = StreamName::new(CONFIGURATION.to_owned())?;
-    let nothing = Append::single(stream, Expected::Any, Vec::new());
-    propose(log, AUTHOR, nothing).await?;
-    Ok(())
+/// Waits until every write that this leader has proposed for groups is applied, including those that
+/// timed out or were cancelled. A read barrier waits only for those that are committed.
+///
+/// It proposes an append without events. If the node rejects that, as with a full disk, it returns
+/// without the guarantee, because groups must still be served. Events may then be delivered again.
+pub(crate) async fn write_barrier(log: &Log) {
+    const RETRY_DELAY: Duration = Duration::from_millis(100);
+    let stream = StreamName::new(CONFIGURATION).expect("our own names are valid");
+    loop {
+        let nothing = Append::single(stream.clone(), Expected::Any, Vec::new());
+        let result = propose(log, AUTHOR, nothing).await;
+        if !result.is_err_and(|failure| failure.may_have_applied()) {
+            return;
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+    }
 }
 
 fn json(

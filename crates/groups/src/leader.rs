@@ -56,8 +56,7 @@ async fn serve(groups: Arc<Groups>, leadership: Leadership) -> Result<(), Failur
 
         // The runners were cancelled. Their last writes, and the change that failed, may still commit.
         let settled = journal::write_barrier(&groups.log);
-        let settled = leadership.stop.run_until_cancelled(settled).await;
-        settled.transpose()?;
+        leadership.stop.run_until_cancelled(settled).await;
     }
     if !leadership.lost.is_cancelled() {
         // This node is still the leader, so the runners can write their final checkpoints.
@@ -224,7 +223,7 @@ impl Leading {
         .await
     }
 
-    /// Starts a runner for a group, after the previous one has written its final checkpoint. Requests
+    /// Starts a runner for a group, once all writes of the previous one are applied. Requests
     /// that arrive meanwhile wait for the new runner.
     async fn start_runner(&self, definition: Definition) {
         let name = definition.name.clone();
@@ -237,6 +236,8 @@ impl Leading {
         let previous = self.handles.lock().insert(name.clone(), handle);
         if let Some(previous) = previous {
             previous.close(Failure::GroupDropped(name)).await;
+            let settled = journal::write_barrier(&self.log);
+            self.stop.run_until_cancelled(settled).await;
         }
         tokio::spawn(runner);
     }

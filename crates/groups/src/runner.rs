@@ -20,7 +20,7 @@
 //! - At most one source read and one checkpoint write are in progress. They run in the background,
 //!   and are retried after a delay if they fail.
 //! - The loop itself waits for I/O only to handle an info, replay, truncate or close request.
-//! - A runner that closes waits for its checkpoints, so its successor loads the last one.
+//! - A runner that closes finishes its writes first, so that its final checkpoint includes them.
 //! - If a checkpoint is rejected, the runner discards its state and restarts from the last stored
 //!   checkpoint. Events may then be delivered again, but none is skipped.
 
@@ -656,7 +656,7 @@ impl Runner {
 
     /// Writes a final checkpoint, and disconnects all consumers.
     async fn close(&mut self, why: &Failure) {
-        if self.await_checkpoint().await.is_ok()
+        if self.finish_writes().await.is_ok()
             && let Some(at) = self.group.last_checkpoint()
         {
             // If this fails, more events are delivered again, but none is lost.
@@ -668,15 +668,21 @@ impl Runner {
         self.consumers.disconnect_all(why);
     }
 
-    /// Waits for the checkpoint that is being written. Dropping its future would not withdraw it from
-    /// the Raft log, and the next runner could load the checkpoint before it.
+    /// Waits for the checkpoint and the parked messages that are being written, so that the final
+    /// checkpoint can include them. Failed writes are not retried.
     ///
     /// # Errors
-    /// The write has failed.
-    async fn await_checkpoint(&mut self) -> Result<(), Failure> {
-        while self.writing_checkpoint {
+    /// The checkpoint has failed, so the revision that the next one must expect is unknown.
+    async fn finish_writes(&mut self) -> Result<(), Failure> {
+        while self.writing_checkpoint || !self.parking.is_empty() {
             let completion = self.background.next().await;
-            match completion.expect("the checkpoint is being written") {
+            match completion.expect("a write is in progress") {
+                Completion::Park {
+                    park,
+                    result: Err(_) | Ok(Parking::Fenced),
+                } => {
+                    self.parking.remove(&park.message.place);
+                }
                 Completion::Checkpoint {
                     result: Err(failure),
                     ..

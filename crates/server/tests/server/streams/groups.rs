@@ -213,9 +213,9 @@ async fn a_group_skips_the_loaded_events_of_a_deleted_stream() {
     assert_eq!(first.event.expect("an event").stream_revision, 40);
 }
 
-/// Needs a node, because the race is with a checkpoint in the Raft log.
+/// Needs a node, because the race is with writes in the Raft log.
 #[tokio::test]
-async fn a_restart_keeps_the_acks_that_arrived_while_a_checkpoint_was_written() {
+async fn a_restart_keeps_the_acks_and_parks_that_are_still_being_written() {
     let (_node, channel) = serving().await;
     let name = fresh("restarted");
     let eager = p::create_req::Settings {
@@ -226,7 +226,7 @@ async fn a_restart_keeps_the_acks_that_arrived_while_a_checkpoint_was_written() 
     must_append(&channel, &name, &events(101)).await;
 
     for first_unacked in (0..100).step_by(5) {
-        // With one slot, each delivery proves that the group has received the previous ack.
+        // With one slot, each delivery proves that the group has received the previous response.
         let (requests, receiver) = futures::channel::mpsc::unbounded();
         let send = |content| {
             let content = Some(content);
@@ -255,7 +255,13 @@ async fn a_restart_keeps_the_acks_that_arrived_while_a_checkpoint_was_written() 
             };
             let event = event.event.expect("an event");
             assert_eq!(event.stream_revision, revision);
-            if revision < last {
+            if revision % 10 == 9 {
+                send(p::read_req::Content::Nack(p::read_req::Nack {
+                    ids: event.id.into_iter().collect(),
+                    action: p::read_req::nack::Action::Park.into(),
+                    ..Default::default()
+                }));
+            } else if revision < last {
                 send(p::read_req::Content::Ack(p::read_req::Ack {
                     ids: event.id.into_iter().collect(),
                     ..Default::default()
