@@ -611,6 +611,19 @@ mod tests {
     }
 
     #[test]
+    fn an_occasional_large_append_is_not_a_peak() {
+        let mut node = Simulation::new();
+        for window in 0..600 {
+            if window == 50 {
+                node.demand = 1.0;
+            }
+            node.events = if window % 10 == 0 { 20 } else { 1 };
+            let share = node.run_window(|_| 4.0);
+            assert!(window < 80 || share == 1.0, "{share} in window {window}");
+        }
+    }
+
+    #[test]
     fn throughput_that_fluctuates_does_not_starve_background_work() {
         let mut node = Simulation::new();
         node.run(5, |_| 4.0);

@@ -3,7 +3,8 @@
 //! Latency alone does not show that a peak is over. If background work takes the capacity that the peak
 //! has freed, requests queue in the clients, and those that reach the node take as long as before.
 //!
-//! Only windows with writes count, so a pause is not a lower throughput.
+//! Only windows with writes count, so a pause is not a lower throughput. Means are geometric, so an
+//! occasional large append is not a peak.
 
 use tokio::time::Instant;
 
@@ -22,8 +23,9 @@ pub(crate) struct Throughput {
     window: usize,
     /// The events of the latest windows since the baseline was learned, oldest first.
     recent: Vec<usize>,
-    /// The events and the windows of the baseline. Older ones weigh less.
-    baseline_events: f64,
+    /// The sum of the natural logarithms of the events in the baseline's windows. Older ones weigh less.
+    baseline_sum: f64,
+    /// The total weight of those windows.
     baseline_windows: f64,
     learned_at: Option<Instant>,
 }
@@ -42,7 +44,7 @@ impl Throughput {
             return;
         }
         let retained = retained_weight(now - self.learned_at.unwrap_or(now));
-        self.baseline_events = self.baseline_events * retained + events as f64;
+        self.baseline_sum = self.baseline_sum * retained + (events as f64).ln();
         self.baseline_windows = self.baseline_windows * retained + 1.0;
         self.learned_at = Some(now);
     }
@@ -64,8 +66,9 @@ impl Throughput {
         if self.learned_at.is_none() || self.recent.len() < RECENT_WINDOWS {
             return false;
         }
-        let baseline = self.baseline_events / self.baseline_windows;
-        let recent = self.recent.iter().sum::<usize>() as f64 / RECENT_WINDOWS as f64;
+        let baseline = (self.baseline_sum / self.baseline_windows).exp();
+        let recent_sum: f64 = self.recent.iter().map(|events| (*events as f64).ln()).sum();
+        let recent = (recent_sum / RECENT_WINDOWS as f64).exp();
         baseline >= PEAK_EVENTS_MIN && baseline > recent * OUTDATED_FACTOR
     }
 }
