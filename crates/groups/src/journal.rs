@@ -79,19 +79,26 @@ async fn propose(log: &Log, author: Author<'_>, append: Append) -> Result<Revisi
 /// Waits until every write that this leader has proposed for groups is applied, including those that
 /// timed out or were cancelled. A read barrier waits only for those that are committed.
 ///
-/// It proposes an append without events. If the node rejects that, as with a full disk, it returns
-/// without the guarantee, because groups must still be served. Events may then be delivered again.
+/// It proposes an append without events. If the node rejects that for a lasting reason, such as an exhausted
+/// disk reserve, it returns without the guarantee, because groups must still be served. Events may then be
+/// delivered again.
 pub(crate) async fn write_barrier(log: &Log) {
     const RETRY_DELAY: Duration = Duration::from_millis(100);
     let stream = StreamName::new(CONFIGURATION).expect("our own names are valid");
     loop {
         let nothing = Append::single(stream.clone(), Expected::Any, Vec::new());
         let result = propose(log, AUTHOR, nothing).await;
-        if !result.is_err_and(|failure| failure.may_have_applied()) {
+        if !result.is_err_and(|failure| is_stall(&failure)) {
             return;
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
+}
+
+/// True if a proposal may have failed because earlier ones are still waiting for their commit. One that
+/// times out in the leader's queue is rejected as [`Failure::Overloaded`].
+fn is_stall(failure: &Failure) -> bool {
+    failure.may_have_applied() || matches!(failure, Failure::Overloaded)
 }
 
 fn json(
@@ -482,6 +489,13 @@ pub(crate) async fn remove(log: &Log, name: &GroupName) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_write_barrier_outlasts_a_stall_but_not_a_lasting_rejection() {
+        assert!(is_stall(&Failure::TimedOut("no quorum".to_owned())));
+        assert!(is_stall(&Failure::Overloaded));
+        assert!(!is_stall(&Failure::ShuttingDown));
+    }
 
     #[test]
     fn places_are_read_as_they_are_written() {
