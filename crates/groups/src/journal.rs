@@ -81,24 +81,34 @@ async fn propose(log: &Log, author: Author<'_>, append: Append) -> Result<Revisi
 ///
 /// It proposes an append without events. If the node rejects that for a lasting reason, such as an exhausted
 /// disk reserve, it returns without the guarantee, because groups must still be served. Events may then be
-/// delivered again.
+/// delivered again. Without a quorum it never returns, so the caller must cancel it when its leadership ends.
 pub(crate) async fn write_barrier(log: &Log) {
     const RETRY_DELAY: Duration = Duration::from_millis(100);
     let stream = StreamName::new(CONFIGURATION).expect("our own names are valid");
     loop {
         let nothing = Append::single(stream.clone(), Expected::Any, Vec::new());
-        let result = propose(log, AUTHOR, nothing).await;
-        if !result.is_err_and(|failure| is_stall(&failure)) {
+        let Err(failure) = propose(log, AUTHOR, nothing).await else {
+            return;
+        };
+        if !is_stall(&failure) {
+            tracing::warn!(
+                failure = failure.message(),
+                "cannot wait for the last writes of consumer groups; events may be delivered again"
+            );
             return;
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-/// True if a proposal may have failed because earlier ones are still waiting for their commit. One that
-/// times out in the leader's queue is rejected as [`Failure::Overloaded`].
+/// True if a proposal may have failed because earlier ones are still waiting for their commit: it has timed
+/// out, the leader's queue is stalled, or the leader has no contact with its quorum.
 fn is_stall(failure: &Failure) -> bool {
-    failure.may_have_applied() || matches!(failure, Failure::Overloaded)
+    let is_not_proposed = matches!(
+        failure,
+        Failure::Overloaded | Failure::NotReady | Failure::NotLeader { .. }
+    );
+    is_not_proposed || failure.may_have_applied()
 }
 
 fn json(
@@ -494,6 +504,7 @@ mod tests {
     fn a_write_barrier_outlasts_a_stall_but_not_a_lasting_rejection() {
         assert!(is_stall(&Failure::TimedOut("no quorum".to_owned())));
         assert!(is_stall(&Failure::Overloaded));
+        assert!(is_stall(&Failure::NotReady));
         assert!(!is_stall(&Failure::ShuttingDown));
     }
 
