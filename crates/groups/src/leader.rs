@@ -53,10 +53,6 @@ async fn serve(groups: Arc<Groups>, leadership: Leadership) -> Result<(), Failur
             () = leadership.stop.cancelled() => break,
             () = groups.reload.notified() => groups.end(),
         }
-
-        // The runners were cancelled. Their last writes, and the change that failed, may still commit.
-        let settled = journal::write_barrier(&groups.log);
-        leadership.stop.run_until_cancelled(settled).await;
     }
     if !leadership.lost.is_cancelled() {
         // This node is still the leader, so the runners can write their final checkpoints.
@@ -69,8 +65,14 @@ async fn serve(groups: Arc<Groups>, leadership: Leadership) -> Result<(), Failur
 impl Leading {
     /// Loads the definitions and starts a runner for each group.
     async fn start(groups: &Groups, leadership: &Leadership) -> Result<Arc<Leading>, Failure> {
-        // Apply everything that earlier leaders wrote before reading it.
+        // After a reload, a drain or a loss of its quorum, this leader's own earlier writes may still commit.
         let log = &groups.log;
+        let previous_term = groups.started_in_term.lock().replace(leadership.term);
+        if previous_term == Some(leadership.term) {
+            journal::write_barrier(log).await;
+        }
+
+        // Apply everything that earlier leaders wrote before reading it.
         log.read_barrier(Instant::now() + BARRIER_TIMEOUT).await?;
         let store = log.store().clone();
         let definitions = blocking(move || journal::load_definitions(&store)).await?;

@@ -30,6 +30,8 @@ pub struct Groups {
     pub(crate) leading: Mutex<Option<Arc<Leading>>>,
     /// Notified to stop serving and to load the definitions again.
     pub(crate) reload: Arc<Notify>,
+    /// The latest term in which this node has started its groups.
+    pub(crate) started_in_term: Mutex<Option<u64>>,
 }
 
 /// The groups that the leader serves.
@@ -52,6 +54,7 @@ impl Groups {
             log,
             leading: Mutex::default(),
             reload: Arc::default(),
+            started_in_term: Mutex::default(),
         }
     }
 
