@@ -55,6 +55,9 @@ pub(crate) const READAHEAD: usize = 1024 * 1024;
 /// buffers of a few times the largest record, in addition to the memtable.
 const OVERFLOW_FLUSH_WEIGHT: usize = 4;
 
+/// The number of heads that [`State::head`] remembers.
+const LOOKED_UP_MAX: usize = 2_048;
+
 /// One database with its in-memory state. The fields are dropped in this order, so the directory is
 /// removed after the database is closed.
 pub(crate) struct State {
@@ -62,6 +65,8 @@ pub(crate) struct State {
     pub(crate) home: Home,
     pub(crate) streams: HeadsCache<StreamHead>,
     pub(crate) indexes: HeadsCache<IndexHead>,
+    /// The heads that [`State::head`] has read from the database since the delta last settled.
+    looked_up: HeadsCache<Head>,
     pub(crate) runs: KnownRuns,
     pub(crate) recent: RwLock<RecentRecords>,
     /// For readers. The writer has its own, which may be ahead.
@@ -158,6 +163,7 @@ impl State {
             home: Home::new(directory),
             streams: HeadsCache::new(CACHED_STREAMS_MAX),
             indexes: HeadsCache::new(CACHED_INDEXES_MAX),
+            looked_up: HeadsCache::new(LOOKED_UP_MAX),
             runs: KnownRuns::default(),
             recent: RwLock::new(RecentRecords::new(options.ring_bytes)),
             policies: PoliciesCache::default(),
@@ -398,6 +404,7 @@ impl State {
             newest.settled_projections = newest.applied.totals.projections.clone();
         }
         // The caches get the heads before the delta loses them.
+        self.looked_up.clear();
         self.streams.insert(newest.delta.streams.drain());
         self.indexes.insert(newest.delta.indexes.drain());
         newest.delta.clear_runs();
@@ -600,13 +607,43 @@ impl State {
     }
 
     /// The head of a stream; the default one where it was never touched.
+    ///
+    /// Every request of an account needs the heads of the account and of `$settings`. They rarely
+    /// change and may not exist, so the cache that `apply` fills does not have them.
     pub(crate) fn head(&self, stream: &str) -> Result<Head, Error> {
-        let known = self.stream_head(
-            stream,
-            &mut Vec::with_capacity(1 + stream.len()),
-            Reach::Disk,
-        )?;
-        Ok(known.map_or_else(Head::default, |known| known.head))
+        let mut key = Vec::with_capacity(1 + stream.len());
+        keys::head(ListKind::Stream, stream.as_bytes(), &mut key);
+
+        // The delta is newer than everything else.
+        let settled = {
+            let newest = self.newest.read();
+            if let Some(known) = newest.delta.streams.get(&key[..]) {
+                return Ok(known.head.clone());
+            }
+            newest.settled
+        };
+        if let Some(head) = self.looked_up.get(&key) {
+            return Ok(head);
+        }
+        if let Some(known) = self.streams.get(&key) {
+            return Ok(known.head);
+        }
+
+        let known = self.settled_stream(&key, Reach::Disk)?;
+        let head = known.map_or_else(Head::default, |known| known.head);
+        self.remember_head(key.into(), head.clone(), settled);
+        Ok(head)
+    }
+
+    /// Remembers a head that was read from the database when the delta had settled this many times.
+    ///
+    /// Heads in the database change only when the delta settles. That clears the remembered ones
+    /// under the lock that is held here, so an outdated head is either cleared or never inserted.
+    fn remember_head(&self, key: Box<[u8]>, head: Head, settled: u64) {
+        let newest = self.newest.read();
+        if newest.settled == settled {
+            self.looked_up.insert(std::iter::once((key, head)));
+        }
     }
 
     /// The record at a position up to the tail.

@@ -227,9 +227,9 @@ pub(crate) const CACHED_INDEXES_MAX: usize = 50_000;
 
 /// A cache of recently used heads, by their encoded keys.
 ///
-/// Only apply inserts heads, and only after they are in the database. If a reader filled the cache
-/// after a miss, it could reinsert a head that apply has since replaced, and apply would then use
-/// the stale head.
+/// Only apply inserts heads into the caches that it uses, and only after they are in the database. If
+/// a reader filled one after a miss, it could reinsert a head that apply has since replaced, and apply
+/// would then use the stale head.
 ///
 /// It has two generations. When the young one is full it becomes the old one, and a head that is
 /// used again moves back. This is cheaper than LRU and works as well here.
@@ -268,6 +268,13 @@ impl<H: Clone> HeadsCache<H> {
             // first.
             generations.insert(key, head);
         }
+    }
+
+    /// Removes all heads.
+    pub(crate) fn clear(&self) {
+        let mut generations = self.0.lock();
+        generations.young.clear();
+        generations.old.clear();
     }
 
     pub(crate) fn len(&self) -> usize {

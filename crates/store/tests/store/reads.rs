@@ -454,3 +454,24 @@ fn the_reads_of_scans_add_no_records_to_the_block_cache() {
     read.expect("read");
     assert!(cached() > before);
 }
+
+#[test]
+fn a_head_that_was_looked_up_follows_later_appends() {
+    let data = tempfile::tempdir().expect("a temporary directory");
+    let stream = StreamName::new("later").expect("valid");
+    let last = |store: &Store| store.head(&stream).expect("read").last;
+    let mut entries = (1..).zip([first_entry(), filler("later", 1, 1), filler("later", 2, 1)]);
+
+    // The first lookup finds no stream. The second one follows a restart, and reads the database.
+    for (count, before) in [(2, None), (1, Revision::new(0))] {
+        let store = Store::open(data.path(), small()).expect("opens");
+        assert_eq!(last(&store), before);
+        for (index, batch) in entries.by_ref().take(count) {
+            store.apply(mark(index), Some(batch)).expect("applied");
+        }
+        let after = last(&store);
+        assert!(after > before);
+        store.flush().expect("flushed");
+        assert_eq!(last(&store), after);
+    }
+}
