@@ -6,7 +6,8 @@
 //! |---|---|
 //! | `annals-starter` | the name of the project |
 //! | `../../clients/LANGUAGE` | the relative path from the project to that package in a clone of Annals |
-//! | `file:///path/to/annals` | the URL of the clone |
+//!
+//! A project has no absolute path, so that it also builds in another checkout.
 //!
 //! The first `sh` block of a template's README, up to its first empty line, is printed as the next steps.
 
@@ -15,20 +16,11 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use anyhow::Context as _;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::failure::{Code, Failure};
 use crate::output;
 
 const NAME_PLACEHOLDER: &str = "annals-starter";
-const URL_PLACEHOLDER: &str = "file:///path/to/annals";
-
-/// The characters to escape in a path that is a part of a URL.
-pub(crate) const ESCAPED_IN_URL: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'/')
-    .remove(b'-')
-    .remove(b'_')
-    .remove(b'.');
 
 /// These have a meaning in JSON, TOML, a quoted shell word or a `file:` dependency of npm.
 const NOT_IN_PATH: [char; 7] = ['"', '\'', '\\', '`', '$', '#', '%'];
@@ -131,11 +123,16 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         .and_then(|()| directory.canonicalize())
         .with_context(|| format!("cannot create {}", directory.display()))?;
     let mut replacements = vec![(NAME_PLACEHOLDER.to_owned(), name.to_owned())];
-    if let (Some(clone), Some(package)) = (&clone, &package) {
+    if let Some(package) = &package {
         let path = relative_path(&project, package)?;
         replacements.push((language.package_placeholder(), path));
-        replacements.push((URL_PLACEHOLDER.to_owned(), file_url(clone)));
     }
+    let toolkit = match &clone {
+        Some(clone) if language == Language::Rust => {
+            Some(relative_path(&project, &clone.join("crates/toolkit"))?)
+        }
+        Some(_) | None => None,
+    };
 
     // Write the files.
     let mut steps = String::new();
@@ -146,7 +143,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<(), Failure> {
         }
         match file.path {
             // The manifest of the template refers to the workspace.
-            "Cargo.toml" => text = manifest(name, clone.as_deref()),
+            "Cargo.toml" => text = manifest(name, toolkit.as_deref()),
             "README.md" => steps = first_steps(&text),
             _ => {}
         }
@@ -216,9 +213,7 @@ fn client_package(
     clone: Option<&Path>,
 ) -> Result<Option<PathBuf>, Failure> {
     let placeholder = language.package_placeholder();
-    let uses_package = files
-        .iter()
-        .any(|file| file.text.contains(&placeholder) || file.text.contains(URL_PLACEHOLDER));
+    let uses_package = files.iter().any(|file| file.text.contains(&placeholder));
     if !uses_package {
         return Ok(None);
     }
@@ -257,11 +252,6 @@ fn relative_path(from: &Path, to: &Path) -> Result<String, Failure> {
     }
 }
 
-fn file_url(path: &Path) -> String {
-    let text = path.to_string_lossy();
-    format!("file://{}", utf8_percent_encode(&text, ESCAPED_IN_URL))
-}
-
 /// Returns the first commands of a README, each indented on a new line.
 fn first_steps(readme: &str) -> String {
     let block = readme.lines().skip_while(|line| *line != "```sh").skip(1);
@@ -287,14 +277,9 @@ fn write(path: &Path, text: &str, is_executable: bool) -> std::io::Result<()> {
     Ok(())
 }
 
-fn manifest(name: &str, clone: Option<&Path>) -> String {
-    let dependency = match clone {
-        Some(clone) => {
-            // A JSON string is also a valid TOML string.
-            let toolkit = clone.join("crates/toolkit");
-            let quoted = serde_json::Value::from(toolkit.to_string_lossy());
-            format!("path = {quoted}")
-        }
+fn manifest(name: &str, toolkit: Option<&str>) -> String {
+    let dependency = match toolkit {
+        Some(path) => format!("path = \"{path}\""),
         None => format!("git = \"{}\"", env!("CARGO_PKG_REPOSITORY")),
     };
     format!(
@@ -362,16 +347,16 @@ mod tests {
 
         assert_eq!(find("no placeholder", None), Some(None));
         assert_eq!(find("../../clients/python", None), None);
-        assert_eq!(find(URL_PLACEHOLDER, Some(clone.path())), None);
+        assert_eq!(find("../../clients/python", Some(clone.path())), None);
         fs::create_dir_all(&package).expect("created");
         assert_eq!(
-            find(URL_PLACEHOLDER, Some(clone.path())),
+            find("../../clients/python", Some(clone.path())),
             Some(Some(package))
         );
     }
 
     #[test]
-    fn a_path_is_relative_and_a_url_is_escaped() {
+    fn a_path_is_relative() {
         let path = |from: &str, to: &str| relative_path(Path::new(from), Path::new(to)).ok();
         assert_eq!(
             path("/src/annals/app", "/src/annals/clients/python").as_deref(),
@@ -382,7 +367,6 @@ mod tests {
             Some("../../my src/clients/python")
         );
         assert_eq!(path("/tmp/app", "/a\"b/clients/python"), None);
-        assert_eq!(file_url(Path::new("/my src/ä")), "file:///my%20src/%C3%A4");
     }
 
     #[test]

@@ -18,13 +18,19 @@ use std::time::Duration;
 use annals_client::permissions::{Permissions, Question};
 use annals_client::{Error, Expected, Kind, Settings};
 use anyhow::Context as _;
-use percent_encoding::utf8_percent_encode;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use uuid::Uuid;
 
 use crate::commands::certs;
-use crate::commands::new::ESCAPED_IN_URL;
 use crate::failure::Failure;
+
+/// The characters to escape in a secret or a path that is a part of a URL.
+const ESCAPED_IN_URL: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.');
 
 /// The directory of all these files, in the data directory.
 const DIRECTORY: &str = "accounts";
