@@ -142,14 +142,17 @@ fn parked_events_are_not_dropped_during_a_replay() {
 }
 
 #[test]
-fn a_group_that_is_pinned_by_correlation_can_be_updated() {
+fn an_update_keeps_the_settings_that_official_clients_cannot_send() {
     let node = Running::dev(1, &[]);
     let admin = |command: &str| node.run_as_admin(&command.split(' ').collect::<Vec<_>>());
     admin("group create orders-1 mailer").exits(0);
     admin("group update orders-1 mailer --strategy PinnedByCorrelation").exits(0);
+    admin("group update orders-1 mailer --retry-delay 2s..5m").exits(0);
+    admin("group update orders-1 mailer --retry-delay 5m..2s").exits(2);
     admin("group update orders-1 mailer --max-retries 3").exits(0);
     let shown = admin("group show orders-1 mailer -o json").exits(0);
     assert!(shown.out.contains("PinnedByCorrelation"), "{shown:#?}");
+    assert!(shown.out.contains("2s..5m"), "{shown:#?}");
 }
 
 #[test]
@@ -335,8 +338,8 @@ fn the_exit_code_of_a_program_acknowledges_retries_or_parks() {
         node.run(&["stream", "append", "s", "--type", kind])
             .exits(0);
     }
-    node.run(&["group", "create", "s", "g", "--max-retries", "2"])
-        .exits(0);
+    let create = "group create s g --max-retries 2 --retry-delay none";
+    node.run(&create.split(' ').collect::<Vec<_>>()).exits(0);
     let script = r#"read -r event; echo "$event"; case "$event" in *Invalid*) exit 65;; *Failing*) exit 1;; esac"#;
     let consume = [
         "group",
@@ -362,8 +365,9 @@ fn the_exit_code_of_a_program_acknowledges_retries_or_parks() {
     assert_eq!(seen, [0, 1, 2, 2, 2, 3].map(Some));
     eventually("two are parked, with their reasons", || {
         let parked = node.run(&["group", "parked", "ls", "s", "g"]).exits(0).out;
-        (parked.contains("exit status: 65") && parked.contains("Reached retry count of 2"))
-            .then_some(())
+        let is_exhausted =
+            |line: &str| line.contains("retry count of 2") && line.contains("exit status: 1");
+        (parked.contains("exit status: 65") && parked.lines().any(is_exhausted)).then_some(())
     });
     node.run(&["group", "consume", "s", "none"]).exits(3);
 }

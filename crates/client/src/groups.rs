@@ -12,6 +12,9 @@ use annals_proto::event_store::client::persistent_subscriptions::{
     truncate_parked_req,
 };
 use annals_system_streams::group_streams;
+use annals_time::RetryDelay;
+use tonic::Request;
+use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
 
 use crate::client::{Deadline, identifier, rpc};
@@ -34,7 +37,8 @@ pub struct Group {
     pub name: String,
 }
 
-/// The settings of a new group. The defaults are those of the official clients.
+/// The settings of a new group. The defaults are those of the official clients, except for the retry
+/// delay.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NewGroup {
     /// The first event to deliver: a revision or a position, inclusive.
@@ -45,12 +49,23 @@ pub struct NewGroup {
     pub resolve_links: bool,
     /// A message is parked (dead-lettered) after this many retries.
     pub max_retries: u32,
+    /// The time between a failure of a message and its retry. KurrentDB ignores it.
+    pub retry_delay: RetryDelay,
     /// A message is retried if it is not acknowledged within this time.
     pub message_timeout: std::time::Duration,
     /// The maximum number of concurrent consumers; 0 means no limit.
     pub max_consumers: u32,
     /// Only deliver events of streams with one of these prefixes. Rejected unless the source is `$all`.
     pub stream_prefixes: Vec<String>,
+}
+
+/// The state and the settings of a group.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GroupInfo {
+    /// All that the official protocol reports.
+    pub info: SubscriptionInfo,
+    /// `None` if the server does not have this setting, as KurrentDB does not.
+    pub retry_delay: Option<RetryDelay>,
 }
 
 impl Client {
@@ -69,6 +84,7 @@ impl Default for NewGroup {
             strategy: "RoundRobin".to_owned(),
             resolve_links: false,
             max_retries: 10,
+            retry_delay: RetryDelay::RECOMMENDED,
             message_timeout: std::time::Duration::from_secs(30),
             max_consumers: 0,
             stream_prefixes: Vec::new(),
@@ -89,16 +105,29 @@ impl Groups {
         let message = CreateReq {
             options: Some(definition(group, new)),
         };
-        rpc!(self.client, service.create(&message))
+        let retry_delay = Some(new.retry_delay);
+        self.client
+            .send(&message, Deadline::Default, |channel, request| async move {
+                let request = with_retry_delay(request, retry_delay);
+                service(channel).create(request).await
+            })
             .await
             .map(|_| ())
     }
 
-    /// The state of a group.
+    /// The state of a group, as the official protocol reports it.
     ///
     /// # Errors
     /// The group does not exist.
     pub async fn info(&self, group: &Group) -> Result<SubscriptionInfo, Error> {
+        Ok(self.describe(group).await?.info)
+    }
+
+    /// As [`Groups::info`], with the settings that Annals adds.
+    ///
+    /// # Errors
+    /// The group does not exist.
+    pub async fn describe(&self, group: &Group) -> Result<GroupInfo, Error> {
         use get_info_req::options::StreamOption;
         let stream_option = Some(match group.source.as_str() {
             ALL => StreamOption::All(Empty {}),
@@ -111,10 +140,16 @@ impl Groups {
         let message = GetInfoReq {
             options: Some(options),
         };
-        let reply = rpc!(self.client, service.get_info(&message)).await?;
-        reply
-            .subscription_info
-            .ok_or(Error::Protocol("the group info is missing"))
+        let (info, retry_delay) = self
+            .client
+            .send(&message, Deadline::Default, |channel, request| async move {
+                let response = service(channel).get_info(request).await?;
+                let retry_delay = retry_delay(response.metadata());
+                Ok(response.map(|reply| (reply.subscription_info, retry_delay)))
+            })
+            .await?;
+        let info = info.ok_or(Error::Protocol("the group info is missing"))?;
+        Ok(GroupInfo { info, retry_delay })
     }
 
     /// All groups, or those of one source.
@@ -229,7 +264,22 @@ impl Group {
     }
 }
 
-fn dropped(headers: &tonic::metadata::MetadataMap) -> Option<u64> {
+fn retry_delay(headers: &MetadataMap) -> Option<RetryDelay> {
+    let header = headers.get(annals_proto::RETRY_DELAY)?;
+    header.to_str().ok()?.parse().ok()
+}
+
+fn with_retry_delay<T>(mut request: Request<T>, retry_delay: Option<RetryDelay>) -> Request<T> {
+    if let Some(retry_delay) = retry_delay {
+        let value = retry_delay.to_string().parse().expect("a delay is ASCII");
+        request
+            .metadata_mut()
+            .insert(annals_proto::RETRY_DELAY, value);
+    }
+    request
+}
+
+fn dropped(headers: &MetadataMap) -> Option<u64> {
     let header = headers.get(annals_proto::DROPPED)?;
     header.to_str().ok()?.parse().ok()
 }

@@ -40,6 +40,7 @@ mod work;
 
 pub use annals_proto::ErrorCode;
 pub use annals_system_streams as system_streams;
+pub use annals_time::{InvalidRetryDelay, RetryDelay};
 pub use append_many::{AppendedMany, StreamAppend};
 pub use backup::{Backups, ImportResponses, Importing, Records};
 pub use client::{Appended, Client, Deleted};
@@ -50,7 +51,7 @@ pub use error::{Error, Kind};
 pub use event::{Expected, NewEvent, Recorded, Resolved};
 pub use events::{Events, Located, Query};
 pub use groups::consumer::{GroupConsumer, GroupMessage, NackAction};
-pub use groups::{Group, Groups, NewGroup};
+pub use groups::{Group, GroupInfo, Groups, NewGroup};
 pub use keys::{AccountKeys, ApiKey, CreatedKey, Keys};
 pub use logs::{LogLines, Logs};
 pub use maintenance::{DrainOptions, Maintenance};

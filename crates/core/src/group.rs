@@ -7,11 +7,12 @@
 //! docs/reference/protocol.md#persistent-subscriptions.
 //!
 //! Invariants
-//! - A message is in one place: waiting, diverted, in flight at one consumer, or being parked.
-//!   It leaves when it is acked, skipped or discarded, or its parking is confirmed.
+//! - A message is in one place: waiting, diverted, in flight at one consumer, delayed before a
+//!   retry, or being parked. It leaves when it is acked, skipped or discarded, or its parking
+//!   is confirmed.
 //! - The checkpoint is below every source message that is in one of these states, so resuming from
 //!   it loses none. The completion list that is stored with it names only messages that have left.
-//! - With a pinned strategy at most one message of a key is in flight or being
+//! - With a pinned strategy at most one message of a key is in flight, delayed or being
 //!   parked, and none is delivered before an earlier one of its key has left, however
 //!   members come and go.
 //! - A consumer never has more in flight than it has slots.
@@ -23,18 +24,22 @@ mod discard;
 mod done;
 mod name;
 mod pinned;
+mod retry;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
+pub use annals_time::{InvalidRetryDelay, RetryDelay};
 pub use name::GroupName;
+pub use retry::REASON_BYTES_MAX;
 pub use settings::{InvalidSettings, Settings, Strategy};
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use self::done::Done;
 use self::pinned::Pinned;
+use self::retry::Delayed;
 use crate::event::EventId;
 
 /// The minimum number of skipped positions that triggers a checkpoint when no message was finished.
@@ -95,7 +100,7 @@ pub struct Park {
 /// The action that a consumer wants for a message that it does not ack.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NackAction {
-    /// Deliver it again, or park it after too many times.
+    /// Deliver it again after the group's retry delay, or park it after too many times.
     Retry,
     /// Park it.
     Park,
@@ -169,6 +174,7 @@ pub struct Group {
     in_flight: BTreeMap<Origin, Flight>,
     /// Messages in flight, by consumer and event id. Ids are not unique.
     by_id: HashMap<(ConsumerId, EventId), BTreeSet<Origin>>,
+    delayed: Delayed,
     parking: BTreeMap<Origin, Message>,
     /// With a pinned strategy: the waiting messages by key.
     pinned: Option<Pinned>,
@@ -200,6 +206,7 @@ impl Group {
             withheld: 0,
             in_flight: BTreeMap::new(),
             by_id: HashMap::new(),
+            delayed: Delayed::default(),
             parking: BTreeMap::new(),
             pinned: settings.strategy.is_pinned().then(Pinned::default),
             consumers: BTreeMap::new(),
@@ -235,7 +242,7 @@ impl Group {
     }
 
     /// Returns the numbers of waiting messages, of those among them that were delivered before, and
-    /// of messages in flight.
+    /// of messages in flight. Delayed messages count as waiting.
     pub fn sizes(&self) -> (usize, usize, usize) {
         let retried = self
             .waiting
@@ -244,8 +251,8 @@ impl Group {
             .filter(|message| message.retries > 0)
             .count();
         (
-            self.waiting.len() + self.diverted.len(),
-            retried,
+            self.waiting.len() + self.diverted.len() + self.delayed.len(),
+            retried + self.delayed.len(),
             self.in_flight.len(),
         )
     }
@@ -266,8 +273,7 @@ impl Group {
 
     /// True if a message at this place is waiting, in flight or being parked.
     pub fn holds(&self, place: Origin) -> bool {
-        self.waiting.contains_key(&place)
-            || self.diverted.contains_key(&place)
+        self.is_waiting(place)
             || self.in_flight.contains_key(&place)
             || self.parking.contains_key(&place)
     }
@@ -281,7 +287,8 @@ impl Group {
     pub fn room(&self) -> usize {
         let extra = if self.withheld > 0 { WITHHELD_MAX } else { 0 };
         let capacity = self.settings.history_buffer.saturating_add(extra);
-        capacity.saturating_sub(self.waiting.len() + self.diverted.len() + self.parking.len())
+        let waiting = self.waiting.len() + self.diverted.len() + self.delayed.len();
+        capacity.saturating_sub(waiting + self.parking.len())
     }
 
     /// Adds the next message: one from the source, in ascending order, or a parked one that is
@@ -388,6 +395,8 @@ impl Group {
         now: Duration,
         mut may_receive: impl FnMut(ConsumerId, Origin) -> bool,
     ) -> Vec<Delivery> {
+        self.release_due(now);
+
         let mut deliveries = Vec::new();
         while let Some((consumer, message)) = self.next_reserved().or_else(|| self.next()) {
             self.waiting.remove(&message.place);
@@ -543,10 +552,12 @@ impl Group {
         id: EventId,
         action: NackAction,
         reason: &str,
+        now: Duration,
     ) -> Option<Park> {
         let flight = self.answered(consumer, id)?;
+        let reason = retry::shortened(reason);
         match action {
-            NackAction::Retry => self.retry(flight.message),
+            NackAction::Retry => self.retry(flight.message, reason, now),
             NackAction::Park => {
                 let reason = format!("Client explicitly NAK'ed message.\n{reason}");
                 Some(self.park(flight.message, reason))
@@ -582,7 +593,7 @@ impl Group {
             .collect();
         let retry = |place| {
             self.end_flight(place)
-                .and_then(|flight| self.retry(flight.message))
+                .and_then(|flight| self.retry(flight.message, retry::TIMED_OUT, now))
         };
         late.into_iter().filter_map(retry).collect()
     }
@@ -608,6 +619,7 @@ impl Group {
             .keys()
             .chain(self.diverted.keys())
             .chain(self.in_flight.keys())
+            .chain(self.delayed.by_place().keys())
             .chain(self.parking.keys())
             .any(is_left)
     }
@@ -672,6 +684,7 @@ impl Group {
             first_of_source(&self.waiting),
             first_of_source(&self.diverted),
             first_of_source(&self.in_flight),
+            first_of_source(self.delayed.by_place()),
             first_of_source(&self.parking),
         ];
         lowest.into_iter().flatten().min()
@@ -710,19 +723,6 @@ impl Group {
         Some(flight)
     }
 
-    fn retry(&mut self, message: Message) -> Option<Park> {
-        if message.retries >= self.settings.max_retries {
-            let reason = format!("Reached retry count of {}", self.settings.max_retries);
-            return Some(self.park(message, reason));
-        }
-        self.wait(Message {
-            retries: message.retries + 1,
-            ..message
-        });
-        self.free(message.key);
-        None
-    }
-
     fn wait(&mut self, message: Message) {
         self.waiting.insert(message.place, message);
         if let Some(pinned) = &mut self.pinned {
@@ -730,7 +730,7 @@ impl Group {
         }
     }
 
-    /// No message of this key is in flight or being parked any more.
+    /// No message of this key is in flight, delayed or being parked any more.
     fn free(&mut self, key: u64) {
         if let Some(pinned) = &mut self.pinned {
             pinned.free(key);

@@ -1,7 +1,7 @@
 //! The definition of a group: source, start position, filter and settings. `definition_log` stores them.
 
 use annals_core::StreamName;
-use annals_core::group::{GroupName, Settings};
+use annals_core::group::{GroupName, RetryDelay, Settings};
 use annals_core::system_streams::group_streams;
 use annals_log::resumable::{Work, WorkKind};
 use serde::{Deserialize, Serialize};
@@ -96,8 +96,14 @@ impl Definition {
     /// Clients send the start position with every update. A start at the end keeps the value that
     /// it was resolved to originally. Otherwise the update would skip the events appended since
     /// then, unless a checkpoint already exists.
-    pub fn updated(&self, requested: Definition) -> Definition {
+    ///
+    /// Official clients cannot send a retry delay, so an update without one keeps it.
+    pub fn updated(&self, requested: Definition, retry_delay: Option<RetryDelay>) -> Definition {
         Definition {
+            settings: Settings {
+                retry_delay: retry_delay.unwrap_or(self.settings.retry_delay),
+                ..requested.settings
+            },
             after: if requested.from_end {
                 self.after
             } else {
@@ -146,6 +152,7 @@ impl Definition {
             }),
             settings: Settings {
                 strategy: annals_core::group::Strategy::PinnedByCorrelation,
+                retry_delay: RetryDelay::RECOMMENDED,
                 ..Settings::default()
             },
             account: Some("ann".into()),
@@ -194,7 +201,7 @@ mod tests {
             ..deleted.clone()
         };
         assert_ne!(created_again.work(), deleted.work());
-        let updated = deleted.updated(created_again);
+        let updated = deleted.updated(created_again, None);
         assert_eq!(updated.work(), deleted.work());
         assert_eq!(updated.account, deleted.account);
     }
@@ -226,14 +233,14 @@ mod tests {
             incarnation: new,
             ..before.clone()
         };
-        let at_the_end_now = before.updated(requested(Some(8), true));
+        let at_the_end_now = before.updated(requested(Some(8), true), Some(RetryDelay::NONE));
         assert_eq!(
             (at_the_end_now.after, at_the_end_now.settings),
             (Some(3), settings)
         );
         assert_eq!(at_the_end_now.incarnation, before.incarnation);
         assert_eq!(
-            before.updated(requested(Some(5), false)).after,
+            before.updated(requested(Some(5), false), None).after,
             Some(5),
             "an explicit start position is applied"
         );
@@ -243,10 +250,21 @@ mod tests {
             ..before.clone()
         };
         assert_eq!(
-            from_start.updated(requested(Some(8), true)).after,
+            from_start.updated(requested(Some(8), true), None).after,
             None,
             "it is the default of some clients"
         );
+    }
+
+    #[test]
+    fn an_update_without_a_retry_delay_keeps_it() {
+        let before = definition("orders", "a");
+        let requested = Definition {
+            settings: Settings::default(),
+            ..before.clone()
+        };
+        let updated = before.updated(requested, None);
+        assert_eq!(updated.settings.retry_delay, RetryDelay::RECOMMENDED);
     }
 
     #[test]

@@ -61,7 +61,7 @@ use crate::stats::GroupStats;
 use crate::unread::{Counter, Unread};
 use crate::visibility::RemovalMark;
 
-/// The interval between checks for message timeouts and due checkpoints.
+/// The interval between checks for message timeouts, due retries and due checkpoints.
 const TICK: Duration = Duration::from_millis(250);
 
 /// The delay before a failed runner restarts.
@@ -599,7 +599,7 @@ impl Runner {
             match nack {
                 None => self.group.ack(consumer, id),
                 Some((action, reason)) => {
-                    if let Some(park) = self.group.nack(consumer, id, *action, reason) {
+                    if let Some(park) = self.group.nack(consumer, id, *action, reason, now) {
                         self.park(park);
                     }
                 }

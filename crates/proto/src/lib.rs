@@ -75,6 +75,10 @@ pub const OMIT_STATE: &str = "annals-omit-state";
 /// A header of the response to `TruncateParked`: the number of messages that the call has dropped.
 pub const DROPPED: &str = "annals-dropped";
 
+/// The retry delay of a consumer group, such as `1s..5m`: a header of `Create` and `Update`, and of the
+/// response to `GetInfo`. The official protocol has no field for it.
+pub const RETRY_DELAY: &str = "annals-retry-delay";
+
 /// The number of the strategy `PinnedByCorrelation`. The official protocol has none, and an update
 /// cannot specify a strategy by name.
 pub const PINNED_BY_CORRELATION: i32 = 3;

@@ -12,11 +12,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use annals_core::group::RetryDelay;
 use annals_core::limits;
 use annals_proto::KEEP_ALIVE_OPTIONS;
 use serde::{Deserialize, Deserializer, Serialize};
 
 pub mod address;
+mod as_text;
 mod error;
 pub mod memory;
 pub mod schedule;
@@ -425,6 +427,13 @@ options! {
     /// guarantee, at the cost of one round trip. Use `"serve"` if clients can reach only a proxy or
     /// load balancer and therefore cannot follow a redirect.
     requires_leader: RequiresLeader = RequiresLeader::Redirect,
+
+    /// The retry delay of new consumer groups that official clients create, since they cannot
+    /// specify one: a range such as `"1s..1m"` for exponential backoff, a constant such as `"10s"`,
+    /// or `"none"` to retry at once, as KurrentDB does. Existing groups keep their delay. Use the
+    /// same value on all nodes.
+    #[serde(with = "as_text")]
+    group_retry_delay: RetryDelay = RetryDelay::NONE,
 
     /// Where projections run while this node is the leader. `"spread"`: on replicas, or on
     /// followers if there are no replicas, and on the leader only if it is the only node.

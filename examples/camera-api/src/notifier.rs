@@ -27,7 +27,7 @@ async fn consume(client: &Client) -> Result<Infallible, Error> {
             &group,
             &NewGroup {
                 resolve_links: true,
-                max_retries: 3,
+                max_retries: 2,
                 ..NewGroup::default()
             },
         )

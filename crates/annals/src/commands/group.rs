@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use annals_client::system_streams::{StreamKind, kind_of};
 use annals_client::{
-    Client, Cursor, Direction, Group, Halt, Item, NewGroup, Place, ReadOptions, Resolved, Source,
+    Client, Cursor, Direction, Group, GroupInfo, Halt, Item, NewGroup, Place, ReadOptions,
+    Resolved, RetryDelay, Source,
 };
 use annals_proto::event_store::client::persistent_subscriptions::SubscriptionInfo;
 use annals_proto::event_store::client::persistent_subscriptions::subscription_info::ConnectionInfo;
@@ -50,7 +51,7 @@ pub(crate) enum Command {
     #[command(after_help = "\
 Examples:
   annals group create orders-1 mailer
-  annals group create '$ce-orders' billing --resolve-links --strategy Pinned
+  annals group create '$ce-orders' billing --resolve-links --strategy Pinned --retry-delay 1s..5m
   annals group create '$all' audit --filter-stream orders- --from end
   annals group create orders-1 reports --since 2026-01-31T12:00:00Z")]
     Create {
@@ -72,6 +73,9 @@ Examples:
         /// Park (dead-letter) an event after this many retries.
         #[arg(long, value_name = "N", default_value_t = 10)]
         max_retries: u32,
+        /// Wait before each retry: a range such as 1s..5m for exponential backoff, a constant, or none.
+        #[arg(long, value_name = "DELAY", default_value_t = RetryDelay::RECOMMENDED)]
+        retry_delay: RetryDelay,
         /// Retry an event that is not acknowledged within this many seconds.
         #[arg(long, value_name = "SECONDS", default_value_t = 30)]
         timeout: u64,
@@ -118,8 +122,9 @@ Examples:
     /// Consume events from a group, and print them or run a program for each.
     #[command(after_help = "\
 The program receives the event as one line of JSON on standard input. Exit code 0 acknowledges
-the event, 65 parks (dead-letters) it, and any other code retries it, up to the group's retry
-limit. Delivery is at least once. After a failover the command reconnects automatically.
+the event, 65 parks (dead-letters) it, and any other code retries it after the group's retry
+delay, up to its retry limit. Delivery is at least once. After a failover the command reconnects
+automatically.
 
 Examples:
   annals group consume orders-1 mailer -- ./send-mail
@@ -234,6 +239,9 @@ pub(crate) struct Described {
     status: String,
     /// Consumer strategy: RoundRobin, DispatchToSingle, Pinned or PinnedByCorrelation.
     strategy: String,
+    /// Delay before each retry, such as 1s..1m or none. Only `group show` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_delay: Option<String>,
     /// Starting point: a revision, a position as C:1/P:1, or -1 for new events only.
     from: String,
     /// Checkpoint, in the same form: all events up to it are processed. Empty if there is none.
@@ -284,6 +292,7 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
             strategy,
             resolve_links,
             max_retries,
+            retry_delay,
             timeout,
             max_consumers,
             filter_stream,
@@ -301,6 +310,7 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
                 strategy,
                 resolve_links,
                 max_retries,
+                retry_delay,
                 message_timeout: Duration::from_secs(timeout),
                 max_consumers,
                 stream_prefixes: filter_stream,
@@ -329,7 +339,7 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
                 }
             }
         }
-        Command::Show { group_name } => info(&groups.info(&group_name.group()).await?, format)?,
+        Command::Show { group_name } => show(&groups.describe(&group_name.group()).await?, format)?,
         Command::Delete {
             group_name,
             consent,
@@ -688,9 +698,13 @@ fn or_none(text: &str) -> String {
     }
 }
 
-fn info(info: &SubscriptionInfo, format: Format) -> std::io::Result<()> {
+fn show(group: &GroupInfo, format: Format) -> std::io::Result<()> {
+    let info = &group.info;
     if format == Format::Json {
-        return output::json(&described(info));
+        return output::json(&Described {
+            retry_delay: group.retry_delay.map(|delay| delay.to_string()),
+            ..described(info)
+        });
     }
     output::line(&format!(
         "group       {} on {}, {}",
@@ -704,7 +718,7 @@ fn info(info: &SubscriptionInfo, format: Format) -> std::io::Result<()> {
         None => {}
     }
     output::line(&format!(
-        "settings    {}, from {}{}, ack timeout {} s, parked after {} retries",
+        "settings    {}, from {}{}, ack timeout {} s, parked after {} retries, retry delay {}",
         info.named_consumer_strategy,
         info.start_from,
         if info.resolve_link_tos {
@@ -713,7 +727,8 @@ fn info(info: &SubscriptionInfo, format: Format) -> std::io::Result<()> {
             ""
         },
         info.message_timeout_milliseconds / 1_000,
-        info.max_retry_count
+        info.max_retry_count,
+        group.retry_delay.unwrap_or(RetryDelay::NONE)
     ))?;
     output::line(&format!(
         "checkpoint  {} of {}",
@@ -756,6 +771,7 @@ fn described(info: &SubscriptionInfo) -> Described {
         group: info.group_name.clone(),
         status: info.status.clone(),
         strategy: info.named_consumer_strategy.clone(),
+        retry_delay: None,
         from: info.start_from.clone(),
         checkpoint: info.last_checkpointed_event_position.clone(),
         newest: info.last_known_event_position.clone(),

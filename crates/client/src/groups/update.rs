@@ -7,23 +7,22 @@ use annals_proto::event_store::client::persistent_subscriptions::update_req::set
     CheckpointAfter, MessageTimeout,
 };
 use annals_proto::event_store::client::persistent_subscriptions::update_req::stream_options::RevisionOption;
-use annals_proto::event_store::client::persistent_subscriptions::{
-    SubscriptionInfo, UpdateReq, update_req,
-};
+use annals_proto::event_store::client::persistent_subscriptions::{UpdateReq, update_req};
 use tonic::Status;
 
-use super::{ALL, Groups, service};
+use super::{ALL, GroupInfo, Groups, service, with_retry_delay};
 use crate::Error;
-use crate::client::{identifier, rpc};
+use crate::client::{Deadline, identifier};
 
 impl Groups {
-    /// Updates a group to the settings in `info`, a modified result of [`Groups::info`]. Its
+    /// Updates a group to the settings in a modified result of [`Groups::describe`]. Its
     /// consumers are disconnected. In Annals, the group keeps its checkpoint and its filter.
     ///
     /// # Errors
     /// The group does not exist, or the settings are invalid. Only Annals accepts the strategy
     /// `PinnedByCorrelation`.
-    pub async fn update(&self, info: &SubscriptionInfo) -> Result<(), Error> {
+    pub async fn update(&self, wanted: &GroupInfo) -> Result<(), Error> {
+        let info = &wanted.info;
         let name = &info.named_consumer_strategy;
         let strategy = match update_req::ConsumerStrategy::from_str_name(name) {
             Some(strategy) => i32::from(strategy),
@@ -85,7 +84,11 @@ impl Groups {
         let message = UpdateReq {
             options: Some(options),
         };
-        rpc!(self.client, service.update(&message))
+        self.client
+            .send(&message, Deadline::Default, |channel, request| async move {
+                let request = with_retry_delay(request, wanted.retry_delay);
+                service(channel).update(request).await
+            })
             .await
             .map(|_| ())
     }

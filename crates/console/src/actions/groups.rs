@@ -1,6 +1,6 @@
 //! Actions on consumer groups.
 
-use annals_client::Group;
+use annals_client::{Group, RetryDelay};
 use http::StatusCode;
 use maud::html;
 
@@ -11,6 +11,8 @@ use crate::problem::{HttpProblem, Result};
 use crate::view::format::counted;
 use crate::view::links;
 use crate::view::parts::{field, table};
+
+const RETRY_DELAY_LABEL: &str = "Retry delay (such as 1s..1m, or none)";
 
 pub(super) async fn replay_parked<'a>(
     context: &'a RequestContext,
@@ -68,7 +70,9 @@ pub(super) async fn change_settings<'a>(
 ) -> Planned<'a> {
     let params = &context.params;
     let group = requested_group(context, form, "Change the settings of")?;
-    let mut info = context.client.groups().info(&group).await?;
+    let mut wanted = context.client.groups().describe(&group).await?;
+    let retry_delay = wanted.retry_delay.unwrap_or(RetryDelay::NONE);
+    let info = &mut wanted.info;
     let settings = [
         (
             "Retries before a message is parked",
@@ -96,19 +100,29 @@ pub(super) async fn change_settings<'a>(
             @let current = current.to_string();
             (field(label, name, params.raw(name).unwrap_or(&current)))
         }
+        @let current = retry_delay.to_string();
+        (field(RETRY_DELAY_LABEL, "delay", params.raw("delay").unwrap_or(&current)))
     };
     if !form.is_submitted {
         return Ok(None);
     }
 
-    // Apply the submitted values to `info`, and remember what changes.
+    // Apply the submitted values to `wanted`, and remember what changes.
     let mut changes = Vec::new();
     for (label, name, value) in settings {
         if let Some(new) = params.number::<i32>(name)?
             && new != *value
         {
-            changes.push((label, *value, new));
+            changes.push((label, value.to_string(), new.to_string()));
             *value = new;
+        }
+    }
+    if let Some(text) = params.get("delay") {
+        let parsed = text.parse::<RetryDelay>();
+        let new = parsed.map_err(|error| HttpProblem::invalid(error.to_string()))?;
+        if new != retry_delay {
+            changes.push((RETRY_DELAY_LABEL, retry_delay.to_string(), new.to_string()));
+            wanted.retry_delay = Some(new);
         }
     }
     if changes.is_empty() {
@@ -127,11 +141,11 @@ pub(super) async fn change_settings<'a>(
     let effect = html! {
         (table("Changes", &["Setting", "#Now", "#Afterwards"], &rows))
         p {
-            "This disconnects " (counted(info.connections.len(), "consumer")) ". "
+            "This disconnects " (counted(wanted.info.connections.len(), "consumer")) ". "
             "In-flight messages are redelivered."
         }
     };
-    let work = async move { context.client.groups().update(&info).await };
+    let work = async move { context.client.groups().update(&wanted).await };
     Ok(Some(ActionPlan::new("Save", &group.name, effect, work)))
 }
 

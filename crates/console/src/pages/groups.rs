@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use annals_client::printable::shell_word;
-use annals_client::{Group, Place, Query, Recorded, connectors};
+use annals_client::{Group, GroupInfo, Place, Query, Recorded, connectors};
 use annals_proto::event_store::client::persistent_subscriptions::SubscriptionInfo;
 use maud::{Markup, html};
 
@@ -70,7 +70,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
         source: source.to_owned(),
         name: name.to_owned(),
     };
-    let info = context.client.groups().info(&group).await?;
+    let GroupInfo { info, retry_delay } = context.client.groups().describe(&group).await?;
     let metrics = context.named_metrics_of(context.status.leader).await;
 
     let row_buttons = |revision: u64| {
@@ -102,6 +102,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
                 }
                 (fact("Strategy", &info.named_consumer_strategy))
                 (fact("Retries", info.max_retry_count))
+                @if let Some(retry_delay) = retry_delay { (fact("Retry delay", retry_delay.to_string())) }
                 (fact("Timeout", duration(timeout_seconds)))
             }
             h2 { "Consumers" }

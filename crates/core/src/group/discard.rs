@@ -3,9 +3,12 @@
 use super::{ConsumerId, Group, Message, Origin};
 
 impl Group {
-    /// True if a message waits for a consumer, so that it is neither in flight nor being parked.
+    /// True if a message waits for a consumer or for its retry, so that it is neither in flight nor
+    /// being parked.
     pub fn is_waiting(&self, place: Origin) -> bool {
-        self.waiting.contains_key(&place) || self.diverted.contains_key(&place)
+        self.waiting.contains_key(&place)
+            || self.diverted.contains_key(&place)
+            || self.delayed.by_place().contains_key(&place)
     }
 
     /// Returns the consumer at which a message is in flight.
@@ -28,6 +31,7 @@ impl Group {
         // In every other state it does, so finishing it unblocks the next message of the key.
         let in_flight = self.end_flight(place).map(|flight| flight.message);
         let message = in_flight
+            .or_else(|| self.delayed.remove(place))
             .or_else(|| self.parking.remove(&place))
             .or_else(|| self.take_diverted(place));
         if let Some(message) = message {

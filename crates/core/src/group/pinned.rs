@@ -1,9 +1,9 @@
 //! Pinned strategies: each key has one consumer, and its messages keep their order.
 //!
 //! Only the first waiting message of a key may be delivered, to the one member that serves the key.
-//! While another message of the key is in flight or being parked, the key is *busy* and none is
-//! delivered. Each member has a set of messages that are ready for it, so neither a busy key nor a
-//! member without a free slot causes a search through later messages.
+//! While another message of the key is in flight, delayed or being parked, the key is *busy* and
+//! none is delivered. Each member has a set of messages that are ready for it, so neither a busy key
+//! nor a member without a free slot causes a search through later messages.
 //!
 //! Invariants
 //! - A key that is not busy has its first waiting message in the ready set of the
@@ -105,7 +105,7 @@ impl Pinned {
         self.make_ready(key);
     }
 
-    /// Records that no message of this key is in flight or being parked any more.
+    /// Records that no message of this key is in flight, delayed or being parked any more.
     pub(super) fn free(&mut self, key: u64) {
         self.busy.remove(&key);
         self.make_ready(key);

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use annals_time::RetryDelay;
 
 /// The rule that chooses the consumer of a message.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Strategy {
     /// The consumer that joined first, until its slots are full; then the next.
     DispatchToSingle,
@@ -51,7 +51,7 @@ impl Strategy {
 }
 
 /// The settings of a group. The defaults are those of the official clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// Deliver the events that links point to.
     pub resolve_links: bool,
@@ -61,6 +61,8 @@ pub struct Settings {
     pub message_timeout: Duration,
     /// A message is parked (dead-lettered) when it fails after this many retries.
     pub max_retries: u32,
+    /// The time between a failure of a message and its retry.
+    pub retry_delay: RetryDelay,
     /// A checkpoint is written after this time if at least `min_checkpoint` messages
     /// are finished; never by time if `None`.
     pub checkpoint_after: Option<Duration>,
@@ -87,6 +89,7 @@ impl Default for Settings {
             extra_statistics: false,
             message_timeout: Duration::from_secs(30),
             max_retries: 10,
+            retry_delay: RetryDelay::NONE,
             checkpoint_after: Some(Duration::from_secs(2)),
             min_checkpoint: 10,
             max_checkpoint: 1_000,

@@ -63,13 +63,20 @@ fn a_discarded_message_is_neither_delivered_nor_parked_and_the_checkpoint_passes
         group.push(message(at, at));
     }
     assert_eq!(delivered(&mut group, 0), [(1, 0), (1, 1)]);
-    assert!(group.nack(1, id(1), NackAction::Park, "why").is_some());
+    assert!(
+        group
+            .nack(1, id(1), NackAction::Park, "why", seconds(0))
+            .is_some()
+    );
 
     // One is in flight, one is being parked, and one waits.
     for at in 0..3 {
         group.discard(Origin::Source(at));
     }
-    assert_eq!(group.nack(1, id(0), NackAction::Park, "why"), None);
+    assert_eq!(
+        group.nack(1, id(0), NackAction::Park, "why", seconds(0)),
+        None
+    );
     assert_eq!(group.expire(seconds(1_000)), []);
     assert_eq!(delivered(&mut group, 1_000), []);
     assert_eq!(group.finished_to(), Some(2));
@@ -132,11 +139,14 @@ fn a_message_that_fails_too_often_is_parked_and_holds_the_checkpoint_until_it_is
     delivered(&mut group, 0);
     group.ack(1, id(11));
     for _ in 0..2 {
-        assert_eq!(group.nack(1, id(10), NackAction::Retry, ""), None);
+        assert_eq!(
+            group.nack(1, id(10), NackAction::Retry, "", seconds(0)),
+            None
+        );
         assert_eq!(delivered(&mut group, 0), [(1, 10)]);
     }
     let park = group
-        .nack(1, id(10), NackAction::Retry, "")
+        .nack(1, id(10), NackAction::Retry, "", seconds(0))
         .expect("parked");
     assert_eq!(park.reason, "Reached retry count of 2");
     assert_eq!(group.last_checkpoint(), Some(9));
@@ -353,13 +363,130 @@ fn a_full_group_rejects_another_consumer() {
     assert_eq!(group.join(2, 1), Ok(()));
 }
 
+fn with_delay(strategy: Strategy) -> Settings {
+    Settings {
+        strategy,
+        retry_delay: RetryDelay::RECOMMENDED,
+        ..Settings::default()
+    }
+}
+
+#[test]
+fn an_outage_of_half_a_minute_parks_nothing_and_keeps_the_order_of_each_key() {
+    let mut group = group(with_delay(Strategy::Pinned));
+    group.join(1, 10).expect("room");
+    for at in 0..6 {
+        group.push(message(at, at % 2));
+    }
+
+    // The consumer fails at once, whenever it gets a message.
+    let mut attempts = Vec::new();
+    for now in 0..=30 {
+        for (_, at) in delivered(&mut group, now) {
+            assert!(at < 2, "{at} overtook a delayed message of its key");
+            let park = group.nack(1, id(at), NackAction::Retry, "down", seconds(now));
+            assert_eq!(park, None);
+            if at == 0 {
+                attempts.push(now);
+            }
+        }
+    }
+    assert_eq!(attempts, [0, 1, 3, 7, 15]);
+    assert_eq!(group.sizes(), (6, 2, 0));
+
+    for expected in [[0, 1], [2, 3], [4, 5]] {
+        assert_eq!(delivered(&mut group, 31), expected.map(|at| (1, at)));
+        for at in expected {
+            group.ack(1, id(at));
+        }
+    }
+    assert_eq!(group.finished_to(), Some(5));
+}
+
+#[test]
+fn a_delayed_message_holds_the_checkpoint_a_replay_and_its_place_in_the_buffer() {
+    let mut group = group(with_delay(Strategy::RoundRobin));
+    group.join(1, 2).expect("room");
+    group.push(message(5, 5));
+    group.push(Message {
+        place: Origin::Parked(0),
+        ..message(1, 1)
+    });
+    assert_eq!(delivered(&mut group, 0).len(), 2);
+    assert_eq!(group.expire(seconds(30)), []);
+
+    // Later messages are delivered meanwhile.
+    group.push(message(6, 6));
+    assert_eq!(delivered(&mut group, 30), [(1, 6)]);
+    group.ack(1, id(6));
+    assert_eq!(group.finished_to(), Some(4));
+    assert!(!group.has_replayed(1));
+    assert_eq!(group.room(), group.settings().history_buffer - 2);
+    assert_eq!(delivered(&mut group, 31), [(1, 1_000), (1, 5)]);
+}
+
+#[test]
+fn discarding_a_delayed_message_unblocks_its_key() {
+    let mut group = group(with_delay(Strategy::Pinned));
+    group.join(1, 2).expect("room");
+    group.push(message(0, 7));
+    group.push(message(1, 7));
+    assert_eq!(delivered(&mut group, 0), [(1, 0)]);
+    group.nack(1, id(0), NackAction::Retry, "", seconds(0));
+
+    group.discard(Origin::Source(0));
+    assert_eq!(delivered(&mut group, 0), [(1, 1)]);
+    group.ack(1, id(1));
+    assert_eq!(delivered(&mut group, 100), []);
+    assert_eq!(group.finished_to(), Some(1));
+}
+
+#[test]
+fn a_parked_message_has_the_reason_of_its_last_failure() {
+    let mut group = group(Settings {
+        max_retries: 0,
+        ..Settings::default()
+    });
+    group.join(1, 2).expect("room");
+    group.push(message(0, 0));
+    group.push(message(1, 1));
+    delivered(&mut group, 0);
+
+    let nacked = group.nack(1, id(0), NackAction::Retry, "no mail server", seconds(0));
+    let reason = nacked.expect("parked").reason;
+    assert_eq!(reason, "Reached retry count of 0\nno mail server");
+    let timed_out = group.expire(seconds(30));
+    assert!(timed_out[0].reason.ends_with(retry::TIMED_OUT));
+}
+
+#[test]
+fn a_long_reason_is_cut_off() {
+    let reason = "€".repeat(REASON_BYTES_MAX);
+    for action in [NackAction::Retry, NackAction::Park] {
+        let mut group = group(Settings {
+            max_retries: 0,
+            ..Settings::default()
+        });
+        group.join(1, 1).expect("room");
+        group.push(message(0, 0));
+        delivered(&mut group, 0);
+
+        let park = group.nack(1, id(0), action, &reason, seconds(0));
+        let stored = park.expect("parked").reason;
+        assert_eq!(
+            stored.matches('€').count(),
+            REASON_BYTES_MAX / '€'.len_utf8()
+        );
+    }
+}
+
 #[test]
 fn stop_is_done() {
     let mut group = group(with(Strategy::RoundRobin));
     group.join(1, 3).expect("room");
     (0..2).for_each(|at| group.push(message(at, at)));
     delivered(&mut group, 0);
-    assert_eq!(group.nack(1, id(0), NackAction::Stop, ""), None);
+    assert_eq!(group.nack(1, id(0), NackAction::Stop, "", seconds(0)), None);
     group.ack(1, id(1));
     assert_eq!(group.last_checkpoint(), Some(1));
 }
@@ -407,10 +534,11 @@ proptest! {
     #[test]
     fn nothing_is_forgotten_and_no_key_overtakes_itself(
         strategy in 0..4usize,
+        retry_delay in prop::sample::select(vec![RetryDelay::NONE, RetryDelay::RECOMMENDED]),
         steps in proptest::collection::vec(step(), 1..200),
     ) {
         let strategy = Strategy::ALL[strategy];
-        let mut group = group(with(strategy));
+        let mut group = group(Settings { retry_delay, ..with(strategy) });
         let (mut now, mut next, mut consumers) = (0, 0, 0);
         // What must still be somewhere: by place, its key.
         let mut open: BTreeMap<u64, u64> = BTreeMap::new();
@@ -443,7 +571,7 @@ proptest! {
                     flying.remove(&at);
                     match action {
                         None => group.ack(consumer, id(at)),
-                        Some(action) => parking.extend(group.nack(consumer, id(at), action, "").map(|park| park.message.place)),
+                        Some(action) => parking.extend(group.nack(consumer, id(at), action, "", seconds(now)).map(|park| park.message.place)),
                     }
                     if matches!(action, None | Some(NackAction::Skip)) {
                         open.remove(&at);
@@ -500,6 +628,7 @@ proptest! {
         }
         members.keys().for_each(|gone| group.leave(*gone));
         group.join(consumers + 1, 2).expect("no limit");
+        now += retry_delay.after(u32::MAX).as_secs();
         while let [first, ..] = group.deliver(seconds(now))[..] {
             for at in [first.message.place].into_iter().chain(group.in_flight.keys().copied().collect::<Vec<_>>()) {
                 let Origin::Source(at) = at else { unreachable!() };
@@ -534,7 +663,10 @@ fn a_withheld_message_holds_the_checkpoint_but_not_the_messages_after_it() {
 
     group.offer_again();
     assert_eq!(delivered(&mut group, 0), [(1, 11)]);
-    assert_eq!(group.nack(1, id(11), NackAction::Withhold, ""), None);
+    assert_eq!(
+        group.nack(1, id(11), NackAction::Withhold, "", seconds(0)),
+        None
+    );
     assert_eq!(group.sizes(), (1, 0, 0), "it waits, and was not retried");
 }
 

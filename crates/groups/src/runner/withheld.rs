@@ -38,10 +38,10 @@ impl Runner {
         if !is_due || self.group.withheld() == 0 || self.has_room() || !self.parking.is_empty() {
             return;
         }
-        // A group that is full because its consumers are slow regains capacity when they
+        // A group that is full because its consumers are slow or failing regains capacity when they
         // acknowledge.
         let (_, _, in_flight) = self.group.sizes();
-        if in_flight > 0 && self.group.withheld() < WITHHELD_MAX {
+        if in_flight + self.group.delayed() > 0 && self.group.withheld() < WITHHELD_MAX {
             return;
         }
 

@@ -21,9 +21,9 @@ use annals_server_common::limits::Seat;
 use annals_server_common::status;
 use annals_server_common::identity::ClientIdentity;
 use annals_server_common::grpc::MESSAGE_BYTES_MAX;
-use annals_core::group::{GroupName, NackAction};
+use annals_core::group::{GroupName, NackAction, RetryDelay};
 use annals_core::{Permission, StreamName};
-use annals_groups::{Handle, Leading, Who};
+use annals_groups::{Handle, Info, Leading, Who};
 use annals_log::audit::Decision;
 use annals_log::{Caller, Failure};
 use annals_proto::event_store::client::Empty;
@@ -122,12 +122,8 @@ impl Service {
 
     /// Returns the statistics of a group. Only operators see the names of other accounts and of
     /// their connections.
-    async fn statistics(
-        &self,
-        caller: &Caller,
-        group: &Handle,
-    ) -> Result<SubscriptionInfo, Failure> {
-        let mut statistics = info::to_proto(&group.info().await?);
+    fn statistics(&self, caller: &Caller, info: &Info) -> Result<SubscriptionInfo, Failure> {
+        let mut statistics = info::to_proto(info);
         if !self.context.log.is_operator(caller)? {
             for connection in &mut statistics.connections {
                 if connection.username != caller.name() {
@@ -346,9 +342,11 @@ impl PersistentSubscriptions for Service {
 
     async fn create(&self, request: Request<CreateReq>) -> Result<Response<CreateResp>, Status> {
         on_leader!(self, request, create, leading, caller => {
+            let retry_delay = parse::retry_delay(request.metadata())?;
             let requested = parse::create(request.into_inner())?;
             self.permit_manager(&caller, "subscriptions:create", &requested.name)?;
-            let definition = requested.resolve(&self.context).await?;
+            let mut definition = requested.resolve(&self.context).await?;
+            definition.settings.retry_delay = retry_delay.unwrap_or(self.context.config.group_retry_delay);
             let name = definition.name.clone();
             leading.create(&caller, definition).await?;
             self.audit_operation(&caller, "subscriptions:create", &name).await;
@@ -358,13 +356,14 @@ impl PersistentSubscriptions for Service {
 
     async fn update(&self, request: Request<UpdateReq>) -> Result<Response<UpdateResp>, Status> {
         on_leader!(self, request, update, leading, caller => {
+            let retry_delay = parse::retry_delay(request.metadata())?;
             let requested = parse::update(request.into_inner())?;
             self.permit_manager(&caller, "subscriptions:update", &requested.name)?;
             // "No such group" is reported before errors in the new start.
             leading.group(&requested.name)?;
             let definition = requested.resolve(&self.context).await?;
             let name = definition.name.clone();
-            leading.update(&caller, &name, |before| before.updated(definition)).await?;
+            leading.update(&caller, &name, |before| before.updated(definition, retry_delay)).await?;
             self.audit_operation(&caller, "subscriptions:update", &name).await;
             Ok(UpdateResp {})
         })
@@ -431,12 +430,23 @@ impl PersistentSubscriptions for Service {
         &self,
         request: Request<GetInfoReq>,
     ) -> Result<Response<GetInfoResp>, Status> {
-        on_leader!(self, request, get_info, leading, caller => {
+        let mut retry_delay: Option<RetryDelay> = None;
+        let mut response = on_leader!(self, request, get_info, leading, caller => {
             let name = parse::get_info(request.into_inner())?;
             self.permit_statistics(&caller, &name)?;
-            let statistics = self.statistics(&caller, &leading.group(&name)?).await?;
-            Ok(GetInfoResp { subscription_info: Some(statistics) })
-        })
+            let info = leading.group(&name)?.info().await?;
+            retry_delay = Some(info.definition.settings.retry_delay);
+            Ok(GetInfoResp { subscription_info: Some(self.statistics(&caller, &info)?) })
+        })?;
+
+        // A relayed response already has the header.
+        if let Some(retry_delay) = retry_delay {
+            let value = retry_delay.to_string().parse().expect("a delay is ASCII");
+            response
+                .metadata_mut()
+                .insert(annals_proto::RETRY_DELAY, value);
+        }
+        Ok(response)
     }
 
     async fn replay_parked(
@@ -487,7 +497,7 @@ impl PersistentSubscriptions for Service {
                 let is_requested = source.as_ref().is_none_or(|source| *source == name.source);
                 has_groups |= is_requested;
                 if is_requested && self.may_see_statistics(&caller, &name)? {
-                    subscriptions.push(self.statistics(&caller, &group).await?);
+                    subscriptions.push(self.statistics(&caller, &group.info().await?)?);
                 }
             }
             if subscriptions.is_empty() && let Some(source) = source {

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use annals_server_common::records::convert::{self, Ids};
 use annals_server_common::records::span;
-use annals_core::group::{GroupName, Settings, Strategy};
+use annals_core::group::{GroupName, InvalidRetryDelay, RetryDelay, Settings, Strategy};
 use annals_core::system_streams::names;
 use annals_core::tag::Tag;
 use annals_core::{EventId, PointInTime, Position, Revision, StreamName};
@@ -24,6 +24,7 @@ use annals_proto::event_store::client::persistent_subscriptions::{
 };
 use annals_proto::event_store::client::{StreamIdentifier, Uuid as WireUuid};
 use annals_store::IndexName;
+use tonic::metadata::MetadataMap;
 
 use crate::context::Context;
 
@@ -375,6 +376,21 @@ pub(super) fn update(request: UpdateReq) -> Result<RequestedGroup, Failure> {
     })
 }
 
+/// Returns the retry delay in the headers of a request, if it has one.
+pub(super) fn retry_delay(headers: &MetadataMap) -> Result<Option<RetryDelay>, Failure> {
+    let Some(value) = headers.get(annals_proto::RETRY_DELAY) else {
+        return Ok(None);
+    };
+    let text = value.to_str().map_err(|_| InvalidRetryDelay);
+    match text.and_then(str::parse) {
+        Ok(delay) => Ok(Some(delay)),
+        Err(error) => Err(Failure::invalid(
+            annals_proto::RETRY_DELAY,
+            error.to_string(),
+        )),
+    }
+}
+
 fn numbered(name: &GroupName, number: i32) -> Result<Strategy, Failure> {
     match number {
         0 => Ok(Strategy::DispatchToSingle),
@@ -465,6 +481,8 @@ impl RawSettings {
             extra_statistics: self.extra_statistics,
             message_timeout: timed("message_timeout", self.message_timeout)?,
             max_retries: counted("max_retry_count", self.max_retry_count)?,
+            // It is not a field of the request.
+            retry_delay: RetryDelay::NONE,
             checkpoint_after: Some(timed("checkpoint_after", self.checkpoint_after)?)
                 .filter(|time| !time.is_zero()),
             min_checkpoint: u64::from(counted("min_checkpoint_count", self.min_checkpoint_count)?),

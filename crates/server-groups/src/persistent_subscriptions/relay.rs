@@ -40,7 +40,11 @@ const REQUIRES_LEADER: &str = "requires-leader";
 
 /// The headers of a client that are forwarded unchecked. The leader believes [`FOR_USER`],
 /// [`FOR_ADDRESS`] and [`AS_NODE`] because of this node's certificate, so they must not be among them.
-const FORWARDED_HEADERS: [&str; 2] = ["connection-name", "authorization"];
+const FORWARDED_HEADERS: [&str; 3] = [
+    "connection-name",
+    "authorization",
+    annals_proto::RETRY_DELAY,
+];
 
 /// The time that a replaced leader has to finish a forwarded call. After a handover it still can.
 const HANDOVER_GRACE: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! `annals group update`.
 
-use annals_client::Groups;
+use annals_client::{Groups, RetryDelay};
 
 use super::{GroupName, print_change};
 use crate::failure::Failure;
@@ -37,6 +37,9 @@ struct Changes {
     /// Park (dead-letter) an event after this many retries.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     max_retries: Option<i32>,
+    /// Wait before each retry: a range such as 1s..5m for exponential backoff, a constant, or none.
+    #[arg(long, value_name = "DELAY")]
+    retry_delay: Option<RetryDelay>,
     /// Retry an event that is not acknowledged within this many seconds.
     #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(i32).range(0..=TIMEOUT_SECONDS_MAX))]
     timeout: Option<i32>,
@@ -51,8 +54,15 @@ pub(super) async fn run(
     format: Format,
 ) -> Result<(), Failure> {
     // The protocol replaces all settings, so start from the current ones.
-    let mut settings = groups.info(&arguments.group_name.group()).await?;
+    let mut wanted = groups.describe(&arguments.group_name.group()).await?;
     let changes = arguments.changes;
+    if let Some(retry_delay) = changes.retry_delay {
+        if wanted.retry_delay.is_none() {
+            return Err(Failure::usage("this server does not support a retry delay"));
+        }
+        wanted.retry_delay = Some(retry_delay);
+    }
+    let settings = &mut wanted.info;
     if let Some(strategy) = changes.strategy {
         settings.named_consumer_strategy = strategy;
     }
@@ -72,6 +82,6 @@ pub(super) async fn run(
         settings.max_subscriber_count = consumers;
     }
 
-    groups.update(&settings).await?;
+    groups.update(&wanted).await?;
     Ok(print_change(&arguments.group_name, "updated", format)?)
 }
