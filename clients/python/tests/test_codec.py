@@ -70,7 +70,7 @@ def test_upcasts_are_chained_and_widen_queries() -> None:
 
 
 @pytest.mark.parametrize(
-    "steps", [[("A", "B"), ("B", "A")], [("A", "B")], [("A", "Booked"), ("A", "Booked")], [("Booked", "Booked")]]
+    "steps", [[("A", "B"), ("B", "A")], [("A", "B")], [("A", "Booked"), ("A", "Booked")], [("Booked", "A")]]
 )
 def test_upcasts_must_lead_to_a_class_in_one_way(steps: list[tuple[str, str]]) -> None:
     with pytest.raises(ValueError):
@@ -102,3 +102,22 @@ def test_an_upcast_gets_at_most_256_levels() -> None:
     assert codec.decode(recorded("V1", b"[" * 256 + b"]" * 255 + b",[]]")) == Booked(2)
     with pytest.raises(CodecError, match="256 levels"):
         codec.decode(recorded("V1", b"[" * 257 + b"]" * 257))
+
+
+@dataclass(frozen=True)
+class Lent:
+    until: list[datetime]
+
+
+def test_a_time_without_a_zone_is_rejected() -> None:
+    codec = Codec(Lent)
+    codec.encode(Lent([datetime.now(timezone.utc)]))
+    with pytest.raises(CodecError, match="no zone"):
+        codec.encode(Lent([datetime.now()]))
+
+
+def test_an_upcast_within_a_type_must_leave_new_events_unchanged() -> None:
+    # It cannot tell the versions apart, so it would multiply a new amount on every load.
+    codec = Codec(Booked, upcasts=[Upcast("Booked", "Booked", lambda body: {"amount": body["amount"] * 100})])
+    with pytest.raises(CodecError, match="current version"):
+        codec.encode(Booked(1))

@@ -7,6 +7,7 @@ import pytest
 from annals_client import (
     Annals,
     Codec,
+    CodecError,
     Condition,
     ConflictError,
     Query,
@@ -16,7 +17,7 @@ from annals_client import (
     Upcast,
     tags_of,
 )
-from annals_client.testing import TemporaryServer
+from annals_client.testing import TemporaryServer, given
 from kurrentdbclient import NewRecord, StreamState
 from support import Account, Booked, Overdrawn, interrupted, redact, tagged_account
 
@@ -74,7 +75,8 @@ def test_a_command_is_tagged_as_in_the_rust_toolkit(annals: Annals, name: str) -
 
 
 def test_a_duplicate_is_found_although_its_events_do_not_match_its_query(annals: Annals, name: str) -> None:
-    decider = replace(tagged_account(name), tags=lambda _event: [])
+    query = Query(QueryItem(tags=[name], read_only=True))
+    decider = replace(tagged_account(name), query=lambda _amount: query, tags=lambda _event: [])
     assert annals.execute_by_query(decider, 1, command_id="once").state == Account(0)
     again = annals.execute_by_query(decider, 1, command_id="once")
     assert (again.duplicate, again.state) == (True, Account(0))
@@ -131,3 +133,29 @@ def test_a_query_includes_old_types_and_can_be_loaded_as_of_a_position(annals: A
 def test_a_query_rejects_a_list_of_items() -> None:
     with pytest.raises(TypeError):
         Query([QueryItem(tags=["a"])])  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(
+    "items",
+    [
+        [QueryItem(tags=["seats:A"])],
+        [QueryItem(tags=["seat:a"])],
+        [QueryItem(tags=["seat:A"]), QueryItem(types=[Booked], tags=["guest:1"])],
+        [QueryItem(types=["Bokked"], tags=["seat:A"])],
+    ],
+)
+def test_a_query_that_would_overlook_its_own_events_is_rejected(annals: Annals, items: list[QueryItem]) -> None:
+    mistaken = replace(tagged_account("seat:A"), query=lambda _amount: Query(*items))
+    with pytest.raises((ValueError, CodecError)):
+        given(mistaken, []).when(1)
+    with pytest.raises((ValueError, CodecError)):
+        annals.execute_by_query(mistaken, 1)
+    assert annals.read("seat:A").events == ()
+
+
+def test_given_shows_a_decider_only_the_events_of_its_query() -> None:
+    either_seat = Query(QueryItem(tags=["seat:1"]), QueryItem(tags=["seat:-1"]))
+    decider = replace(tagged_account("seats"), query=lambda _: either_seat, tags=lambda event: [f"seat:{event.amount}"])
+    assert given(decider, [Booked(1)]).when(-1) == [Booked(-1)]
+    with pytest.raises(Overdrawn):
+        given(decider, [Booked(2)]).when(-1)

@@ -2,6 +2,8 @@
 //
 // Invariant: only events that can be decoded again are appended.
 
+import { isDeepStrictEqual } from "node:util";
+
 import type { DomainEvent, Rules, Upcast } from "./decider.js";
 import { DecodeError } from "./errors.js";
 import type { Query, RecordedEvent } from "./events.js";
@@ -13,17 +15,23 @@ type Parser = true | ((data: unknown) => unknown);
 export class Codec<Event extends DomainEvent> {
   // In an object, a type such as "constructor" would find an inherited property.
   readonly #parsers: Map<string, Parser>;
-  readonly #upcasts: Map<string, Upcast>;
+  /** The upcasts of old types. */
+  readonly #upcasts = new Map<string, Upcast>();
+  /** The upcasts between the versions of a current type. */
+  readonly #withinType = new Map<string, Upcast>();
   /** For each old type, the current one to which its upcasts lead. */
   readonly #successors = new Map<string, string>();
 
   /** @throws TypeError if the upcasts of an old type do not lead to a current one. */
   constructor({ events, upcasts = {} }: Pick<Rules<unknown, unknown, Event>, "events" | "upcasts">) {
     this.#parsers = new Map(Object.entries(events as Record<string, Parser>));
-    this.#upcasts = new Map(Object.entries(upcasts));
+    for (const [type, upcast] of Object.entries(upcasts)) {
+      const isCurrent = this.#parsers.has(type);
+      if (isCurrent && upcast.to !== type) throw new TypeError(`${type} is a current type, so its upcast must keep it`);
+      (isCurrent ? this.#withinType : this.#upcasts).set(type, upcast);
+    }
 
     for (const old of this.#upcasts.keys()) {
-      if (this.#parsers.has(old)) throw new TypeError(`${old} is a current event type, so it cannot have an upcast`);
       const visited = new Set<string>();
       let type = old;
       while (!this.#parsers.has(type)) {
@@ -36,6 +44,11 @@ export class Codec<Event extends DomainEvent> {
     }
   }
 
+  /** Returns true for a current type, and for an old one with an upcast. */
+  knows(type: string): boolean {
+    return this.#parsers.has(type) || this.#upcasts.has(type);
+  }
+
   /** Decodes an event of the log, and converts it to its current type. */
   decode(event: RecordedEvent): Event {
     try {
@@ -45,7 +58,8 @@ export class Codec<Event extends DomainEvent> {
         data = upcast.convert(data);
         type = upcast.to;
       }
-      return this.#parse(type, data);
+      const withinType = this.#withinType.get(type);
+      return this.#parse(type, withinType ? withinType.convert(data) : data);
     } catch (cause) {
       const message = `cannot decode ${event.type}, revision ${event.revision} of ${event.stream}: ${cause}`;
       throw new DecodeError(message, { cause });
@@ -59,14 +73,21 @@ export class Codec<Event extends DomainEvent> {
 
   /** Returns a new event as a later load will see it. Throws if that load would fail. */
   roundTrip({ type, data }: Event): Event {
-    return this.#parse(type, decodeJson(encodeJson(data, `the data of ${type}`)));
+    const body = encodeJson(data, `the data of ${type}`);
+    const withinType = this.#withinType.get(type);
+    if (withinType && !isDeepStrictEqual(withinType.convert(decodeJson(body)), decodeJson(body))) {
+      throw new TypeError(`the upcast of ${type} changes a new event; does the event have the current version?`);
+    }
+    return this.#parse(type, decodeJson(body));
   }
 
   /** Adds the old types to a query. Without them, the decision would miss the events that have those types. */
   withOldTypes(query: Query): Query {
-    return query.map(({ types = [], tags }) => {
+    return query.map(({ types = [], ...rest }) => {
+      const unknown = types.find((type) => !this.knows(type));
+      if (unknown !== undefined) throw new TypeError(`the query names ${unknown}, which is not an event type`);
       const old = [...this.#successors].filter(([, current]) => types.includes(current));
-      return { types: [...types, ...old.map(([type]) => type)], tags };
+      return { ...rest, types: [...types, ...old.map(([type]) => type)] };
     });
   }
 

@@ -14,7 +14,12 @@ export type EventTypes<Event extends DomainEvent> = {
   [One in Event as One["type"]]: true | ((data: unknown) => One["data"]);
 };
 
-/** Converts the body of an old event type to that of its successor, which may have an upcast too. */
+/**
+ * Converts the body of an old event type to that of its successor, which may have an upcast too.
+ *
+ * If `to` is the same type, `convert` gets every body of that type, and tells the versions apart by a field. It must
+ * return a body of the current version unchanged.
+ */
 export interface Upcast {
   to: string;
   // The old body has no type in the application any more.

@@ -44,6 +44,8 @@ export interface RecordedEvent {
 export interface QueryItem<Type extends string = string> {
   types?: readonly Type[] | undefined;
   tags?: readonly string[] | undefined;
+  /** In the query of a decider: the command's own events need not match, although this item accepts their type. */
+  readOnly?: boolean | undefined;
 }
 
 /** Matches the events that match any item. Without items, it matches every event of the application. */
@@ -190,7 +192,8 @@ function toWire({ id = randomUUID(), stream, type, data, metadata, tags = [] }: 
   };
 }
 
-function fromWire(event: WireEvent): RecordedEvent {
+/** Converts an event of a read or of a consumer group. */
+export function fromWire(event: Omit<WireEvent, "$typeName">): RecordedEvent {
   const id = event.id?.value;
   const { type, created, "content-type": contentType } = event.metadata;
   if (id?.case !== "structured" || !event.streamIdentifier || type === undefined || created === undefined) {

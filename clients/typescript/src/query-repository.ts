@@ -100,6 +100,7 @@ export class QueryRepository<State, Command, Event extends DomainEvent> {
       if (matches(query, newEvent)) state = evolve(this.decider, state, decoded, command);
       newEvents.push(newEvent);
     }
+    checkTags(this.decider.name, query, newEvents);
 
     // Let this process's other commands on the same events go first. If there was one, the decision is out of
     // date. An item that the command only reads, such as a price list, must not make all commands wait.
@@ -152,6 +153,31 @@ export class QueryRepository<State, Command, Event extends DomainEvent> {
 /** Returns true if the server would return this event for a query that has items. */
 export function matches(query: Query, event: Pick<NewEvent, "type" | "tags">): boolean {
   return query.some((item) => itemMatches(item, event));
+}
+
+/**
+ * Throws a `TypeError` if the query of a command would overlook its new events.
+ *
+ * An item that accepts the type of a new event must match one. Items that differ only in the values of their tags
+ * count together, because a command may choose among several seats.
+ */
+export function checkTags(name: string, query: Query, events: readonly Pick<NewEvent, "type" | "tags">[]): void {
+  const matched = new Set(query.filter((item) => events.some((event) => itemMatches(item, event))).map(kindOf));
+  for (const item of query) {
+    if (item.readOnly || matched.has(kindOf(item))) continue;
+    const event = events.find((event) => itemMatches({ types: item.types }, event));
+    if (event === undefined) continue;
+    const ownTags = event.tags?.filter((tag) => !tag.startsWith(COMMAND_TAG_PREFIX));
+    throw new TypeError(
+      `the query of ${name} looks for ${event.type} with the tags ${JSON.stringify(item.tags)}, but the new event ` +
+        `has ${JSON.stringify(ownTags)}; spell them alike, or set readOnly if the command only reads that item`,
+    );
+  }
+}
+
+/** Returns the tags of an item without their values, which follow the first colon. */
+function kindOf({ tags = [] }: QueryItem): string {
+  return JSON.stringify(tags.map((tag) => tag.split(":")[0]).toSorted());
 }
 
 function itemMatches({ types = [], tags = [] }: QueryItem, event: Pick<NewEvent, "type" | "tags">): boolean {

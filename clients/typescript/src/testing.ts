@@ -11,7 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { Codec } from "./codec.js";
 import type { Decider, DomainEvent, QueryDecider } from "./decider.js";
-import { matches } from "./query-repository.js";
+import { checkTags, matches } from "./query-repository.js";
 import { evolve } from "./rules.js";
 
 /** How to start a node. */
@@ -74,7 +74,12 @@ export function given<State, Command, Event extends DomainEvent>(
           "query" in decider && !matches(decider.query(command), { type: event.type, tags: decider.tags(event) });
         if (!isHidden) state = evolve<State, Event, [Command]>(decider, state, codec.roundTrip(event), command);
       }
-      return decider.decide(state, command).map((event) => codec.roundTrip(event));
+      const events = decider.decide(state, command);
+      if ("query" in decider) {
+        const labels = events.map((event) => ({ type: event.type, tags: decider.tags(event) }));
+        checkTags(decider.name, codec.withOldTypes(decider.query(command)), labels);
+      }
+      return events.map((event) => codec.roundTrip(event));
     },
   };
 }

@@ -133,7 +133,7 @@ test("upcasts are chained, and must lead to a current type", async () => {
   const convert = (data: unknown) => data;
   assert.throws(() => withUpcasts({ A: { to: "B", convert }, B: { to: "A", convert } }), TypeError);
   assert.throws(() => withUpcasts({ A: { to: "Unknown", convert } }), TypeError);
-  assert.throws(() => withUpcasts({ Booked: { to: "Booked", convert } }), TypeError);
+  assert.throws(() => withUpcasts({ Booked: { to: "Other", convert } }), TypeError);
 
   const id = unique();
   await annals.append([{ stream: accounts.stream(id), type: "Paid", data: { euros: 2 } }]);
@@ -243,4 +243,11 @@ test("a revision that is not a bigint is reported as a mistake, not as a conflic
   const id = unique();
   await accounts.execute(id, [1]);
   await assert.rejects(accounts.execute(id, [1], { ifRevision: 0 as unknown as bigint }), TypeError);
+});
+
+test("an upcast within a type must leave new events unchanged", async () => {
+  // It cannot tell the versions apart, so it would multiply a new amount on every load.
+  const convert = (data: { amount: number }) => ({ amount: data.amount * 100 });
+  const accounts = annals.repository({ ...account, upcasts: { Booked: { to: "Booked", convert } } });
+  await assert.rejects(accounts.execute(unique(), [1]), /current version/);
 });

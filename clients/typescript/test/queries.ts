@@ -60,7 +60,11 @@ test("a command with an id is executed once, also if its copies race or its even
 });
 
 test("a duplicate is recognised although its event does not match its query", async () => {
-  const untagged = annals.queryRepository({ ...seats, tags: () => [] });
+  const untagged = annals.queryRepository({
+    ...seats,
+    query: (command) => seats.query(command).map((item) => ({ ...item, readOnly: true })),
+    tags: () => [],
+  });
   const command = { show: unique(), guest: unique() };
   const id = unique();
   const first = await untagged.execute(command, { id });
@@ -110,4 +114,24 @@ test("a command reports that the stream of its event is tombstoned", async () =>
   const guest = unique();
   await annals.official.tombstoneStream(`guest-${guest}`);
   await assert.rejects(shows.execute({ show: unique(), guest }), { name: "WrongRevisionError", tombstoned: true });
+});
+
+test("a query that would overlook the events of its own command is rejected", async () => {
+  const command = { show: "A", guest: unique() };
+  const ofShow = { tags: ["show:A"] };
+  const queries = [
+    [{ tags: ["shows:A"] }],
+    [{ tags: ["show:a"] }],
+    [ofShow, { tags: [`guest:${command.guest}`] }],
+    [{ types: ["SeatTakne" as "SeatTaken"], ...ofShow }],
+  ];
+  for (const query of queries) {
+    const mistaken = { ...seats, query: () => query };
+    assert.throws(() => given(mistaken, []).when(command), TypeError);
+    await assert.rejects(annals.queryRepository(mistaken).execute(command), TypeError);
+  }
+  assert.deepEqual((await annals.read(`guest-${command.guest}`)).events, []);
+
+  // A command may choose among several shows.
+  given({ ...seats, query: () => [ofShow, { tags: ["show:B"] }] }, []).when(command);
 });

@@ -337,6 +337,7 @@ def _prepare_by_query(
         records.append(record)
         if query.matches(record.type, record.tags):
             state = _rules.evolve(decider, state, deepcopy(event))
+    _rules.check_tags(decider.name, query, [(record.type, tuple(record.tags)) for record in records])
     return records, state
 
 

@@ -1,11 +1,12 @@
 """Calls `evolve` and `decide` of an application, and reports the mistakes that Python would let pass or obscure."""
 
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from copy import deepcopy
 from typing import TypeVar
 
 from .deciders import Decider, QueryDecider
+from .events import Query, QueryItem
 
 S = TypeVar("S")
 C = TypeVar("C")
@@ -27,6 +28,29 @@ def decide(decider: Decider[S, C, E] | QueryDecider[S, C, E], state: S, command:
     if events is None:
         raise TypeError(f"decide of {decider.name} returned None: it must return a list, which may be empty")
     return deepcopy(tuple(events))
+
+
+def check_tags(name: str, query: Query, events: Sequence[tuple[str, Sequence[str]]]) -> None:
+    """Raises `ValueError` if the query of a command would overlook its new events, given as types and tags.
+
+    An item that accepts the type of a new event must match one. Items that differ only in the values of their tags
+    count together, because a command may choose among several seats.
+    """
+    matched = {_kind(item) for item in query.items if any(item.matches(*event) for event in events)}
+    for item in query.items:
+        if item.read_only or _kind(item) in matched:
+            continue
+        for event_type, tags in events:
+            if not item.types or event_type in item.types:
+                raise ValueError(
+                    f"the query of {name} looks for {event_type} with the tags {list(item.tags)}, but the new event "
+                    f"has {list(tags)}; spell them alike, or pass read_only=True if the command only reads that item"
+                )
+
+
+def _kind(item: QueryItem) -> frozenset[str]:
+    """Returns the tags of an item without their values, which follow the first colon."""
+    return frozenset(tag.partition(":")[0] for tag in item.tags)
 
 
 def _call(what: str, function: Callable[[], T]) -> T:

@@ -4,12 +4,13 @@ The body of an event does not contain its type, so programs in other languages s
 """
 
 import json
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass, fields, is_dataclass
+from datetime import datetime
 from typing import Any, Generic, TypeVar
 
 from kurrentdbclient import RecordedEvent
-from pydantic import TypeAdapter
+from pydantic import BaseModel, TypeAdapter
 
 from . import _json
 from .errors import CodecError
@@ -20,7 +21,11 @@ E = TypeVar("E")
 
 @dataclass(frozen=True)
 class Upcast:
-    """Converts the JSON body of an old event type to that of its successor, on read. Upcasts are chained."""
+    """Converts the JSON body of an old event type to that of its successor, on read. Upcasts are chained.
+
+    If both types are the same, `convert` gets every body of that type, and tells the versions apart by a field.
+    It must return a body of the current version unchanged.
+    """
 
     old_type: str
     new_type: str
@@ -44,17 +49,23 @@ class Codec(Generic[E]):
             self._adapters[name] = TypeAdapter(event_class)
 
         self._upcasts: dict[str, Upcast] = {}
+        self._within_type: dict[str, Upcast] = {}
         for upcast in upcasts:
-            if upcast.old_type in self._upcasts or upcast.old_type in self._adapters:
-                raise ValueError(f"the event type {upcast.old_type} already has an upcast or a class")
-            self._upcasts[upcast.old_type] = upcast
+            has_class = upcast.old_type in self._adapters
+            if has_class and upcast.new_type != upcast.old_type:
+                raise ValueError(f"the event type {upcast.old_type} has a class, so its upcast must keep the type")
+            known = self._within_type if has_class else self._upcasts
+            if upcast.old_type in known:
+                raise ValueError(f"the event type {upcast.old_type} has two upcasts; convert all versions in one")
+            known[upcast.old_type] = upcast
         self._current_types = {old_type: self._follow_upcasts(old_type) for old_type in self._upcasts}
 
     def encode(self, event: E) -> tuple[str, bytes]:
         """Returns the type and the body of an event.
 
         Raises `CodecError` unless the body decodes to an equal event. That rejects values such as NaN, and fields
-        that are not serialised, which would be lost or would make every later load fail.
+        that are not serialised, which would be lost or would make every later load fail. It also rejects a time
+        without a zone, which a projection or SQL cannot compare.
         """
         if type(event) not in self._classes:
             raise CodecError(f"cannot encode {type(event).__name__}: the codec does not have this class")
@@ -63,37 +74,54 @@ class Codec(Generic[E]):
         try:
             body = adapter.dump_json(event, by_alias=True, warnings="error")
             decoded = adapter.validate_json(body, strict=True)
-        except ValueError as error:
+            upcast = self._decode(name, body) if name in self._within_type else decoded
+        except Exception as error:  # An upcast can raise anything.
             raise CodecError(f"cannot encode {name}: {error}") from error
         if decoded != event:
             raise CodecError(f"cannot encode {name}: its JSON decodes to an event that is not equal")
+        if upcast != event:
+            raise CodecError(f"cannot encode {name}: its upcast changes it; does the class have the current version?")
+        if _has_naive_time(event):
+            raise CodecError(f"cannot encode {name}: a time has no zone; use datetime.now(timezone.utc)")
         return name, body
+
+    def knows(self, event_type: str) -> bool:
+        """Returns whether there is a class or an upcast for a type."""
+        return event_type in self._adapters or event_type in self._upcasts
 
     def decode(self, recorded: RecordedEvent) -> E:
         """Decodes an event, after any upcasts. Raises `CodecError` for an unknown type or an unexpected body."""
         where = f"{recorded.type}, revision {recorded.stream_position} of {recorded.stream_name}"
-        if recorded.type not in self._adapters and recorded.type not in self._upcasts:
+        if not self.knows(recorded.type):
             raise CodecError(f"cannot decode {where}: the codec has no class or upcast for this type")
-
-        name = recorded.type
-        body = recorded.data
         try:
-            while name in self._upcasts:
-                upcast = self._upcasts[name]
-                body = json.dumps(upcast.convert(_json.parse(body))).encode()
-                name = upcast.new_type
-            return self._adapters[name].validate_json(body, strict=True)
+            return self._decode(recorded.type, recorded.data)
         except Exception as error:  # An upcast can raise anything.
             raise CodecError(f"cannot decode {where}: {error}") from error
 
     def with_old_types(self, query: Query) -> Query:
-        """Returns a query that also matches the old types that are upcast to the types of `query`."""
+        """Returns a query that also matches the old types that are upcast to the types of `query`.
+
+        Raises `CodecError` for a type that this codec does not know, because a decision would never see its events.
+        """
         items = []
         for item in query.items:
+            for event_type in item.types:
+                if not self.knows(event_type):
+                    raise CodecError(f"the query names the type {event_type}, for which the codec has no class")
             old_types = [old for old, current in self._current_types.items() if current in item.types]
             types = dict.fromkeys([*item.types, *old_types])
-            items.append(QueryItem(types=types, tags=item.tags))
+            items.append(QueryItem(types=types, tags=item.tags, read_only=item.read_only))
         return Query(*items)
+
+    def _decode(self, name: str, body: bytes) -> E:
+        while name in self._upcasts:
+            upcast = self._upcasts[name]
+            body = _converted(upcast, body)
+            name = upcast.new_type
+        if name in self._within_type:
+            body = _converted(self._within_type[name], body)
+        return self._adapters[name].validate_json(body, strict=True)
 
     def _follow_upcasts(self, old_type: str) -> str:
         """Returns the type of the class at which the upcasts from `old_type` end."""
@@ -105,3 +133,22 @@ class Codec(Generic[E]):
         if name not in self._adapters:
             raise ValueError(f"the upcasts from {old_type} do not lead to one of the classes")
         return name
+
+
+def _converted(upcast: Upcast, body: bytes) -> bytes:
+    return json.dumps(upcast.convert(_json.parse(body))).encode()
+
+
+def _has_naive_time(value: object) -> bool:
+    """Searches the fields of an event, and the collections and classes in them."""
+    if isinstance(value, datetime):
+        return value.utcoffset() is None
+    if isinstance(value, BaseModel):
+        return _has_naive_time(dict(value))
+    if is_dataclass(value):
+        return any(_has_naive_time(getattr(value, field.name)) for field in fields(value))
+    if isinstance(value, Mapping):
+        return any(_has_naive_time(part) for part in value.items())
+    if isinstance(value, Collection) and not isinstance(value, (str, bytes)):
+        return any(_has_naive_time(part) for part in value)
+    return False

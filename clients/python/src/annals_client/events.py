@@ -17,12 +17,15 @@ class QueryItem:
 
     types: tuple[str, ...]
     tags: tuple[str, ...]
+    read_only: bool
+    """In the query of a decider: the command's own events need not match, although this item accepts their type."""
 
-    def __init__(self, *, types: Iterable[str | type] = (), tags: Iterable[str] = ()) -> None:
+    def __init__(self, *, types: Iterable[str | type] = (), tags: Iterable[str] = (), read_only: bool = False) -> None:
         """A type is a name, or the class of an event."""
         names = [each if isinstance(each, str) else event_type_of(each) for each in as_tuple(types, "types")]
         object.__setattr__(self, "types", tuple(names))
         object.__setattr__(self, "tags", as_tuple(tags, "tags"))
+        object.__setattr__(self, "read_only", read_only)
 
     def matches(self, event_type: str, tags: Iterable[str]) -> bool:
         """Returns whether an event with this type and these tags matches."""

@@ -1,4 +1,4 @@
-"""A temporary Annals server for tests. It works with any test framework; see also `pytest_plugin`."""
+"""A temporary Annals server, and tests of deciders without one. They work with any framework; see also `pytest_plugin`."""
 
 import http.client
 import os
@@ -7,12 +7,58 @@ import socket
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterable
+from copy import deepcopy
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Generic, TypeVar
+
+from . import _rules
+from .deciders import Decider, QueryDecider
+from .events import as_tuple
+
+S = TypeVar("S")
+C = TypeVar("C")
+E = TypeVar("E")
 
 _HOST = "127.0.0.1"
 
 # Another process can take a free port before the server binds it.
 _START_ATTEMPTS = 3
+
+
+def given(decider: Decider[S, C, E] | QueryDecider[S, C, E], history: Iterable[E]) -> "Scenario[S, C, E]":
+    """Tests a decider without a server: `given(decider, history).when(command)`."""
+    return Scenario(decider, tuple(history))
+
+
+@dataclass(frozen=True)
+class Scenario(Generic[S, C, E]):
+    """A decider with the events that have already happened."""
+
+    decider: Decider[S, C, E] | QueryDecider[S, C, E]
+    history: tuple[E, ...]
+
+    def when(self, command: C) -> list[E]:
+        """Returns the new events, or raises the rejection. A `QueryDecider` sees only what matches its query."""
+        decider = self.decider
+        query = decider.codec.with_old_types(decider.query(command)) if isinstance(decider, QueryDecider) else None
+        state = decider.initial()
+        for event in self.history:
+            labels = self._labels(event)
+            if query is None or query.matches(*labels):
+                state = _rules.evolve(decider, state, deepcopy(event))
+
+        events = _rules.decide(decider, state, command)
+        new_labels = [self._labels(event) for event in events]
+        if query is not None:
+            _rules.check_tags(decider.name, query, new_labels)
+        return list(events)
+
+    def _labels(self, event: E) -> tuple[str, tuple[str, ...]]:
+        """Returns the type and the tags of an event. Raises `CodecError` if it could not be stored."""
+        event_type, _ = self.decider.codec.encode(event)
+        return event_type, as_tuple(self.decider.tags(event), "tags")
 
 
 class TemporaryServer:
