@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file annals/v1/projections.proto.
  */
 export const file_annals_v1_projections: GenFile = /*@__PURE__*/
-  fileDesc("Chthbm5hbHMvdjEvcHJvamVjdGlvbnMucHJvdG8SCWFubmFscy52MSIhChFQcm9qZWN0aW9uUmVxdWVzdBIMCgRuYW1lGAEgASgJIqYBCgZDb2x1bW4SDAoEbmFtZRgBIAEoCRIkCgR0eXBlGAIgASgOMhYuYW5uYWxzLnYxLkNvbHVtbi5UeXBlEg8KB3BvaW50ZXIYAyABKAkiVwoEVHlwZRIPCgtVTlNQRUNJRklFRBAAEggKBFRFWFQQARIKCgZCSUdJTlQQAhIKCgZET1VCTEUQAxILCgdCT09MRUFOEAQSDwoLVElNRVNUQU1QVFoQBSKAAQoFVmFsdWUSDgoEdGV4dBgBIAEoCUgAEhAKBmJpZ2ludBgCIAEoA0gAEhAKBmRvdWJsZRgDIAEoAUgAEhEKB2Jvb2xlYW4YBCABKAhIABIVCgt0aW1lc3RhbXB0ehgFIAEoA0gAEhEKB2xpdGVyYWwYBiABKAlIAEIGCgRraW5kIosCCg1TZWxlY3RSZXF1ZXN0EgwKBG5hbWUYASABKAkSKAoKY29uZGl0aW9ucxgCIAMoCzIULmFubmFscy52MS5Db25kaXRpb24SHwoFb3JkZXIYAyADKAsyEC5hbm5hbHMudjEuT3JkZXISEgoFbGltaXQYBCABKARIAIgBARINCgVhZnRlchgFIAEoDBIPCgdjb2x1bW5zGAYgAygJEhIKCndpdGhfc3RhdGUYByABKAgSEwoLYWxsX2NvbHVtbnMYCCABKAgSEgoKY291bnRfb25seRgJIAEoCBIPCgdleHBsYWluGAogASgIEhUKDWFsbG93X3N0YWxsZWQYCyABKAhCCAoGX2xpbWl0IpgCCglDb25kaXRpb24SDgoGY29sdW1uGAEgASgJEi8KCG9wZXJhdG9yGAIgASgOMh0uYW5uYWxzLnYxLkNvbmRpdGlvbi5PcGVyYXRvchIgCgZ2YWx1ZXMYAyADKAsyEC5hbm5hbHMudjEuVmFsdWUipwEKCE9wZXJhdG9yEg8KC1VOU1BFQ0lGSUVEEAASCQoFRVFVQUwQARINCglOT1RfRVFVQUwQAhIICgRMRVNTEAMSEQoNTEVTU19PUl9FUVVBTBAEEgsKB0dSRUFURVIQBRIUChBHUkVBVEVSX09SX0VRVUFMEAYSBgoCSU4QBxIKCgZQUkVGSVgQCBILCgdJU19OVUxMEAkSDwoLSVNfTk9UX05VTEwQCiIrCgVPcmRlchIOCgZjb2x1bW4YASABKAkSEgoKZGVzY2VuZGluZxgCIAEoCCK6AgoLU2VsZWN0UmVwbHkSHAoEcm93cxgBIAMoCzIOLmFubmFscy52MS5Sb3cSDQoFYXNfb2YYAiABKAQSDAoEbmV4dBgDIAEoDBINCgVpbmRleBgEIAEoCRIQCghleGFtaW5lZBgFIAEoBBINCgVjb3VudBgGIAEoBBIiCgdjb2x1bW5zGAcgAygLMhEuYW5uYWxzLnYxLkNvbHVtbhINCgVzb3J0cxgIIAEoCBIPCgdzdGFsbGVkGAkgASgJEg8KB3J1bm5pbmcYCiABKAgSGQoRZmFpbGVkX3BhcnRpdGlvbnMYCyABKA0SFQoNZmlyc3RfbWlzc2luZxgMIAEoBBISCgpnZW5lcmF0aW9uGA0gASgNEhUKDXByb2plY3Rpb25faWQYDiABKA0SDgoGZGlnZXN0GA8gASgGIlgKA1JvdxIRCglwYXJ0aXRpb24YASABKAkSIAoGdmFsdWVzGAIgAygLMhAuYW5uYWxzLnYxLlZhbHVlEg0KBXN0YXRlGAMgASgMEg0KBWFzX29mGAQgASgEIqABCg1WZXJzaW9uc1JlcGx5EjIKCHZlcnNpb25zGAEgAygLMiAuYW5uYWxzLnYxLlZlcnNpb25zUmVwbHkuVmVyc2lvbhpbCgdWZXJzaW9uEhAKCHJldmlzaW9uGAEgASgEEg8KB2NyZWF0ZWQYAiABKAQSDAoEdXNlchgDIAEoCRIOCgZzY3JpcHQYBCABKAkSDwoHY3VycmVudBgFIAEoCDKPAQoLUHJvamVjdGlvbnMSPAoGU2VsZWN0EhguYW5uYWxzLnYxLlNlbGVjdFJlcXVlc3QaFi5hbm5hbHMudjEuU2VsZWN0UmVwbHkwARJCCghWZXJzaW9ucxIcLmFubmFscy52MS5Qcm9qZWN0aW9uUmVxdWVzdBoYLmFubmFscy52MS5WZXJzaW9uc1JlcGx5YgZwcm90bzM");
+  fileDesc("Chthbm5hbHMvdjEvcHJvamVjdGlvbnMucHJvdG8SCWFubmFscy52MSIhChFQcm9qZWN0aW9uUmVxdWVzdBIMCgRuYW1lGAEgASgJIqcDCg1EZXNjcmliZVJlcGx5EgwKBG5vZGUYASABKAQSDgoGaW5saW5lGAIgASgIEhIKCmdlbmVyYXRpb24YAyABKA0SEAoIcG9zaXRpb24YBCABKAQSDAoEdGFpbBgFIAEoBBIOCgZsYWdfbXMYBiABKAQSGQoRZmFpbGVkX3BhcnRpdGlvbnMYByABKA0SNAoHcmVidWlsZBgIIAEoCzIjLmFubmFscy52MS5EZXNjcmliZVJlcGx5LlJlYnVpbGRpbmcSFQoNZmlyc3RfbWlzc2luZxgJIAEoBBIiCgdjb2x1bW5zGAogAygLMhEuYW5uYWxzLnYxLkNvbHVtbhIhCgdpbmRleGVzGAsgAygLMhAuYW5uYWxzLnYxLkluZGV4GoQBCgpSZWJ1aWxkaW5nEhIKCmdlbmVyYXRpb24YASABKA0SEAoIcG9zaXRpb24YAiABKAQSDgoGZXZlbnRzGAMgASgEEg0KBWZhdWx0GAQgASgJEhUKDWZpcnN0X21pc3NpbmcYBSABKAQSGgoSbmVlZHNfY29uZmlybWF0aW9uGAYgASgIIqYBCgZDb2x1bW4SDAoEbmFtZRgBIAEoCRIkCgR0eXBlGAIgASgOMhYuYW5uYWxzLnYxLkNvbHVtbi5UeXBlEg8KB3BvaW50ZXIYAyABKAkiVwoEVHlwZRIPCgtVTlNQRUNJRklFRBAAEggKBFRFWFQQARIKCgZCSUdJTlQQAhIKCgZET1VCTEUQAxILCgdCT09MRUFOEAQSDwoLVElNRVNUQU1QVFoQBSIYCgVJbmRleBIPCgdjb2x1bW5zGAEgAygJIoABCgVWYWx1ZRIOCgR0ZXh0GAEgASgJSAASEAoGYmlnaW50GAIgASgDSAASEAoGZG91YmxlGAMgASgBSAASEQoHYm9vbGVhbhgEIAEoCEgAEhUKC3RpbWVzdGFtcHR6GAUgASgDSAASEQoHbGl0ZXJhbBgGIAEoCUgAQgYKBGtpbmQiiwIKDVNlbGVjdFJlcXVlc3QSDAoEbmFtZRgBIAEoCRIoCgpjb25kaXRpb25zGAIgAygLMhQuYW5uYWxzLnYxLkNvbmRpdGlvbhIfCgVvcmRlchgDIAMoCzIQLmFubmFscy52MS5PcmRlchISCgVsaW1pdBgEIAEoBEgAiAEBEg0KBWFmdGVyGAUgASgMEg8KB2NvbHVtbnMYBiADKAkSEgoKd2l0aF9zdGF0ZRgHIAEoCBITCgthbGxfY29sdW1ucxgIIAEoCBISCgpjb3VudF9vbmx5GAkgASgIEg8KB2V4cGxhaW4YCiABKAgSFQoNYWxsb3dfc3RhbGxlZBgLIAEoCEIICgZfbGltaXQimAIKCUNvbmRpdGlvbhIOCgZjb2x1bW4YASABKAkSLwoIb3BlcmF0b3IYAiABKA4yHS5hbm5hbHMudjEuQ29uZGl0aW9uLk9wZXJhdG9yEiAKBnZhbHVlcxgDIAMoCzIQLmFubmFscy52MS5WYWx1ZSKnAQoIT3BlcmF0b3ISDwoLVU5TUEVDSUZJRUQQABIJCgVFUVVBTBABEg0KCU5PVF9FUVVBTBACEggKBExFU1MQAxIRCg1MRVNTX09SX0VRVUFMEAQSCwoHR1JFQVRFUhAFEhQKEEdSRUFURVJfT1JfRVFVQUwQBhIGCgJJThAHEgoKBlBSRUZJWBAIEgsKB0lTX05VTEwQCRIPCgtJU19OT1RfTlVMTBAKIisKBU9yZGVyEg4KBmNvbHVtbhgBIAEoCRISCgpkZXNjZW5kaW5nGAIgASgIIroCCgtTZWxlY3RSZXBseRIcCgRyb3dzGAEgAygLMg4uYW5uYWxzLnYxLlJvdxINCgVhc19vZhgCIAEoBBIMCgRuZXh0GAMgASgMEg0KBWluZGV4GAQgASgJEhAKCGV4YW1pbmVkGAUgASgEEg0KBWNvdW50GAYgASgEEiIKB2NvbHVtbnMYByADKAsyES5hbm5hbHMudjEuQ29sdW1uEg0KBXNvcnRzGAggASgIEg8KB3N0YWxsZWQYCSABKAkSDwoHcnVubmluZxgKIAEoCBIZChFmYWlsZWRfcGFydGl0aW9ucxgLIAEoDRIVCg1maXJzdF9taXNzaW5nGAwgASgEEhIKCmdlbmVyYXRpb24YDSABKA0SFQoNcHJvamVjdGlvbl9pZBgOIAEoDRIOCgZkaWdlc3QYDyABKAYiWAoDUm93EhEKCXBhcnRpdGlvbhgBIAEoCRIgCgZ2YWx1ZXMYAiADKAsyEC5hbm5hbHMudjEuVmFsdWUSDQoFc3RhdGUYAyABKAwSDQoFYXNfb2YYBCABKAQiLgoLV2FpdFJlcXVlc3QSDQoFbmFtZXMYASADKAkSEAoIcG9zaXRpb24YAiABKAQiCwoJV2FpdFJlcGx5IlkKDlJlYnVpbGRSZXF1ZXN0EgwKBG5hbWUYASABKAkSEwoGc2NyaXB0GAIgASgJSACIAQESGQoRZXZlbnRzX3Blcl9zZWNvbmQYAyABKA1CCQoHX3NjcmlwdCIiCgxSZWJ1aWxkUmVwbHkSEgoKZ2VuZXJhdGlvbhgBIAEoDSKgAQoNVmVyc2lvbnNSZXBseRIyCgh2ZXJzaW9ucxgBIAMoCzIgLmFubmFscy52MS5WZXJzaW9uc1JlcGx5LlZlcnNpb24aWwoHVmVyc2lvbhIQCghyZXZpc2lvbhgBIAEoBBIPCgdjcmVhdGVkGAIgASgEEgwKBHVzZXIYAyABKAkSDgoGc2NyaXB0GAQgASgJEg8KB2N1cnJlbnQYBSABKAgyyAIKC1Byb2plY3Rpb25zEkIKCERlc2NyaWJlEhwuYW5uYWxzLnYxLlByb2plY3Rpb25SZXF1ZXN0GhguYW5uYWxzLnYxLkRlc2NyaWJlUmVwbHkSPAoGU2VsZWN0EhguYW5uYWxzLnYxLlNlbGVjdFJlcXVlc3QaFi5hbm5hbHMudjEuU2VsZWN0UmVwbHkwARI0CgRXYWl0EhYuYW5uYWxzLnYxLldhaXRSZXF1ZXN0GhQuYW5uYWxzLnYxLldhaXRSZXBseRI9CgdSZWJ1aWxkEhkuYW5uYWxzLnYxLlJlYnVpbGRSZXF1ZXN0GhcuYW5uYWxzLnYxLlJlYnVpbGRSZXBseRJCCghWZXJzaW9ucxIcLmFubmFscy52MS5Qcm9qZWN0aW9uUmVxdWVzdBoYLmFubmFscy52MS5WZXJzaW9uc1JlcGx5YgZwcm90bzM");
 
 /**
  * @generated from message annals.v1.ProjectionRequest
@@ -28,6 +28,115 @@ export type ProjectionRequest = Message<"annals.v1.ProjectionRequest"> & {
  */
 export const ProjectionRequestSchema: GenMessage<ProjectionRequest> = /*@__PURE__*/
   messageDesc(file_annals_v1_projections, 0);
+
+/**
+ * @generated from message annals.v1.DescribeReply
+ */
+export type DescribeReply = Message<"annals.v1.DescribeReply"> & {
+  /**
+   * @generated from field: uint64 node = 1;
+   */
+  node: bigint;
+
+  /**
+   * @generated from field: bool inline = 2;
+   */
+  inline: boolean;
+
+  /**
+   * @generated from field: uint32 generation = 3;
+   */
+  generation: number;
+
+  /**
+   * @generated from field: uint64 position = 4;
+   */
+  position: bigint;
+
+  /**
+   * @generated from field: uint64 tail = 5;
+   */
+  tail: bigint;
+
+  /**
+   * @generated from field: uint64 lag_ms = 6;
+   */
+  lagMs: bigint;
+
+  /**
+   * @generated from field: uint32 failed_partitions = 7;
+   */
+  failedPartitions: number;
+
+  /**
+   * @generated from field: annals.v1.DescribeReply.Rebuilding rebuild = 8;
+   */
+  rebuild?: DescribeReply_Rebuilding | undefined;
+
+  /**
+   * @generated from field: uint64 first_missing = 9;
+   */
+  firstMissing: bigint;
+
+  /**
+   * @generated from field: repeated annals.v1.Column columns = 10;
+   */
+  columns: Column[];
+
+  /**
+   * @generated from field: repeated annals.v1.Index indexes = 11;
+   */
+  indexes: Index[];
+};
+
+/**
+ * Describes the message annals.v1.DescribeReply.
+ * Use `create(DescribeReplySchema)` to create a new message.
+ */
+export const DescribeReplySchema: GenMessage<DescribeReply> = /*@__PURE__*/
+  messageDesc(file_annals_v1_projections, 1);
+
+/**
+ * @generated from message annals.v1.DescribeReply.Rebuilding
+ */
+export type DescribeReply_Rebuilding = Message<"annals.v1.DescribeReply.Rebuilding"> & {
+  /**
+   * @generated from field: uint32 generation = 1;
+   */
+  generation: number;
+
+  /**
+   * @generated from field: uint64 position = 2;
+   */
+  position: bigint;
+
+  /**
+   * @generated from field: uint64 events = 3;
+   */
+  events: bigint;
+
+  /**
+   * @generated from field: string fault = 4;
+   */
+  fault: string;
+
+  /**
+   * @generated from field: uint64 first_missing = 5;
+   */
+  firstMissing: bigint;
+
+  /**
+   * @generated from field: bool needs_confirmation = 6;
+   */
+  needsConfirmation: boolean;
+};
+
+/**
+ * Describes the message annals.v1.DescribeReply.Rebuilding.
+ * Use `create(DescribeReply_RebuildingSchema)` to create a new message.
+ */
+export const DescribeReply_RebuildingSchema: GenMessage<DescribeReply_Rebuilding> = /*@__PURE__*/
+  messageDesc(file_annals_v1_projections, 1, 0);
 
 /**
  * @generated from message annals.v1.Column
@@ -54,7 +163,7 @@ export type Column = Message<"annals.v1.Column"> & {
  * Use `create(ColumnSchema)` to create a new message.
  */
 export const ColumnSchema: GenMessage<Column> = /*@__PURE__*/
-  messageDesc(file_annals_v1_projections, 1);
+  messageDesc(file_annals_v1_projections, 2);
 
 /**
  * @generated from enum annals.v1.Column.Type
@@ -95,7 +204,24 @@ export enum Column_Type {
  * Describes the enum annals.v1.Column.Type.
  */
 export const Column_TypeSchema: GenEnum<Column_Type> = /*@__PURE__*/
-  enumDesc(file_annals_v1_projections, 1, 0);
+  enumDesc(file_annals_v1_projections, 2, 0);
+
+/**
+ * @generated from message annals.v1.Index
+ */
+export type Index = Message<"annals.v1.Index"> & {
+  /**
+   * @generated from field: repeated string columns = 1;
+   */
+  columns: string[];
+};
+
+/**
+ * Describes the message annals.v1.Index.
+ * Use `create(IndexSchema)` to create a new message.
+ */
+export const IndexSchema: GenMessage<Index> = /*@__PURE__*/
+  messageDesc(file_annals_v1_projections, 3);
 
 /**
  * @generated from message annals.v1.Value
@@ -148,7 +274,7 @@ export type Value = Message<"annals.v1.Value"> & {
  * Use `create(ValueSchema)` to create a new message.
  */
 export const ValueSchema: GenMessage<Value> = /*@__PURE__*/
-  messageDesc(file_annals_v1_projections, 2);
+  messageDesc(file_annals_v1_projections, 4);
 
 /**
  * @generated from message annals.v1.SelectRequest
@@ -215,7 +341,7 @@ export type SelectRequest = Message<"annals.v1.SelectRequest"> & {
  * Use `create(SelectRequestSchema)` to create a new message.
  */
 export const SelectRequestSchema: GenMessage<SelectRequest> = /*@__PURE__*/
-  messageDesc(file_annals_v1_projections, 3);
+  messageDesc(file_annals_v1_projections, 5);
 
 /**
  * @generated from message annals.v1.Condition
@@ -242,7 +368,7 @@ export type Condition = Message<"annals.v1.Condition"> & {
  * Use `create(ConditionSchema)` to create a new message.
  */
 export const ConditionSchema: GenMessage<Condition> = /*@__PURE__*/
-  messageDesc(file_annals_v1_projections, 4);
+  messageDesc(file_annals_v1_projections, 6);
 
 /**
  * @generated from enum annals.v1.Condition.Operator
@@ -308,7 +434,7 @@ export enum Condition_Operator {
  * Describes the enum annals.v1.Condition.Operator.
  */
 export const Condition_OperatorSchema: GenEnum<Condition_Operator> = /*@__PURE__*/
-  enumDesc(file_annals_v1_projections, 4, 0);
+  enumDesc(file_annals_v1_projections, 6, 0);
 
 /**
  * @generated from message annals.v1.Order
@@ -330,7 +456,7 @@ export type Order = Message<"annals.v1.Order"> & {
  * Use `create(OrderSchema)` to create a new message.
  */
 export const OrderSchema: GenMessage<Order> = /*@__PURE__*/
-  messageDesc(file_annals_v1_projections, 5);
+  messageDesc(file_annals_v1_projections, 7);
 
 /**
  * @generated from message annals.v1.SelectReply
@@ -417,7 +543,7 @@ export type SelectReply = Message<"annals.v1.SelectReply"> & {
  * Use `create(SelectReplySchema)` to create a new message.
  */
 export const SelectReplySchema: GenMessage<SelectReply> = /*@__PURE__*/
-  messageDesc(file_annals_v1_projections, 6);
+  messageDesc(file_annals_v1_projections, 8);
 
 /**
  * @generated from message annals.v1.Row
@@ -449,7 +575,86 @@ export type Row = Message<"annals.v1.Row"> & {
  * Use `create(RowSchema)` to create a new message.
  */
 export const RowSchema: GenMessage<Row> = /*@__PURE__*/
-  messageDesc(file_annals_v1_projections, 7);
+  messageDesc(file_annals_v1_projections, 9);
+
+/**
+ * @generated from message annals.v1.WaitRequest
+ */
+export type WaitRequest = Message<"annals.v1.WaitRequest"> & {
+  /**
+   * @generated from field: repeated string names = 1;
+   */
+  names: string[];
+
+  /**
+   * @generated from field: uint64 position = 2;
+   */
+  position: bigint;
+};
+
+/**
+ * Describes the message annals.v1.WaitRequest.
+ * Use `create(WaitRequestSchema)` to create a new message.
+ */
+export const WaitRequestSchema: GenMessage<WaitRequest> = /*@__PURE__*/
+  messageDesc(file_annals_v1_projections, 10);
+
+/**
+ * @generated from message annals.v1.WaitReply
+ */
+export type WaitReply = Message<"annals.v1.WaitReply"> & {
+};
+
+/**
+ * Describes the message annals.v1.WaitReply.
+ * Use `create(WaitReplySchema)` to create a new message.
+ */
+export const WaitReplySchema: GenMessage<WaitReply> = /*@__PURE__*/
+  messageDesc(file_annals_v1_projections, 11);
+
+/**
+ * @generated from message annals.v1.RebuildRequest
+ */
+export type RebuildRequest = Message<"annals.v1.RebuildRequest"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * @generated from field: optional string script = 2;
+   */
+  script?: string | undefined;
+
+  /**
+   * @generated from field: uint32 events_per_second = 3;
+   */
+  eventsPerSecond: number;
+};
+
+/**
+ * Describes the message annals.v1.RebuildRequest.
+ * Use `create(RebuildRequestSchema)` to create a new message.
+ */
+export const RebuildRequestSchema: GenMessage<RebuildRequest> = /*@__PURE__*/
+  messageDesc(file_annals_v1_projections, 12);
+
+/**
+ * @generated from message annals.v1.RebuildReply
+ */
+export type RebuildReply = Message<"annals.v1.RebuildReply"> & {
+  /**
+   * @generated from field: uint32 generation = 1;
+   */
+  generation: number;
+};
+
+/**
+ * Describes the message annals.v1.RebuildReply.
+ * Use `create(RebuildReplySchema)` to create a new message.
+ */
+export const RebuildReplySchema: GenMessage<RebuildReply> = /*@__PURE__*/
+  messageDesc(file_annals_v1_projections, 13);
 
 /**
  * @generated from message annals.v1.VersionsReply
@@ -466,7 +671,7 @@ export type VersionsReply = Message<"annals.v1.VersionsReply"> & {
  * Use `create(VersionsReplySchema)` to create a new message.
  */
 export const VersionsReplySchema: GenMessage<VersionsReply> = /*@__PURE__*/
-  messageDesc(file_annals_v1_projections, 8);
+  messageDesc(file_annals_v1_projections, 14);
 
 /**
  * @generated from message annals.v1.VersionsReply.Version
@@ -503,12 +708,20 @@ export type VersionsReply_Version = Message<"annals.v1.VersionsReply.Version"> &
  * Use `create(VersionsReply_VersionSchema)` to create a new message.
  */
 export const VersionsReply_VersionSchema: GenMessage<VersionsReply_Version> = /*@__PURE__*/
-  messageDesc(file_annals_v1_projections, 8, 0);
+  messageDesc(file_annals_v1_projections, 14, 0);
 
 /**
  * @generated from service annals.v1.Projections
  */
 export const Projections: GenService<{
+  /**
+   * @generated from rpc annals.v1.Projections.Describe
+   */
+  describe: {
+    methodKind: "unary";
+    input: typeof ProjectionRequestSchema;
+    output: typeof DescribeReplySchema;
+  },
   /**
    * @generated from rpc annals.v1.Projections.Select
    */
@@ -516,6 +729,22 @@ export const Projections: GenService<{
     methodKind: "server_streaming";
     input: typeof SelectRequestSchema;
     output: typeof SelectReplySchema;
+  },
+  /**
+   * @generated from rpc annals.v1.Projections.Wait
+   */
+  wait: {
+    methodKind: "unary";
+    input: typeof WaitRequestSchema;
+    output: typeof WaitReplySchema;
+  },
+  /**
+   * @generated from rpc annals.v1.Projections.Rebuild
+   */
+  rebuild: {
+    methodKind: "unary";
+    input: typeof RebuildRequestSchema;
+    output: typeof RebuildReplySchema;
   },
   /**
    * @generated from rpc annals.v1.Projections.Versions
