@@ -31,5 +31,5 @@ test("a denial names the account, the operation and its subject", async () => {
 
 test("an account that may not create a projection learns what it needs", async () => {
   const message = /the projection totals.*"guest".*\$deployers/;
-  await assert.rejects(guest.ensureProjection("totals", "fromAll().when({})"), { code: "ANN-2005", message });
+  await assert.rejects(guest.deployProjection("totals", "fromAll().when({})"), { code: "ANN-2005", message });
 });

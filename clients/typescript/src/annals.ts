@@ -4,10 +4,11 @@ import { KurrentDBClient } from "@kurrent/kurrentdb-client";
 
 import { Connection } from "./connection.js";
 import type { Decider, DomainEvent, QueryDecider } from "./decider.js";
+import { deployProjection } from "./deployment.js";
 import { type EraseOptions, type Erasure, confirm, erase, erasure } from "./erasures.js";
 import { append, fold } from "./events.js";
 import type { Appended, AppendOptions, NewEvent, Query, ReadOptions, ReadSummary, RecordedEvent } from "./events.js";
-import { type CountOptions, type Selected, type SelectOptions, ensureProjection, select } from "./projections.js";
+import { type CountOptions, type Selected, type SelectOptions, select } from "./projections.js";
 import { QueryRepository } from "./query-repository.js";
 import { Repository } from "./repository.js";
 
@@ -18,7 +19,7 @@ export interface AnnalsOptions {
    * default is 30,000, which is longer than an election or a restart.
    */
   timeoutMs?: number | undefined;
-  /** Receives problems that fail no command, such as an unusable snapshot. The default is `process.emitWarning`. */
+  /** Receives problems that fail no call, such as the error of a handler. The default is `process.emitWarning`. */
   onWarning?: ((warning: Error) => void) | undefined;
 }
 
@@ -33,7 +34,7 @@ export class Annals {
 
   /** Shares the channel, the TLS settings and the credentials of an official client. */
   constructor(
-    /** The official client, for subscriptions, consumer groups and stream metadata. */
+    /** The official client, for subscriptions, the management of groups, and stream metadata. */
     readonly official: KurrentDBClient,
     { timeoutMs = 30_000, onWarning = (warning) => process.emitWarning(warning) }: AnnalsOptions = {},
   ) {
@@ -90,12 +91,12 @@ export class Annals {
   }
 
   /**
-   * Creates a continuous projection, unless it already exists.
+   * Creates a continuous projection, or rebuilds it if it has another script, and waits for that rebuild.
    *
-   * @throws {@link AnnalsError} if it exists with another script.
+   * @throws {@link AnnalsError} if the new script fails or would miss removed events. The old one then keeps running.
    */
-  ensureProjection(name: string, script: string): Promise<void> {
-    return ensureProjection(this.#connection, name, script);
+  deployProjection(name: string, script: string): Promise<void> {
+    return deployProjection(this.#connection, name, script);
   }
 
   /** Filters and sorts the states of a projection by its columns, once it has caught up. `State` is not checked. */

@@ -1,11 +1,8 @@
-// Creates projections, and selects their states by columns.
-
-import { status } from "@grpc/grpc-js";
+// Selects the states of projections by their columns.
 
 import type { Connection, Freshness } from "./connection.js";
 import { AnnalsError, IncompleteHistoryError } from "./errors.js";
 import { Condition_Operator as Operator, Projections } from "./generated/annals/v1/projections_pb.js";
-import { Projections as OfficialProjections } from "./generated/event_store/client/projections_pb.js";
 import { decodeJson } from "./json.js";
 
 /** A value to compare a column with. The server rejects it if it does not fit the type of the column. */
@@ -99,52 +96,6 @@ export async function select<State>(
     incomplete,
   };
   return { selected, count: Number(last.count) };
-}
-
-/** Creates a continuous projection, unless it exists with this script. */
-export async function ensureProjection(connection: Connection, name: string, script: string): Promise<void> {
-  try {
-    await createIfMissing(connection, name, script);
-  } catch (error) {
-    if (!(error instanceof AnnalsError) || error.status !== status.PERMISSION_DENIED) throw error;
-    // The server denies the read whether or not the projection exists, so name the remedy for both cases.
-    throw new AnnalsError(
-      `cannot find or create the projection ${name}: ${error.message}. ` +
-        `To create it, the account needs the group $deployers, or $manage in a rule for $projections-${name}. ` +
-        `If another account owns it, an administrator can run: annals projection grant ${name} ACCOUNT`,
-      { code: error.code, status: error.status, cause: error.cause },
-    );
-  }
-}
-
-async function createIfMissing(connection: Connection, name: string, script: string): Promise<void> {
-  // Look first, because an account that may read a projection need not be allowed to create it.
-  if (await hasProjection(connection, name, script)) return;
-  try {
-    const mode = { case: "continuous" as const, value: { name } };
-    await connection.unary("write", OfficialProjections.method.create, { options: { query: script, mode } });
-  } catch (error) {
-    // Another instance of the application, or an earlier attempt, may have created it.
-    if (!(await hasProjection(connection, name, script))) throw error;
-  }
-}
-
-async function hasProjection(connection: Connection, name: string, script: string): Promise<boolean> {
-  let versions;
-  try {
-    ({ versions } = await connection.unary("read", Projections.method.versions, { name }));
-  } catch (error) {
-    if (error instanceof AnnalsError && error.status === status.NOT_FOUND) return false;
-    throw error;
-  }
-  const current = versions.find((version) => version.current);
-  if (current?.script.trim() !== script.trim()) {
-    throw new AnnalsError(
-      `the projection ${name} exists with another script; ` +
-        `use a new name, or replace it with: annals projection rebuild ${name} --file SCRIPT`,
-    );
-  }
-  return true;
 }
 
 function conditionOf([column, operator, ...operands]: Filter) {

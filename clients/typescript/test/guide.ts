@@ -110,7 +110,7 @@ async function followTheGuide(annals: Annals) {
 
   assert.equal((await withSnapshots.load("ada")).state, 30);
 
-  await annals.ensureProjection(
+  await annals.deployProjection(
     "balances",
     `options({ columns: { balance: "bigint" }, indexes: [["balance"]] });
     fromCategory("account").foreachStream().when({
@@ -209,7 +209,7 @@ async function actOnADeadline(annals: Annals) {
     },
   };
 
-  await annals.ensureProjection(
+  await annals.deployProjection(
     "deadlines",
     `options({ columns: { until: "timestamptz" }, indexes: [["until"]] });
     fromCategory("hold").foreachStream().when({

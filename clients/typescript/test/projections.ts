@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { AnnalsError, type Filter, IncompleteHistoryError } from "../src/index.js";
+import { type Filter, IncompleteHistoryError } from "../src/index.js";
 import { connect, unique } from "./support.js";
 
 const annals = connect();
@@ -18,7 +18,7 @@ function set(category: string, id: string, state: unknown) {
 
 test("a select filters, sorts and pages, and sees earlier writes", async () => {
   const name = unique();
-  await annals.ensureProjection(name, scriptFor(name));
+  await annals.deployProjection(name, scriptFor(name));
   await set(name, "a", { name: "Ada", total: 10, paid: true, due: "2026-01-01T00:00:00Z" });
   await set(name, "b", { name: "Bob", total: 30, paid: false, due: "2026-03-01T00:00:00Z" });
   await set(name, "c", { name: "Adam", total: 20 });
@@ -51,11 +51,21 @@ test("a select filters, sorts and pages, and sees earlier writes", async () => {
   await assert.rejects(annals.select(name, { where: [["name", "=", undefined as never]] }), TypeError);
 });
 
-test("instances can create a projection at the same time, but not with different scripts", async () => {
+test("instances can deploy a script at the same time, and a failing one is not deployed", async () => {
   const name = unique();
-  await Promise.all([1, 2, 3].map(() => annals.ensureProjection(name, scriptFor(name))));
-  await assert.rejects(annals.ensureProjection(name, scriptFor("other")), AnnalsError);
-  await assert.rejects(annals.ensureProjection(unique(), "not a script("), { code: "ANN-2013" });
+  const other = unique();
+  await set(name, "a", { total: 1 });
+  await set(other, "a", { total: 2 });
+  const partitions = async () => (await annals.select(name)).rows.map((row) => row.partition);
+
+  for (const category of [name, other]) {
+    await Promise.all([1, 2, 3].map(() => annals.deployProjection(name, scriptFor(category))));
+    assert.deepEqual(await partitions(), [`${category}-a`]);
+  }
+  await set(name, "b", null);
+  await assert.rejects(annals.deployProjection(name, scriptFor(name)), /the old one keeps running/);
+  assert.deepEqual(await partitions(), [`${other}-a`]);
+  await assert.rejects(annals.deployProjection(unique(), "not a script("), { code: "ANN-2013" });
 });
 
 test("a projection that has missed events is selected only on request", async () => {
@@ -63,7 +73,7 @@ test("a projection that has missed events is selected only on request", async ()
   await set(name, "a", { total: 1 });
   await set(name, "a", { total: 2 });
   await annals.official.setStreamMetadata(`${name}-a`, { truncateBefore: 1 });
-  await annals.ensureProjection(name, scriptFor(name));
+  await annals.deployProjection(name, scriptFor(name));
 
   await assert.rejects(annals.select(name), IncompleteHistoryError);
   await assert.rejects(annals.count(name), IncompleteHistoryError);
@@ -72,7 +82,7 @@ test("a projection that has missed events is selected only on request", async ()
 
 test("a failed projection is not selected as if it were current", async () => {
   const name = unique();
-  await annals.ensureProjection(name, scriptFor(name));
+  await annals.deployProjection(name, scriptFor(name));
   const before = await set(name, "a", { total: 1 });
   const failing = await set(name, "b", null);
 

@@ -2,7 +2,6 @@
 
 import type { Annals } from "annals-client";
 
-/** Use a new name when you change the script. */
 const NAME = "open-tasks";
 
 const SCRIPT = `
@@ -12,7 +11,7 @@ fromCategory("task").foreachStream().when({
 });`;
 
 export function createOpenTasks(annals: Annals): Promise<void> {
-  return annals.ensureProjection(NAME, SCRIPT);
+  return annals.deployProjection(NAME, SCRIPT);
 }
 
 /** Returns the titles of open tasks, by id. The result includes every command that has completed. */

@@ -10,7 +10,7 @@ from uuid import UUID
 import grpc
 from kurrentdbclient import AsyncKurrentDBClient, NewRecord, StreamState
 
-from . import _commands, _log, _select
+from . import _commands, _deploy, _log, _select
 from ._calls import Attempts, Call, Nodes, Operation, Reply, Sleep, discovery, text_headers
 from ._queues import Queues, TakeTurn, Ticket
 from .client import default_url
@@ -47,7 +47,7 @@ class AsyncAnnals:
         if not isinstance(connection, AsyncKurrentDBClient):
             connection = AsyncKurrentDBClient(default_url() if connection is None else connection)
         self.official = connection
-        """The official client, for subscriptions, consumer groups and the management of projections."""
+        """The official client, for subscriptions and the management of groups and projections."""
         self._nodes = Nodes(connection, credentials)
         self._timeout = timeout
         self._queues = Queues()
@@ -128,6 +128,10 @@ class AsyncAnnals:
     ) -> Appended:
         """See `Annals.append`."""
         return await self._run(_log.append(records, checks=checks, condition=condition))
+
+    async def deploy_projection(self, name: str, script: str) -> None:
+        """See `Annals.deploy_projection`."""
+        await self._run(_deploy.deploy_projection(name, script))
 
     async def select(
         self,

@@ -12,7 +12,7 @@ from uuid import UUID
 import grpc
 from kurrentdbclient import KurrentDBClient, NewRecord, StreamState
 
-from . import _commands, _log, _select
+from . import _commands, _deploy, _log, _select
 from ._calls import Attempts, Call, Nodes, Operation, Reply, Sleep, discovery, text_headers
 from ._queues import Queues, TakeTurn, Ticket
 from .deciders import Decider, Done, Loaded, QueryDecider
@@ -59,7 +59,7 @@ class Annals:
             with discovery():
                 connection = KurrentDBClient(default_url() if connection is None else connection)
         self.official = connection
-        """The official client, for subscriptions, consumer groups and the management of projections."""
+        """The official client, for subscriptions and the management of groups and projections."""
         self._nodes = Nodes(connection, credentials)
         self._timeout = timeout
         self._queues = Queues()
@@ -162,6 +162,14 @@ class Annals:
         holds.
         """
         return self._run(_log.append(records, checks=checks, condition=condition))
+
+    def deploy_projection(self, name: str, script: str) -> None:
+        """Creates a continuous projection, or rebuilds it if it has another script, and waits for that rebuild.
+
+        Raises `AnnalsError` if the new script fails, and `IncompleteHistoryError` if it would miss removed events.
+        The old script then keeps running.
+        """
+        self._run(_deploy.deploy_projection(name, script))
 
     def select(
         self,

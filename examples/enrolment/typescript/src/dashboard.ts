@@ -11,7 +11,7 @@ fromCategory("course").foreachStream().when({
 });`;
 
 export function createDashboard(annals: Annals): Promise<void> {
-  return annals.ensureProjection("courses", SCRIPT);
+  return annals.deployProjection("courses", SCRIPT);
 }
 
 /** Returns the courses that have enough free seats, the emptiest first. */

@@ -1,14 +1,13 @@
 """The HTTP routes."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Annotated
 
 from annals_client import AsyncAnnals, BusyError, UnavailableError
 from fastapi import Body, FastAPI, Header, Request, Response
 from fastapi.responses import JSONResponse
-from kurrentdbclient.exceptions import AlreadyExistsError
 
 from .task import Add, Command, Complete, Rejected, task
 
@@ -19,8 +18,7 @@ PROJECTION = "tasks"
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with AsyncAnnals() as annals:
         script = Path(__file__).with_name("open_tasks.js").read_text()
-        with suppress(AlreadyExistsError):
-            await annals.official.create_projection(name=PROJECTION, query=script, timeout=30)
+        await annals.deploy_projection(PROJECTION, script)
         app.state.annals = annals
         yield
 

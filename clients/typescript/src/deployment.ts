@@ -1,0 +1,113 @@
+// Deploys a projection: creates it, or rebuilds it with a changed script.
+
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { status } from "@grpc/grpc-js";
+
+import type { Connection } from "./connection.js";
+import { AnnalsError, UnavailableError } from "./errors.js";
+import { type DescribeReply_Rebuilding as Rebuilding, Projections } from "./generated/annals/v1/projections_pb.js";
+import { Projections as OfficialProjections } from "./generated/event_store/client/projections_pb.js";
+
+const POLL_INTERVAL_MS = 100;
+const STALL_MS_MAX = 60_000;
+
+/** Returns once the projection exists and its states are those of this script. */
+export async function deployProjection(connection: Connection, name: string, script: string): Promise<void> {
+  try {
+    await createIfMissing(connection, name, script);
+    await rebuildIfChanged(connection, name, script);
+  } catch (error) {
+    if (!(error instanceof AnnalsError) || error.status !== status.PERMISSION_DENIED) throw error;
+    // The server denies the read whether or not the projection exists, so name the remedy for both cases.
+    throw new AnnalsError(
+      `cannot deploy the projection ${name}: ${error.message}. ` +
+        `To create or change it, the account needs $r on its source, and the group $deployers or $manage in a ` +
+        `rule for $projections-${name}. ` +
+        `If another account owns it, an administrator can run: annals projection grant ${name} ACCOUNT`,
+      { code: error.code, status: error.status, cause: error.cause },
+    );
+  }
+}
+
+async function createIfMissing(connection: Connection, name: string, script: string): Promise<void> {
+  // Look first, because an account that may read a projection need not be allowed to create it.
+  if (await exists(connection, name)) return;
+  try {
+    const mode = { case: "continuous" as const, value: { name } };
+    await connection.unary("write", OfficialProjections.method.create, { options: { query: script, mode } });
+  } catch (error) {
+    // Another instance of the application, or an earlier attempt, may have created it.
+    if (!(await exists(connection, name))) throw error;
+  }
+  await checkStart(connection, name);
+}
+
+/** Throws if a new projection fails on the stored events. It does not wait for the end of a long history. */
+async function checkStart(connection: Connection, name: string): Promise<void> {
+  const { tail } = await connection.unary("read", Projections.method.describe, { name });
+  try {
+    await connection.unary("read", Projections.method.wait, { names: [name], position: tail });
+  } catch (error) {
+    const hasTimedOut = error instanceof AnnalsError && error.status === status.DEADLINE_EXCEEDED;
+    if (!hasTimedOut && !(error instanceof UnavailableError)) throw error;
+  }
+}
+
+async function exists(connection: Connection, name: string): Promise<boolean> {
+  try {
+    await connection.unary("read", Projections.method.describe, { name });
+    return true;
+  } catch (error) {
+    if (error instanceof AnnalsError && error.status === status.NOT_FOUND) return false;
+    throw error;
+  }
+}
+
+async function rebuildIfChanged(connection: Connection, name: string, script: string): Promise<void> {
+  // Set once this call has requested a rebuild: the error if none with this script is running afterwards.
+  let failure: unknown;
+  let position: bigint | undefined;
+  let advancedAt = performance.now();
+  for (;;) {
+    // The versions are read after the rebuild, so they show one that has switched in between.
+    const { rebuild } = await connection.unary("read", Projections.method.describe, { name });
+    const { versions } = await connection.unary("read", Projections.method.versions, { name });
+    const isCurrent = versions.some((version) => version.current && version.script.trim() === script.trim());
+    const isLatest = versions[0]?.script.trim() === script.trim();
+    if (isCurrent && (isLatest || rebuild === undefined)) return;
+
+    // Start a rebuild, unless another process already runs one with this script.
+    if (rebuild === undefined || !isLatest) {
+      if (failure !== undefined) throw failure;
+      try {
+        await connection.unary("write", Projections.method.rebuild, { name, script });
+        failure = new AnnalsError(`the rebuild of the projection ${name} was cancelled or replaced`);
+      } catch (error) {
+        // Another process may have started the same rebuild at the same time.
+        failure = error;
+      }
+      continue;
+    }
+
+    checkRebuild(name, rebuild);
+    if (rebuild.position !== position) {
+      position = rebuild.position;
+      advancedAt = performance.now();
+    }
+    if (performance.now() - advancedAt > STALL_MS_MAX) {
+      throw new UnavailableError(`the rebuild of ${name} makes no progress; see: annals projection show ${name}`);
+    }
+    await sleep(POLL_INTERVAL_MS);
+  }
+}
+
+function checkRebuild(name: string, { fault, needsConfirmation }: Rebuilding): void {
+  if (fault) throw new AnnalsError(`the new script of ${name} has failed, and the old one keeps running: ${fault}`);
+  if (needsConfirmation) {
+    throw new AnnalsError(
+      `the new states of ${name} lack events that were removed, so the old script keeps running; ` +
+        `to accept that, run: annals projection rebuild ${name} --confirm`,
+    );
+  }
+}
