@@ -8,6 +8,7 @@ import { deployProjection } from "./deployment.js";
 import { type EraseOptions, type Erasure, confirm, erase, erasure } from "./erasures.js";
 import { append, fold } from "./events.js";
 import type { Appended, AppendOptions, NewEvent, Query, ReadOptions, ReadSummary, RecordedEvent } from "./events.js";
+import { type ConsumeOptions, Consumer, type Handler } from "./handlers.js";
 import { type CountOptions, type Selected, type SelectOptions, select } from "./projections.js";
 import { QueryRepository } from "./query-repository.js";
 import { Repository } from "./repository.js";
@@ -88,6 +89,17 @@ export class Annals {
    */
   append(events: readonly NewEvent[], options: AppendOptions = {}): Promise<Appended> {
     return append(this.#connection, events, options);
+  }
+
+  /**
+   * Runs a handler until `stop` is aborted. It creates the handler's consumer group if that is missing, which needs
+   * `$manage` on the source. A new group starts with the first event. Once it runs, it waits for an unavailable
+   * cluster without a limit.
+   *
+   * @throws {@link AnnalsError} if the account may not consume any more, or if the group was deleted.
+   */
+  async consume<Event extends DomainEvent>(handler: Handler<Event>, { stop }: ConsumeOptions = {}): Promise<void> {
+    await new Consumer(this.#connection, handler, this.#warn).run(stop ?? new AbortController().signal);
   }
 
   /**

@@ -28,6 +28,16 @@ export interface Freshness {
 
 type Method<Input extends DescMessage, Output extends DescMessage> = DescMethod & { input: Input; output: Output };
 
+/** An established call with messages in both directions. */
+export interface Duplex<Input extends DescMessage, Output extends DescMessage> {
+  send(request: MessageInitShape<Input>): void;
+  /** Returns the next reply, or undefined once the call has ended for any reason. */
+  next(): Promise<MessageShape<Output> | undefined>;
+  /** Returns the error with which the call has ended. */
+  failure(): ServiceError | undefined;
+  cancel(): void;
+}
+
 /** The error codes that this module acts on. See docs/errors. */
 const UNAVAILABLE = "ANN-2001";
 const WRONG_REVISION = "ANN-2002";
@@ -45,6 +55,8 @@ const TRANSPORT_FAILURES = [
   status.INTERNAL,
   status.UNKNOWN,
 ];
+
+const CONFIRMATION_TIMEOUT_MS = 10_000;
 
 const BACKOFF_MS_MIN = 5;
 const BACKOFF_MS_MAX = 500;
@@ -80,11 +92,13 @@ export class Connection {
     kind: "read" | "write",
     method: Method<Input, Output>,
     request: MessageInitShape<Input>,
+    extraHeaders: Record<string, string> = {},
   ): Promise<MessageShape<Output>> {
     const bytes = encode(method.input, request);
     const reply = await this.withRetries(kind, (client) => {
       const [headers, options] = this.callArguments(undefined);
       if (kind === "read") headers.set("annals-consistency", "linearizable");
+      for (const [name, value] of Object.entries(extraHeaders)) headers.set(name, value);
       return new Promise<Buffer>((resolve, reject) => {
         client.makeUnaryRequest(pathOf(method), identity, identity, bytes, headers, options, (error, reply) =>
           error ? reject(new CallFailure(error)) : resolve(reply!),
@@ -138,11 +152,68 @@ export class Connection {
     });
   }
 
+  /**
+   * Opens a call without a deadline, and consumes its first reply, which must be a confirmation. It waits for an
+   * unavailable cluster without a limit. Returns undefined if `stop` is aborted first.
+   */
+  async duplex<Input extends DescMessage, Output extends DescMessage>(
+    method: Method<Input, Output>,
+    first: MessageInitShape<Input>,
+    stop: AbortSignal,
+  ): Promise<Duplex<Input, Output> | undefined> {
+    const open = async (client: Client) => {
+      if (stop.aborted) return undefined;
+      const [headers, options] = this.callArguments(Infinity);
+      const call = client.makeBidiStreamRequest(pathOf(method), identity, identity, headers, options);
+      let failure: ServiceError | undefined;
+      call.on("error", (error) => (failure = error as ServiceError));
+      const leaveIfBroken = (error: ServiceError) => this.leaveIfBroken(client, error);
+      const replies = call[Symbol.asyncIterator]();
+      const duplex: Duplex<Input, Output> = {
+        send: (request) => call.write(encode(method.input, request)),
+        async next() {
+          const reply = await replies.next().catch(() => undefined);
+          if (reply !== undefined && !reply.done) return fromBinary(method.output, reply.value);
+          if (failure !== undefined) await leaveIfBroken(failure);
+          return undefined;
+        },
+        failure: () => failure,
+        cancel: () => call.cancel(),
+      };
+
+      // The call has no deadline, so a node that accepts connections and never responds needs a timer.
+      let isSilent = false;
+      const timer = setTimeout(() => {
+        isSilent = true;
+        call.cancel();
+      }, CONFIRMATION_TIMEOUT_MS);
+      stop.addEventListener("abort", duplex.cancel);
+      duplex.send(first);
+      const confirmation = await duplex.next();
+      stop.removeEventListener("abort", duplex.cancel);
+      clearTimeout(timer);
+
+      if (isSilent) {
+        const silence = { code: status.UNAVAILABLE, details: "", metadata: new Metadata() };
+        throw new CallFailure(Object.assign(new Error("the node did not respond"), silence));
+      }
+      if (confirmation === undefined && failure !== undefined && !stop.aborted) throw new CallFailure(failure);
+      return duplex;
+    };
+    try {
+      return await this.withRetries("read", open, () => stop.aborted);
+    } catch (error) {
+      if (stop.aborted) return undefined;
+      throw error;
+    }
+  }
+
+  /** Retries until `givesUp` returns true. By default, that is after the timeout. */
   private async withRetries<Result>(
     kind: "read" | "write",
     send: (client: Client) => Promise<Result>,
+    givesUp = after(this.timeoutMs),
   ): Promise<Result> {
-    const deadline = performance.now() + this.timeoutMs;
     let mayBeApplied = false;
     for (let attempt = 0; ; attempt++) {
       let cause: Error;
@@ -157,9 +228,7 @@ export class Connection {
         } catch (failure) {
           if (!(failure instanceof CallFailure)) throw failure;
           cause = failure.error;
-
-          // This makes the official client choose another node. It fails if a concurrent discovery does.
-          await this.official["handleError"](client, failure.error).catch(() => {});
+          await this.leaveIfBroken(client, failure.error);
 
           const outcome = outcomeOf(failure.error);
           if (outcome === "rejected") throw rejection(failure.error, mayBeApplied);
@@ -167,11 +236,17 @@ export class Connection {
         }
       }
 
-      if (performance.now() >= deadline) {
+      if (givesUp()) {
         throw new UnavailableError(`no result after ${this.timeoutMs} ms: ${cause.message}`, { cause });
       }
       await backOff(attempt);
     }
+  }
+
+  /** Makes the official client choose another node, if an error shows that its current one is of no use. */
+  private async leaveIfBroken(client: Client, error: ServiceError): Promise<void> {
+    // It fails if a concurrent discovery does.
+    await this.official["handleError"](client, error).catch(() => {});
   }
 
   /** Returns a client on the official client's current channel, or the reason why no node was discovered. */
@@ -196,6 +271,12 @@ export class Connection {
     headers.merge(officialHeaders);
     return [headers, options];
   }
+}
+
+/** Returns a function that returns true once this time has passed. */
+function after(ms: number): () => boolean {
+  const deadline = performance.now() + ms;
+  return () => performance.now() >= deadline;
 }
 
 function outcomeOf(error: ServiceError): "rejected" | "try later" | "unknown" {

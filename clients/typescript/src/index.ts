@@ -25,6 +25,7 @@ export type {
   ReadSummary,
   RecordedEvent,
 } from "./events.js";
+export type { ConsumeOptions, Delivery, Handler } from "./handlers.js";
 export type { ColumnValue, CountOptions, Filter, Selected, SelectOptions } from "./projections.js";
 export type { QueryRepository } from "./query-repository.js";
 export type { EntityCommandOptions, EntityDone, Loaded, LoadOptions, Repository } from "./repository.js";

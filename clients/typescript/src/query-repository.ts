@@ -9,6 +9,7 @@
 
 import { randomUUID } from "node:crypto";
 
+import { withCause } from "./causes.js";
 import { Codec } from "./codec.js";
 import { CONFLICT, type CommandOptions, CommandRunner, type Done, type TakeTurn, checkMetadata } from "./commands.js";
 import type { Connection } from "./connection.js";
@@ -74,7 +75,7 @@ export class QueryRepository<State, Command, Event extends DomainEvent> {
 
     // A command without an id gets one too, because the server remembers event ids only for a limited time.
     const tag = COMMAND_TAG_PREFIX + derivedUuid(uuidOf(id), this.decider.name);
-    const execution = { command, query: this.#queryOf(command), tag, metadata };
+    const execution = { command, query: this.#queryOf(command), tag, metadata: withCause(metadata) };
     return this.#runner.run((takeTurn) => this.#attempt(execution, takeTurn));
   }
 

@@ -9,6 +9,7 @@
 
 import { randomUUID } from "node:crypto";
 
+import { withCause } from "./causes.js";
 import { Codec } from "./codec.js";
 import { CONFLICT, type CommandOptions, CommandRunner, type Done, checkMetadata } from "./commands.js";
 import type { Connection, Freshness } from "./connection.js";
@@ -124,9 +125,10 @@ export class Repository<State, Command, Event extends DomainEvent> {
     }
     const stream = this.stream(id);
     const lastId = options.id === undefined ? randomUUID() : derivedUuid(uuidOf(options.id), stream);
+    const metadata = withCause(options.metadata);
     return this.#runner.run(async (takeTurn) => {
       await takeTurn([stream]);
-      return this.#attempt(stream, command, lastId, options);
+      return this.#attempt(stream, command, lastId, { ...options, metadata });
     });
   }
 

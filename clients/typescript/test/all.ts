@@ -3,6 +3,7 @@
 import "./commands.js";
 import "./failures.js";
 import "./guide.js";
+import "./handlers.js";
 import "./history.js";
 import "./json.js";
 import "./projections.js";

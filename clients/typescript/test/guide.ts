@@ -3,14 +3,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Annals, type Decider, type QueryDecider } from "annals-client";
+import { Annals, type Decider, type Handler, type QueryDecider } from "annals-client";
 import { given, startAnnals } from "annals-client/testing";
 import { KurrentDBClient } from "@kurrent/kurrentdb-client";
 
-import { setTimeout as sleep } from "node:timers/promises";
-import { type RecordedEvent, START } from "@kurrent/kurrentdb-client";
-
-type Event = { type: "Deposited"; data: { amount: number } } | { type: "Withdrawn"; data: { amount: number } };
+type Amount = { amount: number; event_version?: 2 };
+type Event = { type: "Deposited"; data: Amount } | { type: "Withdrawn"; data: Amount };
 type Command = { type: "Deposit" | "Withdraw"; amount: number };
 
 class InsufficientFunds extends Error {}
@@ -38,7 +36,8 @@ test("with a server", async (t) => {
   const annals = Annals.connect(server.url);
 
   await followTheGuide(annals);
-  await subscribe(annals);
+  await react(annals);
+  await addAVersion(annals);
   await actOnADeadline(annals);
   await shareAClient(server.url);
 });
@@ -143,52 +142,44 @@ async function followTheGuide(annals: Annals) {
   await seats.execute({ seat: "12A", guest: "90c1" });
 }
 
-async function subscribe(annals: Annals) {
-  type Handler = (event: RecordedEvent, checkpoint: bigint) => Promise<void>;
+async function react(annals: Annals) {
+  const stop = new AbortController(); // A service aborts it on SIGTERM.
+  const accounts = annals.repository(account);
 
-  /** Handles the events of all accounts after a checkpoint, in order, until the signal is aborted. */
-  async function followAccounts(after: bigint | undefined, handle: Handler, signal: AbortSignal) {
-    while (!signal.aborted) {
-      const options = { fromRevision: after ?? START, resolveLinkTos: true } as const;
-      const subscription = annals.official.subscribeToStream("$ce-account", options, { signal });
-      try {
-        for await (const { event, link } of subscription) {
-          if (!event || !link) continue;
-          await handle(event, link.revision);
-          after = link.revision;
-        }
-      } catch (error) {
-        if (!signal.aborted) console.error(`the subscription failed after checkpoint ${after}: ${error}`);
-      }
-      // This fails if the subscription never had a connection.
-      await subscription.unsubscribe().catch(() => {});
-      if (!signal.aborted) await sleep(1000);
-    }
-  }
-
-  // The log has two events of Ada and one of Bob. A fourth is written while the subscription runs.
-  const handled: RecordedEvent[] = [];
-  const checkpoints: bigint[] = [];
-  const first = new AbortController();
-  let hasFailed = false;
-  const failOnce: Handler = async (event, checkpoint) => {
-    if (event.type === "Withdrawn" && !hasFailed) {
-      hasFailed = true;
-      throw new Error("a failure that the test expects");
-    }
-    handled.push(event);
-    checkpoints.push(checkpoint);
-    if (handled.length === 3) await annals.repository(account).execute("eve", { type: "Deposit", amount: 1 });
-    if (event.streamId === "account-eve") first.abort();
+  const bonus: Handler<Extract<Event, { type: "Deposited" }>> = {
+    name: "bonus",
+    source: "$ce-account",
+    events: { Deposited: true },
+    async handle({ data }, { recorded, author, key }) {
+      if (data.amount < 100) return;
+      console.log(`${author} has deposited into ${recorded.stream}`);
+      await accounts.execute("bonuses", { type: "Deposit", amount: 5 }, { id: key });
+      stop.abort(); // This example ends here.
+    },
   };
-  await followAccounts(undefined, failOnce, first.signal);
-  const names = handled.map(({ streamId, revision }) => `${streamId}@${revision}`);
-  assert.deepEqual(names, ["account-ada@0", "account-ada@1", "account-bob@0", "account-eve@0"]);
+  await annals.consume(bonus, { stop: stop.signal });
+  assert.equal((await accounts.load("bonuses")).state, 5);
 
-  // After a restart, it resumes with the event after the stored checkpoint.
-  const second = new AbortController();
-  await followAccounts(checkpoints[2], async (event) => second.abort(event.streamId), second.signal);
-  assert.equal(second.signal.reason, "account-eve");
+  const [paid] = (await annals.read("account-bonuses")).events;
+  assert.equal(paid?.metadata.$causationId, (await annals.read("account-ada")).events[0]?.id);
+}
+
+async function addAVersion(annals: Annals) {
+  await annals.repository(account).execute("eve", { type: "Deposit", amount: 2 });
+
+  const inCents = annals.repository({
+    ...account,
+    upcasts: {
+      Deposited: {
+        to: "Deposited",
+        convert: (body) => ((body.event_version ?? 1) === 1 ? { event_version: 2, amount: body.amount * 100 } : body),
+      },
+    },
+    decide: (_, { amount }: Command): Event[] => [{ type: "Deposited", data: { event_version: 2, amount } }],
+  });
+
+  await inCents.execute("eve", { type: "Deposit", amount: 50 });
+  assert.equal((await inCents.load("eve")).state, 250);
 }
 
 async function actOnADeadline(annals: Annals) {

@@ -1,9 +1,11 @@
 """Tests the package against three nodes with TLS and accounts."""
 
 import asyncio
+import json
 import os
 import subprocess
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
@@ -14,6 +16,7 @@ from annals_client import (
     AsyncAnnals,
     Codec,
     Decider,
+    Handler,
     Query,
     QueryDecider,
     QueryItem,
@@ -121,3 +124,65 @@ def test_each_command_is_executed_once_although_the_leader_is_killed(cluster):
         for source in ("counter-1", QUERY):
             numbers = [RULES["codec"].decode(event).number for event in annals.read(source).events]
             assert numbers == list(range(2 * COMMANDS_PER_WRITER))
+
+
+def test_handlers_of_an_ordinary_account_outlast_an_outage_and_the_leader(tmp_path):
+    permissions = {"$r": ["app"], "$w": ["app"], "$d": [], "$mr": [], "$mw": [], "$manage": ["app"]}
+    rules = [{"startsWith": prefix, "policy": "app"} for prefix in ("counter-", "copy-")]
+    policy = tmp_path / "policies.json"
+    policy.write_text(json.dumps({"streamPolicies": {"app": permissions}, "streamRules": rules}))
+    source = replace(BY_STREAM, snapshots=None)
+    copy = replace(source, name="copy", decide=lambda _count, event: [event])
+    events = 30
+    stop = threading.Event()
+    failures = []
+
+    def copy_to(annals, target):
+        def handle(event, delivery):
+            # The system behind the handler is down until the first retry.
+            if event.number == 0 and delivery.retries == 0:
+                failures.append(target)
+                raise OSError("a failure that the test expects")
+            assert delivery.author == "app"
+            return annals.execute(copy, target, event, command_id=delivery.key)
+
+        return Handler(name=target, source="$ce-counter", codec=source.codec, handle=handle)
+
+    async def consume_async(url):
+        async with AsyncAnnals(url, timeout=120) as annals:
+            async_stop = asyncio.Event()
+            consuming = asyncio.create_task(annals.consume(copy_to(annals, "async"), stop=async_stop))
+            await asyncio.to_thread(stop.wait)
+            async_stop.set()
+            await consuming
+
+    def await_copies(count):
+        deadline = time.monotonic() + launcher.READY_TIMEOUT
+        while any(annals.load(copy, target).state < count for target in ("blocking", "async")):
+            assert time.monotonic() < deadline and not any(consumer.done() for consumer in consumers), consumers
+            time.sleep(launcher.POLL_INTERVAL)
+
+    with launcher.Cluster.create(os.environ["ANNALS_BINARY"], tmp_path / "cluster", policy=policy) as cluster:
+        cluster.start()
+        with Annals(cluster.app_url, timeout=120) as annals, ThreadPoolExecutor(2) as threads:
+            consumers = [
+                threads.submit(annals.consume, copy_to(annals, "blocking"), stop=stop),
+                threads.submit(asyncio.run, consume_async(cluster.app_url)),
+            ]
+            try:
+                for number in range(events):
+                    if number == events // 2:
+                        await_copies(1)
+                        cluster.leader().kill()
+                    annals.execute(source, "1", None)
+                await_copies(events)
+            finally:
+                stop.set()
+            for consumer in consumers:
+                consumer.result()
+
+            # Each event was copied once and in order.
+            assert set(failures) == {"blocking", "async"}
+            for target in ("blocking", "async"):
+                copied = annals.read(copy.stream(target)).events
+                assert [copy.codec.decode(event).number for event in copied] == list(range(events))

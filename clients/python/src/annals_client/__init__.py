@@ -20,6 +20,7 @@ from .errors import (
     UnavailableError,
 )
 from .events import Appended, Condition, History, Query, QueryItem, TaggedRecord, tags_of
+from .handlers import Delivery, Handler
 from .states import Row, Selection, Value, Where
 
 __all__ = [
@@ -33,10 +34,12 @@ __all__ = [
     "Condition",
     "ConflictError",
     "Decider",
+    "Delivery",
     "Done",
     "Erasure",
     "ErasureCopy",
     "ErasureKept",
+    "Handler",
     "History",
     "IncompleteHistoryError",
     "Loaded",

@@ -49,6 +49,8 @@ _DEFAULT_CHANNEL_OPTIONS: dict[str, int | str] = {
     "grpc.keepalive_time_ms": 10_000,
     "grpc.keepalive_timeout_ms": 10_000,
     "grpc.http2.ping_timeout_ms": 10_000,
+    # An idle consumer sends no data, and gRPC would then ping only once a minute.
+    "grpc.http2.max_pings_without_data": 0,
     # By default, gRPC waits up to two minutes before it tries a restarted node again.
     "grpc.initial_reconnect_backoff_ms": 100,
     "grpc.max_reconnect_backoff_ms": 1_000,
@@ -204,9 +206,9 @@ class Attempts:
             position = _number(trailers, "annals-conflict-position")
             raise ConflictError(message, status, code, position, _failed_checks(error)) from error
         else:
+            if status == grpc.StatusCode.PERMISSION_DENIED and trailers.get("stream-name"):
+                message = f'{message} for "{unquote(trailers["stream-name"])}"'
             if "denied-by" in trailers:
-                if "stream-name" in trailers:
-                    message = f'{message} for "{unquote(trailers["stream-name"])}"'
                 message = f"{message}: {unquote(trailers['denied-by'])}"
             failure = RequestError(message, status, code)
             if self._may_be_written:

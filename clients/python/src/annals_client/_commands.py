@@ -23,7 +23,7 @@ from uuid import NAMESPACE_URL, UUID, uuid4, uuid5
 
 from kurrentdbclient import NewRecord, RecordedEvent, StreamState
 
-from . import _log, _rules, _snapshots
+from . import _causes, _log, _rules, _snapshots
 from ._calls import Operation, Sleep, backoff
 from ._queues import TakeTurn
 from ._snapshots import Folded, Place
@@ -225,7 +225,8 @@ def _record(
     if metadata and "$tags" in metadata:
         raise ValueError("the metadata of a command must not have $tags, because its decider sets the tags")
     event_type, body = codec.encode(event)
-    encoded_metadata = json.dumps(dict(metadata), allow_nan=False).encode() if metadata else b""
+    metadata = _causes.with_cause(metadata)
+    encoded_metadata = json.dumps(metadata, allow_nan=False).encode() if metadata else b""
     return TaggedRecord(stream, event_type, body, encoded_metadata, tags=tags)
 
 

@@ -27,15 +27,35 @@ def strings_under(key: str, content: bytes) -> tuple[str, ...]:
 
     The values of other keys do not hide it, however deep or long they are.
     """
-    try:
-        # `int` rejects a number with thousands of digits, and `float` does not.
-        document = json.loads(_without_deep_values(content.decode()), parse_int=float, parse_constant=_reject_constant)
-    except ValueError:
-        return ()
-    values = document.get(key) if isinstance(document, dict) else None
+    values = _value_under(key, content)
     if not isinstance(values, list):
         return ()
     return tuple(value for value in values if isinstance(value, str))
+
+
+def id_under(key: str, content: bytes) -> str | int | None:
+    """Returns the non-empty string or the whole number under a key of a JSON object, as `strings_under` does."""
+    value = _value_under(key, content)
+    if type(value) is int or (isinstance(value, str) and value):
+        return value
+    return None
+
+
+def _value_under(key: str, content: bytes) -> Any:
+    try:
+        text = _without_deep_values(content.decode())
+        document = json.loads(text, parse_int=_parse_int, parse_constant=_reject_constant)
+    except ValueError:
+        return None
+    return document.get(key) if isinstance(document, dict) else None
+
+
+def _parse_int(digits: str) -> int | float:
+    # `int` rejects a number with thousands of digits, and `float` does not.
+    try:
+        return int(digits)
+    except ValueError:
+        return float(digits)
 
 
 def _without_deep_values(text: str) -> str:

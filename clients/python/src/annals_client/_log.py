@@ -5,6 +5,7 @@ from datetime import datetime, timedelta
 from uuid import UUID, uuid4
 
 from kurrentdbclient import NewRecord, RecordedEvent, StreamState
+from kurrentdbclient.protos.v1.persistent_pb2 import ReadResp as GroupResp
 from kurrentdbclient.protos.v1.streams_pb2 import ReadResp
 
 from . import erasures
@@ -50,7 +51,7 @@ def send_read(request: events_pb2.EventsRequest, min_position: int | None) -> Op
 
 
 def history(reply: Reply[ReadResp]) -> History:
-    events = [_recorded(message.event.event) for message in reply.messages if message.HasField("event")]
+    events = [recorded(message.event.event) for message in reply.messages if message.HasField("event")]
     return History(tuple(events), int(reply.headers["annals-as-of"]), reply.position("annals-incomplete"))
 
 
@@ -147,7 +148,7 @@ def _place(point: int | datetime) -> events_pb2.Place:
     return events_pb2.Place(position=point)
 
 
-def _recorded(message: ReadResp.ReadEvent.RecordedEvent) -> RecordedEvent:
+def recorded(message: ReadResp.ReadEvent.RecordedEvent | GroupResp.ReadEvent.RecordedEvent) -> RecordedEvent:
     halves = message.id.structured
     id_bits = (halves.most_significant_bits & _LOW_64_BITS) << 64 | (halves.least_significant_bits & _LOW_64_BITS)
     created_ticks = int(message.metadata["created"])

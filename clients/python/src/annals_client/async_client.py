@@ -10,7 +10,7 @@ from uuid import UUID
 import grpc
 from kurrentdbclient import AsyncKurrentDBClient, NewRecord, StreamState
 
-from . import _commands, _deploy, _log, _select
+from . import _commands, _consumer, _deploy, _groups, _log, _select
 from ._calls import Attempts, Call, Nodes, Operation, Reply, Sleep, discovery, text_headers
 from ._queues import Queues, TakeTurn, Ticket
 from .client import default_url
@@ -18,6 +18,7 @@ from .deciders import Decider, Done, Loaded, QueryDecider
 from .erasures import Erasure
 from .errors import AnnalsError, UnavailableError
 from .events import Appended, Condition, History, Query
+from .handlers import Handler
 from .states import Selection, Where
 
 S = TypeVar("S")
@@ -128,6 +129,18 @@ class AsyncAnnals:
     ) -> Appended:
         """See `Annals.append`."""
         return await self._run(_log.append(records, checks=checks, condition=condition))
+
+    async def consume(self, handler: Handler[E], *, stop: asyncio.Event | None = None) -> None:
+        """See `Annals.consume`. The handler may be async. If this task is cancelled, its event is handled again."""
+        stop = stop or asyncio.Event()
+        await self._run(_groups.prepare(handler))
+        reconnects = _groups.Reconnects(handler, self._nodes)
+        while not stop.is_set():
+            await self._connect()
+            node = self._nodes.current()
+            error = await _consumer.serve_async(self._channel(node), self._nodes, handler, reconnects, stop)
+            if not stop.is_set():
+                await asyncio.sleep(reconnects.delay_after(error, node))
 
     async def deploy_projection(self, name: str, script: str) -> None:
         """See `Annals.deploy_projection`."""

@@ -12,13 +12,14 @@ from uuid import UUID
 import grpc
 from kurrentdbclient import KurrentDBClient, NewRecord, StreamState
 
-from . import _commands, _deploy, _log, _select
+from . import _commands, _consumer, _deploy, _groups, _log, _select
 from ._calls import Attempts, Call, Nodes, Operation, Reply, Sleep, discovery, text_headers
 from ._queues import Queues, TakeTurn, Ticket
 from .deciders import Decider, Done, Loaded, QueryDecider
 from .erasures import Erasure
 from .errors import AnnalsError
 from .events import Appended, Condition, History, Query
+from .handlers import Handler
 from .states import Selection, Where
 
 S = TypeVar("S")
@@ -162,6 +163,23 @@ class Annals:
         holds.
         """
         return self._run(_log.append(records, checks=checks, condition=condition))
+
+    def consume(self, handler: Handler[E], *, stop: threading.Event | None = None) -> None:
+        """Runs a handler until `stop` is set, and then finishes the current event.
+
+        It creates the handler's consumer group if that is missing, which needs `$manage` on the source. A new group
+        starts with the first event. Once it runs, it waits for an unavailable cluster without a limit.
+
+        Raises `RequestError` if the account may not consume any more, or if the group was deleted.
+        """
+        stop = stop or threading.Event()
+        self._run(_groups.prepare(handler))
+        reconnects = _groups.Reconnects(handler, self._nodes)
+        while not stop.is_set():
+            node = self._nodes.current()
+            error = _consumer.serve(self._channel(node), self._nodes, handler, reconnects, stop)
+            if not stop.is_set():
+                stop.wait(reconnects.delay_after(error, node))
 
     def deploy_projection(self, name: str, script: str) -> None:
         """Creates a continuous projection, or rebuilds it if it has another script, and waits for that rebuild.
