@@ -171,8 +171,9 @@ def test_a_changed_script_is_deployed_and_a_failing_one_is_not(annals: Annals, n
         annals.deploy_projection(name, f'fromCategory("{name}").foreachStream().when({{ Booked: (_, e) => {state} }})')
 
     book(annals, f"{name}-1", 5)
-    with pytest.raises(RequestError):
-        deploy("e.data.missing.field")
+    for _ in ("created", "unchanged"):
+        with pytest.raises(RequestError):
+            deploy("e.data.missing.field")
     for factor in (1, 1, 2):
         with ThreadPoolExecutor() as instances:
             list(instances.map(deploy, [f"({{ amount: e.data.amount * {factor} }})"] * 4))

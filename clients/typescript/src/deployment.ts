@@ -17,6 +17,7 @@ export async function deployProjection(connection: Connection, name: string, scr
   try {
     await createIfMissing(connection, name, script);
     await rebuildIfChanged(connection, name, script);
+    await checkRunning(connection, name);
   } catch (error) {
     if (!(error instanceof AnnalsError) || error.status !== status.PERMISSION_DENIED) throw error;
     // The server denies the read whether or not the projection exists, so name the remedy for both cases.
@@ -40,11 +41,10 @@ async function createIfMissing(connection: Connection, name: string, script: str
     // Another instance of the application, or an earlier attempt, may have created it.
     if (!(await exists(connection, name))) throw error;
   }
-  await checkStart(connection, name);
 }
 
-/** Throws if a new projection fails on the stored events. It does not wait for the end of a long history. */
-async function checkStart(connection: Connection, name: string): Promise<void> {
+/** Throws if the projection fails on the stored events, or is paused. It does not wait for the end of a long history. */
+async function checkRunning(connection: Connection, name: string): Promise<void> {
   const { tail } = await connection.unary("read", Projections.method.describe, { name });
   try {
     await connection.unary("read", Projections.method.wait, { names: [name], position: tail });

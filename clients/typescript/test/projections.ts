@@ -88,6 +88,7 @@ test("a failed projection is not selected as if it were current", async () => {
 
   await assert.rejects(annals.select(name), { name: "AnnalsError" });
   await assert.rejects(annals.select(name, { atLeast: failing.position }), { name: "AnnalsError" });
+  await assert.rejects(annals.deployProjection(name, scriptFor(name)), { name: "AnnalsError" });
   const stale = await annals.select(name, { atLeast: before.position });
   assert.deepEqual([stale.rows.length, stale.healthy], [1, false]);
 });

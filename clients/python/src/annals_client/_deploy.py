@@ -20,6 +20,7 @@ def deploy_projection(name: str, script: str) -> Operation[None]:
     try:
         yield from _create_if_missing(name, script)
         yield from _rebuild_if_changed(name, script)
+        yield from _check_running(name)
     except RequestError as error:
         if error.status == grpc.StatusCode.PERMISSION_DENIED:
             needs = f"$r on its source, and the group $deployers or $manage in a rule for $projections-{name}"
@@ -106,11 +107,10 @@ def _create_if_missing(name: str, script: str) -> Operation[None]:
         # Another process, or an earlier attempt, may have created it.
         if not (yield from _exists(name)):
             raise
-    yield from _check_start(name)
 
 
-def _check_start(name: str) -> Operation[None]:
-    """Raises if a new projection fails on the stored events. It does not wait for the end of a long history."""
+def _check_running(name: str) -> Operation[None]:
+    """Raises if a projection fails on the stored events, or is paused. It does not wait for the end of a long history."""
     described = yield from _describe(name)
     try:
         yield from send(Call(f"{_SERVICE}/Wait", pb.WaitRequest(names=[name], position=described.tail), pb.WaitReply))
