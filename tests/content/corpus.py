@@ -18,8 +18,8 @@ NESTED_STRINGS = 320
 # The keys in the metadata of an event to which any part of Annals gives a meaning.
 METADATA_KEYS = """
     $c $causationId $causedBy $computedLink $contentOmitted $correctedGeneration $correctedPartition $correctedThrough
-    $correlationId $deadLetter $deleted $o $origin $p $propertiesError $s $schema.format $schema.id
-    $schema.name $tags $through $throughInSource $v $via
+    $correlationId $deadLetter $deleted $due $ifRevision $o $origin $p $propertiesError $s $schema.format
+    $schema.id $schema.name $tags $through $throughInSource $v $via
 """.split()
 
 # The keys that occur only in responses. An append with one of them is rejected.

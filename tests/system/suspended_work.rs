@@ -108,7 +108,8 @@ fn an_erasure_that_aborts_every_leader_is_suspended_and_can_be_retried() {
     assert!(waited.out.contains("annals work retry"), "{waited:?}");
     run_at(&admin, &format!("work cancel erasure {ERASURE}")).exits(0);
     assert!(run_at(&admin, &status).exits(6).out.contains("cancelled"));
-    let rows = "events snapshots projection-states result-streams emitted-events parked-events";
+    let rows =
+        "events snapshots timers projection-states result-streams emitted-events parked-events";
     run_at(
         &admin,
         &format!("erasure confirm {ERASURE} {rows} --reason r --yes"),

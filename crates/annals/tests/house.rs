@@ -36,7 +36,7 @@ const SERVER_LAYERS: [&[&str]; 5] = [
 ];
 
 /// The crates on which every crate of the server may depend.
-const BELOW_SERVER: [&str; 14] = [
+const BELOW_SERVER: [&str; 15] = [
     "annals-access",
     "annals-background",
     "annals-connectors",
@@ -50,6 +50,7 @@ const BELOW_SERVER: [&str; 14] = [
     "annals-raft",
     "annals-reading",
     "annals-store",
+    "annals-timers",
     "tonic",
 ];
 
@@ -152,6 +153,17 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "annals-core",
                 "annals-log",
                 "annals-projections",
+                "annals-raft",
+                "annals-reading",
+                "annals-store",
+            ]),
+        ),
+        (
+            "annals-timers",
+            BTreeSet::from([
+                "annals-background",
+                "annals-core",
+                "annals-log",
                 "annals-raft",
                 "annals-reading",
                 "annals-store",
@@ -875,6 +887,7 @@ fn documented_row(key: &ReservedKey) -> String {
         Value::Text => "string",
         Value::Number => "number",
         Value::Numbers => "numbers",
+        Value::Time => "time",
         Value::Flag => "`true`",
         Value::Object => "object",
     };

@@ -51,11 +51,13 @@ pub enum Kind {
     Scavenge,
     /// The transfer of the state to a node that is new or far behind.
     NodeCatchUp,
+    /// A backlog of timers that are due.
+    Timers,
 }
 
 impl Kind {
     /// All kinds, in the order of their discriminants.
-    pub const ALL: [Kind; 7] = [
+    pub const ALL: [Kind; 8] = [
         Kind::Read,
         Kind::Group,
         Kind::Projection,
@@ -63,6 +65,7 @@ impl Kind {
         Kind::Backup,
         Kind::Scavenge,
         Kind::NodeCatchUp,
+        Kind::Timers,
     ];
 
     /// Returns the label of the kind in metrics.
@@ -75,6 +78,7 @@ impl Kind {
             Kind::Backup => "backup",
             Kind::Scavenge => "scavenge",
             Kind::NodeCatchUp => "node_catch_up",
+            Kind::Timers => "timers",
         }
     }
 }

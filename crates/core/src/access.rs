@@ -241,10 +241,10 @@ impl Principal {
 
 /// Returns the stream whose `$acl` governs an access, and the permission to look up there. For a
 /// metastream, these are the stream that it describes and the matching metadata permission. For a
-/// snapshot stream, it is the stream that the snapshots cover.
+/// stream of snapshots or of a timer, it is the stream to which they belong.
 pub fn asked(stream: &StreamName, permission: Permission) -> (StreamName, Permission) {
     let (stream, permission) = of_described(stream, permission);
-    (stream.snapshot_of().unwrap_or(stream), permission)
+    (stream.subject().unwrap_or(stream), permission)
 }
 
 /// Maps an access to a metastream to the matching access to the metadata of its stream.

@@ -48,12 +48,12 @@ pub fn may_stay_held(command: &Command, events: &[Placed]) -> bool {
     }
 }
 
-/// True for system streams and their metadata. The metadata and the snapshots of an application's
-/// stream belong to the application.
+/// True for system streams and their metadata. The metadata, the snapshots and the timers of an
+/// application's stream belong to the application.
 fn belongs_to_server(stream: &StreamName) -> bool {
     let described = stream.described();
-    let subject = described.as_ref().unwrap_or(stream);
-    subject.is_system() && subject.snapshot_of().is_none()
+    let stream = described.as_ref().unwrap_or(stream);
+    stream.is_system() && stream.subject().is_none()
 }
 
 #[cfg(test)]
@@ -80,6 +80,7 @@ mod tests {
             "$$order-1",
             "$snapshot-cart@order-1",
             "$$$snapshot-cart@order-1",
+            "$timer-order-1@unpaid",
         ] {
             assert!(!belongs(name), "{name}");
         }

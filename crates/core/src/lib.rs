@@ -33,7 +33,9 @@ mod values;
 pub use cluster::{backup, cluster_version, former_nodes, lease, registers, scavenge};
 pub use commands::{command, housekeeping, import, origin, outcome, proposal, reserve};
 pub use streams::{conventions, filter, head, metadata, query};
-pub use values::{event, expected, limits, moment, position, revision, snapshot, stream_name, tag};
+pub use values::{
+    event, expected, limits, moment, position, revision, snapshot, stream_name, tag, timer,
+};
 
 pub use access::{Acl, Denied, Permission, Principal, Proof};
 pub use annals_system_streams as system_streams;

@@ -9,4 +9,5 @@ pub mod revision;
 pub mod snapshot;
 pub mod stream_name;
 pub mod tag;
+pub mod timer;
 pub(crate) mod wire;

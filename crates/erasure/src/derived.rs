@@ -10,10 +10,11 @@ use std::collections::{HashMap, HashSet};
 
 use annals_core::erasure::{CopyKind, RedactedEvent};
 use annals_core::system_streams::metadata_keys::COMMIT_POSITION;
-use annals_core::{EventId, EventType, Position, Revision, projection, snapshot};
+use annals_core::{EventId, EventType, Position, Revision, projection, snapshot, timer};
 use annals_reading::link_target;
 use annals_store::{Author, Record};
 use serde::Deserialize;
+use uuid::Uuid;
 
 /// The ends of the names of the system streams that hold dead letters.
 const DEAD_LETTER_SUFFIXES: [&str; 2] = ["-parked", "-failed"];
@@ -76,6 +77,8 @@ pub(crate) struct Carried {
 pub(crate) struct Causes {
     positions: HashSet<u64>,
     streams: HashMap<String, ErasedInStream>,
+    /// The ids of the events that the timers among them fire, each with its target streams.
+    fired: HashMap<Uuid, HashSet<String>>,
     /// What this scan and the earlier ones have found.
     pub(crate) carried: Carried,
 }
@@ -149,6 +152,13 @@ impl Causes {
         redacted_at: Option<Position>,
     ) {
         self.positions.insert(event.position);
+        if let Some((target, name)) = timer::split(&event.stream)
+            && let Some(set_id) = EventId::new(event.id)
+        {
+            let fired_id = timer::fired_id(name, set_id).uuid();
+            let targets = self.fired.entry(fired_id).or_default();
+            targets.insert(target.to_owned());
+        }
         let erased = self
             .streams
             .entry(event.stream.clone())
@@ -171,6 +181,10 @@ impl Causes {
         {
             return Some(kind);
         }
+        let targets = self.fired.get(&record.id().uuid());
+        if targets.is_some_and(|targets| targets.contains(record.stream())) {
+            return Some(CopyKind::Timers);
+        }
         let cause = cause_of(record)?;
         if !self.positions.contains(&cause) && !self.carried.links.positions.contains(&cause) {
             return None;
@@ -190,7 +204,8 @@ impl Causes {
 
         // The reason of a dead letter may quote the event.
         let stream = record.stream();
-        if !DEAD_LETTER_SUFFIXES.iter().any(|end| stream.ends_with(end)) {
+        let is_timer = timer::split(stream).is_some();
+        if is_timer || !DEAD_LETTER_SUFFIXES.iter().any(|end| stream.ends_with(end)) {
             return None;
         }
         // If a consumer group delivered a link, the data names the link's target.
@@ -243,6 +258,8 @@ pub(crate) fn kind_of(event: &RedactedEvent) -> CopyKind {
     let is_system = stream.starts_with('$');
     if stream.starts_with(snapshot::PREFIX) {
         CopyKind::Snapshots
+    } else if timer::split(stream).is_some() || timer::is_fired_id(event.id) {
+        CopyKind::Timers
     } else if is_system && DEAD_LETTER_SUFFIXES.iter().any(|end| stream.ends_with(end)) {
         CopyKind::ParkedEvents
     } else if is_emitted(event) {

@@ -241,6 +241,7 @@ fn shows_row(reads: &impl Reads, sight: Sight, row: &CopyStatus, named: Named) -
         CopyKind::EmittedEvents if is_summary => sight.kept,
         CopyKind::Events
         | CopyKind::Snapshots
+        | CopyKind::Timers
         | CopyKind::ProjectionStates
         | CopyKind::ResultStreams
         | CopyKind::EmittedEvents

@@ -3,8 +3,8 @@
 //! Its work queue is `$redactions`: every event that the erasure has redacted, whether the request
 //! named it or the job found it. For each batch from that queue, the job
 //!
-//! 1. has the projections correct their states, after which no runner writes anything further that it
-//!    derived from the batch;
+//! 1. redacts the timers that have its content, and has the projections correct their states, after which no
+//!    runner writes anything further that it derived from the batch;
 //! 2. scans the log for the events that were derived from the batch, and redacts them, which adds them
 //!    to the queue. Emitted events are only listed, unless a party that has `$erase` on their stream has
 //!    allowed redacting them.
@@ -33,6 +33,7 @@ use crate::journal::{self, COMMAND_TIMEOUT, Recorded, work_of};
 use crate::kept::Staying;
 use crate::rows::reaches_later_backups;
 use crate::search::{Purpose, Search, describe_at};
+use crate::timers::{self, WholeStreams};
 use crate::{Erasures, actors, scrub};
 
 const AUTHOR: Author<'static> = Author::Component(Component::Erasure);
@@ -200,11 +201,29 @@ impl Job<'_> {
             batch.sort_by_key(|event| event.position);
             batch.dedup();
 
+            self.redact_timers(&batch).await?;
             let stale_results = self.correct_projections(&batch).await?;
             self.search.start(batch, stale_results).await?;
             self.redact_copies().await?;
         }
         self.findings.note_endless_chain();
+        Ok(())
+    }
+
+    /// Redacts the timers that have content of a batch, which adds them to the queue.
+    async fn redact_timers(&mut self, batch: &[RedactedEvent]) -> Result<(), Failure> {
+        let streams = self.recorded.request.streams.iter();
+        let whole = WholeStreams {
+            names: streams.map(|erased| erased.name.clone()).collect(),
+            erased_at: self.recorded.position,
+        };
+        let batch = batch.to_vec();
+        let copies = self
+            .read(move |store| timers::copies_of(store, &batch, &whole))
+            .await?;
+        for chunk in copies.chunks(EVENTS_MAX) {
+            self.redact(chunk.to_vec()).await?;
+        }
         Ok(())
     }
 

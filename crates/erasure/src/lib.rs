@@ -40,6 +40,7 @@ mod running_backups;
 mod scrub;
 mod search;
 mod shares;
+mod timers;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

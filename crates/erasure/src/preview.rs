@@ -23,6 +23,7 @@ use crate::former_nodes::Departures;
 use crate::kept::{Kept, Staying};
 use crate::rows::listed;
 use crate::search::{Purpose, Search, describe_at};
+use crate::timers::{self, WholeStreams};
 use crate::{Erasures, derived, report, rows};
 
 /// The number of the events of streams whose copies a preview seeks.
@@ -176,6 +177,17 @@ impl Erasures {
             }
             let mut batch = std::mem::take(&mut forecast.queue);
             batch.sort_by_key(|event| event.position);
+
+            // Find the timers that have its content.
+            let streams = request.subject.streams.iter();
+            let whole = WholeStreams {
+                names: streams.map(StreamName::to_string).collect(),
+                erased_at: self.log.store().tail(),
+            };
+            let store = self.log.store().clone();
+            let erased = batch.clone();
+            let copies = blocking(move || timers::copies_of(&store, &erased, &whole)).await?;
+            forecast.add_copies(copies, &holds, &registry)?;
 
             // Find the states that would be corrected, and their stale results.
             let expected = annals_projections::erasure::preview(

@@ -463,6 +463,7 @@ pub(crate) fn pending_rows(request: &Started, activity: &str) -> Vec<CopyStatus>
     let kinds = [
         CopyKind::Events,
         CopyKind::Snapshots,
+        CopyKind::Timers,
         CopyKind::ProjectionStates,
         CopyKind::ResultStreams,
         CopyKind::EmittedEvents,

@@ -156,6 +156,7 @@ pub(crate) fn reaches_later_backups(copy: &CopyStatus) -> bool {
         copy.kind,
         CopyKind::Events
             | CopyKind::Snapshots
+            | CopyKind::Timers
             | CopyKind::ProjectionStates
             | CopyKind::ResultStreams
     );

@@ -37,6 +37,7 @@ mod permissions;
 mod policies;
 mod reserved_keys;
 mod retries;
+mod timers;
 mod wait;
 
 use std::sync::Arc;
@@ -120,6 +121,22 @@ impl Log {
         self.admit_and_commit(author, command, route, wait).await
     }
 
+    /// As [`Log::propose`], in the order of the ticket's pipeline.
+    pub async fn propose_in_order(
+        &self,
+        author: Author<'_>,
+        command: Command,
+        route: Route,
+        limits: impl Into<WaitLimits>,
+        ticket: &Ticket,
+    ) -> Result<Outcome, Failure> {
+        let wait = Wait {
+            limits: limits.into(),
+            ticket: Some(ticket),
+        };
+        self.admit_and_commit(author, command, route, wait).await
+    }
+
     /// Boxes the future, which every crate that polls it would otherwise compile again.
     fn admit_and_commit<'a>(
         &'a self,
@@ -138,6 +155,8 @@ impl Log {
         route: Route,
         wait: Wait<'_>,
     ) -> Result<Outcome, Failure> {
+        timers::prefix_types(&mut command);
+
         // Wait before the checks, so that their results are not stale when the command is proposed.
         if author.caller().is_some() {
             let is_flushing = || {

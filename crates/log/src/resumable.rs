@@ -55,6 +55,8 @@ pub enum WorkKind {
     Projection,
     /// The runner of a consumer group, named `SOURCE::GROUP`, with `%` and `:` in `GROUP` percent-encoded.
     Group,
+    /// The firing of all timers, named `all`.
+    Timers,
 }
 
 /// What a kind of work declares.
@@ -69,11 +71,12 @@ struct Row {
 
 impl WorkKind {
     /// All kinds.
-    pub const ALL: [WorkKind; 4] = [
+    pub const ALL: [WorkKind; 5] = [
         WorkKind::Erasure,
         WorkKind::Scavenge,
         WorkKind::Projection,
         WorkKind::Group,
+        WorkKind::Timers,
     ];
 
     fn row(self) -> Row {
@@ -82,6 +85,7 @@ impl WorkKind {
             WorkKind::Scavenge => ("scavenge", Some(CHECKPOINT_PROBATION), true),
             WorkKind::Projection => ("projection", Some(CHECKPOINT_PROBATION), true),
             WorkKind::Group => ("group", Some(CHECKPOINT_PROBATION), true),
+            WorkKind::Timers => ("timers", Some(CHECKPOINT_PROBATION), true),
         };
         Row {
             name,
@@ -201,7 +205,7 @@ impl Resumable {
     pub fn open(data: &Path, is_paused: bool) -> Resumable {
         if is_paused {
             tracing::warn!(
-                "pause_work is set: the cluster runs no erasures, scavenges, projections or consumer groups"
+                "pause_work is set: the cluster runs no erasures, scavenges, projections, consumer groups or timers"
             );
         }
         Resumable {

@@ -80,7 +80,14 @@ fn may_change_visibility(record: &Record) -> bool {
     // These are written all the time, and no permission depends on them.
     let is_routine = matches!(
         kind_of(record.stream()),
-        Some(StreamKind::Snapshot | StreamKind::Audit | StreamKind::Group | StreamKind::Connector)
+        Some(
+            StreamKind::Snapshot
+                | StreamKind::Timer
+                | StreamKind::TimerProgress
+                | StreamKind::Audit
+                | StreamKind::Group
+                | StreamKind::Connector
+        )
     );
     !is_routine
 }

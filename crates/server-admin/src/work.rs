@@ -98,6 +98,7 @@ fn find(context: &Context, kind: WorkKind, name: &str) -> Result<Option<Work>, F
             let groups = context.groups.defined_work()?;
             groups.into_iter().find(|work| work.name == name)
         }
+        WorkKind::Timers => Some(annals_timers::work()).filter(|work| work.name == name),
     };
     Ok(found)
 }
@@ -114,7 +115,7 @@ pub(crate) async fn cancel(context: &Context, caller: &Caller, work: &Work) -> R
             scavenge::stop(context, caller, Some(id)).await?;
             Ok(())
         }
-        WorkKind::Erasure | WorkKind::Projection | WorkKind::Group => {
+        WorkKind::Erasure | WorkKind::Projection | WorkKind::Group | WorkKind::Timers => {
             context.log.cancel_work(caller, work).await
         }
     }

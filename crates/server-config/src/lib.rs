@@ -484,8 +484,8 @@ options! {
     /// automatically. A start that the cluster has missed by more than an hour is skipped.
     scavenge_schedule: Option<String> = None,
 
-    /// Pause all erasures, scavenges, projections and consumer groups of the cluster. Set it on all
-    /// nodes if such work keeps crashing them. Then cancel that work with `annals work cancel`, and
+    /// Pause all erasures, scavenges, projections, consumer groups and timers of the cluster. Set it on
+    /// all nodes if such work keeps crashing them. Then cancel that work with `annals work cancel`, and
     /// remove the option.
     pause_work: bool = false,
 

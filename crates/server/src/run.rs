@@ -41,6 +41,7 @@ use annals_server_monitoring::telemetry::Telemetry;
 use annals_server_monitoring::telemetry::spans::Tracing;
 use annals_server_transport::tls::{self, LoadError, Tls};
 use annals_server_transport::{http, listener};
+use annals_timers::Timers;
 use axum::Router;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -131,6 +132,7 @@ pub struct Server {
     reloading: Option<JoinHandle<()>>,
     scavenging: JoinHandle<()>,
     erasing: JoinHandle<()>,
+    firing_timers: JoinHandle<()>,
     following_halts: JoinHandle<()>,
     maintaining: JoinHandle<()>,
     telemetry: Telemetry,
@@ -282,6 +284,7 @@ impl Server {
         ));
         let groups = Arc::new(Groups::new(log.clone()));
         let erasures = Arc::new(Erasures::new(log.clone(), projections.clone()));
+        let timers = Arc::new(Timers::new(log.clone()));
         let health = Arc::new(Health::new(access.clone(), log.clone()));
         let overload = Overload::new(Duration::from_millis(config.append_latency_target_ms));
         let common = Arc::new(annals_server_common::context::Context {
@@ -310,6 +313,7 @@ impl Server {
             groups: groups.clone(),
             projections: projections.clone(),
             erasures: erasures.clone(),
+            timers: timers.clone(),
             is_overloaded,
         });
 
@@ -365,6 +369,7 @@ impl Server {
             reloading: tls.map(|tls| spawn(tls.reload(context.stopping.clone()))),
             scavenging: spawn(scavenging.map(|_| ())),
             erasing: spawn(erasures.run()),
+            firing_timers: spawn(timers.run()),
             following_halts: spawn(work::keep(admin.clone())),
             maintaining: spawn(maintenance::keep(admin.clone())),
             telemetry,
@@ -411,6 +416,7 @@ impl Server {
         let _ = tokio::time::timeout_at(deadline, self.auditing).await;
         let _ = tokio::time::timeout_at(deadline, self.scavenging).await;
         let _ = tokio::time::timeout_at(deadline, self.erasing).await;
+        let _ = tokio::time::timeout_at(deadline, self.firing_timers).await;
         let _ = tokio::time::timeout_at(deadline, self.following_halts).await;
         self.context.log.note_orderly_stop();
         let _ = tokio::time::timeout_at(deadline, self.maintaining).await;

@@ -8,3 +8,4 @@ pub(crate) mod keys;
 pub mod record;
 pub(crate) mod reserved_keys;
 pub(crate) mod tags;
+pub(crate) mod timer;

@@ -14,6 +14,7 @@ pub(crate) mod scanning;
 mod settings;
 mod skips;
 pub mod statistics;
+mod timers;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -27,6 +27,7 @@ pub mod group_streams;
 pub mod metadata_keys;
 pub mod names;
 mod retention;
+pub mod timers;
 
 pub use retention::{Retention, is_permanent};
 
@@ -89,6 +90,10 @@ pub enum StreamKind {
     View,
     /// The snapshots of one stream.
     Snapshot,
+    /// One timer of a stream.
+    Timer,
+    /// The progress in firing timers.
+    TimerProgress,
     /// The default permissions, and the permissions by prefix.
     Settings,
     /// The naming conventions.
@@ -194,7 +199,7 @@ mod rows {
     /// An hour longer than any session lasts, because clocks differ.
     const SESSIONS: Retention = UntilEnded(13 * 60 * 60);
 
-    pub(crate) const TABLE: [SystemStream; 39] = [
+    pub(crate) const TABLE: [SystemStream; 42] = [
         row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
@@ -205,6 +210,9 @@ mod rows {
         row(Prefix(AT),                   StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(LOAD),                 StreamKind::View,                 Readers::OfSubject,     Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(SNAPSHOT),             StreamKind::Snapshot,             Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED, CLOSED, Operator),
+        row(Prefix(TIMER),                StreamKind::Timer,                Readers::OfSubject,     Writers::OfSubject, Ordinary,    NOT_AUDITED, CLOSED, Operator),
+        row(Exact(TIMER_CHECKPOINTS),     StreamKind::TimerProgress,        Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, CLOSED, Last(2)),
+        row(Exact(TIMER_IMPORTS),         StreamKind::TimerProgress,        Readers::Admins,        Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Last(2)),
         row(Exact(SETTINGS),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Operator),
         row(Exact(POLICIES),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Operator),
         row(Exact(CONVENTIONS),           StreamKind::Conventions,          Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Permanent),
@@ -346,8 +354,8 @@ pub fn holds_credentials(name: impl AsRef<[u8]>) -> bool {
 }
 
 /// True if no projection reads the stream, whoever owns the projection. That holds for credentials,
-/// permissions, the audit trail, erasures, legal holds, halted work, the state of connectors, and the
-/// metadata of every system stream.
+/// permissions, the audit trail, erasures, legal holds, halted work, the state of connectors, timers, and
+/// the metadata of every system stream.
 pub fn is_hidden_from_projections(name: &str) -> bool {
     if let Some(described) = name.strip_prefix(METADATA) {
         return SystemStream::of(described).is_some();
@@ -362,6 +370,8 @@ pub fn is_hidden_from_projections(name: &str) -> bool {
                     | StreamKind::Holds
                     | StreamKind::Halts
                     | StreamKind::Connector
+                    | StreamKind::Timer
+                    | StreamKind::TimerProgress
             )
     })
 }

@@ -28,6 +28,10 @@ pub const CAUSATION_ID: &str = "$causationId";
 pub const THROUGH: &str = "$through";
 /// The former `$through` of an imported snapshot that does not fit its stream.
 pub const THROUGH_IN_SOURCE: &str = "$throughInSource";
+/// The time at which a timer fires.
+pub const DUE: &str = "$due";
+/// The last revision that the target of a timer must have, or the timer is skipped.
+pub const IF_REVISION: &str = "$ifRevision";
 /// The id of the event that a projection was handling.
 pub const CAUSED_BY: &str = "$causedBy";
 /// The id, epoch and version of the projection that wrote the event.
@@ -96,8 +100,10 @@ pub enum Value {
     /// A list of valid tags, or `null`. Protocol v2 also accepts the list as JSON in a string. The gate
     /// rejects any other value in an application stream, because queries would miss the event.
     Tags,
-    /// A revision. The gate rejects a snapshot without one, because it would never be loaded.
+    /// A revision. The gate rejects any other value in a snapshot or a timer, which would never be used.
     Revision,
+    /// A time in RFC 3339. The gate rejects a timer without one.
+    Time,
     /// A non-empty string or a whole number.
     Id,
     /// A string.
@@ -155,6 +161,8 @@ pub const TABLE: &[ReservedKey] = &[
     row(CAUSATION_ID,         Value::Id,       Writer::Application, OnEmit::Kept,    OnImport::Kept,       ERASED),
     row(THROUGH,              Value::Revision, Writer::Application, OnEmit::Dropped, OnImport::Translated, IN_STUB),
     row(THROUGH_IN_SOURCE,    Value::Number,   Writer::Annals,      OnEmit::Dropped, OnImport::Kept,       ERASED),
+    row(DUE,                  Value::Time,     Writer::Application, OnEmit::Dropped, OnImport::Kept,       ERASED),
+    row(IF_REVISION,          Value::Revision, Writer::Application, OnEmit::Dropped, OnImport::Kept,       ERASED),
     row(CAUSED_BY,            Value::Id,       Writer::Annals,      OnEmit::Dropped, OnImport::Kept,       ERASED),
     row(VERSION,              Value::Text,     Writer::Annals,      OnEmit::Dropped, OnImport::Kept,       ERASED),
     row(COMMIT_POSITION,      Value::Number,   Writer::Annals,      OnEmit::Dropped, OnImport::Kept,       ERASED),

@@ -22,6 +22,12 @@ pub const AT: &str = "$at-";
 pub const LOAD: &str = "$load-";
 /// The prefix of the streams that hold snapshots: `$snapshot-cart@order-1`.
 pub const SNAPSHOT: &str = "$snapshot-";
+/// The prefix of the stream of a timer: `$timer-booking-7@unpaid`.
+pub const TIMER: &str = "$timer-";
+/// The place up to which the leader has fired timers.
+pub const TIMER_CHECKPOINTS: &str = "$timers";
+/// An event at the end of each import with timers. An imported timer fires only after the next such event.
+pub const TIMER_IMPORTS: &str = "$timers-imported";
 
 /// The default permissions.
 pub const SETTINGS: &str = "$settings";

@@ -87,7 +87,9 @@ def test_nobody_writes_a_session_or_ends_the_audit_trail(client):
             denied()
 
 
-@pytest.mark.parametrize("target", ["$user-{}", "$${}", "$snapshot-sum@{}", "$projections-{}-result", "$mine-{}"])
+@pytest.mark.parametrize(
+    "target", ["$user-{}", "$${}", "$snapshot-sum@{}", "$timer-{}@a", "$projections-{}-result", "$mine-{}"]
+)
 def test_an_administrators_projection_writes_no_system_stream_that_an_event_names(p, client, bob, target):
     victim = target.format(fresh())
     p.create(

@@ -401,8 +401,9 @@ impl Policies {
 /// Decides whether a principal may erase a stream, or single events of it.
 ///
 /// Only the rule with the longest prefix counts, also if it does not mention `$erase`. No ACL and no default does,
-/// and only administrators erase events of system streams.
+/// and only administrators erase events of system streams. The events of a timer count as those of its target.
 pub fn erase_verdict(policies: Option<&Policies>, principal: &Principal, stream: &str) -> Verdict {
+    let stream = crate::timer::split(stream).map_or(stream, |(target, _)| target);
     let (is_allowed, source) = if principal.is_admin() {
         (true, Source::Administrator)
     } else if stream.starts_with('$') {

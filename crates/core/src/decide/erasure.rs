@@ -11,6 +11,7 @@ use crate::erasure::{
 };
 use crate::event::{Content, EventType};
 use crate::head::State;
+use crate::timer::{self, Skip};
 use crate::{Outcome, Position, Revision, StreamName};
 
 pub(super) fn decide_change<H: Heads>(heads: &H, change: &Change) -> Result<Decision, H::Error> {
@@ -198,8 +199,12 @@ fn redact<H: Heads>(
             return Ok(rejection);
         }
 
-        // The record is permanent, so it must not repeat a name that a script has computed.
         let (id, event_type) = heads.id_and_type(position)?;
+        if timer::type_to_fire(&event_type).is_some() {
+            skip_if_pending(heads, &facts.stream, facts.revision, place)?;
+        }
+
+        // The record is permanent, so it must not repeat a name that a script has computed.
         let is_named = chosen == Chosen::ByRequest
             || facts.revision.get() < heads.head(&facts.stream)?.erased_before;
         if is_named {
@@ -222,6 +227,21 @@ fn redact<H: Heads>(
     let stream = redactions_stream();
     write(place, &stream, Redacted::TYPE, Content::Json, data)?;
     Ok(None)
+}
+
+/// Ends the timer that this event has set, if it is the last of its stream. The leader may have read the timer
+/// already, and its append expects that revision.
+fn skip_if_pending<H: Heads>(
+    heads: &H,
+    stream: &StreamName,
+    revision: Revision,
+    place: &mut Placing<'_, H>,
+) -> Result<(), H::Error> {
+    if stream.timer_of().is_none() || heads.head(stream)?.state() != State::Live(revision) {
+        return Ok(());
+    }
+    let data = Skip::Erased.to_json();
+    write(place, stream, timer::SKIPPED, Content::Json, data)
 }
 
 fn place_hold<H: Heads>(

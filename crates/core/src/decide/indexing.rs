@@ -1,6 +1,7 @@
 //! Checks the types and tags of new events with [`judge_indexing`].
 //!
-//! The metadata of an event is parsed only if it could have tags.
+//! The metadata of an event is parsed only if it could have tags. A timer is checked for the event that it will
+//! fire, because no permission is checked then.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use super::access::default_permissions;
 use crate::access::indexing::sources;
 use crate::access::policies::Policies;
 use crate::access::{Denied, Permission, Principal, judge_indexing};
-use crate::{Event, StreamName};
+use crate::{Event, StreamName, timer};
 
 /// Returns the denial for the first type or tag of these events that the principal may not use.
 #[inline]
@@ -59,9 +60,7 @@ pub(super) fn denies<'a, H: Heads>(
     };
 
     for (stream, event) in std::iter::once(first).chain(candidates) {
-        if reserves_types
-            && let Some(denied) = lacks(names::EVENT_TYPE, event.event_type().as_str())?
-        {
+        if reserves_types && let Some(denied) = lacks(names::EVENT_TYPE, type_of(stream, event))? {
             return Ok(Some(denied));
         }
         if !may_have_tags(stream, event) {
@@ -81,5 +80,16 @@ pub(super) fn denies<'a, H: Heads>(
 #[inline]
 fn may_have_tags(stream: &StreamName, event: &Event) -> bool {
     let metadata = event.metadata();
-    !metadata.is_empty() && !stream.is_system() && memchr::memchr2(b'$', b'\\', metadata).is_some()
+    !metadata.is_empty()
+        && (!stream.is_system() || stream.timer_of().is_some())
+        && memchr::memchr2(b'$', b'\\', metadata).is_some()
+}
+
+/// Returns the type that an event has, or that of the event which it will fire.
+fn type_of<'a>(stream: &StreamName, event: &'a Event) -> &'a str {
+    let stored_type = event.event_type().as_str();
+    match timer::type_to_fire(stored_type) {
+        Some(fired_type) if stream.timer_of().is_some() => fired_type,
+        Some(_) | None => stored_type,
+    }
 }

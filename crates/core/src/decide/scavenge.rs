@@ -136,7 +136,7 @@ pub(super) fn decide_expire<H: Heads>(
         let event = heads.event(*position)?;
         let may_expire = event.stream.is_system()
             && event.revision != Revision::TOMBSTONE
-            && event.stream.snapshot_of().is_none()
+            && event.stream.subject().is_none()
             && !keeps_data(&event.stream);
         if may_expire && !is_protected(heads, &holds, &event) {
             bytes += event.bytes;

@@ -177,6 +177,8 @@ pub enum CopyKind {
     Events,
     /// Snapshots of their streams.
     Snapshots,
+    /// Timers of their streams, and the events that redacted timers have fired.
+    Timers,
     /// The states of a projection, with their indexes and failed partitions.
     ProjectionStates,
     /// The result streams of projections.
@@ -199,6 +201,7 @@ impl CopyKind {
         match self {
             CopyKind::Events => "events",
             CopyKind::Snapshots => "snapshots",
+            CopyKind::Timers => "timers",
             CopyKind::ProjectionStates => "projection-states",
             CopyKind::ResultStreams => "result-streams",
             CopyKind::EmittedEvents => "emitted-events",

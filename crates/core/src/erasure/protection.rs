@@ -23,7 +23,9 @@ pub fn has_server_state(stream: &str) -> bool {
         return false;
     };
     match kind {
-        StreamKind::Snapshot | StreamKind::Audit | StreamKind::Unlisted => false,
+        StreamKind::Snapshot | StreamKind::Timer | StreamKind::Audit | StreamKind::Unlisted => {
+            false
+        }
         StreamKind::Group | StreamKind::Projection | StreamKind::Connector => {
             !COPY_SUFFIXES.iter().any(|suffix| stream.ends_with(suffix))
         }
@@ -41,6 +43,7 @@ pub fn has_server_state(stream: &str) -> bool {
         | StreamKind::Erasure
         | StreamKind::Holds
         | StreamKind::Halts
+        | StreamKind::TimerProgress
         | StreamKind::ConnectorDefinitions
         | StreamKind::Reserved => true,
     }

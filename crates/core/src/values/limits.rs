@@ -47,6 +47,11 @@ pub const CONDITION_LOOKUPS_MAX: usize = 100_000;
 /// Limit (appends): INVALID_ARGUMENT.
 pub const APPEND_STREAMS_MAX: usize = 1_000;
 
+/// The maximum size of a timer's type, metadata and data together, in bytes. The leader holds a few hundred timers
+/// in memory while it fires them.
+/// Limit (appends): INVALID_ARGUMENT.
+pub const TIMER_BYTES_MAX: usize = 64 * 1024;
+
 /// The size of the idempotency window, in events of the whole log. It detects retries of appends
 /// without an exact expected revision. It is part of the replicated rules, so changing it changes
 /// the format version of the state.

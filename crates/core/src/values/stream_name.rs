@@ -110,6 +110,21 @@ impl StreamName {
         Some(StreamName(self.0.slice_ref(stream)))
     }
 
+    /// The target stream of the timer whose stream this is ([`crate::timer`]), if it is one.
+    pub fn timer_of(&self) -> Option<StreamName> {
+        let (target, _) = crate::timer::split(&self.0)?;
+        Some(StreamName(self.0.slice_ref(target)))
+    }
+
+    /// The application's stream of which this stream holds snapshots or a timer, if it does.
+    #[inline]
+    pub fn subject(&self) -> Option<StreamName> {
+        if !self.is_system() {
+            return None;
+        }
+        self.snapshot_of().or_else(|| self.timer_of())
+    }
+
     /// The stream that holds this stream's metadata.
     pub fn metastream(&self) -> StreamName {
         StreamName(ByteString::from(format!("{META}{}", self.0)))

@@ -233,6 +233,37 @@ fn a_reserved_type_is_denied_in_a_system_stream_too() {
 }
 
 #[test]
+fn a_timer_needs_the_permissions_for_the_event_that_it_will_fire() {
+    for (stream, event_type, metadata, lacking) in [
+        (
+            "$timer-order-1@a",
+            "$timer:T",
+            r#"{"$tags":["order:1"]}"#,
+            None,
+        ),
+        ("$timer-order-1@a", "$timerCancelled", "", None),
+        ("$timer-other@order-1", "$timer:T", "", Some("other")),
+        ("$timer-other@a", "$timerCancelled", "", Some("other")),
+        (
+            "$timer-order-1@a",
+            "$timer:Payment",
+            "",
+            Some("$et-Payment"),
+        ),
+        (
+            "$timer-order-1@a",
+            "$timer:T",
+            r#"{"$tags":["x"]}"#,
+            Some("$tag-x"),
+        ),
+    ] {
+        let append = append_types(stream, &[event_type], metadata);
+        let found = CLOSED.lacks(Permission::Write, append);
+        assert_eq!(found.as_deref(), lacking, "{stream} {event_type}");
+    }
+}
+
+#[test]
 fn a_type_without_an_index_is_allowed_and_does_not_open_the_others_of_its_rule() {
     let too_long = "Pay".repeat(200);
     for unindexed in ["Pay\n", too_long.as_str()] {

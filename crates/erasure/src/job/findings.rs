@@ -8,8 +8,9 @@ use crate::derived;
 use crate::rows::listed;
 
 /// The kinds of copies that consist of events, apart from those that the request names.
-const DERIVED_KINDS: [CopyKind; 4] = [
+const DERIVED_KINDS: [CopyKind; 5] = [
     CopyKind::Snapshots,
+    CopyKind::Timers,
     CopyKind::ResultStreams,
     CopyKind::EmittedEvents,
     CopyKind::ParkedEvents,

@@ -22,6 +22,11 @@ pub enum Author<'a> {
         /// The principal of the owner.
         owner: &'a Arc<Principal>,
     },
+    /// A timer that is due. The permissions were checked when it was set.
+    Timer {
+        /// The author of the timer, who becomes that of the new events. Empty if it has none.
+        set_by: &'a str,
+    },
 }
 
 impl<'a> Author<'a> {
@@ -29,7 +34,7 @@ impl<'a> Author<'a> {
     pub(super) fn caller(self) -> Option<&'a Caller> {
         match self {
             Author::Caller(caller) | Author::ComponentFor(_, caller) => Some(caller),
-            Author::Component(_) | Author::Projection { .. } => None,
+            Author::Component(_) | Author::Projection { .. } | Author::Timer { .. } => None,
         }
     }
 
@@ -37,7 +42,7 @@ impl<'a> Author<'a> {
     /// account has changed. Otherwise a handler or the runner of a projection has used the old account.
     pub(super) fn is_authorized_by_gate(self) -> bool {
         match self {
-            Author::Caller(_) | Author::Component(_) => true,
+            Author::Caller(_) | Author::Component(_) | Author::Timer { .. } => true,
             Author::ComponentFor(component, _) => match component {
                 Component::Accounts | Component::Erasure | Component::Providers => true,
                 Component::Audit
@@ -46,6 +51,7 @@ impl<'a> Author<'a> {
                 | Component::Projections
                 | Component::Scavenger
                 | Component::Sessions
+                | Component::Timers
                 | Component::Work => false,
             },
             Author::Projection { .. } => false,
@@ -74,6 +80,8 @@ pub enum Component {
     Scavenger,
     /// Console sessions.
     Sessions,
+    /// The checkpoint of timers.
+    Timers,
     /// Suspensions, cancellations and retries of resumable work.
     Work,
 }
@@ -115,6 +123,7 @@ impl Component {
             Component::Groups => &[StreamKind::Group],
             Component::Providers => &[StreamKind::Provider, StreamKind::Audit],
             Component::Sessions => &[StreamKind::Session],
+            Component::Timers => &[StreamKind::TimerProgress],
             Component::Work => &[StreamKind::Halts],
             Component::Projections | Component::Scavenger => &[],
         };

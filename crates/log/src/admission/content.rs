@@ -1,5 +1,5 @@
 //! Validation of the events that the server itself interprets: default permissions, policies, naming
-//! conventions, the metadata of streams, and snapshots.
+//! conventions, the metadata of streams, snapshots and timers.
 //!
 //! An event that the server could not use later is rejected now, so that it is not silently ignored.
 
@@ -13,10 +13,11 @@ use annals_core::{
     Acl, Append, Command, Event, Housekeeping, Permission, Revision, StreamName, metadata, snapshot,
 };
 use annals_reading::verdict;
+use annals_store::TimerWriter;
 
 use super::author::Author;
 use super::wait::Wait;
-use super::{conventions, erasure, groups, policies};
+use super::{conventions, erasure, groups, policies, timers};
 use crate::blocking::blocking;
 use crate::failure::Failure;
 use crate::handle::Log;
@@ -41,9 +42,15 @@ pub(super) async fn check(
             if !has_system_stream {
                 return Ok(());
             }
+            let writer = if matches!(author, Author::Timer { .. }) {
+                TimerWriter::Server
+            } else {
+                TimerWriter::Application
+            };
             for (target, event) in &append.events {
                 let stream = &append.targets[*target as usize].stream;
                 check_settings(stream, event)?;
+                timers::check_event(stream, event, writer)?;
                 if stream.as_str() == SETTINGS {
                     Box::pin(policies::check_defaults(log, author, stream, event, wait)).await?;
                 }
@@ -75,6 +82,8 @@ pub(super) async fn check(
                 if imported.revision == Some(Revision::TOMBSTONE) {
                     policies::check_deletion(&imported.stream)?;
                     groups::check_deletion(&imported.stream)?;
+                } else {
+                    timers::check_event(&imported.stream, &imported.event, TimerWriter::Server)?;
                 }
                 if imported.stream.as_str() == POLICIES {
                     Box::pin(policies::check_document(&imported.event)).await?;

@@ -6,7 +6,7 @@ use annals_core::erasure::{
     SNAPSHOT_PAUSE_SECONDS, Subject,
 };
 use annals_core::system_streams::names::GROUP_DEFINITIONS;
-use annals_core::{Event, Import, Metadata, Position, Revision, StreamName};
+use annals_core::{Event, Import, Metadata, Position, Revision, StreamName, timer};
 use annals_store::{Record, Store};
 
 use super::accounts;
@@ -69,6 +69,9 @@ pub fn check_request(store: &Store, request: &Request) -> Result<(), Failure> {
         return Err(Failure::invalid("streams", why));
     }
 
+    for stream in streams {
+        check_has_events_if_timers(store, stream)?;
+    }
     for &at in events {
         let position = at.get();
         let Some(record) = store.stored_record(at)? else {
@@ -80,6 +83,17 @@ pub fn check_request(store: &Store, request: &Request) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// `apply` rejects a stream without events like a misspelt name, after which nobody would look for its timers.
+fn check_has_events_if_timers(store: &Store, stream: &StreamName) -> Result<(), Failure> {
+    if store.head(stream)?.last.is_some() || store.timer_streams_of([stream.as_str()])?.is_empty() {
+        return Ok(());
+    }
+    let why = format!(
+        "{stream} has timers but no events. Append an event to it first, or name the events that have set its timers"
+    );
+    Err(Failure::invalid("streams", why))
 }
 
 fn check_count(positions: &[Position]) -> Result<(), Failure> {
@@ -97,7 +111,10 @@ fn is_in_use(store: &Store, record: &Record) -> Result<bool, Failure> {
     if record.stream() == GROUP_DEFINITIONS {
         return Ok(record.revision() >= store.head(&record.stream_name())?.first_visible());
     }
-    let has_state = erasure::has_server_state(record.stream());
+    // Without the event that has ended a timer, an export would show it as pending.
+    let ends_timer = timer::split(record.stream()).is_some()
+        && timer::type_to_fire(record.event_type()).is_none();
+    let has_state = ends_timer || erasure::has_server_state(record.stream());
     Ok(has_state && store.head(&record.stream_name())?.last == Some(record.revision()))
 }
 

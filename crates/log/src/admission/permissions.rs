@@ -12,7 +12,7 @@ use annals_core::system_streams::{StreamKind, SystemStream, Writers};
 use annals_core::{Command, Permission, Principal, Proof, Role, StreamName};
 
 use super::author::{Author, Component};
-use super::{groups, origin, policies};
+use super::{groups, origin, policies, timers};
 use crate::caller::Caller;
 use crate::failure::Failure;
 use crate::handle::Log;
@@ -70,6 +70,13 @@ pub(super) fn check(
             | Command::Import(_)
             | Command::Housekeeping(_) => Err(wrong_author(author)),
         },
+        Author::Timer { set_by } => {
+            if matches!(command, Command::Append(append) if timers::is_firing(append)) {
+                Ok(Principal::vouched(set_by))
+            } else {
+                Err(wrong_author(author))
+            }
+        }
     }
 }
 
@@ -311,6 +318,7 @@ fn wrong_author(author: Author<'_>) -> Failure {
             format!("{component:?}")
         }
         Author::Projection { .. } => "a projection".to_owned(),
+        Author::Timer { .. } => "a timer".to_owned(),
     };
     tracing::error!(
         author,

@@ -1,15 +1,16 @@
-//! Metrics of resumable work that does not run.
+//! Metrics of resumable work that does not run, or is late.
 
 use annals_log::resumable::WorkKind;
-use prometheus::{IntGauge, IntGaugeVec};
+use prometheus::{Gauge, IntGauge, IntGaugeVec};
 
 use super::declare::{Declarator, gauge};
 use crate::context::Context;
 
-/// Metrics of resumable work that does not run.
+/// Metrics of resumable work that does not run, or is late.
 pub(super) struct WorkMetrics {
     suspended: IntGaugeVec,
     paused: IntGauge,
+    timer_lag: Gauge,
 }
 
 impl WorkMetrics {
@@ -19,11 +20,15 @@ impl WorkMetrics {
             suspended: d.gauges(
                 "annals_work_suspended",
                 &["kind"],
-                "Erasures, scavenges, projections and groups that are suspended after repeated crashes or failures.",
+                "Erasures, scavenges, projections, groups and timers that are suspended after repeated crashes or failures.",
             ),
             paused: d.gauge(
                 "annals_work_paused",
                 "1 if this node was started with `pause_work`, else 0.",
+            ),
+            timer_lag: d.real_gauge(
+                "annals_timer_lag_seconds",
+                "Time for which the earliest timer has been due without firing; 0 on a follower.",
             ),
         }
     }
@@ -39,5 +44,6 @@ impl WorkMetrics {
                 .set(gauge(suspended.count() as u64));
         }
         self.paused.set(i64::from(context.config.pause_work));
+        self.timer_lag.set(context.timers.lag().as_secs_f64());
     }
 }

@@ -147,7 +147,7 @@ fn parse_event(
     let mut metadata = event.metadata;
     if !event.tags.is_empty() {
         let invalid = |why: String| Failure::invalid(format!("{field}.tags"), why);
-        if stream.is_system() {
+        if stream.is_system() && stream.timer_of().is_none() {
             return Err(invalid("events of system streams have no tags".to_owned()));
         }
         let tagged = tag::add_to_json(&metadata, &event.tags);

@@ -522,7 +522,8 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
         | Column::Chain
         | Column::Times
         | Column::ViewIndexes
-        | Column::Tags => {}
+        | Column::Tags
+        | Column::Timers => {}
     }
     let mut out = rocksdb::Options::default();
     out.set_block_based_table_factory(&blocks);
@@ -570,7 +571,8 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
         | Column::Chain
         | Column::Times
         | Column::Views
-        | Column::Skips => {}
+        | Column::Skips
+        | Column::Timers => {}
     }
     out
 }

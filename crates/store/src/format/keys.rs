@@ -17,6 +17,7 @@
 //! | `chain` | position | the chain hash there |
 //! | `times` | second since 1970 | position of the first event created in it |
 //! | `tags` | tag ‖ 0 ‖ position | empty, see [`crate::reads::tags`] |
+//! | `timers` | time ‖ position | empty, see [`TimerKey`] |
 //! | `skips` | map ‖ level ‖ word | 64 bits of a skip map, see [`crate::reads::skips`] |
 //! | `views` | projection ‖ generation ‖ 1 ‖ partition | the view, see [`crate::reads::views`] |
 //! | `views` | projection ‖ generation ‖ 2 ‖ partition | where a failed partition stands, stored like a view |
@@ -30,7 +31,7 @@ use std::fmt;
 use annals_core::StreamName;
 use annals_core::limits::STREAM_NAME_BYTES_MAX;
 use annals_core::projection::Id;
-use annals_core::{Position, Registers};
+use annals_core::{Position, Registers, Timestamp};
 use bytes::Bytes;
 
 /// A column family.
@@ -46,10 +47,11 @@ pub(crate) enum Column {
     ViewIndexes,
     Tags,
     Skips,
+    Timers,
 }
 
 impl Column {
-    pub(crate) const ALL: [Column; 10] = [
+    pub(crate) const ALL: [Column; 11] = [
         Column::Meta,
         Column::Records,
         Column::Heads,
@@ -60,6 +62,7 @@ impl Column {
         Column::ViewIndexes,
         Column::Tags,
         Column::Skips,
+        Column::Timers,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -74,6 +77,7 @@ impl Column {
             Column::ViewIndexes => "view_indexes",
             Column::Tags => "tags",
             Column::Skips => "skips",
+            Column::Timers => "timers",
         }
     }
 }
@@ -183,6 +187,34 @@ pub enum Key {
     Tagged(Bytes, Position),
     /// A word of a skip map: the id of the map, the level, and the number of the word.
     Skips(Bytes, u8, u64),
+    /// An event has set a timer.
+    Timer(TimerKey),
+}
+
+/// The place of a timer in the order in which timers fire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TimerKey {
+    /// The time at which it is due, or the time of the event that has set it if that is later.
+    pub time: Timestamp,
+    /// The position of that event.
+    pub position: Position,
+}
+
+impl TimerKey {
+    /// A key before those of all timers.
+    pub const FIRST: TimerKey = TimerKey {
+        time: Timestamp::from_ticks(0),
+        position: Position::START,
+    };
+
+    /// Returns the lowest key above this one.
+    #[must_use]
+    pub fn next(self) -> TimerKey {
+        TimerKey {
+            position: self.position.next(),
+            ..self
+        }
+    }
 }
 
 /// The kinds of values that belong to a generation.
@@ -218,6 +250,7 @@ impl Key {
             Key::IndexEntry(..) => Column::ViewIndexes,
             Key::Tagged(..) => Column::Tags,
             Key::Skips(..) => Column::Skips,
+            Key::Timer(_) => Column::Timers,
         }
     }
 
@@ -243,6 +276,7 @@ impl Key {
             Key::Run(list, last) => run(*list, *last).to_vec(),
             Key::Time(second) => number(*second).to_vec(),
             Key::Tagged(tag, position) => tagged(tag, *position),
+            Key::Timer(key) => [number(key.time.ticks()), number(key.position.get())].concat(),
             Key::Skips(map, level, word) => [&map[..], &[*level][..], &number(*word)[..]].concat(),
             Key::View(projection, generation, partition) => {
                 view(*projection, *generation, partition)
@@ -295,6 +329,13 @@ impl Key {
                 let tag = rest.strip_suffix(&[END_OF_TAG])?;
                 let position = Position::new(u64::from_be_bytes(*position));
                 Key::Tagged(Bytes::copy_from_slice(tag), position)
+            }
+            Column::Timers => {
+                let (time, position) = bytes.split_first_chunk()?;
+                Key::Timer(TimerKey {
+                    time: Timestamp::from_ticks(u64::from_be_bytes(*time)),
+                    position: Position::new(u64::from_be_bytes(position.try_into().ok()?)),
+                })
             }
             Column::Skips => {
                 let (rest, word) = bytes.split_last_chunk()?;
@@ -360,6 +401,7 @@ impl fmt::Display for Key {
             Key::Skips(map, level, word) => {
                 write!(f, "word {word} in level {level} of the skip map {map:?}")
             }
+            Key::Timer(key) => write!(f, "the entry of the timer at position {}", key.position),
             Key::Projections => f.write_str("the list of projections"),
             Key::Projection(id) => write!(f, "projection {id}"),
             Key::ViewsFrom => f.write_str("the log index from which the views are complete"),
@@ -523,6 +565,10 @@ mod tests {
             (0..3u64, any::<u64>()).prop_map(|(list, last)| Key::Run(ListId::new(list), last)),
             any::<u64>().prop_map(|p| Key::Chain(Position::new(p))),
             any::<u64>().prop_map(Key::Time),
+            any::<(u64, u64)>().prop_map(|(time, position)| Key::Timer(TimerKey {
+                time: Timestamp::from_ticks(time),
+                position: Position::new(position),
+            })),
             (0..3u32, 0..3u8, "[ab]{0,3}").prop_map(|(id, index, rest)| Key::IndexEntry(
                 Id::new(id),
                 1,

@@ -54,11 +54,13 @@ fn check_value(value: Value, stream: &StreamName, event: &Event) -> Result<(), I
     match value {
         Value::Tags => match tags_of(event).problem() {
             // A snapshot may copy the metadata of an event. No query ever matches it.
-            Some(problem) if !stream.is_system() => Err(problem.into()),
+            Some(problem) if !stream.is_system() || stream.timer_of().is_some() => {
+                Err(problem.into())
+            }
             Some(_) | None => Ok(()),
         },
-        // The gate compares the revision in a snapshot with the length of its stream.
-        Value::Revision => Ok(()),
+        // The gate compares the revision in a snapshot with the length of its stream, and parses timers.
+        Value::Revision | Value::Time => Ok(()),
         // Readers treat an invalid value as absent.
         Value::Id | Value::Text | Value::Number | Value::Numbers | Value::Flag | Value::Object => {
             Ok(())

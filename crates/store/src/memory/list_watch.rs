@@ -109,6 +109,9 @@ impl Drop for ListWatch {
 /// The first byte of the key under which a tag is watched. No [`ListKind`](crate::format::keys::ListKind) has it.
 const WATCH_KIND: u8 = b'g';
 
+/// The key under which the index of timers is watched. No other key starts with this byte.
+pub(crate) const TIMERS_WATCH_KEY: &[u8] = b"m";
+
 /// Writes the key under which a tag is watched into `out`.
 pub(crate) fn watch_key(tag: &str, out: &mut Vec<u8>) {
     out.clear();

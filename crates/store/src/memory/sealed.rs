@@ -13,7 +13,7 @@ use crate::format::keys::ListId;
 use crate::format::record::Record;
 use crate::memory::added_tags::AddedTags;
 use crate::memory::delta::Delta;
-use crate::memory::list_watch::ListWatches;
+use crate::memory::list_watch::{ListWatches, TIMERS_WATCH_KEY};
 
 /// The maximum bytes of records in one write batch, unless it has only one record. A write batch is
 /// a copy of its records, so those of a larger entry *overflow* and are written in several batches.
@@ -40,6 +40,8 @@ pub(crate) struct Sealed {
 pub(crate) struct Lists {
     pub(crate) streams: HashMap<StreamName, StreamSlot>,
     pub(crate) indexes: HashMap<Vec<u8>, IndexSlot>,
+    /// True if an event has set a timer.
+    pub(crate) has_new_timer: bool,
 }
 
 /// A stream as the events leave it.
@@ -99,6 +101,9 @@ impl Lists {
         for (key, IndexSlot { head, runs }) in self.indexes {
             delta.add_index(&key, head, &runs);
             watches.wake(&key);
+        }
+        if self.has_new_timer {
+            watches.wake(TIMERS_WATCH_KEY);
         }
     }
 }

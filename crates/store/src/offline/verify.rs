@@ -10,7 +10,7 @@
 //!   and at ascending positions; no run belongs to no list.
 //! - [`events`]: every record is intact, at its position, and has an entry at the right place in
 //!   its stream and in each index that it belongs to; the chain hash is computed again.
-//!   Each of its tags has a key, and there are no other keys ([`tags`]).
+//!   Each of its tags has a key, and there are no other keys ([`tags`]). A timer has its key too.
 //! - [`skips`]: readers skip only stubs.
 //! - [`views`]: every view of a projection is intact, and belongs to a generation whose checkpoint
 //!   is not before it.

@@ -26,7 +26,7 @@ use crate::error::Error;
 use crate::format::applied_state::Totals;
 use crate::format::chain::ChainHash;
 use crate::format::heads::{IndexHead, StreamHead};
-use crate::format::keys::{self, Column, ListId, ListKind};
+use crate::format::keys::{self, Column, Key, ListId, ListKind, TimerKey};
 use crate::format::record::Record;
 use crate::memory::added_tags::AddedTags;
 use crate::memory::sealed::{BATCH_RECORD_BYTES_MAX, IndexSlot, Lists, Sealed, StreamSlot};
@@ -242,7 +242,7 @@ impl<'s> Effects<'s> {
     pub(crate) fn set_views_from(&mut self, index: u64) {
         self.batch.put_cf(
             self.columns.meta,
-            keys::Key::ViewsFrom.encode(),
+            Key::ViewsFrom.encode(),
             index.to_le_bytes(),
         );
     }
@@ -419,7 +419,7 @@ impl<'s> Effects<'s> {
         Ok(())
     }
 
-    /// Updates the heads and registers that a metadata event, a snapshot, an erasure or a setting affects.
+    /// Updates the heads and registers that a metadata event, a snapshot, a timer, an erasure or a setting affects.
     fn apply_system_event(&mut self, record: &Record, stream: &StreamName) -> Result<(), Error> {
         if let Some(described) = stream.described() {
             self.touched(&described)?
@@ -432,6 +432,11 @@ impl<'s> Effects<'s> {
         {
             let covered = self.head(&covered)?.clone();
             self.touched(stream)?.head.add_snapshot(through, &covered);
+        }
+        if let Some(key) = TimerKey::of(record) {
+            let column = self.state.database.column(Column::Timers);
+            self.batch.put_cf(column, Key::Timer(key).encode(), []);
+            self.lists.has_new_timer = true;
         }
         if let Some(redacted) = record.redaction() {
             self.redact(&redacted, record.position())?;

@@ -27,7 +27,7 @@ use uuid::Uuid;
 use crate::common;
 use crate::common::{Reference, assert_store_is, mark, proposals, raise_to_newest};
 
-const COLUMNS: [&str; 10] = [
+const COLUMNS: [&str; 11] = [
     "meta",
     "records",
     "heads",
@@ -38,6 +38,7 @@ const COLUMNS: [&str; 10] = [
     "view_indexes",
     "tags",
     "skips",
+    "timers",
 ];
 
 fn golden(name: &str) -> PathBuf {

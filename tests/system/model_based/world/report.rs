@@ -16,7 +16,13 @@ pub(super) const PROJECTION_STATES: &str = "projection-states";
 const EMITTED_EVENTS: &str = "emitted-events";
 
 /// The rows that every report has, and that nothing in a case can block.
-const ALWAYS_DONE: [&str; 4] = ["events", "snapshots", "result-streams", "parked-events"];
+const ALWAYS_DONE: [&str; 5] = [
+    "events",
+    "snapshots",
+    "timers",
+    "result-streams",
+    "parked-events",
+];
 
 /// The start of the key of the row for a cluster from which this one was restored.
 const FORMER_CLUSTER: &str = "former-cluster:";

@@ -16,7 +16,7 @@ use crate::error::Error;
 use crate::format::applied_state::Totals;
 use crate::format::chain::ChainHash;
 use crate::format::heads::{HeadsCache, IndexHead, StreamHead};
-use crate::format::keys::{self, Column, Key, ListId, ListKind};
+use crate::format::keys::{self, Column, Key, ListId, ListKind, TimerKey};
 use crate::format::record::{Corruption, Record};
 use crate::reads::index::indexes_of;
 use crate::state::READAHEAD;
@@ -305,6 +305,11 @@ impl Walk<'_> {
             Ok(())
         })?;
         self.tags += tags::verify_keys_of(self.database, &record, problems)?;
+        if let Some(key) = TimerKey::of(&record).map(Key::Timer)
+            && self.database.get(Column::Timers, &key.encode())?.is_none()
+        {
+            problems.add(format!("{key} is missing"));
+        }
         Ok(record)
     }
 
