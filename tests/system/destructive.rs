@@ -159,6 +159,10 @@ const KEEP: &[&str] = &[
     "work cancel",
     "erasure show",
     "erasure ls",
+    // The previous setting stays in the stream of the timer.
+    "timer set",
+    "timer cancel",
+    "timer ls",
     "hold create",
     "hold ls",
     // The previous document stays in the stream.

@@ -8,7 +8,7 @@
 //! | `cluster` | the nodes, and the search of their files |
 //! | `erasures` | the calls of the service `Erasures`, and assertions about a report |
 //! | `copies` | puts the marker into every copy, and finds it there |
-//! | `healthy`, `faults`, `interruptions`, `holds` | the tests |
+//! | `healthy`, `faults`, `interruptions`, `holds`, `timers` | the tests |
 
 mod cluster;
 mod copies;
@@ -17,6 +17,7 @@ mod faults;
 mod healthy;
 mod holds;
 mod interruptions;
+mod timers;
 
 use std::time::{Duration, Instant};
 

@@ -392,6 +392,10 @@ fn erasures(commands: &mut Commands, server: &str) {
         "hold create",
         &["b", "--prefix", "invoice-", "--reason", "r"],
     );
+    let timer = ["customer-7", "due", "--in", "1d", "--type", "T"];
+    commands.at(server, "timer set", &timer);
+    commands.at(server, "timer ls", &[]);
+    commands.at(server, "timer cancel", &timer[..2]);
     commands.at(server, "hold ls", &[]);
     commands.at(server, "stream show", &["customer-7"]);
     commands.at(server, "hold delete", &["a", "--yes"]);

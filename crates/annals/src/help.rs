@@ -8,7 +8,7 @@ use crate::Cli;
 const HEADINGS: [(&str, &[&str]); 7] = [
     ("Start", &["dev", "serve", "new"]),
     ("Events", &["stream", "log", "sql"]),
-    ("Processing", &["group", "projection", "connector"]),
+    ("Processing", &["group", "timer", "projection", "connector"]),
     ("Access", &["user", "auth"]),
     ("Personal data", &["erasure", "hold"]),
     (
@@ -56,6 +56,7 @@ mod tests {
         ("log", "read tail locate export import"),
         ("scavenge", "start stop"),
         ("group", "consume consumers"),
+        ("timer", "set cancel"),
         ("parked", "retry drop"),
         (
             "projection",

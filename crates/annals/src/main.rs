@@ -51,7 +51,7 @@ use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
     auth, backup, cluster, completion, connector, context, doctor, erasure, explain, group, hold,
-    log, new, node, not_found, projection, reference, sql, stream, user, work,
+    log, new, node, not_found, projection, reference, sql, stream, timer, user, work,
 };
 use crate::failure::Failure;
 use crate::output::Output;
@@ -117,6 +117,9 @@ enum Command {
     /// Manage consumer groups (persistent subscriptions).
     #[command(subcommand)]
     Group(group::Command),
+    /// Manage timers, which append an event at a later time.
+    #[command(subcommand)]
+    Timer(timer::Command),
     /// Manage projections, which fold events into states with scripts.
     #[command(subcommand)]
     Projection(projection::Command),
@@ -283,6 +286,7 @@ async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
         Command::User(command) => user::run(command, connection).await,
         Command::Auth(command) => auth::run(command, connection).await,
         Command::Erasure(command) => erasure::run(command, connection).await,
+        Command::Timer(command) => timer::run(command, connection).await,
         Command::Hold(command) => hold::run(command, connection).await,
         Command::Cluster(command) => cluster::run(command, connection).await,
         Command::Node(command) => node::run(command, connection).await,

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::commands::{
     auth, backup, cluster, connector, context, conventions, doctor, erasure, explain, export,
     group, hold, import, log, logs, node, policy, projection, provider, scavenge, sql, stream,
-    user, verify, whoami, work,
+    timer, user, verify, whoami, work,
 };
 
 /// The form of a command's output.
@@ -162,6 +162,9 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<ErasureJson<'static>>("erasure ls", Shape::Lines, "erasure"),
     of::<ErasureJson<'static>>("erasure retry", Shape::Once, "erasure"),
     of::<ErasureJson<'static>>("erasure confirm", Shape::Once, "erasure"),
+    of::<stream::Written>("timer set", Shape::Once, "stream-written"),
+    of::<stream::Written>("timer cancel", Shape::Once, "stream-written"),
+    of::<timer::ListedTimer>("timer ls", Shape::Lines, "timer"),
     of::<hold::ChangedHold>("hold create", Shape::Once, "hold-changed"),
     of::<hold::ChangedHold>("hold delete", Shape::Once, "hold-changed"),
     of::<HoldJson<'static>>("hold ls", Shape::Lines, "hold"),

@@ -33,6 +33,7 @@ mod snapshots;
 pub mod sql;
 mod subscribe;
 mod tags;
+mod timers;
 mod token;
 mod users;
 pub mod when;
@@ -63,6 +64,7 @@ pub use read::{
 };
 pub use snapshots::{Loading, Snapshots};
 pub use subscribe::Subscription;
+pub use timers::{NewTimer, PendingTimer, TimerPage, Timers};
 pub use token::{TOKEN_LOGIN, TokenError, TokenRequest, TokenSource};
 pub use users::{User, Users};
 pub use when::Place;

@@ -23,6 +23,11 @@ pub fn until(text: &str) -> Result<Place, InvalidTime> {
     Ok(place(text.parse::<When>()?.until(now())))
 }
 
+/// Parses a timestamp with a zone, from 1970 on.
+pub fn instant(text: &str) -> Option<SystemTime> {
+    annals_time::rfc3339::parse(text).map(SystemTime::from)
+}
+
 /// Returns the place just before the first event at or after a point in time.
 pub fn before(start: When) -> Place {
     place(start.starting(now()))

@@ -44,7 +44,7 @@ TELLTALE_COUNT = 1_237
 BEYOND_THE_END = 10**12
 MARKERS = """data metadata type stream correlation stream_metadata snapshot deleted half_protected late state failure
     script group parked connector full_name erased erasure hold rule policy_member provider identity key tag
-    halt""".split()
+    halt timer""".split()
 
 # The parts of a response that change by themselves: a caught-up message with its time, the debug output of grpcio,
 # random ids and tokens, the time of a scan's snapshot, and positions and times as varints and as text.
@@ -63,11 +63,22 @@ SCENES = [
 # The markers that the administrator must find through each entry point.
 EVENT_MARKERS = {"data", "metadata", "type", "stream", "correlation", "stream_metadata", "snapshot", "parked", "hash"}
 VISIBLE_TO_ADMINISTRATOR = {
-    "official client": EVENT_MARKERS | {"half_protected", "state", "failure", "group", "connector", "count"},
+    "official client": EVENT_MARKERS | {"timer", "half_protected", "state", "failure", "group", "connector", "count"},
     "own RPCs": EVENT_MARKERS | {"deleted", "state", "failure", "script", "count"},
     "HTTP API": EVENT_MARKERS | {"state", "connector", "count"},
     "console": EVENT_MARKERS | {"state", "failure", "script", "group", "connector", "full_name", "count"},
-    "command line": {"data", "stream", "snapshot", "deleted", "state", "failure", "group", "full_name", "count"},
+    "command line": {
+        "data",
+        "stream",
+        "snapshot",
+        "timer",
+        "deleted",
+        "state",
+        "failure",
+        "group",
+        "full_name",
+        "count",
+    },
     "metrics": {"group", "count"},
     "erasures": {"erased", "erasure", "hold", "type", "correlation", "count"},
     "tags": {"data", "metadata", "type", "stream", "correlation", "tag"},
@@ -112,6 +123,7 @@ class Scene:
         self.deleted = f"{self.word}mixed-deleted"
         self.half_protected = f"{self.word}mixed-half"
         self.snapshots = f"$snapshot-s@{self.secret}"
+        self.timer = f"$timer-{self.secret}@known"
         self.parked = f"$persistentsubscription-{self.secret}::known-parked"
         self.mixed_index = f"$ce-{self.word}mixed"
         self.projection = f"{self.word}totals"
@@ -290,6 +302,8 @@ class Scene:
             hidden, event(f"{self.word}Known", metadata=known_flow), event("Fails", {"note": marker["failure"]})
         )
         self.append(self.snapshots, event("s", {"note": marker["snapshot"]}, metadata=b'{"$through": 0}'))
+        never = b'{"$due": "9999-01-01T00:00:00Z"}'
+        self.append(self.timer, event(marker["timer"], {"note": marker["timer"]}, metadata=never))
         self.append(self.deleted, event(data={"note": marker["deleted"]}))
         self.admin.client.delete_stream(self.deleted, current_version=ANY)
         self.set_metadata(self.half_protected, {"$acl": {"$r": [], "$w": [], "$d": []}})
@@ -368,7 +382,7 @@ class Scene:
 
     def protected_streams(self) -> list[str]:
         """Returns streams that exist, and that the account may not read."""
-        applications = [self.vault, self.secret, self.half_protected, f"$${self.secret}", self.snapshots]
+        applications = [self.vault, self.secret, self.half_protected, f"$${self.secret}", self.snapshots, self.timer]
         results = [f"$projections-{self.word}counter-result", f"$projections-{self.projection}-{self.secret}-result"]
         return [*applications, *results, self.parked, f"$user-{self.victim}", "$connectors"]
 
@@ -390,6 +404,7 @@ class Scene:
             "$et-Result",
             "$ce-$user",
             "$ce-$snapshot",
+            "$ce-$timer",
         ]
         views = [f"$load-s@{self.secret}", f"$load-s@{self.vault}"]
         tail = self.tail()
@@ -657,6 +672,7 @@ def command_line_probes(scene: Scene) -> dict:
         f"stream read {scene.deleted} --hidden -o json",
         f"stream diff {scene.secret} --at {scene.secret_position}",
         f"stream ls --prefix {scene.word}",
+        f"timer ls --stream {scene.secret}",
         f"stream show {scene.vault}",
         f"stream show {vault_index}",
         f"stream meta show {scene.secret}",

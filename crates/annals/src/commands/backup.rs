@@ -440,6 +440,14 @@ async fn restore_backup(
 /// Warns of the ways in which a restored cluster may differ from the original. `end` is the last
 /// position of the backup.
 fn warn_about_differences(report: &RestoreReport, end: u64) {
+    let now = std::time::SystemTime::now().into();
+    let overdue = report.timers.iter().filter(|due| **due <= now).count();
+    if overdue > 0 {
+        eprintln!(
+            "warning: {overdue} timers are overdue, and fire when the node starts, even if they have fired in the \
+             old cluster. To cancel some first, start it with --set pause_work=true"
+        );
+    }
     if report.may_exceed_time {
         eprintln!(
             "warning: no application had written to the cluster at that time, so system events have no exact \

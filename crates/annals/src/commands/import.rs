@@ -23,6 +23,7 @@ use annals_backup::import::{Import, Placing};
 use annals_backup::overlap::Overlap;
 use annals_backup::races::OtherWriters;
 use annals_client::Client;
+use annals_client::system_streams::names;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -221,7 +222,21 @@ async fn execute(
     print_report(&report, resumed, skipped, format)?;
     other_writers?;
     later_erasures?;
-    check_complete(arguments, &report, skipped)
+
+    // Until the import is complete, the event that ends an imported timer may be missing.
+    if let Err(incomplete) = check_complete(arguments, &report, skipped) {
+        let timers = target
+            .cluster()
+            .list_streams(names::TIMER, "", 1, true)
+            .await;
+        if timers.is_ok_and(|timers| !timers.is_empty()) {
+            eprintln!(
+                "warning: imported timers do not fire until an import is complete, which may be an empty one"
+            );
+        }
+        return Err(incomplete);
+    }
+    Ok(target.timers().release_imported().await?)
 }
 
 /// Checks that the import has not collided with another writer. Unless the check has a result, a resumed run repeats it.

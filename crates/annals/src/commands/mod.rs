@@ -34,6 +34,7 @@ pub(crate) mod reference;
 pub(crate) mod scavenge;
 pub(crate) mod sql;
 pub(crate) mod stream;
+pub(crate) mod timer;
 pub(crate) mod user;
 pub(crate) mod verify;
 pub(crate) mod whoami;

@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
+pub(super) use self::append::event_of_flags;
 use self::append::{Append, append};
 use crate::Connection;
 use crate::commands::{
@@ -439,7 +440,7 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
 }
 
 /// Prints the result of a write.
-fn print_written(
+pub(super) fn print_written(
     stream: &str,
     what: &str,
     revision: Option<u64>,

@@ -42,7 +42,7 @@ Examples:
 
 #[derive(clap::Args)]
 pub(crate) struct Named {
-    /// Kind of the work: erasure, scavenge, projection or group.
+    /// Kind of the work: erasure, scavenge, projection, group or timers.
     kind: String,
     /// Id of the erasure or scavenge, name of the projection, or SOURCE::GROUP.
     name: String,
@@ -51,7 +51,7 @@ pub(crate) struct Named {
 /// Work that a cluster resumes after elections and restarts.
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Work {
-    /// Kind of the work: erasure, scavenge, projection or group.
+    /// Kind of the work: erasure, scavenge, projection, group or timers.
     kind: String,
     /// Id of the erasure or scavenge, name of the projection, or SOURCE::GROUP.
     name: String,

@@ -23,6 +23,7 @@ use std::path::Path;
 use annals_core::projection::Id;
 use annals_core::{Position, Timestamp};
 use annals_raft::restore::{Restoration, Restored};
+use annals_store::TimerSetting;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
@@ -75,6 +76,8 @@ pub struct RestoreReport {
     pub recomputed: Vec<Recomputed>,
     /// The number of restored events that a scavenge had removed before they were backed up.
     pub reclaimed: u64,
+    /// The times at which the pending timers are due.
+    pub timers: Vec<Timestamp>,
     /// The erasures and legal holds that were applied.
     pub erasures: Applied,
 }
@@ -165,6 +168,7 @@ pub async fn restore(
         reached,
         is_clock_held,
         reclaimed,
+        timers,
         hashes,
     } = worked.map_err(|_| Error::Cancelled)??;
     sent?;
@@ -231,6 +235,7 @@ pub async fn restore(
         may_exceed_time,
         recomputed,
         reclaimed,
+        timers: timers.into_values().collect(),
         erasures,
     })
 }
@@ -292,6 +297,8 @@ struct Taken {
     is_clock_held: bool,
     /// The number of stubs among them that no erasure explains.
     reclaimed: u64,
+    /// The time of each pending timer, by its stream.
+    timers: BTreeMap<String, Timestamp>,
     /// The chain hashes at those of their positions at which a backup with states ends.
     hashes: BTreeMap<u64, String>,
 }
@@ -309,6 +316,7 @@ fn ingest_files(
     let mut taken = Reached::START;
     let mut is_clock_held = false;
     let mut reclaimed = 0;
+    let mut timers = BTreeMap::new();
     let mut hashes = BTreeMap::new();
     while let Some((segment, file)) = files.blocking_recv() {
         let mut chunk = Vec::new();
@@ -326,6 +334,13 @@ fn ingest_files(
                 reclaimed += u64::from(record.is_reclaimed());
                 record
             };
+            match TimerSetting::of(&record) {
+                Some(setting) => timers.insert(record.stream().to_owned(), setting.due),
+                None => timers.remove(record.stream()),
+            };
+            if let Some(deleted) = record.deleted_stream() {
+                timers.remove(deleted.as_str());
+            }
             taken = reached;
             if backup_ends.contains(&reached.position.get()) {
                 hashes.insert(reached.position.get(), reached.hash.to_string());
@@ -353,6 +368,7 @@ fn ingest_files(
         reached: taken,
         is_clock_held,
         reclaimed,
+        timers,
         hashes,
     })
 }

@@ -8,7 +8,8 @@ use std::collections::HashMap;
 
 use annals_core::import::Candidate;
 use annals_core::system_streams::metadata_keys::PROPERTIES_ERROR;
-use annals_core::{Content, EventType, StreamName, snapshot};
+use annals_core::{Content, EventType, StreamName, snapshot, timer};
+use annals_store::{TimerWriter, check_timer};
 
 use crate::error::Error;
 use crate::line::{PortableEvent, TOMBSTONE, snapshot_parts};
@@ -53,7 +54,7 @@ impl Renames {
         Ok(Renames(renames))
     }
 
-    /// The event as it is to be sent. The metadata and snapshots of a renamed stream go with it,
+    /// The event as it is to be sent. The metadata, timers and snapshots of a renamed stream go with it,
     /// and links to it lead to its new name.
     ///
     /// # Errors
@@ -81,6 +82,10 @@ impl Renames {
             && let Some(new) = self.0.get(covered)
         {
             event.stream = format!("{marker}{}{snapshots}@{new}", snapshot::PREFIX);
+        } else if let Some((target, timer_name)) = timer::split(name)
+            && let Some(new) = self.0.get(target)
+        {
+            event.stream = format!("{marker}{}", timer::stream_of(new, timer_name));
         } else if self.0.values().any(|new| new == name) {
             return Err("another stream is being renamed to this name".to_owned());
         }
@@ -106,7 +111,10 @@ fn check(event: &PortableEvent) -> Result<(), String> {
         metadata: event.metadata.clone(),
         data: event.data.clone(),
     };
-    candidate.check().map_err(|error| error.to_string())?;
+    let (stream, checked) = candidate.check().map_err(|error| error.to_string())?;
+    if !event.is_tombstone() {
+        check_timer(&stream, &checked, TimerWriter::Server).map_err(|error| error.to_string())?;
+    }
 
     // The revision of a tombstone would ask for a stub in place of every other one.
     let has_revision = event.revision.is_some_and(|revision| revision < TOMBSTONE);

@@ -14,7 +14,7 @@ use annals_core::erasure::{Holds, Redacted};
 use annals_core::system_streams::{
     SCAVENGED_EVENT_TYPE, StreamKind, SystemStream, Writers, kind_of, names,
 };
-use annals_core::{EventId, Position, Timestamp, metadata, snapshot};
+use annals_core::{EventId, Position, Timestamp, metadata, snapshot, timer};
 use bytes::Bytes;
 use uuid::Uuid;
 
@@ -43,8 +43,8 @@ pub struct EventSelection {
 }
 
 impl EventSelection {
-    /// True if all events of a stream are selected. The metadata and the snapshots of a stream go with
-    /// it: a snapshot can be all that is left of truncated events.
+    /// True if all events of a stream are selected. The metadata, the timers and the snapshots of a stream go
+    /// with it: a snapshot can be all that is left of truncated events.
     pub fn includes(&self, stream: &str) -> bool {
         // The naming conventions go with the log and with its parts by prefix, but not with single entities.
         if stream == names::CONVENTIONS && self.streams.is_empty() && self.correlations.is_empty() {
@@ -52,6 +52,9 @@ impl EventSelection {
         }
         let described = stream.strip_prefix("$$").unwrap_or(stream);
         if snapshot_parts(described).is_some_and(|(_, covered)| self.includes(covered)) {
+            return true;
+        }
+        if timer::split(described).is_some_and(|(target, _)| self.includes(target)) {
             return true;
         }
         if !self.admits(stream) {
@@ -79,10 +82,12 @@ impl EventSelection {
     /// False for the system streams of which no event is selected.
     fn admits(&self, stream: &str) -> bool {
         let described = stream.strip_prefix("$$").unwrap_or(stream);
-        // Each cluster has its own copy of these streams, and clients cannot write them.
+        // Each cluster has its own copy of these streams, which refers to its own log.
         let is_of_cluster = [
             annals_core::cluster_version::STREAM,
             annals_core::projection::REGISTRY,
+            names::TIMER_CHECKPOINTS,
+            names::TIMER_IMPORTS,
         ]
         .contains(&described);
         !is_of_cluster && (self.system || !described.starts_with('$'))
@@ -108,7 +113,7 @@ impl EventSelection {
         if wanted.is_empty() || !self.correlations.is_empty() {
             return None;
         }
-        wanted.extend([snapshot::PREFIX, names::CONVENTIONS]);
+        wanted.extend([snapshot::PREFIX, names::TIMER, names::CONVENTIONS]);
         Some(Filter::StreamPrefix(
             wanted
                 .iter()

@@ -49,6 +49,16 @@ impl PortableEvent {
         self.event_type == SCAVENGED_EVENT_TYPE
     }
 
+    /// True if it sets a timer with `$ifRevision`.
+    pub fn is_conditional_timer(&self) -> bool {
+        if annals_core::timer::split(&self.stream).is_none() {
+            return false;
+        }
+        let setting =
+            annals_store::TimerSetting::parse(&self.metadata, annals_core::Properties::Opaque);
+        setting.is_ok_and(|setting| setting.if_revision.is_some())
+    }
+
     /// True if it permanently deletes its stream.
     pub fn is_tombstone(&self) -> bool {
         self.revision == Some(TOMBSTONE) && self.event_type == TOMBSTONE_TYPE

@@ -226,7 +226,7 @@ pub fn add_tags(
     if tags.is_empty() || event.tags() == tags {
         return Ok(event);
     }
-    if stream.starts_with('$') {
+    if stream.starts_with('$') && annals_system_streams::timers::split(stream).is_none() {
         return Err(InvalidEvent::TagsInSystemStream);
     }
     event

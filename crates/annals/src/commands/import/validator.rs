@@ -19,10 +19,10 @@ use super::lock::lock;
 use super::unmatched::Unmatched;
 use crate::failure::Failure;
 
-/// The advice after an invalid event, and after one that was or may have been erased in the target.
+/// The advice after an invalid event, after one that can only be skipped, and after one that may have been erased.
 const INVALID_HINT: &str =
     "use --skip-rejected FILE to skip such events, or --rename to rename a stream";
-const ERASED_HINT: &str = "use --skip-rejected FILE to skip such events";
+const SKIP_HINT: &str = "use --skip-rejected FILE to skip such events";
 const ERASED_ID_HINT: &str = "use --skip-rejected FILE to skip such events, or --allow-erased-ids if this is \
                               a different event";
 
@@ -33,6 +33,8 @@ const REASONS_MAX: usize = 20;
 pub(super) struct EventValidator {
     pub(super) unmatched: Unmatched,
     renames: Renames,
+    /// True if events may get other revisions than in the source.
+    appends: bool,
     /// If `None`, an invalid event stops the import.
     pub(super) skipped: Option<Mutex<Skipped>>,
     /// True during the preview of an import that will skip and report invalid events.
@@ -57,6 +59,7 @@ impl EventValidator {
         Ok(EventValidator {
             unmatched: Unmatched::new(&arguments.prefix, &arguments.rename, after),
             renames: Renames::parse(&arguments.rename)?,
+            appends: arguments.append,
             skipped: None,
             skips_silently: false,
             holds: Mutex::default(),
@@ -121,6 +124,12 @@ impl EventValidator {
             Ok(source) => source,
             Err(error) => return self.reject(format!("{place}: {error}"), INVALID_HINT, line),
         };
+        if self.appends && source.is_conditional_timer() {
+            let why = format!(
+                "{place}: --append changes revisions, so it cannot import a timer with $ifRevision"
+            );
+            return self.reject(why, SKIP_HINT, line);
+        }
         let event = match self.renames.admit(&source) {
             Ok(event) => event,
             Err(error) => return self.reject(format!("{place}: {error}"), INVALID_HINT, line),
@@ -131,7 +140,7 @@ impl EventValidator {
                 return Ok(Some(event));
             }
             Verdict::Omit => return Ok(None),
-            Verdict::Reject => ("was erased in this cluster", ERASED_HINT),
+            Verdict::Reject => ("was erased in this cluster", SKIP_HINT),
             Verdict::RejectId => (
                 "has the id of an event that was erased in another stream of this cluster",
                 ERASED_ID_HINT,

@@ -100,24 +100,11 @@ pub(super) async fn append(
     let Some(event_type) = command.event_type else {
         return append_lines(client, &command.stream, command.expect, condition, format).await;
     };
-    let data = match command.data.as_deref() {
-        None => Vec::new(),
-        Some(data) => payload(data).await?,
-    };
-    let json = !command.binary && !data.is_empty();
-    if json {
-        annals_json::from_slice::<&RawValue>(&data).map_err(|error| {
-            Failure::usage(format!(
-                "the data is not JSON ({error}); use --binary for other data"
-            ))
-        })?;
-    }
-    let mut event = NewEvent::new(event_type, json, data);
+    let data = command.data.as_deref();
+    let metadata = command.metadata.as_deref();
+    let mut event = event_of_flags(event_type, data, metadata, command.binary).await?;
     if let Some(id) = command.id {
         event.id = id;
-    }
-    if let Some(metadata) = &command.metadata {
-        event.metadata = payload(metadata).await?.into();
     }
     let event = add_tags(&command.stream, event, command.tags)
         .map_err(|error| Failure::usage(error.to_string()))?;
@@ -139,6 +126,32 @@ pub(super) async fn append(
         1,
         format,
     )
+}
+
+/// Builds an event from the flags `--type`, `--data`, `--metadata` and `--binary`.
+pub(crate) async fn event_of_flags(
+    event_type: String,
+    data: Option<&str>,
+    metadata: Option<&str>,
+    is_binary: bool,
+) -> Result<NewEvent, Failure> {
+    let data = match data {
+        None => Vec::new(),
+        Some(data) => payload(data).await?,
+    };
+    let json = !is_binary && !data.is_empty();
+    if json {
+        annals_json::from_slice::<&RawValue>(&data).map_err(|error| {
+            Failure::usage(format!(
+                "the data is not JSON ({error}); use --binary for other data"
+            ))
+        })?;
+    }
+    let mut event = NewEvent::new(event_type, json, data);
+    if let Some(metadata) = metadata {
+        event.metadata = payload(metadata).await?.into();
+    }
+    Ok(event)
 }
 
 /// Sends one append. Without a condition it uses the official protocol, which any server understands.

@@ -288,7 +288,10 @@ fn may_be_copy(record: &Record) -> bool {
         kind_of(stream),
         Some(StreamKind::Group | StreamKind::Projection | StreamKind::Connector)
     );
-    record.marks().author == Author::Projection || (is_of_consumer && !has_server_state(stream))
+    let is_timer = kind_of(stream) == Some(StreamKind::Timer);
+    is_timer
+        || record.marks().author == Author::Projection
+        || (is_of_consumer && !has_server_state(stream))
 }
 
 /// True if two entries of a projection have the same generations with the same scripts.

@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use annals_client::{
     Client, Cursor, Direction, Error, Place, Query, ReadOptions, Recorded, Source,
 };
-use annals_core::snapshot;
 use annals_core::system_streams::names;
+use annals_core::{snapshot, timer};
 
 use super::{TOMBSTONE, TOMBSTONE_TYPE, original, snapshot_parts, stub_at};
 
@@ -67,7 +67,9 @@ impl NamedStreams {
         let Some(snapshot_names) = snapshot_names(&read.client).await? else {
             return Ok(None);
         };
-        let streams = with_snapshots(streams, &snapshot_names);
+        let timers = timer_streams(&read.client, streams).await?;
+        let mut streams = with_snapshots(streams, &snapshot_names);
+        streams.extend(timers);
 
         // A read of a stream never returns its tombstone.
         for stream in &streams {
@@ -200,6 +202,29 @@ fn with_snapshots(streams: &[String], snapshot_names: &BTreeSet<String>) -> BTre
         }
     }
     all
+}
+
+/// Returns the streams of all timers that these streams ever had.
+async fn timer_streams(client: &Client, targets: &[String]) -> Result<Vec<String>, Error> {
+    let cluster = client.cluster();
+    let mut found = Vec::new();
+    for target in targets {
+        let prefix = timer::stream_of(target, "");
+        let mut after = String::new();
+        loop {
+            let listed = cluster.list_streams(&prefix, &after, 0, true).await?;
+            let Some(last) = listed.last() else {
+                break;
+            };
+            after.clone_from(&last.name);
+            for stream in listed {
+                if timer::split(&stream.name).is_some_and(|(own, _)| own == target) {
+                    found.push(stream.name);
+                }
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// Returns the names of all snapshots, or `None` if there are too many. It takes one request for each name,
