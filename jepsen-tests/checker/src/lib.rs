@@ -37,6 +37,7 @@ pub mod scavenge;
 mod settings;
 mod stream;
 mod sweep;
+pub mod timers;
 mod verdict;
 
 pub use load::{load, read};

@@ -26,7 +26,13 @@ const CALM: Duration = Duration::from_secs(4);
 pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     let mut harness = Harness::start(job, Shape::default()).await?;
     let load = start_enrolments(harness.endpoints.clone(), harness.job.seed);
+    inject_faults(&mut harness, amount).await;
+    stop_and_judge(&mut harness, load).await?;
+    harness.conclude().await
+}
 
+/// Lets nodes lag, partitions them and kills leaders, in turn. The cluster is healthy again afterwards.
+pub(crate) async fn inject_faults(harness: &mut Harness, amount: Amount) {
     let mut rng = StdRng::seed_from_u64(harness.job.seed);
     let begin = tokio::time::Instant::now();
     tokio::time::sleep(CALM).await;
@@ -47,9 +53,6 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     }
     harness.heal().await;
     tokio::time::sleep(CALM).await;
-
-    stop_and_judge(&mut harness, load).await?;
-    harness.conclude().await
 }
 
 /// Stops the load and reports its violations. All faults must have ended.

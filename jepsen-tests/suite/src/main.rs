@@ -30,6 +30,7 @@ mod revocation;
 mod scavenge;
 mod scenario;
 mod smoke;
+mod timers;
 mod upgrade;
 mod verdict;
 

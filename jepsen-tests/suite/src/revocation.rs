@@ -2,7 +2,7 @@
 //!
 //! Such a follower still accepts the old permission, and forwards the append to the leader. Only the
 //! check in `apply` can then reject it. The same holds for the condition of an append, so the load of
-//! [`crate::enrolment`] runs beside this one (P26).
+//! [`crate::enrolment`] runs beside this one (P26), and so does that of [`crate::timers`] (P27).
 
 use std::time::Duration;
 
@@ -10,18 +10,21 @@ use annals_checker::revocation::{self, Call, Kind, Outcome};
 use annals_testbed::nemesis::{Move, Region, Shape as Cutting, Target, Weather};
 use annals_testbed::{Cut, nemesis};
 use annals_workload::{
-    ADMIN, SIGNING_KEYS_FILE, signing_keys, start_enrolments, start_revocations,
+    ADMIN, SIGNING_KEYS_FILE, signing_keys, start_enrolments, start_revocations, start_timers,
 };
 use anyhow::Result;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-use crate::enrolment;
 use crate::harness::{Harness, Job, Report, Shape};
 use crate::scenario::Amount;
+use crate::{enrolment, timers};
 
 /// The minimum number of each outcome, for each kind of grant, in a conclusive run.
 const OUTCOMES_MIN: usize = 3;
+
+/// The number of timers that one append sets.
+const TIMER_BATCH: usize = 4;
 
 /// The time without faults at the start and at the end. It suffices for [`OUTCOMES_MIN`] revocations.
 const CALM: Duration = Duration::from_secs(4);
@@ -32,6 +35,7 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     harness.start_all().await?;
     let load = start_revocations(harness.endpoints.clone(), harness.job.seed).await?;
     let enrolments = start_enrolments(harness.endpoints.clone(), harness.job.seed);
+    let timers = start_timers(harness.endpoints.clone(), harness.job.seed, TIMER_BATCH);
 
     let mut rng = StdRng::seed_from_u64(harness.job.seed);
     let begin = tokio::time::Instant::now();
@@ -48,6 +52,7 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     tokio::time::sleep(CALM).await;
 
     enrolment::stop_and_judge(&mut harness, enrolments).await?;
+    timers::stop_and_judge(&mut harness, timers).await?;
     match load.stop().await {
         Ok((log, calls)) => {
             harness.save_lines("log.jsonl", &log)?;

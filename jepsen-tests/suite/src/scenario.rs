@@ -12,7 +12,7 @@ use anyhow::{Result, bail};
 use crate::harness::{self, Harness, Job, Report, Shape};
 use crate::{
     access, client_faults, corruption, directed, disks, enrolment, erasure, minority, mix,
-    power_loss, projections, revocation, scavenge, upgrade,
+    power_loss, projections, revocation, scavenge, timers, upgrade,
 };
 
 /// How much of a scenario to run.
@@ -198,6 +198,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         about: "conditional appends that compete for seats, while nodes lag, are partitioned and are killed",
     },
     Scenario {
+        name: "timers",
+        classes: &[],
+        about: "timers that are set, moved and cancelled, while nodes lag, are partitioned and are killed",
+    },
+    Scenario {
         name: "scavenge",
         classes: &[],
         about: "streams deleted, truncated and restored under scavenges whose leader is killed, paused and partitioned",
@@ -293,6 +298,7 @@ async fn run_to_its_end(job: Job, amount: Amount) -> Result<Report> {
         "access" => access::run(job, amount).await,
         "revocation" => revocation::run(job, amount).await,
         "enrolment" => enrolment::run(job, amount).await,
+        "timers" => timers::run(job, amount).await,
         "interrupted" => client_faults::interrupted(job).await,
         "pipelined" => client_faults::pipelined(job, faults).await,
         "minority" => minority::run(job, faults).await,

@@ -20,6 +20,7 @@ use annals_proto::event_store::client::streams::read_req::options::{
     AllOptions, CountOption, FilterOption, ReadDirection, StreamOption, StreamOptions, UuidOption,
     all_options, stream_options, uuid_option,
 };
+use annals_proto::event_store::client::streams::read_resp::read_event::RecordedEvent;
 use annals_proto::event_store::client::streams::{AppendReq, ReadReq, read_req, read_resp};
 use annals_proto::event_store::client::users::{CreateReq, DisableReq, EnableReq, UpdateReq};
 use annals_proto::event_store::client::users::{create_req, disable_req, enable_req, update_req};
@@ -423,9 +424,30 @@ impl AccessLoad {
 
 /// Reads the whole log as the administrator, and retries until the cluster is available.
 pub(crate) async fn read_whole_log(endpoints: &Endpoints) -> Result<Vec<Logged>> {
+    let logged = |event: RecordedEvent| {
+        Ok(Logged {
+            position: event.commit_position,
+            stream: stream_of(&event)?,
+            data: serde_json::from_slice(&event.data).unwrap_or(Value::Null),
+        })
+    };
+    read_whole_log_as(endpoints, logged).await
+}
+
+pub(crate) fn stream_of(event: &RecordedEvent) -> Result<String> {
+    let stream = event.stream_identifier.as_ref();
+    let stream = stream.context("an event without a stream")?;
+    Ok(String::from_utf8(stream.stream_name.to_vec())?)
+}
+
+/// As [`read_whole_log`], with other parts of each event.
+pub(crate) async fn read_whole_log_as<T>(
+    endpoints: &Endpoints,
+    convert: fn(RecordedEvent) -> Result<T>,
+) -> Result<Vec<T>> {
     let deadline = tokio::time::Instant::now() + PATIENCE;
     loop {
-        match read_log(endpoints).await {
+        match read_log(endpoints, convert).await {
             Ok(log) => return Ok(log),
             Err(error) if tokio::time::Instant::now() > deadline => return Err(error),
             Err(_) => tokio::time::sleep(Duration::from_millis(200)).await,
@@ -433,7 +455,10 @@ pub(crate) async fn read_whole_log(endpoints: &Endpoints) -> Result<Vec<Logged>>
     }
 }
 
-async fn read_log(endpoints: &Endpoints) -> Result<Vec<Logged>> {
+async fn read_log<T>(
+    endpoints: &Endpoints,
+    convert: fn(RecordedEvent) -> Result<T>,
+) -> Result<Vec<T>> {
     let node = *endpoints.nodes().first().context("there is no node")?;
     let wire = Wire::connect(endpoints, node, CONNECT, None).await?;
     let option = AllOptions {
@@ -457,15 +482,7 @@ async fn read_log(endpoints: &Endpoints) -> Result<Vec<Logged>> {
             continue;
         };
         let event = event.event.context("an event without an event")?;
-        let stream = event
-            .stream_identifier
-            .context("an event without a stream")?
-            .stream_name;
-        log.push(Logged {
-            position: event.commit_position,
-            stream: String::from_utf8(stream.to_vec())?,
-            data: serde_json::from_slice(&event.data).unwrap_or(Value::Null),
-        });
+        log.push(convert(event)?);
     }
     Ok(log)
 }

@@ -34,6 +34,7 @@ mod recorder;
 mod revocation;
 mod scavenge;
 mod subscriptions;
+mod timers;
 pub mod wire;
 mod workload;
 mod writes;
@@ -51,6 +52,7 @@ pub use recorder::{Counts, Recorder};
 pub use revocation::{RevocationLoad, SIGNING_KEYS_FILE, signing_keys, start_revocations};
 pub use scavenge::{ScavengeLoad, start_scavenges};
 pub use subscriptions::Subscriptions;
+pub use timers::{TimerLoad, start_timers};
 pub use workload::{Running, start};
 
 /// Ends the process when any thread panics, so that a crashed client is not mistaken for an idle
