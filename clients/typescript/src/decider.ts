@@ -2,6 +2,7 @@
 // no randomness. A command carries any external data that its decision needs.
 
 import type { Query } from "./events.js";
+import type { TimerChange } from "./timers.js";
 
 /** An event as the application sees it. `type` is the type in the log, and `data` is the JSON body. */
 export interface DomainEvent {
@@ -27,7 +28,7 @@ export interface Upcast {
 }
 
 /** What both kinds of deciders have. */
-export interface Rules<State, Command, Event extends DomainEvent> {
+export interface Rules<State, Command, Event extends DomainEvent, Decided = Event> {
   /** All event types. A load fails at any other type, so that no decision is made on a partial state. */
   events: EventTypes<Event>;
   /** Conversions on read, by the old type. The log is not changed. */
@@ -38,11 +39,16 @@ export interface Rules<State, Command, Event extends DomainEvent> {
    * Returns the events that a command produces, or none if there is nothing to do. To reject the command,
    * throw an error. It must not modify the state. After a concurrency conflict, it is called again.
    */
-  decide(state: State, command: Command): readonly Event[];
+  decide(state: State, command: Command): readonly Decided[];
 }
 
-/** The rules of an entity whose events are in one stream. */
-export interface Decider<State, Command, Event extends DomainEvent> extends Rules<State, Command, Event> {
+/** The rules of an entity whose events are in one stream. Its decisions can also set and cancel timers. */
+export interface Decider<State, Command, Event extends DomainEvent> extends Rules<
+  State,
+  Command,
+  Event,
+  Event | TimerChange<Event>
+> {
   /** The category of its streams, which are named `<name>-<id>`. It must not contain the separator. */
   name: string;
   /** Replaces the dash in the names of its streams, for a log whose naming conventions have another separator. */

@@ -29,3 +29,4 @@ export type { ConsumeOptions, Delivery, Handler } from "./handlers.js";
 export type { ColumnValue, CountOptions, Filter, Selected, SelectOptions } from "./projections.js";
 export type { QueryRepository } from "./query-repository.js";
 export type { EntityCommandOptions, EntityDone, Loaded, LoadOptions, Repository } from "./repository.js";
+export { type Due, type TimerChange, cancelTimer, setTimer } from "./timers.js";

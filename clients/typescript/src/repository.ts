@@ -19,6 +19,7 @@ import { type NewEvent, type PointInTime, type RecordedEvent, append, fold } fro
 import { checkUnicode, derivedUuid, uuidOf } from "./ids.js";
 import { type Place, Replay } from "./replay.js";
 import { evolve } from "./rules.js";
+import { splitDecision, timerEvent } from "./timers.js";
 
 /** The type of the placeholder of a redacted event. It has no content, but its id and revision count. */
 const ERASED_TYPE = "$erased";
@@ -147,19 +148,26 @@ export class Repository<State, Command, Event extends DomainEvent> {
     if (options.ifRevision !== undefined && options.ifRevision !== loaded.revision) {
       throw new WrongRevisionError(stream, loaded.revision);
     }
-    const events = this.decider.decide(loaded.state, command).map((event) => this.#codec.copy(event));
+    const decision = splitDecision(this.decider.name, this.decider.decide(loaded.state, command));
+    const events = decision.events.map((event) => this.#codec.copy(event));
     if (events.length === 0) {
       return { state: loaded.state, events, duplicate: false, revision: loaded.revision, position: loaded.asOf };
     }
 
+    // The timers come first, so that the position of the append is that of the last event. The server recognises
+    // a repeated append by the first id in each stream, so their ids repeat exactly if that of the first event does.
+    const ids = events.map((_, index) => (index === events.length - 1 ? lastId : randomUUID()));
+    const newEvents: NewEvent[] = decision.timers.map((change, index) => ({
+      id: derivedUuid(ids[0]!, `timer ${index}`),
+      ...timerEvent(change, stream, this.#codec, (event) => this.decider.tags?.(event), options.metadata),
+    }));
+
     // Apply the events before they are written, so that none is stored that would make the entity unloadable.
     let state = loaded.state;
-    const newEvents: NewEvent[] = [];
     for (const [index, event] of events.entries()) {
       state = evolve(this.decider, state, this.#codec.roundTrip(event));
-      const id = index === events.length - 1 ? lastId : randomUUID();
       const tags = this.decider.tags?.(event);
-      newEvents.push({ id, stream, type: event.type, data: event.data, tags, metadata: options.metadata });
+      newEvents.push({ id: ids[index]!, stream, type: event.type, data: event.data, tags, metadata: options.metadata });
     }
 
     // Append at the revision on which the decision was made.

@@ -13,6 +13,7 @@ import { Codec } from "./codec.js";
 import type { Decider, DomainEvent, QueryDecider } from "./decider.js";
 import { checkTags, matches } from "./query-repository.js";
 import { evolve } from "./rules.js";
+import { type TimerChange, isTimerChange, splitDecision } from "./timers.js";
 
 /** How to start a node. */
 export interface TestServerOptions {
@@ -58,28 +59,34 @@ export async function startAnnals(options: TestServerOptions = {}): Promise<Test
 }
 
 /**
- * Tests a decider without a server: `given(decider, history).when(command)` returns the new events, or throws
- * the rejection. A query decider sees only the events that match its query, so its tags are tested too.
+ * Tests a decider without a server: `given(decider, history).when(command)` returns the new events and then the
+ * changes of timers, or throws the rejection. A query decider sees only the events that match its query, so its tags are tested too.
+ * No timer fires: to test that case, add its event to the history.
  */
 export function given<State, Command, Event extends DomainEvent>(
   decider: Decider<State, Command, Event> | QueryDecider<State, Command, Event>,
-  history: readonly NoInfer<Event>[],
-): { when(command: Command): readonly Event[] } {
+  history: readonly NoInfer<Event | TimerChange<Event>>[],
+): { when(command: Command): readonly (Event | TimerChange<Event>)[] } {
   const codec = new Codec(decider);
   return {
     when(command) {
       let state = decider.initial();
       for (const event of history) {
+        if (isTimerChange<Event>(event)) continue;
         const isHidden =
           "query" in decider && !matches(decider.query(command), { type: event.type, tags: decider.tags(event) });
         if (!isHidden) state = evolve<State, Event, [Command]>(decider, state, codec.roundTrip(event), command);
       }
-      const events = decider.decide(state, command);
+      const { events, timers } = splitDecision<Event>(decider.name, decider.decide(state, command));
+      for (const change of timers) {
+        if ("query" in decider) throw new TypeError(`${decider.name} has a query, so it cannot have timers`);
+        if (change.type === "$setTimer") codec.roundTrip(change.data.event);
+      }
       if ("query" in decider) {
         const labels = events.map((event) => ({ type: event.type, tags: decider.tags(event) }));
         checkTags(decider.name, codec.withOldTypes(decider.query(command)), labels);
       }
-      return events.map((event) => codec.roundTrip(event));
+      return [...events.map((event) => codec.roundTrip(event)), ...timers];
     },
   };
 }

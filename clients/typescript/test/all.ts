@@ -8,3 +8,4 @@ import "./history.js";
 import "./json.js";
 import "./projections.js";
 import "./queries.js";
+import "./timers.js";

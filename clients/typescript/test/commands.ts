@@ -214,7 +214,8 @@ test("an evolve that returns no state fails each command and load, and nothing i
   const error = { name: "TypeError", message: /evolve of account/ };
   for (const evolve of mistakes) {
     const id = unique();
-    const rules = { ...account, evolve, tags: () => [id] };
+    const decide = (): AccountEvent[] => [{ type: "Booked", data: { amount: 1 } }];
+    const rules = { ...account, evolve, decide, tags: () => [id] };
     const byStream = annals.repository(rules);
     const byQuery = annals.queryRepository({ ...rules, query: () => [{ tags: [id] }], stream: () => `account-${id}` });
     await assert.rejects(byStream.execute(id, [1]), error);

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Annals, type Decider, type Handler, type QueryDecider } from "annals-client";
+import { Annals, type Decider, type Handler, type QueryDecider, cancelTimer, setTimer } from "annals-client";
 import { given, startAnnals } from "annals-client/testing";
 import { KurrentDBClient } from "@kurrent/kurrentdb-client";
 
@@ -183,49 +183,36 @@ async function addAVersion(annals: Annals) {
 }
 
 async function actOnADeadline(annals: Annals) {
-  type HoldEvent = { type: "Held"; data: { until: string } } | { type: "Confirmed" | "Expired"; data: object };
-  type HoldCommand = { type: "Hold" | "Confirm" | "Expire"; now: Date };
+  type HoldEvent = { type: "Held" | "Confirmed" | "Expired"; data: object };
+  type HoldCommand = { type: "Hold"; forMs: number } | { type: "Confirm" };
 
-  const hold: Decider<{ until?: string }, HoldCommand, HoldEvent> = {
+  const hold: Decider<{ isOpen: boolean }, HoldCommand, HoldEvent> = {
     name: "hold",
     events: { Held: true, Confirmed: true, Expired: true },
-    initial: () => ({}),
-    evolve: (_, event) => (event.type === "Held" ? event.data : {}),
-    decide({ until }, { type, now }) {
-      if (type === "Hold") return [{ type: "Held", data: { until: new Date(now.getTime() + 60_000).toISOString() } }];
-      const isDue = until !== undefined && new Date(until) <= now;
-      if (type === "Expire") return isDue ? [{ type: "Expired", data: {} }] : [];
-      if (until === undefined || isDue) throw new Error("there is no open hold");
-      return [{ type: "Confirmed", data: {} }];
+    initial: () => ({ isOpen: false }),
+    evolve: (_, { type }) => ({ isOpen: type === "Held" }),
+    decide({ isOpen }, command) {
+      if (command.type === "Hold") {
+        const expiry = setTimer("expiry", { afterMs: command.forMs }, { type: "Expired", data: {} });
+        return [{ type: "Held", data: {} }, expiry];
+      }
+      if (!isOpen) throw new Error("there is no open hold");
+      return [{ type: "Confirmed", data: {} }, cancelTimer("expiry")];
     },
   };
-
-  await annals.deployProjection(
-    "deadlines",
-    `options({ columns: { until: "timestamptz" }, indexes: [["until"]] });
-    fromCategory("hold").foreachStream().when({
-      Held: (state, { streamId, data }) => ({ id: streamId.slice("hold-".length), until: data.until }),
-      Confirmed: () => null,
-      Expired: () => null,
-    });`,
-  );
   const holds = annals.repository(hold);
+  await holds.execute("seat-1", { type: "Hold", forMs: 60_000 });
+  await holds.execute("seat-1", { type: "Confirm" });
 
-  async function expireHolds(now: Date) {
-    const due = await annals.select<{ id: string }>("deadlines", { where: [["until", "<=", now]], limit: 1000 });
-    for (const { state } of due.rows) await holds.execute(state.id, { type: "Expire", now });
-  }
-
-  const at = (seconds: number) => new Date(seconds * 1000);
-  await holds.execute("confirmed", { type: "Hold", now: at(0) });
-  await holds.execute("due", { type: "Hold", now: at(0) });
-  await holds.execute("open", { type: "Hold", now: at(30) });
-  await holds.execute("confirmed", { type: "Confirm", now: at(59) });
-  await assert.rejects(holds.execute("due", { type: "Confirm", now: at(60) }), /no open hold/);
-
-  await Promise.all([expireHolds(at(60)), expireHolds(at(60))]);
-  const expired = await annals.read([{ types: ["Expired"] }]);
-  const expiredStreams = expired.events.map((event) => event.stream);
-  assert.deepEqual(expiredStreams, ["hold-due"]);
-  assert.equal(await annals.count("deadlines"), 1);
+  await holds.execute("seat-2", { type: "Hold", forMs: 0 });
+  const stop = new AbortController();
+  const handle = () => stop.abort();
+  const expiries: Handler<{ type: "Expired"; data: object }> = {
+    name: "expiries",
+    source: "$ce-hold",
+    events: { Expired: true },
+    handle,
+  };
+  await annals.consume(expiries, { stop: stop.signal });
+  await assert.rejects(holds.execute("seat-2", { type: "Confirm" }), /no open hold/);
 }

@@ -22,6 +22,7 @@ from .errors import (
 from .events import Appended, Condition, History, Query, QueryItem, TaggedRecord, tags_of
 from .handlers import Delivery, Handler
 from .states import Row, Selection, Value, Where
+from .timers import TimerChange, cancel_timer, set_timer
 
 __all__ = [
     "Annals",
@@ -52,9 +53,12 @@ __all__ = [
     "Snapshots",
     "StaleError",
     "TaggedRecord",
+    "TimerChange",
     "UnavailableError",
     "Upcast",
     "Value",
     "Where",
+    "cancel_timer",
+    "set_timer",
     "tags_of",
 ]

@@ -17,8 +17,8 @@ import logging
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
-from datetime import datetime
-from typing import Any, Generic, TypeVar
+from datetime import datetime, timedelta, timezone
+from typing import Any, Generic, TypeVar, cast
 from uuid import NAMESPACE_URL, UUID, uuid4, uuid5
 
 from kurrentdbclient import NewRecord, RecordedEvent, StreamState
@@ -39,6 +39,7 @@ from .errors import (
     UnavailableError,
 )
 from .events import Condition, Query, QueryItem, TaggedRecord, tags_of
+from .timers import TimerChange
 
 S = TypeVar("S")
 C = TypeVar("C")
@@ -106,7 +107,7 @@ def execute(
 
         # Encode the snapshot now, because `decide` and `evolve` may modify the state.
         snapshot = _snapshot_if_due(decider, stream, entity)
-        events = _rules.decide(decider, loaded.state, command)
+        events, timers = _rules.decide(decider, loaded.state, command)
         if not events:
             return Done(loaded.state, (), loaded.as_of, loaded.revision, duplicate=False)
 
@@ -116,6 +117,13 @@ def execute(
         state = loaded.state
         for event in events:
             state = _rules.evolve(decider, state, deepcopy(event))
+
+        # The timers come first, so that the position of the append is that of the last event. The server recognises
+        # a repeated append by the first id in each stream, so their ids repeat exactly if that of the first event does.
+        records[:0] = [
+            replace(_timer_record(decider, change, stream, metadata), id=uuid5(records[0].id, f"timer {index}"))
+            for index, change in enumerate(timers)
+        ]
 
         expected = StreamState.NO_STREAM if loaded.revision is None else loaded.revision
         try:
@@ -171,7 +179,7 @@ def execute_by_query(
         matches = yield from _load_matches(decider, query, command_tag)
         if matches.executed_at is not None:
             return Done(matches.state, (), matches.executed_at, None, duplicate=True)
-        events = _rules.decide(decider, matches.state, command)
+        events, _ = _rules.decide(decider, matches.state, command)
         if not events:
             return Done(matches.state, (), matches.as_of, None, duplicate=False)
 
@@ -228,6 +236,18 @@ def _record(
     metadata = _causes.with_cause(metadata)
     encoded_metadata = json.dumps(metadata, allow_nan=False).encode() if metadata else b""
     return TaggedRecord(stream, event_type, body, encoded_metadata, tags=tags)
+
+
+def _timer_record(
+    decider: Decider[S, C, E], change: TimerChange[E], stream: str, metadata: Mapping[str, Any] | None
+) -> TaggedRecord:
+    own_stream = f"$timer-{stream}@{change.name}"
+    if change.due is None:
+        return TaggedRecord(own_stream, "$timerCancelled", b"{}", tags=())
+    event = cast(E, change.event)
+    due = datetime.now(timezone.utc) + change.due if isinstance(change.due, timedelta) else change.due
+    with_due = {**(metadata or {}), "$due": due.astimezone(timezone.utc).isoformat()}
+    return _record(decider.codec, event, own_stream, decider.tags(event), with_due)
 
 
 def _load_entity(

@@ -7,6 +7,7 @@ from typing import TypeVar
 
 from .deciders import Decider, QueryDecider
 from .events import Query, QueryItem
+from .timers import TimerChange
 
 S = TypeVar("S")
 C = TypeVar("C")
@@ -22,12 +23,27 @@ def evolve(decider: Decider[S, C, E] | QueryDecider[S, C, E], state: S, event: E
     return evolved
 
 
-def decide(decider: Decider[S, C, E] | QueryDecider[S, C, E], state: S, command: C) -> tuple[E, ...]:
-    """Returns copies of the events of a command, which share no objects with the state."""
-    events = _call(f"decide of {decider.name}", lambda: decider.decide(state, command))
-    if events is None:
+def decide(
+    decider: Decider[S, C, E] | QueryDecider[S, C, E], state: S, command: C
+) -> tuple[tuple[E, ...], list[TimerChange[E]]]:
+    """Returns copies of the events of a command and of its changes of timers, which share no objects with the state."""
+    decision = _call(f"decide of {decider.name}", lambda: decider.decide(state, command))
+    if decision is None:
         raise TypeError(f"decide of {decider.name} returned None: it must return a list, which may be empty")
-    return deepcopy(tuple(events))
+
+    events: list[E] = []
+    timers: list[TimerChange[E]] = []
+    for part in deepcopy(tuple(decision)):
+        if isinstance(part, TimerChange):
+            timers.append(part)
+        else:
+            events.append(part)
+    if timers and isinstance(decider, QueryDecider):
+        raise TypeError(f"{decider.name} has a query, so it cannot have timers")
+    # Only an event makes a command idempotent, and lets it conflict with a concurrent one.
+    if timers and not events:
+        raise ValueError(f"a decision of {decider.name} that sets or cancels a timer must also have an event")
+    return tuple(events), timers
 
 
 def check_tags(name: str, query: Query, events: Sequence[tuple[str, Sequence[str]]]) -> None:

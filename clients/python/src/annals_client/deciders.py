@@ -13,6 +13,7 @@ from pydantic import TypeAdapter
 
 from .codec import Codec
 from .events import Query
+from .timers import TimerChange
 
 S = TypeVar("S")
 C = TypeVar("C")
@@ -51,8 +52,8 @@ class Decider(Generic[S, C, E]):
     """Returns a new state for an entity without events."""
     evolve: Callable[[S, E], S]
     """Returns the state after an event. It may modify its argument. It may return None only if `initial` does."""
-    decide: Callable[[S, C], Sequence[E]]
-    """Returns the events of a command, or none if there is nothing to do. It rejects a command by raising."""
+    decide: Callable[[S, C], Sequence[E | TimerChange[E]]]
+    """Returns the events of a command and its changes of timers, or nothing. It rejects a command by raising."""
     tags: Callable[[E], Iterable[str]] = _no_tags
     snapshots: Snapshots[S] | None = None
     allow_incomplete: bool = False

@@ -11,11 +11,12 @@ from collections.abc import Iterable
 from copy import deepcopy
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Generic, TypeVar
+from typing import Generic, TypeVar, cast
 
 from . import _rules
 from .deciders import Decider, QueryDecider
 from .events import as_tuple
+from .timers import TimerChange
 
 S = TypeVar("S")
 C = TypeVar("C")
@@ -27,9 +28,14 @@ _HOST = "127.0.0.1"
 _START_ATTEMPTS = 3
 
 
-def given(decider: Decider[S, C, E] | QueryDecider[S, C, E], history: Iterable[E]) -> "Scenario[S, C, E]":
-    """Tests a decider without a server: `given(decider, history).when(command)`."""
-    return Scenario(decider, tuple(history))
+def given(
+    decider: Decider[S, C, E] | QueryDecider[S, C, E], history: Iterable[E | TimerChange[E]]
+) -> "Scenario[S, C, E]":
+    """Tests a decider without a server: `given(decider, history).when(command)`.
+
+    No timer fires: to test that case, add its event to the history.
+    """
+    return Scenario(decider, tuple(part for part in history if not isinstance(part, TimerChange)))
 
 
 @dataclass(frozen=True)
@@ -39,8 +45,11 @@ class Scenario(Generic[S, C, E]):
     decider: Decider[S, C, E] | QueryDecider[S, C, E]
     history: tuple[E, ...]
 
-    def when(self, command: C) -> list[E]:
-        """Returns the new events, or raises the rejection. A `QueryDecider` sees only what matches its query."""
+    def when(self, command: C) -> list[E | TimerChange[E]]:
+        """Returns the new events and then the changes of timers, or raises the rejection.
+
+        A `QueryDecider` sees only what matches its query.
+        """
         decider = self.decider
         query = decider.codec.with_old_types(decider.query(command)) if isinstance(decider, QueryDecider) else None
         state = decider.initial()
@@ -49,11 +58,14 @@ class Scenario(Generic[S, C, E]):
             if query is None or query.matches(*labels):
                 state = _rules.evolve(decider, state, deepcopy(event))
 
-        events = _rules.decide(decider, state, command)
+        events, timers = _rules.decide(decider, state, command)
+        for change in timers:
+            if change.due is not None:
+                self._labels(cast(E, change.event))
         new_labels = [self._labels(event) for event in events]
         if query is not None:
             _rules.check_tags(decider.name, query, new_labels)
-        return list(events)
+        return [*events, *timers]
 
     def _labels(self, event: E) -> tuple[str, tuple[str, ...]]:
         """Returns the type and the tags of an event. Raises `CodecError` if it could not be stored."""
