@@ -80,8 +80,8 @@ def checkouts(app, first, **variables):
     paid, rejected, late = (f"corr-{first + n}" for n in range(3))
     note = " (7, with crashes)" if variables else ""
 
-    def work(condition, **clock):
-        worker = Program("worker", **variables, **clock)
+    def work(condition, **patience):
+        worker = Program("worker", **variables, **patience)
 
         def attempt():
             nonlocal crashes
@@ -108,13 +108,15 @@ def checkouts(app, first, **variables):
     buy(rejected, REJECTED)
     work(lambda: reason(rejected))
     buy(late, UNANSWERED)
-    work(lambda: keys["/charges", late])
-    check(f"6 it waits{note}", reason(late), None)
-    work(lambda: reason(late), MINUTES_AHEAD="15")
+    work(lambda: keys["/charges", late], PATIENCE_SECONDS="2")
+    until("the timer fires without a worker", lambda: "PaymentOverdue" in flow(late))
+    work(lambda: reason(late))
+    check(f"6 the other timers are cancelled{note}", annals("timer", "ls"), [])
     app.post(f"/payments/{late}", {"accepted": True}, correlation_id=late)
     work(lambda: "PaymentRefunded" in flow(late))
 
-    begun, undone = ["OrderCreated", "InventoryReserved"], ["InventoryReleased", "OrderCancelled"]
+    begun = ["OrderCreated", "InventoryReserved", "$timer:PaymentOverdue"]
+    undone = ["InventoryReleased", "OrderCancelled"]
     credentials, nodes, options = re.fullmatch(r"(.*?@)(.*?)(\?.*)", os.environ["ANNALS_URL"]).groups()
     for node in nodes.split(","):
         found = flow(paid, "--server", f"{credentials}{node}{options}&nodePreference=random")
@@ -128,7 +130,7 @@ def checkouts(app, first, **variables):
     check(
         f"6 too late{note}",
         (flow(late), reason(late)),
-        ([*begun, *undone, "PaymentProcessed", "PaymentRefunded"], "timeout"),
+        ([*begun, "PaymentOverdue", *undone, "PaymentProcessed", "PaymentRefunded"], "timeout"),
     )
     check(f"5, 6 the stock is back{note}", newest(app, "/inventory/SKU-456")["remaining"], stock - 1)
     calls = [len(keys[path, id]) for path in ("/charges", "/refunds") for id in (paid, rejected, late)]

@@ -1,26 +1,31 @@
 //! The process: reserve, charge, and undo both if the order fails.
 
-use std::time::Duration;
-
 use annals_es::Recorded;
-use annals_es::process::Action::{self, CancelTimer, Do, SetTimer};
+use annals_es::process::Action::{self, Do};
 use annals_es::process::{Input, Process};
 use serde::{Deserialize, Serialize};
 
 use crate::order::Purchase;
 
-const TIMER: &str = "payment";
-const PATIENCE: Duration = Duration::from_secs(15 * 60);
-
 /// Events of three kinds of streams.
 #[derive(Deserialize)]
 pub(crate) enum Event {
-    OrderCreated { checkout: Option<Purchase> },
-    ItemAdded { sku: String },
-    InventoryReserved { order: String },
-    ReservationFailed { order: String },
+    OrderCreated {
+        checkout: Option<Purchase>,
+    },
+    ItemAdded {
+        sku: String,
+    },
+    InventoryReserved {
+        order: String,
+    },
+    ReservationFailed {
+        order: String,
+    },
     PaymentProcessed,
     PaymentRejected,
+    /// The server appends it, unless its timer is cancelled.
+    PaymentOverdue,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -28,6 +33,8 @@ pub(crate) enum Command {
     Reserve { sku: String },
     Release { sku: String },
     Charge { amount: u32 },
+    SetPaymentTimer,
+    CancelPaymentTimer,
     Refund,
     Cancel { reason: String },
 }
@@ -67,7 +74,7 @@ impl Process for Checkout {
                 reason: reason.to_owned(),
             })
         };
-        let cancel_timer = CancelTimer { name: TIMER.into() };
+        let cancel_timer = Do(Command::CancelPaymentTimer);
         let actions;
         (*self, actions) = match (self.clone(), input) {
             (Manual, Input::Event(Event::ItemAdded { sku })) => {
@@ -92,13 +99,7 @@ impl Process for Checkout {
                 Input::Event(Event::InventoryReserved { .. }),
             ) => (
                 Charging { sku },
-                vec![
-                    Do(Command::Charge { amount }),
-                    SetTimer {
-                        name: TIMER.into(),
-                        after: PATIENCE,
-                    },
-                ],
+                vec![Do(Command::SetPaymentTimer), Do(Command::Charge { amount })],
             ),
             (Charging { .. }, Input::Event(Event::PaymentProcessed)) => (Paid, vec![cancel_timer]),
             (Charging { sku }, Input::Event(Event::PaymentRejected)) => (
@@ -109,7 +110,7 @@ impl Process for Checkout {
                     cancel("payment rejected"),
                 ],
             ),
-            (Charging { sku }, Input::Timer(_)) => (
+            (Charging { sku }, Input::Event(Event::PaymentOverdue)) => (
                 Cancelled,
                 vec![Do(Command::Release { sku }), cancel("timeout")],
             ),

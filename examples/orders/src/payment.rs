@@ -11,6 +11,8 @@ pub(crate) enum Event {
     Rejected,
     #[serde(rename = "PaymentRefunded")]
     Refunded,
+    #[serde(rename = "PaymentOverdue")]
+    Overdue,
 }
 
 pub(crate) enum Command {
@@ -46,6 +48,8 @@ impl Decider for Payment {
         *self = match event {
             Event::Processed => Payment::Charged,
             Event::Rejected | Event::Refunded => Payment::Closed,
+            // The response may still arrive.
+            Event::Overdue => return,
         };
     }
 }

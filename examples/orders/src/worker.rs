@@ -1,9 +1,9 @@
 //! `orders worker`: the program that runs the process, and executes its commands.
 
 use std::env;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use annals_es::client::{NewEvent, NewTimer, Timers};
 use annals_es::process::{Runner, RunnerOptions};
 use annals_es::testing::{FailPoint, FailPoints};
 use annals_es::{Annals, BoxError, Envelope, Error, Repository, Store};
@@ -14,28 +14,31 @@ use crate::inventory::{self, Inventory};
 use crate::order::{self, Order};
 use crate::payment::{self, Payment};
 
+const PAYMENT_TIMER: &str = "overdue";
+const PATIENCE_SECONDS: u64 = 15 * 60;
+
 #[derive(Clone)]
 struct Executor<S> {
     orders: Repository<Order, S>,
     inventories: Repository<Inventory, S>,
     payments: Repository<Payment, S>,
+    timers: Timers,
+    /// The time that the payment service has for its response.
+    patience: Duration,
     http: reqwest::Client,
     payment_url: String,
 }
 
 pub(crate) async fn run(store: Annals) -> Result<(), BoxError> {
-    // Two switches for the demonstration: a crash after the first append, and a clock that is ahead.
+    let timers = store.client().timers();
+
+    // Two switches for the demonstration: a crash after the first append, and a shorter wait for payments.
     let crashes = env::var_os("CRASH").is_some();
     let store = FailPoints::new(store, move |point| match point {
         FailPoint::AfterAppend if crashes => std::process::exit(9),
         _ => Ok(()),
     });
-    let ahead =
-        Duration::from_mins(env::var("MINUTES_AHEAD").map_or(Ok(0), |minutes| minutes.parse())?);
-    let options = RunnerOptions {
-        clock: Arc::new(move || SystemTime::now() + ahead),
-        ..RunnerOptions::default()
-    };
+    let seconds = env::var("PATIENCE_SECONDS").map_or(Ok(PATIENCE_SECONDS), |text| text.parse())?;
 
     rustls::crypto::ring::default_provider()
         .install_default()
@@ -44,6 +47,8 @@ pub(crate) async fn run(store: Annals) -> Result<(), BoxError> {
         orders: Repository::new(store.clone()),
         inventories: Repository::new(store.clone()),
         payments: Repository::new(store.clone()),
+        timers,
+        patience: Duration::from_secs(seconds),
         http: reqwest::Client::builder()
             .no_proxy()
             .timeout(Duration::from_secs(10))
@@ -53,7 +58,7 @@ pub(crate) async fn run(store: Annals) -> Result<(), BoxError> {
     };
     let execute =
         move |order, command, envelope| executor.clone().execute(order, command, envelope);
-    let _runner = Runner::spawn::<Checkout, _>(store, options, execute);
+    let _runner = Runner::spawn::<Checkout, _>(store, RunnerOptions::default(), execute);
     Ok(tokio::signal::ctrl_c().await?)
 }
 
@@ -82,6 +87,26 @@ impl<S: Store> Executor<S> {
                     &envelope,
                 )
                 .await?
+            }
+            Command::SetPaymentTimer => {
+                let event = NewEvent {
+                    // If the command is repeated after a crash, the id keeps it from moving the timer.
+                    id: envelope.id.ok_or("a command of a process has an id")?,
+                    metadata: serde_json::to_vec(&envelope.metadata)?.into(),
+                    ..NewEvent::new("PaymentOverdue", true, "{}")
+                };
+                let timer = NewTimer {
+                    stream: format!("payment-{order}"),
+                    name: PAYMENT_TIMER.to_owned(),
+                    due: SystemTime::now() + self.patience,
+                    if_revision: None,
+                    event,
+                };
+                self.timers.set(timer).await?;
+            }
+            Command::CancelPaymentTimer => {
+                let stream = format!("payment-{order}");
+                self.timers.cancel(&stream, PAYMENT_TIMER).await?;
             }
             Command::Refund => {
                 self.call("refunds", json!({ "order": order }), &envelope)
