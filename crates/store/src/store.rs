@@ -27,7 +27,8 @@ use annals_core::erasure::Holds;
 use annals_core::projection::{self, Checkpoint, FailedPartition, Partition, Registry};
 use annals_core::scavenge::Parent;
 use annals_core::{
-    Batch, Cut, Head, Outcome, Position, Registers, Revision, Scavenge, StreamName, Timestamp,
+    Batch, Cut, Head, Outcome, Position, Proposal, Registers, Revision, Scavenge, StreamName,
+    Timestamp,
 };
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -47,7 +48,7 @@ use crate::disk::options::Options;
 use crate::disk::runs::Direction;
 use crate::error::{Error, OpenError};
 use crate::format::chain::ChainHash;
-use crate::format::keys::{self, Column};
+use crate::format::keys::{self, Column, ListKind};
 use crate::format::record::Record;
 use crate::memory::list_watch::{ListWatch, ListWatches};
 use crate::reads::index::{IndexName, Link};
@@ -154,6 +155,16 @@ impl Store {
             self.announce(&mut writer, &state);
         }
         Ok(outcomes)
+    }
+
+    /// Returns the outcome that a proposal would have if it were applied now, and changes nothing. Entries wait
+    /// meanwhile, for no longer than applying it would take. Blocking.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn dry_run(&self, proposal: &Proposal) -> Result<Outcome, Error> {
+        let writer = self.inner.writer.lock();
+        writer.dry_run(&self.state(), proposal)
     }
 
     /// Notifies watchers of what an entry has changed.
@@ -817,7 +828,22 @@ impl Store {
         after: &str,
         limit: usize,
     ) -> Result<Vec<String>, Error> {
-        self.settled()?.list_categories(prefix, after, limit)
+        self.settled()?
+            .list_names(ListKind::Category, prefix, after, limit)
+    }
+
+    /// The names of event types, as [`Store::list_streams`]. They include those that only system streams have.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn list_types(
+        &self,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<String>, Error> {
+        self.settled()?
+            .list_names(ListKind::EventType, prefix, after, limit)
     }
 
     /// Returns the state with all heads in its database.

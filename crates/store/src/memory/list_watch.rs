@@ -82,6 +82,19 @@ impl ListWatch {
         self.changes.mark_unchanged();
     }
 
+    /// Returns true if the list may have changed since the previous call. The list has to be read after this.
+    #[inline]
+    pub fn take_change(&mut self) -> bool {
+        let has_changed = self
+            .changes
+            .has_changed()
+            .expect("the sender is there as long as there is an interest");
+        if has_changed {
+            self.look();
+        }
+        has_changed
+    }
+
     /// Returns once the list may have changed since [`ListWatch::look`]. May be
     /// dropped and called again at any time.
     pub async fn changed(&mut self) {

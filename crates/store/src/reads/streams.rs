@@ -11,14 +11,15 @@ use crate::format::record::Corruption;
 use crate::state::State;
 
 impl State {
-    /// See [`crate::Store::list_categories`].
-    pub(crate) fn list_categories(
+    /// See [`crate::Store::list_categories`] and [`crate::Store::list_types`].
+    pub(crate) fn list_names(
         &self,
+        kind: ListKind,
         prefix: &str,
         after: &str,
         limit: usize,
     ) -> Result<Vec<String>, Error> {
-        let (from, to) = bounds(ListKind::Category, prefix, after);
+        let (from, to) = bounds(kind, prefix, after);
         let mut found = Vec::new();
         let mut heads = self.database.scan(Column::Heads, &from, &to, 0);
         heads.seek_to_first();

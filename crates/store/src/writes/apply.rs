@@ -125,6 +125,24 @@ impl Writer {
         }
     }
 
+    /// See [`crate::Store::dry_run`].
+    pub(crate) fn dry_run(&self, state: &State, proposal: &Proposal) -> Result<Outcome, Error> {
+        if self.stopped {
+            return Err(Error::Stopped);
+        }
+        let mut effects = Effects::new(state);
+        let known = LogHeads {
+            prefetched: Vec::new(),
+            created: effects.newest_time(),
+            effects: RefCell::new(&mut effects),
+            remembered: &self.remembered,
+            holds: &self.holds,
+            policies: &self.policies,
+            examined: RefCell::default(),
+        };
+        Ok(decide(&known, proposal)?.outcome)
+    }
+
     /// True if an entry is the next one; false if it was applied before.
     fn is_next(&self, state: &State, mark: &Mark) -> Result<bool, Error> {
         if self.stopped {
