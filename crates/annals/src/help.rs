@@ -56,7 +56,7 @@ mod tests {
         ("log", "read tail locate export import"),
         ("scavenge", "start stop"),
         ("group", "consume consumers"),
-        ("timer", "set cancel"),
+        ("timer", "set cancel release"),
         ("parked", "retry drop"),
         (
             "projection",

@@ -164,6 +164,7 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<ErasureJson<'static>>("erasure confirm", Shape::Once, "erasure"),
     of::<stream::Written>("timer set", Shape::Once, "stream-written"),
     of::<stream::Written>("timer cancel", Shape::Once, "stream-written"),
+    of::<stream::Written>("timer release", Shape::Once, "stream-written"),
     of::<timer::ListedTimer>("timer ls", Shape::Lines, "timer"),
     of::<hold::ChangedHold>("hold create", Shape::Once, "hold-changed"),
     of::<hold::ChangedHold>("hold delete", Shape::Once, "hold-changed"),

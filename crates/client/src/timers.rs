@@ -15,7 +15,7 @@ use crate::{Client, Direction, Error, Expected, NewEvent, Query, Recorded};
 const PAGE_TIMERS: u32 = 1_000;
 const CONCURRENT_READS: usize = 16;
 
-/// The type of the event that ends an import with timers.
+/// The type of the event that releases imported timers.
 const IMPORTED_TYPE: &str = "$timersImported";
 
 /// The timers of a cluster. Each needs the permissions on its target stream.
@@ -122,6 +122,14 @@ impl Timers {
             .await
     }
 
+    /// Returns a timer if it is pending. Needs `$r`.
+    ///
+    /// # Errors
+    /// As [`Client::read`].
+    pub async fn get(&self, stream: &str, name: &str) -> Result<Option<PendingTimer>, Error> {
+        read_pending(&self.client, &stream_of(stream, name)?).await
+    }
+
     /// Cancels a timer, which then never fires. Returns `None` if it is not pending. Needs `$r` and `$w`.
     ///
     /// # Errors
@@ -169,23 +177,15 @@ impl Timers {
         Ok(TimerPage { timers, next })
     }
 
-    /// Lets the timers fire that were imported so far. Call it when an import is complete. It writes nothing if the
-    /// cluster has no timers. Only for administrators.
+    /// Lets the timers fire that were imported so far. Call it when all imports are complete. Only for administrators.
     ///
     /// # Errors
     /// As [`Client::append`].
-    pub async fn release_imported(&self) -> Result<(), Error> {
-        let end = self.client.linearizable().events().end().await?;
-        let cluster = self.client.at_least(end).cluster();
-        let first = cluster.list_streams(names::TIMER, "", 1, true).await?;
-        if first.is_empty() {
-            return Ok(());
-        }
+    pub async fn release_imported(&self) -> Result<Appended, Error> {
         let events = vec![NewEvent::new(IMPORTED_TYPE, true, "{}")];
         self.client
             .append(names::TIMER_IMPORTS, Expected::Any, events)
-            .await?;
-        Ok(())
+            .await
     }
 }
 

@@ -26,7 +26,7 @@ pub const SNAPSHOT: &str = "$snapshot-";
 pub const TIMER: &str = "$timer-";
 /// The place up to which the leader has fired timers.
 pub const TIMER_CHECKPOINTS: &str = "$timers";
-/// An event at the end of each import with timers. An imported timer fires only after the next such event.
+/// The releases of imported timers. An imported timer fires only after the next event of this stream.
 pub const TIMER_IMPORTS: &str = "$timers-imported";
 
 /// The default permissions.

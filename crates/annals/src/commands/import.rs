@@ -23,7 +23,6 @@ use annals_backup::import::{Import, Placing};
 use annals_backup::overlap::Overlap;
 use annals_backup::races::OtherWriters;
 use annals_client::Client;
-use annals_client::system_streams::names;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -205,6 +204,7 @@ async fn execute(
     state_writer.write(&import)?;
     let skipped = validator.report_skipped();
     warn_about_written(&import);
+    validator.warn_about_timers();
     let has_written = state_writer.state.events > before;
     warn_about_read(&validator, source, has_written, result.as_ref().err());
 
@@ -222,21 +222,7 @@ async fn execute(
     print_report(&report, resumed, skipped, format)?;
     other_writers?;
     later_erasures?;
-
-    // Until the import is complete, the event that ends an imported timer may be missing.
-    if let Err(incomplete) = check_complete(arguments, &report, skipped) {
-        let timers = target
-            .cluster()
-            .list_streams(names::TIMER, "", 1, true)
-            .await;
-        if timers.is_ok_and(|timers| !timers.is_empty()) {
-            eprintln!(
-                "warning: imported timers do not fire until an import is complete, which may be an empty one"
-            );
-        }
-        return Err(incomplete);
-    }
-    Ok(target.timers().release_imported().await?)
+    check_complete(arguments, &report, skipped)
 }
 
 /// Checks that the import has not collided with another writer. Unless the check has a result, a resumed run repeats it.

@@ -1,7 +1,8 @@
-//! `annals timer`: sets, lists and cancels timers.
+//! `annals timer`: sets, lists, cancels and releases timers.
 
 use std::time::{Duration, SystemTime};
 
+use annals_client::system_streams::names::TIMER_IMPORTS;
 use annals_client::system_streams::timers::stream_of;
 use annals_client::{Appended, Client, NewTimer, PendingTimer, when};
 use anyhow::anyhow;
@@ -46,6 +47,12 @@ Examples:
   annals timer cancel booking-7 unpaid
   annals timer cancel booking-7 unpaid -o json")]
     Cancel(Named),
+    /// Let the timers fire that were imported so far. Run it when all imports are complete.
+    #[command(after_help = "\
+Examples:
+  annals timer release
+  annals timer release -o json")]
+    Release,
 }
 
 #[derive(clap::Args)]
@@ -154,6 +161,10 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
                 return Err(Failure::new(Code::NotFound, error));
             };
             print_change(&timer, "cancelled", appended, format)
+        }
+        Command::Release => {
+            let Appended { revision, position } = client.timers().release_imported().await?;
+            print_written(TIMER_IMPORTS, "released", revision, position, 1, format)
         }
     }
 }

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use annals_backup::admission::Renames;
 use annals_backup::line::PortableEvent;
 use annals_backup::{Error, history};
+use annals_client::system_streams::timers;
 
 use super::arguments::Arguments;
 use super::authors::Authors;
@@ -35,6 +36,8 @@ pub(super) struct EventValidator {
     renames: Renames,
     /// True if events may get other revisions than in the source.
     appends: bool,
+    /// True once the source has had an event that sets a timer.
+    has_timers: AtomicBool,
     /// If `None`, an invalid event stops the import.
     pub(super) skipped: Option<Mutex<Skipped>>,
     /// True during the preview of an import that will skip and report invalid events.
@@ -60,6 +63,7 @@ impl EventValidator {
             unmatched: Unmatched::new(&arguments.prefix, &arguments.rename, after),
             renames: Renames::parse(&arguments.rename)?,
             appends: arguments.append,
+            has_timers: AtomicBool::new(false),
             skipped: None,
             skips_silently: false,
             holds: Mutex::default(),
@@ -81,6 +85,15 @@ impl EventValidator {
         let mut validator = EventValidator::new(arguments, after, conventions, erased)?;
         validator.skips_silently = arguments.skip_rejected.is_some();
         Ok(validator)
+    }
+
+    /// Says that imported timers wait. Only the operator knows when no import can bring their cancellation any more.
+    pub(super) fn warn_about_timers(&self) {
+        if self.has_timers.load(Ordering::Relaxed) {
+            eprintln!(
+                "warning: imported timers do not fire yet. When all imports are complete, run `annals timer release`"
+            );
+        }
     }
 
     /// Prints the reasons for the first skipped events. Returns the number of all of them.
@@ -124,6 +137,9 @@ impl EventValidator {
             Ok(source) => source,
             Err(error) => return self.reject(format!("{place}: {error}"), INVALID_HINT, line),
         };
+        if timers::type_to_fire(&source.event_type).is_some() {
+            self.has_timers.store(true, Ordering::Relaxed);
+        }
         if self.appends && source.is_conditional_timer() {
             let why = format!(
                 "{place}: --append changes revisions, so it cannot import a timer with $ifRevision"
