@@ -188,6 +188,15 @@ rows! {
         options: &[],
         then: "waits for the write timeout; then UNAVAILABLE `Server Is Too Busy`",
     }
+    TIMER_FIRINGS {
+        name: "timer_firings",
+        bounds: "timers that the leader is firing",
+        unit: Unit::Count,
+        per: "account that has set them",
+        size: size(512, 256),
+        options: &[],
+        then: "its other timers wait, and those of other accounts pass them",
+    }
     SUBSCRIPTIONS {
         name: "subscriptions",
         bounds: "subscriptions and consumers",

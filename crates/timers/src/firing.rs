@@ -4,16 +4,18 @@
 //! - The append is rejected if the timer's stream, its metadata or the metadata of the target has changed since it was
 //!   read. A soft deletion changes only metadata, and an expected revision alone would not notice it.
 //! - The revision of a metadata stream is read before the head that it describes.
+//! - An append checks that all earlier timers of its page with the same target have ended. So if one of them is
+//!   rejected and stays pending, none overtakes it.
 
 use annals_core::erasure::{self, Started};
 use annals_core::system_streams::metadata_keys::{CAUSATION_ID, DUE, IF_REVISION};
 use annals_core::timer::{self, FIRED, SKIPPED, Skip};
 use annals_core::{
-    Append, Command, Event, EventType, Expected, Head, Position, Properties, Rejection, Revision,
-    Role, State, StreamName, Target, Timestamp,
+    Append, Command, Event, EventType, Expected, Head, Metadata, Position, Properties, Rejection,
+    Revision, Role, State, StreamName, Target, Timestamp,
 };
 use annals_reading::link_target;
-use annals_store::{Error, Record, Store, TimerKey, TimerSetting, check_reserved_keys};
+use annals_store::{Author, Error, Record, Store, TimerKey, TimerSetting};
 use bytes::Bytes;
 use prost::Message as _;
 use uuid::Uuid;
@@ -22,27 +24,43 @@ use uuid::Uuid;
 const TIMER_INDEX: u32 = 0;
 const TARGET_INDEX: u32 = 2;
 
+/// The most timers of one page that fire into one stream. Each append has a check for each earlier one.
+const TIMERS_PER_TARGET_MAX: usize = 32;
+
 /// An attempt to end a timer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attempt {
     pub(crate) key: TimerKey,
-    /// True if nothing but the target stream has rejected the previous attempt.
-    was_rejected_by_target: bool,
+    /// What has rejected the previous attempt, if it would reject every later one.
+    obstacle: Option<Skip>,
 }
 
 impl Attempt {
     pub(crate) fn first(key: TimerKey) -> Attempt {
         Attempt {
             key,
-            was_rejected_by_target: false,
+            obstacle: None,
         }
     }
 
+    /// Returns the attempt after `apply` has rejected one.
     pub(crate) fn after(key: TimerKey, rejection: &Rejection) -> Attempt {
+        // If the target turns out to be as expected, only an event with the same id can have caused that.
         let mut violations = rejection.violations.iter();
+        let is_only_target = violations.all(|violation| violation.target == TARGET_INDEX);
+        let obstacle = if is_only_target {
+            Some(Skip::IdTaken)
+        } else {
+            None
+        };
+        Attempt { key, obstacle }
+    }
+
+    /// Returns the attempt after the gate has rejected the event to fire.
+    pub(crate) fn after_invalid(key: TimerKey) -> Attempt {
         Attempt {
             key,
-            was_rejected_by_target: violations.all(|violation| violation.target == TARGET_INDEX),
+            obstacle: Some(Skip::Invalid),
         }
     }
 }
@@ -52,8 +70,12 @@ pub(crate) struct Firing {
     pub(crate) key: TimerKey,
     /// The author of the timer. Empty if it has none.
     pub(crate) set_by: String,
+    /// The position of the event that has set it, unless that was imported.
+    pub(crate) validated_at: Option<Position>,
     /// The target stream, unless the timer is skipped.
-    appends_to: Option<StreamName>,
+    pub(crate) appends_to: Option<StreamName>,
+    /// The checks that this timer and the earlier ones of its page with the same target have ended.
+    have_ended: Vec<Target>,
     pub(crate) command: Command,
 }
 
@@ -67,15 +89,12 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    /// Returns the timer of a key, unless it has ended, was set again, or its stream is deleted. Blocking.
-    pub(crate) fn at(
+    /// Returns the timer that an event has set, unless it has ended, was set again, or its stream is deleted. Blocking.
+    pub(crate) fn of(
         store: &Store,
-        key: TimerKey,
+        record: Record,
         now: Timestamp,
     ) -> Result<Option<Pending>, Error> {
-        let Some(record) = store.record(key.position)? else {
-            return Ok(None);
-        };
         let Some(setting) = TimerSetting::of(&record) else {
             return Ok(None);
         };
@@ -97,26 +116,56 @@ impl Pending {
         }))
     }
 
-    /// True if this timer has a condition on a stream to which one of these firings appends.
-    pub(crate) fn depends_on(&self, earlier: &[Firing]) -> bool {
-        if self.setting.if_revision.is_none() {
-            return false;
-        }
-        let target = self.record.stream_name().timer_of();
-        earlier.iter().any(|firing| firing.appends_to == target)
+    /// Returns the stream to which it appends its event.
+    pub(crate) fn target(&self) -> StreamName {
+        let stream = self.record.stream_name();
+        stream.timer_of().expect("only a timer has a setting")
     }
 
-    /// Builds the append from the current state of the target. Blocking.
-    pub(crate) fn plan(self, store: &Store, attempt: Attempt) -> Result<Firing, Error> {
+    pub(crate) fn is_imported(&self) -> bool {
+        self.record.marks().author == Author::Import
+    }
+
+    /// True if it cannot be planned until an earlier firing to its target is applied.
+    pub(crate) fn depends_on(&self, earlier: &Firing) -> bool {
+        let mut checks = earlier.have_ended.iter();
+        let replaces_earlier = checks.any(|check| check.stream.as_str() == self.record.stream());
+        let is_full = earlier.have_ended.len() == TIMERS_PER_TARGET_MAX;
+        self.setting.if_revision.is_some() || replaces_earlier || is_full
+    }
+
+    /// Builds the append from the current state of the target. `earlier` is the last firing of the same page that appends
+    /// to it. Blocking.
+    pub(crate) fn plan(
+        self,
+        store: &Store,
+        attempt: Attempt,
+        earlier: Option<&Firing>,
+    ) -> Result<Firing, Error> {
         let stream = self.record.stream_name();
-        let target = stream.timer_of().expect("only a timer has a setting");
+        let target = self.target();
+        let validated_at = if self.is_imported() {
+            None
+        } else {
+            Some(self.record.position())
+        };
         let target_metadata_check = check_of_metadata(store, &target)?;
         let head = store.head(&target)?;
         let decision = if is_erased_after(store, &target, &head, self.record.position())? {
             Err(Skip::Erased)
+        } else if self.is_imported() && was_deleted_in_source(store, &target, &self.record)? {
+            Err(Skip::Deleted)
         } else {
-            self.decide(&target, &head, attempt)
+            self.decide(&head, attempt)
         };
+
+        let earlier_checks = earlier.map_or(&[][..], |earlier| &earlier.have_ended);
+        let mut have_ended = earlier_checks.to_vec();
+        have_ended.push(Target {
+            stream: stream.clone(),
+            expected: Expected::Exactly(self.record.revision().next()),
+            role: Role::Check,
+        });
 
         let timer_write = Target {
             stream,
@@ -135,6 +184,7 @@ impl Pending {
                     role: Role::Write,
                 });
                 targets.push(target_metadata_check);
+                targets.extend_from_slice(earlier_checks);
                 let fired = Event::system_json(Uuid::new_v4(), FIRED, "{}".into());
                 vec![(TARGET_INDEX, event), (TIMER_INDEX, fired)]
             }
@@ -146,7 +196,9 @@ impl Pending {
         Ok(Firing {
             key: attempt.key,
             set_by: self.record.created_by().unwrap_or_default().to_owned(),
+            validated_at,
             appends_to,
+            have_ended,
             command: Command::Append(Append {
                 targets,
                 events,
@@ -156,7 +208,7 @@ impl Pending {
     }
 
     /// Returns the event to append to the target.
-    fn decide(&self, target: &StreamName, head: &Head, attempt: Attempt) -> Result<Event, Skip> {
+    fn decide(&self, head: &Head, attempt: Attempt) -> Result<Event, Skip> {
         if !self.is_visible || head.tombstoned || head.metadata.hides_everything() {
             return Err(Skip::Deleted);
         }
@@ -164,15 +216,10 @@ impl Pending {
         if if_revision.is_some() && if_revision != head.last {
             return Err(Skip::Revision);
         }
-        // The target is as expected, so only an event with the same id can have caused that.
-        if attempt.was_rejected_by_target {
-            return Err(Skip::IdTaken);
+        if let Some(obstacle) = attempt.obstacle {
+            return Err(obstacle);
         }
-
-        // The gate would reject every attempt with an invalid event, and so block all later timers.
-        let event = event_of(&self.record).ok_or(Skip::Invalid)?;
-        check_reserved_keys(target, &event).map_err(|_| Skip::Invalid)?;
-        Ok(event)
+        event_of(&self.record).ok_or(Skip::Invalid)
     }
 }
 
@@ -207,6 +254,33 @@ fn is_erased_after(
         {
             return Ok(true);
         }
+    }
+    Ok(false)
+}
+
+/// True if the history of an imported timer has its stream as deleted at any time since it was set. That may have been
+/// an erasure whose job had not redacted the timer yet, and no import brings the request.
+fn was_deleted_in_source(store: &Store, stream: &StreamName, set: &Record) -> Result<bool, Error> {
+    let metastream = stream.metastream();
+    let is_deletion = |record: &Record| Metadata::parse(record.data_slice()).hides_everything();
+    let at = |revision| store.stored_record_at(&metastream, Revision::saturating(revision));
+    let first_later = store.stream_len_at(&metastream, set.position())?;
+
+    // The append that has set the timer may have created the stream again.
+    if let Some(previous) = first_later.checked_sub(1)
+        && at(previous)?.is_some_and(|record| is_deletion(&record))
+        && at(first_later)?.is_none_or(|next| next.created() > set.created())
+    {
+        return Ok(true);
+    }
+    let mut revision = first_later;
+    while let Some(record) = at(revision)?
+        && record.marks().author == Author::Import
+    {
+        if is_deletion(&record) {
+            return Ok(true);
+        }
+        revision += 1;
     }
     Ok(false)
 }

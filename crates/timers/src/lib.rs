@@ -8,6 +8,8 @@
 //!   settles a race with a cancellation, with a redaction or with another leader.
 //! - A timer is never lost, because the checkpoint passes only timers that have ended, and none that may still be set.
 //! - No timer fires before its time, by the clock of the log.
+//! - The timers that one account has set on one stream fire in the order of their times.
+//! - The timers of other accounts pass the backlog of an account.
 //! - The memory of the task does not depend on the number of timers.
 
 #![forbid(unsafe_code)]
@@ -35,7 +37,7 @@ use self::queue::Queue;
 /// The longest time to wait for one command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The longest sleep while a timer is waiting. The clock of the log can step, and an import can end.
+/// The longest sleep while a timer is waiting. The clock of the log can step, and imported timers can be released.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 
 /// Returns the name under which operators suspend and resume the firing of all timers.
@@ -158,6 +160,8 @@ impl Timers {
                 }
             }
 
+            drop(page.shares);
+
             if let Some(checkpoint) = queue.checkpoint_if_due() {
                 let author = Author::Component(Component::Timers);
                 let deadline = Instant::now() + COMMAND_TIMEOUT;
@@ -172,7 +176,9 @@ impl Timers {
             let until_due = page.next_due.map(|due| due.since(log.store().now()));
             match until_due {
                 Some(Duration::ZERO) => {}
-                None if page.awaiting_import.is_none() => new_timers.changed().await,
+                None if page.awaiting_import.is_none() && !page.awaits_clock => {
+                    new_timers.changed().await
+                }
                 Some(_) | None => {
                     let sleep = until_due.unwrap_or(SLEEP_MAX).min(SLEEP_MAX);
                     let _ = tokio::time::timeout(sleep, new_timers.changed()).await;
@@ -188,10 +194,19 @@ impl Timers {
         };
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         let route = Route::LeaderOnly;
-        let outcome = self
+        let result = self
             .log
             .propose_in_order(author, firing.command, route, deadline, &ticket)
-            .await?;
+            .await;
+        let outcome = match result {
+            // The gate would reject every attempt with this event.
+            Err(Failure::Invalid { .. })
+                if firing.appends_to.is_some() =>
+            {
+                return Ok(Some(Attempt::after_invalid(firing.key)));
+            }
+            result => result?,
+        };
         Ok(match outcome.into_append()? {
             Ok(_) => None,
             Err(rejection) => Some(Attempt::after(firing.key, &rejection)),

@@ -5,7 +5,7 @@ use annals_core::system_streams::names::{TIMER_CHECKPOINTS, TIMER_IMPORTS};
 use annals_core::timer::{CANCELLED, FIRED, SKIPPED, fired_id};
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Import, Imported,
-    Outcome, Position, Properties, Proposal, Revision, StreamName, Timestamp, rfc3339,
+    Outcome, Position, Principal, Properties, Proposal, Revision, StreamName, Timestamp, rfc3339,
 };
 use annals_store::{Mark, Options, Record, Store};
 use prost::Message as _;
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use crate::firing::{Attempt, Firing};
-use crate::queue::{CHECKPOINT_KEYS, PAGE_KEYS, Queue};
+use crate::queue::{CHECKPOINT_KEYS, Queue};
 
 const TIMER: &str = "$timer-a@due";
 
@@ -82,13 +82,25 @@ impl Leader {
     }
 
     fn apply(&self, command: Command) -> Outcome {
+        self.propose(Proposal::of_node(command))
+    }
+
+    fn set_as(&self, account: &str, stream: &str, event: Event) {
+        let append = Append::single(name(stream), Expected::Any, vec![event]);
+        self.propose(Proposal {
+            principal: Principal::vouched(account),
+            ..Proposal::of_node(Command::Append(append))
+        });
+    }
+
+    fn propose(&self, proposal: Proposal) -> Outcome {
         let mark = Mark {
             index: self.store.mark().map_or(1, |mark| mark.index + 1),
             opaque: "".into(),
         };
         let batch = Batch {
             stamped: time(self.now),
-            proposals: vec![Proposal::of_node(command)],
+            proposals: vec![proposal],
         };
         let mut outcomes = self.store.apply(mark, Some(batch)).expect("applied");
         outcomes.pop().expect("one outcome")
@@ -130,11 +142,13 @@ impl Leader {
         }
     }
 
-    /// Sets the clock, and examines more pages than any test needs.
+    /// Sets the clock, and examines pages until a few have had nothing to fire.
     fn run_at(&mut self, now: u64) {
         self.now = now;
-        for _ in 0..3 * CHECKPOINT_KEYS / PAGE_KEYS {
+        let mut empty_pages = 0;
+        while empty_pages < 3 {
             let firings = self.plan();
+            empty_pages += usize::from(firings.is_empty());
             self.commit(firings);
         }
     }
@@ -315,14 +329,136 @@ fn overdue_timers_fire_in_order_and_each_condition_sees_the_earlier_ones() {
 }
 
 #[test]
+fn a_condition_delays_only_the_timers_of_its_own_stream() {
+    let mut leader = Leader::new();
+    for stream in ["a", "b"] {
+        leader.append(&format!("$timer-{stream}@1"), timer("First", 100, ""));
+        leader.append(
+            &format!("$timer-{stream}@2"),
+            timer("Second", 100, r#","$ifRevision":0"#),
+        );
+        leader.append(&format!("$timer-{stream}@3"), timer("Third", 100, ""));
+    }
+    for expected in [&["First"][..], &["First", "Second", "Third"]] {
+        let firings = leader.plan();
+        leader.commit(firings);
+        assert_eq!(leader.types("a"), expected);
+        assert_eq!(leader.types("b"), expected);
+    }
+}
+
+#[test]
+fn a_timer_that_has_to_be_retried_is_not_overtaken() {
+    let mut leader = Leader::new();
+    for name in ["First", "Cancelled", "Third"] {
+        leader.append(&format!("$timer-a@{name}"), timer(name, 100, ""));
+    }
+    let firings = leader.plan();
+    leader.append("$$$timer-a@First", event("$metadata", ""));
+    leader.append("$timer-a@Cancelled", event(CANCELLED, ""));
+    leader.commit(firings);
+    leader.run_at(100);
+    assert_eq!(leader.types("a"), ["First", "Third"]);
+}
+
+#[test]
+fn an_imported_timer_does_not_outlive_a_deletion_that_may_have_been_an_erasure() {
+    // `s` sets the timer, `d` deletes the stream, `r` creates it again, and `.` lets a second pass.
+    for (history, fires) in [
+        ("s.d.r", false),
+        ("d.s.r", false),
+        ("d.sr", true),
+        ("d.r.s", true),
+    ] {
+        let mut leader = Leader::new();
+        let metadata = |first: u64| {
+            Event::system_json(
+                Uuid::new_v4(),
+                "$metadata",
+                format!(r#"{{"$tb":{first}}}"#).into(),
+            )
+        };
+        leader.import("a", event("Opened", ""));
+        for step in history.chars() {
+            match step {
+                's' => leader.import(TIMER, timer("Due", 0, "")),
+                'd' => leader.import("$$a", metadata(i64::MAX as u64)),
+                'r' => leader.import("$$a", metadata(1)),
+                _ => leader.now += 1,
+            }
+        }
+        leader.append(TIMER_IMPORTS, event("$timersImported", ""));
+        leader.append("a", event("Opened", ""));
+        leader.run_at(200);
+        assert_eq!(
+            leader.types("a").contains(&"Due".to_owned()),
+            fires,
+            "{history}"
+        );
+    }
+}
+
+#[test]
+fn an_imported_timer_that_has_ended_no_longer_counts_as_late() {
+    let mut leader = Leader::new();
+    leader.append("live", event("Opened", ""));
+    leader.import(TIMER, timer("Due", 0, ""));
+    for is_waiting in [true, false] {
+        let page = leader
+            .queue
+            .next_page(&leader.store, time(100))
+            .expect("read");
+        assert_eq!(page.awaiting_import.is_some(), is_waiting);
+        leader.append(TIMER, event(CANCELLED, ""));
+    }
+}
+
+#[test]
+fn the_backlog_of_one_account_fires_in_order_and_delays_no_other() {
+    let count = 2 * CHECKPOINT_KEYS;
+    let types: Vec<String> = (0..count).map(|number| format!("T{number}")).collect();
+    for has_failover in [false, true] {
+        let mut leader = Leader::new();
+        for event_type in &types {
+            leader.set_as(
+                "ann",
+                &format!("$timer-a@{event_type}"),
+                timer(event_type, 110, ""),
+            );
+        }
+        leader.set_as("bob", "$timer-b@due", timer("Due", 120, ""));
+        leader.now = 200;
+        let firings = leader.plan();
+        leader.commit(firings);
+        assert_eq!(leader.types("b"), ["Due"]);
+        assert!(leader.types("a").len() < CHECKPOINT_KEYS);
+
+        if has_failover {
+            assert_eq!(leader.types(TIMER_CHECKPOINTS).len(), 1);
+            leader.fail_over();
+        }
+        leader.set_as("ann", "$timer-a@last", timer("Last", 0, ""));
+        leader.run_at(200);
+        assert_eq!(leader.types("a")[..count], types);
+        assert_eq!(leader.types("a")[count..], ["Last"]);
+    }
+}
+
+#[test]
 fn a_timer_that_can_never_fire_is_skipped_and_blocks_no_other() {
     let mut leader = Leader::new();
     let set = timer("Due", 100, "");
     let taken = Event::system_json(fired_id("due", set.id()).uuid(), "Other", "{}".into());
     leader.append("a", taken);
     leader.append(TIMER, set);
-    leader.append("$timer-b@due", timer("Due", 100, r#","$tags":1"#));
+    leader.append("$timer-b@due", timer("Due", 100, ""));
     leader.append("$timer-c@due", timer("Due", 100, ""));
+
+    // The gate rejects the second event.
+    let mut firings = leader.plan();
+    let invalid = firings.remove(1);
+    leader.queue.retry(Attempt::after_invalid(invalid.key));
+    leader.commit(firings);
     leader.run_at(100);
     assert_eq!(leader.reason(TIMER), "idTaken");
     assert_eq!(leader.reason("$timer-b@due"), "invalid");
@@ -338,10 +474,8 @@ fn a_timer_that_is_set_after_the_clock_has_stepped_back_is_not_lost() {
             leader.append("$timer-b@due", timer("Replaced", 200 + number, ""));
         }
         leader.append("$timer-b@due", timer("Last", 253_402_300_799, ""));
-        for _ in 0..=CHECKPOINT_KEYS / PAGE_KEYS {
-            let page = leader.queue.next_page(&leader.store, time(5_000));
-            leader.commit(page.expect("read").firings);
-        }
+        let page = leader.queue.next_page(&leader.store, time(5_000));
+        leader.commit(page.expect("read").firings);
         assert_eq!(leader.types(TIMER_CHECKPOINTS).len(), 1);
 
         leader.append(TIMER, timer("Due", 0, ""));
@@ -356,7 +490,7 @@ fn a_timer_that_is_set_after_the_clock_has_stepped_back_is_not_lost() {
 }
 
 #[test]
-fn an_imported_timer_waits_for_the_end_of_its_import_and_for_the_clock() {
+fn an_imported_timer_waits_for_its_release_and_for_the_clock() {
     for is_clock_held in [true, false] {
         let mut leader = Leader::new();
         if !is_clock_held {
@@ -367,6 +501,7 @@ fn an_imported_timer_waits_for_the_end_of_its_import_and_for_the_clock() {
             leader.import("$timer-b@due", timer("Due", 0, ""));
         }
         leader.run_at(200);
+        assert_eq!(leader.types(TIMER_CHECKPOINTS).is_empty(), is_clock_held);
         leader.fail_over();
         leader.run_at(200);
         assert!(leader.types("a").is_empty());
