@@ -14,6 +14,7 @@
 //!   checked the permissions, the caller has to retry instead.
 //! - The author of the events is derived from the caller ([`origin`]).
 //! - Event ids that another writer has used do not make an append look applied ([`retries`]).
+//! - An event that does not match the schema of its type is not proposed ([`schemas`]).
 //! - The audit trail is derived from the admitted command, and committed with it ([`auditing`]).
 //!
 //! Membership, the maintenance lease and the cluster version belong to `annals_raft`, which proposes their
@@ -37,6 +38,7 @@ mod permissions;
 mod policies;
 mod reserved_keys;
 mod retries;
+mod schemas;
 mod timers;
 mod wait;
 
@@ -53,6 +55,9 @@ pub use self::author::{Author, Component};
 pub use self::erasers::{Eraser, actor_of};
 pub use self::erasure::check_request as check_erasure_request;
 pub use self::permissions::is_closed_to_all;
+pub use self::schemas::SchemaViolations;
+pub(crate) use self::schemas::Schemas;
+use self::schemas::Verdict;
 use self::wait::Wait;
 use crate::caller::Caller;
 use crate::failure::Failure;
@@ -105,7 +110,7 @@ impl Log {
     /// # Errors
     /// After a failure that [`Failure::may_have_applied`], the outcome is unknown. The others are rejections:
     /// [`Failure::AccessDenied`] and [`Failure::Unauthenticated`] for the author's permissions,
-    /// [`Failure::Invalid`] for the content,
+    /// [`Failure::Invalid`] and [`Failure::SchemaMismatch`] for the content,
     /// [`Failure::Erasure`] for what a legal hold or an erasure forbids, and those of the node.
     pub async fn propose(
         &self,
@@ -177,7 +182,10 @@ impl Log {
                 audit,
                 command,
             };
-            let result = self.replicate(&proposal, route, wait).await;
+            let result = match schemas::check(self, author, &proposal, wait).await? {
+                Verdict::Decided(outcome) => Ok(outcome),
+                Verdict::Valid => self.replicate(&proposal, route, wait).await,
+            };
             command = proposal.command;
 
             match result? {

@@ -36,6 +36,8 @@ pub enum Failure {
         /// The human-readable reason.
         why: String,
     },
+    /// An event does not match the schema of its type. Contains the reason, which quotes no value.
+    SchemaMismatch(String),
     /// A script cannot be loaded, regardless of its input. Contains the script's error.
     InvalidScript(String),
     /// An event of a v1 append lacks `type` or `content-type`.
@@ -306,6 +308,7 @@ impl Failure {
             Failure::TimedOut(_) | Failure::Broken => true,
             Failure::Decided { failure, .. } => failure.may_have_applied(),
             Failure::Invalid { .. }
+            | Failure::SchemaMismatch(_)
             | Failure::InvalidScript(_)
             | Failure::MissingMetadata
             | Failure::InvalidPosition
@@ -378,6 +381,7 @@ impl Failure {
     pub fn label(&self) -> &'static str {
         match self {
             Failure::Invalid { .. }
+            | Failure::SchemaMismatch(_)
             | Failure::MissingMetadata
             | Failure::InvalidPosition
             | Failure::SessionEmpty => "invalid",
@@ -430,7 +434,9 @@ impl Failure {
     /// must not change: see "Errors" in `docs/reference/protocol.md`.
     pub fn message(&self) -> String {
         match self {
-            Failure::Invalid { why, .. } | Failure::InvalidScript(why) => why.clone(),
+            Failure::Invalid { why, .. }
+            | Failure::SchemaMismatch(why)
+            | Failure::InvalidScript(why) => why.clone(),
             Failure::MissingMetadata => {
                 "Required metadata properties are missing: type,content-type".to_owned()
             }

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::admission::{Author, Component};
+use crate::admission::{Author, Component, Schemas};
 use crate::audit::Audit;
 use crate::authorization::Principals;
 use crate::deadline::Deadline;
@@ -43,6 +43,7 @@ pub struct Log {
     pub(crate) audit: Audit,
     pub(crate) read_loops: Arc<ReadLoops>,
     pub(crate) resumable: Resumable,
+    pub(crate) schemas: Schemas,
     pub(crate) tracer: Option<Box<dyn ProposalTracer>>,
     pub(crate) settings: Settings,
     stopping: CancellationToken,
@@ -62,6 +63,7 @@ impl Log {
         stopping: CancellationToken,
     ) -> Log {
         Log {
+            schemas: Schemas::new(node.store()),
             node,
             principals,
             audit: Audit::default(),

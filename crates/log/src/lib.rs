@@ -30,7 +30,9 @@ mod scrub;
 pub mod stream_state;
 mod tracer;
 
-pub use admission::{Author, Component, Eraser, actor_of, check_erasure_request, is_closed_to_all};
+pub use admission::{
+    Author, Component, Eraser, SchemaViolations, actor_of, check_erasure_request, is_closed_to_all,
+};
 pub use authorization::Principals;
 pub use blocking::blocking;
 pub use caller::{Caller, ExternalIdentity, Identity, IdentityKind, KeyDigest, SessionId};

@@ -188,6 +188,15 @@ rows! {
         options: &[],
         then: "waits for the write timeout; then UNAVAILABLE `Server Is Too Busy`",
     }
+    SCHEMA_VALIDATIONS {
+        name: "schema_validations",
+        bounds: "concurrent validations of appends against schemas, except small ones",
+        unit: Unit::Count,
+        per: "account",
+        size: size(8, 4),
+        options: &[],
+        then: "waits for the write timeout; then UNAVAILABLE `Server Is Too Busy`",
+    }
     TIMER_FIRINGS {
         name: "timer_firings",
         bounds: "timers that the leader is firing",

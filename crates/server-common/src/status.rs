@@ -94,6 +94,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         Failure::TooManySubscriptions { .. } => return retry(ErrorCode::LimitExceeded, 5),
         Failure::TooManyCalls { .. } => return retry(ErrorCode::LimitExceeded, 1),
         Failure::Invalid { .. }
+        | Failure::SchemaMismatch(_)
         | Failure::MissingMetadata
         | Failure::InvalidPosition
         | Failure::EventTooLarge { .. }

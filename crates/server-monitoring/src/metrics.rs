@@ -24,6 +24,7 @@ mod quotas;
 mod raft;
 mod redaction;
 mod scavenge;
+mod schemas;
 mod scrape;
 mod selects;
 mod tls;
@@ -57,6 +58,7 @@ use self::providers::ProviderMetrics;
 use self::quotas::QuotaMetrics;
 use self::raft::RaftMetrics;
 use self::scavenge::Scavenges;
+use self::schemas::SchemaMetrics;
 use self::selects::SelectMetrics;
 use self::tls::Tls;
 pub use self::tls::TlsFile;
@@ -103,6 +105,7 @@ struct Inner {
     scavenge: Scavenges,
     erasure: ErasureMetrics,
     work: WorkMetrics,
+    schemas: SchemaMetrics,
     background: Background,
     quotas: QuotaMetrics,
     operation: Operation,
@@ -264,6 +267,7 @@ impl Metrics {
         let scavenge = Scavenges::declare(&mut d);
         let erasure = ErasureMetrics::declare(&mut d);
         let work = WorkMetrics::declare(&mut d);
+        let schemas = SchemaMetrics::declare(&mut d);
         let background = Background::declare(&mut d, budget);
         let quotas = QuotaMetrics::declare(&mut d);
         let operation = Operation::declare(&mut d);
@@ -332,6 +336,7 @@ impl Metrics {
             scavenge,
             erasure,
             work,
+            schemas,
             background,
             quotas,
             operation,

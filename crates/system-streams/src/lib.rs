@@ -98,6 +98,8 @@ pub enum StreamKind {
     Settings,
     /// The naming conventions.
     Conventions,
+    /// The schemas of event types.
+    Schemas,
     /// The definitions of identity providers, and the revocations of their identities.
     Provider,
     /// An account, or the list of accounts.
@@ -199,7 +201,7 @@ mod rows {
     /// An hour longer than any session lasts, because clocks differ.
     const SESSIONS: Retention = UntilEnded(13 * 60 * 60);
 
-    pub(crate) const TABLE: [SystemStream; 42] = [
+    pub(crate) const TABLE: [SystemStream; 43] = [
         row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
@@ -216,6 +218,7 @@ mod rows {
         row(Exact(SETTINGS),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Operator),
         row(Exact(POLICIES),              StreamKind::Settings,             Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Operator),
         row(Exact(CONVENTIONS),           StreamKind::Conventions,          Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Permanent),
+        row(Exact(SCHEMAS),               StreamKind::Schemas,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     CLOSED, Operator),
         row(Exact(PROVIDERS),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED, OPEN,   VERSIONS),
         row(Prefix(IDENTITY),             StreamKind::Provider,             Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED, OPEN,   VERSIONS),
         row(Prefix(ACCOUNT),              StreamKind::Account,              Readers::Admins,        Writers::Admins,    Credentials, AUDITED,     OPEN,   VERSIONS),

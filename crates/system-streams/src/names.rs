@@ -41,6 +41,8 @@ pub const SESSION: &str = "$session-";
 pub const POLICIES: &str = "$policies";
 /// The naming conventions. The latest event has all of them.
 pub const CONVENTIONS: &str = "$conventions";
+/// The schemas of event types. The latest event has all of them.
+pub const SCHEMAS: &str = "$schemas";
 /// The identity providers. The latest event defines all of them.
 pub const PROVIDERS: &str = "$providers";
 /// The prefix of the revocations of an external identity: `$identity-corp:ann`.

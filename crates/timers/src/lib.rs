@@ -191,6 +191,7 @@ impl Timers {
     async fn propose(&self, firing: Firing, ticket: Ticket) -> Result<Option<Attempt>, Failure> {
         let author = Author::Timer {
             set_by: &firing.set_by,
+            validated_at: firing.validated_at,
         };
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         let route = Route::LeaderOnly;
@@ -200,7 +201,7 @@ impl Timers {
             .await;
         let outcome = match result {
             // The gate would reject every attempt with this event.
-            Err(Failure::Invalid { .. })
+            Err(Failure::Invalid { .. } | Failure::SchemaMismatch(_))
                 if firing.appends_to.is_some() =>
             {
                 return Ok(Some(Attempt::after_invalid(firing.key)));

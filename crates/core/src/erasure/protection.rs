@@ -34,6 +34,7 @@ pub fn has_server_state(stream: &str) -> bool {
         | StreamKind::View
         | StreamKind::Settings
         | StreamKind::Conventions
+        | StreamKind::Schemas
         | StreamKind::Provider
         | StreamKind::Account
         | StreamKind::Session

@@ -30,7 +30,7 @@ pub enum Skip {
     Erased,
     /// Another event of the target stream had the id of the event to fire.
     IdTaken,
-    /// The event to fire is invalid. Only an import can store such a timer.
+    /// The event to fire is invalid: it does not match a later schema, or an import has stored it.
     Invalid,
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use annals_core::system_streams::{self, StreamKind};
-use annals_core::{Command, Housekeeping, Principal, Role, StreamName};
+use annals_core::{Command, Housekeeping, Position, Principal, Role, StreamName};
 
 use crate::caller::Caller;
 
@@ -26,6 +26,8 @@ pub enum Author<'a> {
     Timer {
         /// The author of the timer, who becomes that of the new events. Empty if it has none.
         set_by: &'a str,
+        /// The position of the event that has set it. `None` if that was imported, and so was never validated.
+        validated_at: Option<Position>,
     },
 }
 

@@ -1,5 +1,5 @@
 //! Validation of the events that the server itself interprets: default permissions, policies, naming
-//! conventions, the metadata of streams, snapshots and timers.
+//! conventions, schemas, the metadata of streams, snapshots and timers.
 //!
 //! An event that the server could not use later is rejected now, so that it is not silently ignored.
 
@@ -9,6 +9,7 @@ use annals_core::access::policies::STREAM as POLICIES;
 use annals_core::access::{Defaults, SETTINGS};
 use annals_core::conventions::STREAM as CONVENTIONS;
 use annals_core::system_streams::metadata_keys::THROUGH;
+use annals_core::system_streams::names::SCHEMAS;
 use annals_core::{
     Acl, Append, Command, Event, Housekeeping, Permission, Revision, StreamName, metadata, snapshot,
 };
@@ -17,7 +18,7 @@ use annals_store::TimerWriter;
 
 use super::author::Author;
 use super::wait::Wait;
-use super::{conventions, erasure, groups, policies, timers};
+use super::{conventions, erasure, groups, policies, schemas, timers};
 use crate::blocking::blocking;
 use crate::failure::Failure;
 use crate::handle::Log;
@@ -60,9 +61,13 @@ pub(super) async fn check(
                 if stream.as_str() == CONVENTIONS {
                     conventions::check_document(event)?;
                 }
+                if stream.as_str() == SCHEMAS {
+                    Box::pin(schemas::check_document(event)).await?;
+                }
                 if stream.is_metastream() {
                     erasure::check_metadata(stream, event)?;
                     groups::check_retention(stream, event)?;
+                    schemas::check_retention(stream, event)?;
                     groups::check_truncation(log, author, stream, event)?;
                     Box::pin(policies::check_metadata(log, author, stream, event, wait)).await?;
                     check_metadata_keys(author, stream, event)?;
@@ -90,6 +95,9 @@ pub(super) async fn check(
                 }
                 if imported.stream.as_str() == CONVENTIONS {
                     conventions::check_document(&imported.event)?;
+                }
+                if imported.stream.as_str() == SCHEMAS {
+                    Box::pin(schemas::check_imported(&imported.event)).await?;
                 }
             }
             Ok(())

@@ -70,7 +70,7 @@ pub(super) fn check(
             | Command::Import(_)
             | Command::Housekeeping(_) => Err(wrong_author(author)),
         },
-        Author::Timer { set_by } => {
+        Author::Timer { set_by, .. } => {
             if matches!(command, Command::Append(append) if timers::is_firing(append)) {
                 Ok(Principal::vouched(set_by))
             } else {

@@ -28,9 +28,10 @@ pub(super) async fn check_document(event: &Event) -> Result<(), Failure> {
     .await
 }
 
-/// Rejects the deletion of `$policies` or `$conventions`, because their documents would stay in force.
+/// Rejects the deletion of `$policies`, `$conventions` or `$schemas`, because their documents would stay in force.
 pub(super) fn check_deletion(stream: &StreamName) -> Result<(), Failure> {
     super::conventions::check_deletion(stream)?;
+    super::schemas::check_deletion(stream)?;
     if stream.as_str() != STREAM {
         return Ok(());
     }

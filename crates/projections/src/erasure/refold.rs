@@ -299,6 +299,7 @@ impl<'p> Refolder<'p> {
                 Err(
                     Failure::AccessDenied { .. }
                     | Failure::AppendTooLarge { .. }
+                    | Failure::SchemaMismatch(_)
                     | Failure::Invalid { .. },
                 ) => None,
                 Err(failure) => return Err(Stop::Infrastructure(failure)),

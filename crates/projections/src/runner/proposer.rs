@@ -303,6 +303,8 @@ fn classify_rejection(generation: u32, failure: Failure) -> Result<EventFailure,
             let reason = format!("the append of {size} bytes exceeds the limit of {max} bytes");
             Ok(EventFailure::new(FailureKind::Limit, reason))
         }
+        // The script or the schema is more likely wrong than the event, so nothing may be dropped for it.
+        Failure::SchemaMismatch(why) => Ok(EventFailure::new(FailureKind::Thrown, why)),
         Failure::Invalid { why, .. } => Ok(EventFailure::new(FailureKind::Input, why)),
         Failure::Erasure(rejection) if matches!(*rejection, Rejection::Immutable { .. }) => {
             let reason = format!("{rejection} Enable the projection after the hold is lifted.");

@@ -72,6 +72,7 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
             ),
         ),
         Failure::Invalid { .. }
+        | Failure::SchemaMismatch(_)
         | Failure::InvalidScript(_)
         | Failure::MissingMetadata
         | Failure::InvalidPosition

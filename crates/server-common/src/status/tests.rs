@@ -750,6 +750,7 @@ fn every_kind() -> Vec<Failure> {
     failures.extend([
         Failure::AnswerTooLarge { size: 2, max: 1 },
         Failure::Interrupted,
+        Failure::SchemaMismatch(text()),
         Failure::ScanOvertaken,
         Failure::Unauthenticated,
         Failure::ProviderUnavailable(text()),

@@ -18,6 +18,7 @@ pub(super) fn status(failure: &Failure) -> Status {
     };
     let code = match failure {
         Failure::Invalid { .. }
+        | Failure::SchemaMismatch(_)
         | Failure::InvalidScript(_)
         | Failure::InvalidPosition
         | Failure::SessionTwice(_)

@@ -56,6 +56,7 @@ pub fn status(failure: &Failure, recipient: Recipient) -> Status {
     let mut trailers = MetadataMap::new();
     let (code, rich) = match failure {
         Failure::Invalid { field, why } => (Code::InvalidArgument, bad_request(field, why)),
+        Failure::SchemaMismatch(why) => (Code::InvalidArgument, bad_request("data", why)),
         Failure::MissingMetadata
         | Failure::InvalidScript(_)
         | Failure::InvalidPosition

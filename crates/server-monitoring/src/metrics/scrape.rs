@@ -71,6 +71,7 @@ impl Metrics {
         inner.scavenge.refresh(node.store());
         inner.erasure.refresh(&context.erasures);
         inner.work.refresh(context);
+        inner.schemas.refresh(context);
         inner.background.refresh();
         inner.quotas.refresh();
         inner.operation.refresh(&context.logs);
