@@ -119,7 +119,7 @@ impl Definition {
     }
 
     /// True if the script defines nothing, so that the projection cannot run.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.source.is_empty()
     }
 
@@ -145,7 +145,7 @@ impl Definition {
     ///
     /// # Errors
     /// The definition is damaged.
-    pub(crate) fn decode_source(&self) -> Result<Source, Failure> {
+    pub fn decode_source(&self) -> Result<Source, Failure> {
         decode_source(&self.source)
     }
 

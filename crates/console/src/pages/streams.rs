@@ -28,8 +28,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
         contains: params.text("part").to_owned(),
         after: params.text("after").to_owned(),
         limit: ROWS as u32,
-        categories: false,
-        snapshot: None,
+        ..SearchRequest::default()
     };
     let is_filtered = !search.prefix.is_empty() || !search.contains.is_empty();
     let found = context.client.events().search(&search).await?;

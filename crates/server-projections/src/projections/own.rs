@@ -3,7 +3,7 @@
 use std::num::NonZero;
 
 use annals_core::Position;
-use annals_core::projection::{Change, Mode, Partition, Reason, View, is_restatement};
+use annals_core::projection::{Change, Mode, Partition, Projection, Reason, View, is_restatement};
 use annals_log::{Caller, Failure, blocking};
 use annals_projections::changes;
 use annals_projections::permissions::{self, ChangeKind, Visibility};
@@ -21,7 +21,7 @@ use annals_proto::annals::v1::{
 use annals_server_common::consistency::{Freshness, reject_v1};
 use annals_server_common::deadline;
 use annals_server_common::projection_wait::{NAMES_MAX, at_least};
-use annals_store::{Direction, PageLimit};
+use annals_store::{Direction, PageLimit, Store};
 use tonic::{Request, Response, Status};
 
 use super::columns;
@@ -172,6 +172,25 @@ pub(super) async fn reading<T>(
     ))
 }
 
+/// Returns the events that the live script selects, or `None` if there is no script. Blocking.
+fn selection_of(
+    store: &Store,
+    projection: &Projection,
+) -> Result<Option<describe_reply::Selection>, Failure> {
+    let definition = Definition::load(store, &projection.name, projection.definition)?;
+    if definition.is_empty() {
+        return Ok(None);
+    }
+    let source = definition.decode_source()?;
+    Ok(Some(describe_reply::Selection {
+        all: source.all,
+        streams: source.streams,
+        categories: source.categories,
+        all_types: source.all_events,
+        types: source.event_types,
+    }))
+}
+
 async fn describe(
     context: &Shared,
     request: Request<ProjectionRequest>,
@@ -206,9 +225,16 @@ async fn describe(
     } else {
         None
     };
+    let mut selection = None;
+    if visibility == Visibility::Contents {
+        let store = context.log.store().clone();
+        let known = projection.clone();
+        selection = blocking(move || selection_of(&store, &known)).await?;
+    }
     Ok(DescribeReply {
         columns: columns::columns(schema),
         indexes: columns::indexes(schema),
+        selection,
         node: if runs { node } else { 0 },
         inline: projection.inline.is_some(),
         generation: projection.live.number,

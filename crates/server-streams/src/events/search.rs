@@ -1,4 +1,4 @@
-//! Searches for which there is no index: an event by its id, streams by a part of their names.
+//! Searches for which there is no index: an event by its id, streams, categories and types by a part of their names.
 //!
 //! Each call searches for a limited time and returns a cursor from which the next one resumes. The
 //! response reveals nothing about streams that the caller may not read. A search runs in steps,
@@ -12,7 +12,7 @@ use annals_log::{Caller, Failure, PagePermit, blocking};
 use annals_proto::annals::v1::search_reply::Match;
 use annals_proto::annals::v1::{EventHeader, FindReply, FindRequest, SearchReply, SearchRequest};
 use annals_quota::{Key, Pool};
-use annals_reading::{ReadScope, Snapshot, remaining, view};
+use annals_reading::{ReadScope, Snapshot, remaining, shows, view};
 use annals_server_common::limits::pools::key_of;
 use annals_store::{Direction, IndexName, PageLimit, Record, Store};
 use uuid::Uuid;
@@ -36,6 +36,14 @@ const PAGE: PageLimit = PageLimit {
     records: 4_000,
     bytes: 4 * 1024 * 1024,
 };
+
+/// The events at each end of a type's index among which the caller must be able to read one.
+const TYPE_SAMPLE: PageLimit = PageLimit {
+    records: 1_000,
+    bytes: 4 * 1024 * 1024,
+};
+/// A step examines one type in place of this many other names.
+const NAMES_PER_TYPE: usize = 500;
 
 /// The first steps of a call are foreground work, so that a search that succeeds at once is quick.
 const FOREGROUND_STEPS: u32 = 2;
@@ -171,7 +179,7 @@ fn may_see(store: &Store, scope: &ReadScope, record: &Record) -> Result<bool, Fa
         && (is_visible || scope.includes(store, &StreamName::new("$all")?)?))
 }
 
-/// Searches streams or categories.
+/// Searches streams, categories or event types.
 pub(super) async fn search(
     mut searcher: Searcher,
     request: SearchRequest,
@@ -183,9 +191,18 @@ pub(super) async fn search(
             format!("the limit must be between 1 and {MATCHES_MAX}"),
         ));
     }
+    let names = match (request.categories, request.types) {
+        (false, false) => Names::Streams,
+        (true, false) => Names::Categories,
+        (false, true) => Names::Types,
+        (true, true) => {
+            let why = "a search is either for categories or for types";
+            return Err(Failure::invalid("types", why));
+        }
+    };
     let mut snapshot = None;
     if let Some(requested) = request.snapshot {
-        if request.categories || request.prefix.starts_with('$') {
+        if names != Names::Streams || request.prefix.starts_with('$') {
             let why = "only a search for application streams can have a snapshot";
             return Err(Failure::invalid("snapshot", why));
         }
@@ -198,7 +215,7 @@ pub(super) async fn search(
         snapshot,
         prefix: request.prefix,
         contains: request.contains.to_lowercase(),
-        categories: request.categories,
+        names,
         limit,
         after: request.after,
         at_once: limit + 1,
@@ -225,14 +242,22 @@ pub(super) async fn search(
     ))
 }
 
-/// A search among the names of streams or categories that is in progress.
+/// The names among which a search looks.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Names {
+    Streams,
+    Categories,
+    Types,
+}
+
+/// A search among names that is in progress.
 struct NameSearch {
     /// `None` for the present.
     snapshot: Option<Snapshot>,
     prefix: String,
     /// In lower case.
     contains: String,
-    categories: bool,
+    names: Names,
     /// The most matches of the reply.
     limit: usize,
     /// The last name that was examined.
@@ -265,10 +290,11 @@ impl NameSearch {
         scope: &ReadScope,
         name: &str,
     ) -> Result<Option<Match>, Failure> {
-        match self.snapshot {
-            Some(snapshot) => stream_in(snapshot, store, scope, name),
-            None if self.categories => category(store, scope, name),
-            None => stream(store, scope, name),
+        match (self.names, self.snapshot) {
+            (Names::Streams, Some(snapshot)) => stream_in(snapshot, store, scope, name),
+            (Names::Streams, None) => stream(store, scope, name),
+            (Names::Categories, _) => category(store, scope, name),
+            (Names::Types, _) => event_type(store, scope, name),
         }
     }
 
@@ -279,7 +305,10 @@ impl NameSearch {
         scope: &ReadScope,
         names_max: usize,
     ) -> Result<Option<SearchReply>, Failure> {
-        let at_once = self.at_once.min(names_max);
+        let mut at_once = self.at_once.min(names_max);
+        if self.names == Names::Types {
+            at_once = at_once.min(names_max.div_ceil(NAMES_PER_TYPE));
+        }
         let mut names = self.list(store, at_once)?;
         for name in &names {
             let is_match = name.to_lowercase().contains(&self.contains);
@@ -311,8 +340,12 @@ impl NameSearch {
 
     /// Returns the next names.
     fn list(&self, store: &Store, count: usize) -> Result<Vec<String>, Failure> {
-        if self.categories {
-            return Ok(store.list_categories(&self.prefix, &self.after, count)?);
+        match self.names {
+            Names::Categories => {
+                return Ok(store.list_categories(&self.prefix, &self.after, count)?);
+            }
+            Names::Types => return Ok(store.list_types(&self.prefix, &self.after, count)?),
+            Names::Streams => {}
         }
         let with_system_streams = self.prefix.starts_with('$');
         let streams = store.list_streams(&self.prefix, &self.after, count, with_system_streams)?;
@@ -385,6 +418,37 @@ fn category(store: &Store, scope: &ReadScope, name: &str) -> Result<Option<Match
         events: last.revision + 1,
         ..Match::default()
     }))
+}
+
+/// Describes a type of which the caller can read an event in an application's stream.
+fn event_type(store: &Store, scope: &ReadScope, name: &str) -> Result<Option<Match>, Failure> {
+    if name.starts_with('$') {
+        return Ok(None);
+    }
+    let index = IndexName::EventType(name.to_owned());
+    let samples = [
+        (u64::MAX, Direction::Backward, ONE),
+        (u64::MAX, Direction::Backward, TYPE_SAMPLE),
+        (0, Direction::Forward, TYPE_SAMPLE),
+    ];
+    for (from, direction, limit) in samples {
+        for entry in store.read_index(&index, from, direction, limit)? {
+            let stream = entry.record.stream_name();
+            if stream.is_system()
+                || entry.record.is_reclaimed()
+                || !scope.includes(store, &stream)?
+            {
+                continue;
+            }
+            if shows(&view(store, &stream, store.now())?, &entry.record) {
+                return Ok(Some(Match {
+                    name: name.to_owned(),
+                    ..Match::default()
+                }));
+            }
+        }
+    }
+    Ok(None)
 }
 
 fn header(record: &Record) -> EventHeader {
