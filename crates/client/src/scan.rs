@@ -391,36 +391,57 @@ fn check_columns(page: &ScanPage, fields: &[Field]) -> Result<(), Error> {
 /// # Errors
 /// The page lacks one of [`EVENT_FIELDS`].
 pub fn events(page: &ScanPage) -> Result<Vec<Recorded>, Error> {
-    check_columns(page, &EVENT_FIELDS)?;
-    let streams = split(page.streams.as_ref());
-    let types = split(page.types.as_ref());
-    let authors = split(page.created_by.as_ref());
-    let data = split(page.data.as_ref());
-    let metadata = split(page.metadata.as_ref());
+    partial_events(page, &EVENT_FIELDS)
+}
+
+/// As [`events`], for a scan of these columns. The other parts of each event are empty or zero.
+///
+/// # Errors
+/// The page lacks one of them.
+pub fn partial_events(page: &ScanPage, fields: &[Field]) -> Result<Vec<Recorded>, Error> {
+    check_columns(page, fields)?;
+    let column = |field, values: &Option<Values>| {
+        if fields.contains(&field) {
+            split(values.as_ref())
+        } else {
+            Vec::new()
+        }
+    };
+    let streams = column(Field::Stream, &page.streams);
+    let types = column(Field::Type, &page.types);
+    let authors = column(Field::CreatedBy, &page.created_by);
+    let data = column(Field::Data, &page.data);
+    let metadata = column(Field::Metadata, &page.metadata);
     let (ids, _) = page.ids.as_chunks();
 
-    let mut events = Vec::with_capacity(ids.len());
-    for (row, id) in ids.iter().enumerate() {
-        let content_type = if page.is_json[row] { JSON } else { BINARY };
-        let created_by = if authors[row].is_empty() {
-            None
+    let mut events = Vec::new();
+    for row in 0..page.rows as usize {
+        let text = |column: &[Bytes]| String::from_utf8_lossy(&cell(column, row)).into_owned();
+        let content_type = if cell(&page.is_json, row) {
+            JSON
         } else {
-            Some(String::from_utf8_lossy(&authors[row]).into_owned())
+            BINARY
         };
+        let nanoseconds = cell(&page.created, row).saturating_mul(100);
         events.push(Recorded {
-            stream: String::from_utf8_lossy(&streams[row]).into_owned(),
-            revision: page.revisions[row],
-            position: page.positions[row],
-            id: Uuid::from_bytes(*id),
-            event_type: String::from_utf8_lossy(&types[row]).into_owned(),
-            created: UNIX_EPOCH + Duration::from_nanos(page.created[row].saturating_mul(100)),
-            created_by,
+            stream: text(&streams),
+            revision: cell(&page.revisions, row),
+            position: cell(&page.positions, row),
+            id: Uuid::from_bytes(cell(ids, row)),
+            event_type: text(&types),
+            created: UNIX_EPOCH + Duration::from_nanos(nanoseconds),
+            created_by: Some(text(&authors)).filter(|author| !author.is_empty()),
             content_type: content_type.to_owned(),
-            metadata: metadata[row].clone(),
-            data: data[row].clone(),
+            metadata: cell(&metadata, row),
+            data: cell(&data, row),
         });
     }
     Ok(events)
+}
+
+/// Returns the value of a row, or the default if the column was not requested.
+fn cell<T: Clone + Default>(column: &[T], row: usize) -> T {
+    column.get(row).cloned().unwrap_or_default()
 }
 
 /// Splits a column that [`check_columns`] has accepted.
