@@ -49,6 +49,7 @@ FILES = {
     "connector.toml": 'name = "{s}"\n[source]\ncategories = ["none"]\nfrom = "start"\n'
     '[target]\nkind = "files"\npath = "{dir}/sink"\nformat = "ndjson"\n',
     "import.ndjson": '{{"stream": "{s}-imported", "id": "{id}", "type": "T", "data": {{}}}}\n',
+    "schema.json": "{{}}",
     "policy.json": json.dumps({"streamPolicies": {}, "streamRules": []}).replace("{", "{{").replace("}", "}}"),
 }
 
@@ -61,7 +62,17 @@ CONCURRENT = [
         Row("timer set {s}-read due --in 1d --type T", APPENDS, creates=True),
         Row("timer ls"),
         Row("timer cancel {s}-read due", APPENDS, codes=NOT_FOUND),
+        Row("timer release", APPENDS),
         Row("stream ls"),
+        Row("catalog ls"),
+        Row("catalog show T"),
+        Row("catalog export --asyncapi"),
+        Row("schema infer T"),
+        Row("schema check T {dir}/schema.json"),
+        Row("schema apply {s} {dir}/schema.json", APPENDS, creates=True),
+        Row("schema ls"),
+        Row("schema show {s}", codes=NOT_FOUND),
+        Row("schema delete {s}", APPENDS, codes=NOT_FOUND),
         Row("stream show {s}-read"),
         Row("log read --limit 1"),
         Row("log tail --from start --limit 1"),

@@ -163,6 +163,17 @@ const KEEP: &[&str] = &[
     "timer set",
     "timer cancel",
     "timer ls",
+    "timer release",
+    "catalog ls",
+    "catalog show",
+    "catalog export",
+    "schema infer",
+    "schema check",
+    "schema ls",
+    "schema show",
+    // The previous document stays in the stream.
+    "schema apply",
+    "schema delete",
     "hold create",
     "hold ls",
     // The previous document stays in the stream.

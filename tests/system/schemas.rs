@@ -396,6 +396,27 @@ fn erasures(commands: &mut Commands, server: &str) {
     commands.at(server, "timer set", &timer);
     commands.at(server, "timer ls", &[]);
     commands.at(server, "timer cancel", &timer[..2]);
+    commands.at(server, "timer release", &[]);
+    let schema = tempfile::NamedTempFile::new().expect("a file");
+    fs::write(&schema, "{}").expect("written");
+    let with_file = ["Described", schema.path().to_str().expect("UTF-8")];
+    commands.at(
+        server,
+        "stream append",
+        &[
+            "described-1",
+            "--type",
+            "Described",
+            "--data",
+            r#"{"a": 1}"#,
+        ],
+    );
+    commands.at(server, "catalog ls", &[]);
+    commands.at(server, "catalog show", &with_file[..1]);
+    commands.at(server, "schema check", &with_file);
+    commands.at(server, "schema apply", &with_file);
+    commands.at(server, "schema ls", &[]);
+    commands.at(server, "schema delete", &with_file[..1]);
     commands.at(server, "hold ls", &[]);
     commands.at(server, "stream show", &["customer-7"]);
     commands.at(server, "hold delete", &["a", "--yes"]);

@@ -7,7 +7,7 @@ use crate::Cli;
 /// Every top-level command that is not hidden, under its heading.
 const HEADINGS: [(&str, &[&str]); 7] = [
     ("Start", &["dev", "serve", "new"]),
-    ("Events", &["stream", "log", "sql"]),
+    ("Events", &["stream", "log", "sql", "catalog", "schema"]),
     ("Processing", &["group", "timer", "projection", "connector"]),
     ("Access", &["user", "auth"]),
     ("Personal data", &["erasure", "hold"]),
@@ -56,6 +56,8 @@ mod tests {
         ("log", "read tail locate export import"),
         ("scavenge", "start stop"),
         ("group", "consume consumers"),
+        ("catalog", "export"),
+        ("schema", "infer check"),
         ("timer", "set cancel release"),
         ("parked", "retry drop"),
         (

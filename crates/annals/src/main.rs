@@ -50,8 +50,9 @@ use clap::{ArgMatches, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::engine::ArgValueCandidates;
 
 use crate::commands::{
-    auth, backup, cluster, completion, connector, context, doctor, erasure, explain, group, hold,
-    log, new, node, not_found, projection, reference, sql, stream, timer, user, work,
+    auth, backup, catalog, cluster, completion, connector, context, doctor, erasure, explain,
+    group, hold, log, new, node, not_found, projection, reference, schema, sql, stream, timer,
+    user, work,
 };
 use crate::failure::Failure;
 use crate::output::Output;
@@ -114,6 +115,12 @@ enum Command {
     Log(log::Command),
     /// Query events and projections with read-only SQL.
     Sql(sql::Arguments),
+    /// Show the event types, with their fields, producers and consumers.
+    #[command(subcommand)]
+    Catalog(catalog::Command),
+    /// Infer, check and enforce the JSON Schemas of event types.
+    #[command(subcommand)]
+    Schema(schema::Command),
     /// Manage consumer groups (persistent subscriptions).
     #[command(subcommand)]
     Group(group::Command),
@@ -286,6 +293,8 @@ async fn run(command: Command, connection: &Connection) -> Result<(), Failure> {
         Command::User(command) => user::run(command, connection).await,
         Command::Auth(command) => auth::run(command, connection).await,
         Command::Erasure(command) => erasure::run(command, connection).await,
+        Command::Catalog(command) => catalog::run(command, connection).await,
+        Command::Schema(command) => schema::run(command, connection).await,
         Command::Timer(command) => timer::run(command, connection).await,
         Command::Hold(command) => hold::run(command, connection).await,
         Command::Cluster(command) => cluster::run(command, connection).await,

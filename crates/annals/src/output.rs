@@ -43,6 +43,14 @@ pub(crate) fn json<T: Serialize + JsonSchema>(value: &T) -> io::Result<()> {
     write_line(&printable::json(&serde_json::to_string(value)?))
 }
 
+/// Prints a JSON document for a file, with indentation.
+pub(crate) fn pretty_json(document: &serde_json::Value) -> io::Result<()> {
+    for line in format!("{document:#}").lines() {
+        write_line(&printable::json(line))?;
+    }
+    Ok(())
+}
+
 /// Prints one line. A line break in it is escaped, so that no value can forge another line.
 pub(crate) fn line(text: &str) -> io::Result<()> {
     write_line(&printable::line(text))

@@ -12,9 +12,9 @@ use schemars::{JsonSchema, Schema};
 use serde_json::Value;
 
 use crate::commands::{
-    auth, backup, cluster, connector, context, conventions, doctor, erasure, explain, export,
-    group, hold, import, log, logs, node, policy, projection, provider, scavenge, sql, stream,
-    timer, user, verify, whoami, work,
+    auth, backup, catalog, cluster, connector, context, conventions, doctor, erasure, explain,
+    export, group, hold, import, log, logs, node, policy, projection, provider, scavenge, schema,
+    sql, stream, timer, user, verify, whoami, work,
 };
 
 /// The form of a command's output.
@@ -68,6 +68,12 @@ pub(crate) const PRINTED: &[Printed] = &[
     of::<EventJson<'static>>("log read", Shape::Lines, "event"),
     of::<EventJson<'static>>("log tail", Shape::Lines, "event"),
     of::<log::LocatedPoint>("log locate", Shape::Once, "moment"),
+    of::<catalog::CatalogType>("catalog ls", Shape::Lines, "catalog-type"),
+    of::<catalog::CatalogType>("catalog show", Shape::Once, "catalog-type"),
+    of::<schema::SchemaCheck>("schema check", Shape::Once, "schema-check"),
+    of::<schema::ChangedSchema>("schema apply", Shape::Once, "schema-changed"),
+    of::<schema::ListedSchema>("schema ls", Shape::Lines, "schema"),
+    of::<schema::ChangedSchema>("schema delete", Shape::Once, "schema-changed"),
     of::<group::ChangedGroup>("group create", Shape::Once, "group-changed"),
     of::<group::Described>("group ls", Shape::Lines, "group"),
     of::<group::Described>("group show", Shape::Once, "group"),

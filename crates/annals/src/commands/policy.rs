@@ -93,7 +93,8 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
     }
 }
 
-fn read(file: &Path) -> std::io::Result<String> {
+/// Reads a file, or standard input for `-`.
+pub(super) fn read(file: &Path) -> std::io::Result<String> {
     if file != Path::new("-") {
         return std::fs::read_to_string(file);
     }
