@@ -569,6 +569,32 @@ SMALL_BUDGET = Scene(
     ],
 )
 
+
+def due_timers(number):
+    due = json.dumps({"$due": "2020-01-01T00:00:00Z"})
+    return {"events": [event(f"$timer-s-{number}@{name}", text(1_000), metadata=due) for name in range(scaled(500))]}
+
+
+ALTERNATIVES = {"anyOf": [{"items": {"type": kind}} for kind in ("string", "object", "null")]}
+
+SCHEMAS_AND_TIMERS = Scene(
+    "schemas-and-timers",
+    setup=[write("$schemas", "$schemas", {"types": {"Checked": {"enforce": "reject", "schema": ALTERNATIVES}}})],
+    rows=[
+        *(
+            heavy(
+                Rpc("Events/Append", lambda _, size=size: {"events": event("s-1", numbers(size), type="Checked")}),
+                f"{size:,} bytes of numbers that match no alternative of a schema",
+                16,
+                expect="INVALID_ARGUMENT",
+                shows="schema",
+            )
+            for size in (8_000, 2_000_000)
+        ),
+        heavy(Rpc("Events/Append", due_timers), "500 timers that are due at once", 20),
+    ],
+)
+
 LARGE_METADATA = {"$correlationId": "flow", "$tags": ["large"]}
 SCAN_ALL_FIELDS = list(range(1, 14))
 FOLLOW = {"accept": "text/event-stream"}
@@ -627,6 +653,8 @@ LARGE_EVENTS = Scene(
         heavy(Page("GET /events?log=true&text=absent"), "a search in 16 MB events", 4),
         heavy(Page("GET /events.csv?log=true&prefix=binary-"), "a log with 16 MB events", 4, shows="binary-1"),
         heavy(Page(f"GET /search?q={ABSENT_ID}"), "among 16 MB events", 4),
+        heavy(Rpc("Events/Search", {"types": True, "limit": 9}), "types of 16 MB events", 32, shows="T"),
+        heavy(Page("GET /catalog?type=T"), "16 MB events", 4, shows="above 1 MiB"),
         heavy(Page("GET /streams"), "last events of 16 MB", 4, shows="team"),
         heavy(form("metadata", 'stream=team-1&metadata={"a":1}'), "of 16 MB events", 4, at_once=1),
         # These hide the events.
@@ -683,6 +711,7 @@ MANY_STREAMS = Scene(
             64,
             shows=SHORT_PREFIX,
         ),
+        heavy(Page("GET /catalog"), "1,000 long names", 32, shows="attacker"),
         stalled(Page("GET /", headers=FOLLOW), "live updates", 64, "event: page"),
         flood(deletion("Streams/Delete"), what="long names", count=1_000),
         flood(deletion("Streams/Tombstone"), what="long names", count=1_000),
@@ -905,7 +934,19 @@ SQL = Scene(
     ],
 )
 
-SCENES = [DENIED, ERASURES, SMALL, APPENDS, SMALL_BUDGET, LARGE_EVENTS, MANY_STREAMS, STATES, TEAMS, SQL]
+SCENES = [
+    DENIED,
+    ERASURES,
+    SMALL,
+    APPENDS,
+    SMALL_BUDGET,
+    SCHEMAS_AND_TIMERS,
+    LARGE_EVENTS,
+    MANY_STREAMS,
+    STATES,
+    TEAMS,
+    SQL,
+]
 
 if __name__ == "__main__":
     print("\n".join(sorted({row.request.entry_point() for scene in SCENES for row in scene.rows})))

@@ -21,6 +21,8 @@ const PAGES = [
   ["flow", "/correlations/checkout-1042", "Slowest step", 200],
   ["log", "/events?log=true", "OrderShipped", 403],
   ["search", "/events?category=order&since=2025-12&until=2025-12&text=ada", "OrderShipped", 200],
+  ["catalog", "/catalog", "OrderShipped", 200],
+  ["catalog-type", "/catalog?type=OrderPlaced", "JSON types", 200],
   ["groups", "/groups", "billing", 200],
   ["group", "/groups/order-1042/billing", "0@order-1042", 200],
   ["projections", "/projections", "totals", 200],

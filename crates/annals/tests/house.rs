@@ -61,6 +61,11 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
         ("annals-quota", BTreeSet::from([])),
         ("annals-system-streams", BTreeSet::from([])),
         ("annals-time", BTreeSet::from([])),
+        ("annals-schemas", BTreeSet::from(["jsonschema"])),
+        (
+            "annals-catalog",
+            BTreeSet::from(["annals-client", "annals-proto"]),
+        ),
         (
             "annals-core",
             BTreeSet::from(["annals-system-streams", "annals-time"]),
@@ -95,6 +100,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "annals-proto",
                 "annals-raft",
                 "annals-reading",
+                "annals-schemas",
                 "annals-store",
             ]),
         ),
@@ -194,6 +200,8 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
             BTreeSet::from([
                 "annals-backup",
                 "annals-bench",
+                "annals-catalog",
+                "annals-schemas",
                 "annals-client",
                 "annals-console",
                 "annals-identity",
@@ -216,7 +224,7 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
         ),
         (
             "annals-console",
-            BTreeSet::from(["annals-client", "annals-proto", "tonic"]),
+            BTreeSet::from(["annals-catalog", "annals-client", "annals-proto", "tonic"]),
         ),
         ("annals-program", BTreeSet::from(["annals-client"])),
         (
@@ -286,10 +294,11 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
     allowed
 }
 
-const WATCHED: [&str; 12] = [
+const WATCHED: [&str; 13] = [
     "arrow",
     "async-nats",
     "datafusion-physical-plan",
+    "jsonschema",
     "krafka",
     "lapin",
     "openraft",

@@ -4,6 +4,7 @@
 //! again periodically, and its output is sent as a server-sent event whenever it has changed.
 
 pub(crate) mod accounts;
+pub(crate) mod catalog;
 pub(crate) mod connectors;
 pub(crate) mod correlation;
 pub(crate) mod erasures;

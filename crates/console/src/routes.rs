@@ -12,8 +12,8 @@ use self::Handler::{Action, Asset, Expensive, Moved, Page, SessionForm, SingleSi
 use crate::api::openapi;
 use crate::context::RequestContext;
 use crate::pages::{
-    self, RenderPage, accounts, connectors, correlation, erasures, event, groups, operations,
-    overview, projections, providers, query, search, state, states, stream, streams,
+    self, RenderPage, accounts, catalog, connectors, correlation, erasures, event, groups,
+    operations, overview, projections, providers, query, search, state, states, stream, streams,
 };
 use crate::problem::Result;
 use crate::{actions, session, single_sign_on};
@@ -104,6 +104,7 @@ pub(crate) fn table() -> Vec<Route> {
             "/correlations/{id}",
             Page(|context| correlation::page(context).boxed()),
         ),
+        get("/catalog", Page(|context| catalog::page(context).boxed())),
         get("/groups", Page(|context| groups::list(context).boxed())),
         get(
             "/groups/{source}/{name}",

@@ -150,6 +150,7 @@ fn navigation(context: &RequestContext) -> Markup {
         ("", "Overview", true),
         ("streams", "Streams", true),
         ("events", "Events", true),
+        ("catalog", "Catalog", true),
         ("groups", "Groups", true),
         ("projections", "Projections", true),
         ("sql", "SQL", true),
