@@ -13,6 +13,7 @@ ADMINISTRATOR_FILES = {
     "test_canary.py",
     "test_projections.py",
     "test_projections_hostile.py",
+    "test_schemas.py",
 }
 
 

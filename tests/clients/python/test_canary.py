@@ -44,7 +44,7 @@ TELLTALE_COUNT = 1_237
 BEYOND_THE_END = 10**12
 MARKERS = """data metadata type stream correlation stream_metadata snapshot deleted half_protected late state failure
     script group parked connector full_name erased erasure hold rule policy_member provider identity key tag
-    halt timer""".split()
+    halt timer field""".split()
 
 # The parts of a response that change by themselves: a caught-up message with its time, the debug output of grpcio,
 # random ids and tokens, the time of a scan's snapshot, and positions and times as varints and as text.
@@ -66,12 +66,14 @@ VISIBLE_TO_ADMINISTRATOR = {
     "official client": EVENT_MARKERS | {"timer", "half_protected", "state", "failure", "group", "connector", "count"},
     "own RPCs": EVENT_MARKERS | {"deleted", "state", "failure", "script", "count"},
     "HTTP API": EVENT_MARKERS | {"state", "connector", "count"},
-    "console": EVENT_MARKERS | {"state", "failure", "script", "group", "connector", "full_name", "count"},
+    "console": EVENT_MARKERS | {"field", "state", "failure", "script", "group", "connector", "full_name", "count"},
     "command line": {
         "data",
         "stream",
         "snapshot",
         "timer",
+        "type",
+        "field",
         "deleted",
         "state",
         "failure",
@@ -293,7 +295,9 @@ class Scene:
         hidden_flow = json.dumps(
             {"$correlationId": marker["correlation"], "$tags": [self.word, marker["tag"]]}
         ).encode()
-        first = event(f"{self.word}Known", {"note": marker["data"]}, metadata=known_flow, id=self.secret_id)
+        first = event(
+            f"{self.word}Known", {"note": marker["data"], marker["field"]: 1}, metadata=known_flow, id=self.secret_id
+        )
         self.secret_position = self.append(self.secret, first)
         self.append(
             self.secret, event("Parked", {"note": marker["parked"]}), event(marker["type"], metadata=hidden_flow)
@@ -588,6 +592,7 @@ def own_rpc_probes(scene: Scene) -> dict:
     for options in (columns, {}, {**columns, 15: True}, {14: True}):
         requests += [("Events/Scan", {**condition, **options}) for condition in conditions]
     requests.append(("Events/Find", {1: str(scene.secret_id)}))
+    requests.append(("Events/Search", {1: "canary", 4: 1_000, 7: True}))
     requests += [("Events/Find", {2: scene.secret_position + offset}) for offset in range(-1, 8)]
     for prefix in (scene.word, "$", f"$ce-{scene.word}"):
         requests += [
@@ -645,6 +650,7 @@ def console_probes(scene: Scene) -> dict:
         "/audit",
     ]
     paths += ["/operations", "/operations/log", "/operations/configuration", "/streams", f"/streams?q={scene.word}"]
+    paths += [f"/catalog?prefix={scene.word}", "/catalog?prefix=canary", f"/catalog?type={scene.word}Known"]
     paths += [f"/streams?category={scene.word}{category}" for category in ("mixed", "vault")]
     paths += [
         f"/search?q={text}" for text in (scene.word, scene.secret_id, scene.secret_position, f"{scene.word}Filler")
@@ -673,6 +679,9 @@ def command_line_probes(scene: Scene) -> dict:
         f"stream diff {scene.secret} --at {scene.secret_position}",
         f"stream ls --prefix {scene.word}",
         f"timer ls --stream {scene.secret}",
+        "catalog ls --prefix canary",
+        f"catalog export --asyncapi --prefix {scene.word}",
+        f"schema infer {scene.word}Known",
         f"stream show {scene.vault}",
         f"stream show {vault_index}",
         f"stream meta show {scene.secret}",
