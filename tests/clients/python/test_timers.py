@@ -6,9 +6,14 @@ import json
 from datetime import datetime, timedelta, timezone
 
 import pytest
+from eavesdropper import Eavesdropper
 from kurrentdbclient import NewEvents
-from kurrentdbclient.exceptions import KurrentDBClientError
-from support import ANY, NO_STREAM, event, fresh, fresh_word, is_missing
+from kurrentdbclient.events import NewRecord
+from kurrentdbclient.exceptions import AccessDeniedError, KurrentDBClientError
+from support import ANY, NO_STREAM, cluster_url, event, fresh, fresh_word, is_missing, leader_and_followers
+from test_access import bob  # noqa: F401
+from test_admission import set_acl
+from test_projections import p, with_users  # noqa: F401
 
 
 def timer(type, seconds, **metadata):
@@ -55,3 +60,70 @@ def test_a_timer_without_a_time_rejects_the_whole_append(client):
     with pytest.raises(KurrentDBClientError, match=r"\$due"):
         client.multi_append_to_stream(parts)
     assert is_missing(client, stream)
+
+
+@pytest.mark.administrator
+def test_a_fired_event_reaches_a_consumer_group_and_a_projection(client, p):
+    group = fresh_word()
+    client.create_subscription_to_stream(group, p.s)
+    p.create("fromStream('<S>').when({$init: () => ({seen: []}), $any: (s, e) => { s.seen.push(e.eventType) }})")
+    client.append_events(f"$timer-{p.s}@unpaid", events=[timer("Overdue", 0)], current_version=ANY)
+
+    with client.read_subscription_to_stream(group, p.s, timeout=60) as consumer:
+        fired = next(consumer)
+    assert (fired.type, fired.stream_name) == ("Overdue", p.s)
+    p.position = fired.commit_position
+    assert p.state() == {"seen": ["Overdue"]}
+
+
+@with_users
+@pytest.mark.administrator
+def test_a_timer_is_set_and_cancelled_only_with_w_on_its_stream_and_read_only_with_r(client, url, bob):
+    stream = fresh()
+    name = f"$timer-{stream}@unpaid"
+    login = bob.account.login
+    http = Eavesdropper(url, login, bob.account.password)
+    # A follower might still have the previous ACL.
+    leader = leader_and_followers()[0] if cluster_url() else None
+
+    def v1(new):
+        bob.append_events(name, events=[new], current_version=ANY)
+
+    def v2_session(new):
+        bob.multi_append_to_stream([NewEvents(name, [new], ANY)])
+
+    def v2_records(new):
+        bob.append_records(NewRecord(name, new.type, new.data, new.metadata))
+
+    def post(new):
+        body = {"type": new.type, "data": {}, "metadata": json.loads(new.metadata or "{}")}
+        return http.api(f"/api/streams/{name}", body, host=leader)
+
+    def set_and_cancel():
+        return [timer("Overdue", 3600), event("$timerCancelled")]
+
+    with http.client:
+        # With $w alone, the account writes and cannot read.
+        set_acl(client, stream, {"$r": [], "$w": login})
+        for write in (v1, v2_session, v2_records):
+            for new in set_and_cancel():
+                write(new)
+        assert [post(new) for new in set_and_cancel()] == [201, 201]
+        v1(timer("Pending", 3600))
+        for read in (lambda: bob.get_stream(name), lambda: next(bob.subscribe_to_stream(name, timeout=60))):
+            with pytest.raises(AccessDeniedError):
+                read()
+        assert http.api(f"/api/streams/{name}", host=leader) == 403
+
+        # With $r alone, it reads and cannot write.
+        set_acl(client, stream, {"$r": login, "$w": []})
+        for new in set_and_cancel():
+            with pytest.raises(AccessDeniedError):
+                v1(new)
+            for write in (v2_session, v2_records):
+                # In v2, this client has no class for the error.
+                with pytest.raises(KurrentDBClientError, match="^Access Denied"):
+                    write(new)
+            assert post(new) == 403
+        assert bob.get_stream(name)[-1].type == "$timer:Pending"
+        assert http.api(f"/api/streams/{name}", host=leader) == 200

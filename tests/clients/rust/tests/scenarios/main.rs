@@ -27,4 +27,5 @@ mod operations;
 mod payloads;
 mod reading;
 mod subscriptions;
+mod timers;
 mod users;
