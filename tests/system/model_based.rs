@@ -191,6 +191,34 @@ mod regressions {
         expect: Expect::Any,
     };
 
+    #[test]
+    fn timers_and_schemas_survive_restores_and_follow_erasures() {
+        let timer = |is_due| Operation::SetTimer {
+            stream: CART,
+            is_due,
+        };
+        assert_agrees(&[
+            FOUR_EVENTS,
+            timer(false),
+            timer(true),
+            Operation::ToggleSchema,
+            Retry { back: 0 },
+            Restore,
+            FOUR_EVENTS,
+            FOUR_EVENTS,
+            EraseStream {
+                stream: CART,
+                tombstone: false,
+                rebuild: false,
+                emitted: false,
+            },
+            timer(true),
+            timer(false),
+            ExportImport,
+            Operation::FailDelivery,
+        ]);
+    }
+
     #[track_caller]
     fn assert_agrees(operations: &[Operation]) {
         assert_agrees_as(Account::Application, operations);

@@ -1,11 +1,15 @@
 //! Compares every kind of read with the model after each step.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Debug;
+use std::time::{Duration, Instant};
 
+use annals_catalog::{Catalog, Count, Detail};
 use annals_client::scan::ScanQuery;
 use annals_client::select::StateQuery;
 use annals_client::{
-    Cursor, Direction, Filter, Group, Item, NewGroup, Place, QueryScript, ReadOptions, Source,
+    Cursor, Direction, Filter, Group, Item, NackAction, NewGroup, Place, QueryScript, ReadOptions,
+    Source,
 };
 use annals_proto::annals::v1::PartitionState;
 use anyhow::{Context as _, Result, ensure};
@@ -29,6 +33,9 @@ const INDEXES: [&str; 6] = [
     "$streams",
 ];
 
+/// The shortest delay that a group can have.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// A way of reading.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Check {
@@ -45,10 +52,12 @@ pub(crate) enum Check {
     States,
     Selects,
     Queries,
+    Timers,
+    Catalog,
 }
 
 impl Check {
-    pub(crate) const ALL: [Check; 13] = [
+    pub(crate) const ALL: [Check; 15] = [
         Check::Streams,
         Check::Log,
         Check::Indexes,
@@ -62,6 +71,8 @@ impl Check {
         Check::States,
         Check::Selects,
         Check::Queries,
+        Check::Timers,
+        Check::Catalog,
     ];
 
     /// The name by which `ANNALS_MODEL_WITHOUT` leaves it out.
@@ -79,11 +90,13 @@ impl Check {
             Check::Scans => scans(world).await,
             Check::Tags => super::queries::check_reads(world).await,
             Check::Subscriptions => subscriptions(world).await,
-            Check::Groups => groups(world).await,
+            Check::Groups => groups(world, false).await,
             Check::Http => http(world),
             Check::States => states(world).await,
             Check::Selects => selects(world).await,
             Check::Queries => queries(world).await,
+            Check::Timers => world.check_timers().await,
+            Check::Catalog => catalog(world).await,
         }
     }
 }
@@ -323,6 +336,26 @@ async fn compare_scan(
     compare(&format!("the scan {query:?}"), &found, &expected)
 }
 
+/// The catalog has the types and the counts of what a scan returns.
+async fn catalog(world: &World) -> Result<()> {
+    let catalog = Catalog::open(&world.node.client, false).await?;
+    let types = catalog.list("", "", Detail::Fields).await?.types;
+    let found: Vec<_> = types
+        .into_iter()
+        .map(|described| (described.name, described.count))
+        .collect();
+
+    let mut counts = BTreeMap::new();
+    let is_of_application = |event: &Event| !event.draft.event_type.starts_with('$');
+    for event in world.model.scan(world.model.log.len(), is_of_application) {
+        *counts.entry(event.event_type).or_default() += 1;
+    }
+    let expected = counts
+        .into_iter()
+        .map(|(name, count)| (name, Count::Exactly(count)));
+    compare("the catalog", &found, &expected.collect())
+}
+
 async fn subscriptions(world: &mut World) -> Result<()> {
     // New subscriptions get what a read gets.
     for stream in [CARTS[0], CARTS[1], LISTS[0]] {
@@ -372,8 +405,9 @@ async fn subscriptions(world: &mut World) -> Result<()> {
     Ok(())
 }
 
-/// A new consumer group on a category delivers what a read of the category returns.
-async fn groups(world: &mut World) -> Result<()> {
+/// A new consumer group on a category delivers what a read of the category returns. With `fails_first`, its
+/// consumer fails to handle the first entry, which must arrive again after the others and after the retry delay.
+pub(crate) async fn groups(world: &mut World, fails_first: bool) -> Result<()> {
     let Answer::Rows(entries) = world.model.read_index("$ce-cart", Links::Resolved) else {
         return Ok(());
     };
@@ -387,12 +421,15 @@ async fn groups(world: &mut World) -> Result<()> {
             &group,
             &NewGroup {
                 resolve_links: true,
+                retry_delay: format!("{}s", RETRY_DELAY.as_secs()).parse()?,
                 ..NewGroup::default()
             },
         )
         .await?;
     let mut consumer = groups.consume(&group, 500).await?;
-    for expected in entries {
+    let mut expected_entries = VecDeque::from(entries);
+    let mut failed_at = None;
+    while let Some(expected) = expected_entries.pop_front() {
         let message = tokio::time::timeout(WAIT_TIMEOUT, consumer.next())
             .await
             .with_context(|| format!("no {expected:?}"))??;
@@ -401,6 +438,14 @@ async fn groups(world: &mut World) -> Result<()> {
             &row(&message.resolved),
             &expected,
         )?;
+        if fails_first && failed_at.is_none() {
+            failed_at = Some(Instant::now());
+            consumer.nack(&message, NackAction::Retry, "model").await?;
+            expected_entries.push_back(expected);
+        }
+    }
+    if let Some(failed_at) = failed_at {
+        ensure!(failed_at.elapsed() >= RETRY_DELAY, "the retry was early");
     }
     drop(consumer);
     Ok(groups.delete(&group).await?)

@@ -19,6 +19,11 @@ use super::projections::{Folded, Projection};
 pub(crate) const DELETED: u64 = i64::MAX as u64;
 pub(crate) const LINK: &str = "$>";
 pub(crate) const SNAPSHOT_PREFIX: &str = "$snapshot-state@";
+/// The name of the timer that is never due.
+pub(crate) const PENDING_TIMER: &str = "pending";
+
+/// The schema of the type `Added`. It rejects some amounts, but none of a timer that stays pending.
+pub(crate) const SCHEMA: &str = r#"{"properties": {"amount": {"not": {"multipleOf": 5}}}}"#;
 
 /// An event as a client sends it.
 #[derive(Clone, Debug, PartialEq)]
@@ -111,6 +116,10 @@ pub(crate) struct Model {
     pub(crate) erasures: Vec<Erasure>,
     /// The legal holds that are in force, oldest first.
     pub(crate) holds: Vec<Hold>,
+    /// The streams with a pending timer.
+    pub(crate) timers: BTreeSet<&'static str>,
+    /// True while [`SCHEMA`] is enforced.
+    pub(crate) has_schema: bool,
 }
 
 /// The stream that a metastream describes or that a snapshot stream covers; otherwise the stream itself.
@@ -208,6 +217,16 @@ impl Model {
     /// True if readers of its stream see an event.
     pub(crate) fn is_visible(&self, event: &Event) -> bool {
         !event.is_reclaimed && !self.is_hidden(event) && !self.is_stale_snapshot(&event.stream)
+    }
+
+    pub(crate) fn violates_schema(&self, draft: &Draft) -> bool {
+        self.has_schema && draft.event_type == "Added" && draft.id.is_multiple_of(5)
+    }
+
+    /// True if an append would succeed without writing anything.
+    pub(crate) fn is_retry(&self, parts: &[Part]) -> bool {
+        let mut after = self.clone();
+        after.append(parts) == Outcome::Accepted && after.log.len() == self.log.len()
     }
 
     /// True for a link to an event that does not exist yet, which only an administrator may append.
@@ -361,13 +380,16 @@ impl Model {
         }
     }
 
-    /// The result of an export and an import into an empty node. Projections, erasures and holds stay
-    /// behind. Redacted events become placeholders, and scavenged ones become stubs of an unknown type.
+    /// The result of an export and an import into an empty node. Projections, erasures, holds and schemas
+    /// stay behind. Redacted events become placeholders, and scavenged ones become stubs of an unknown type.
     pub(crate) fn exported_and_imported(&self) -> Model {
         let is_exported = |event: &&Event| {
             !event.is_reclaimed || (event.is_redacted && !event.stream.starts_with('$'))
         };
-        let mut imported = Model::default();
+        let mut imported = Model {
+            timers: self.timers.clone(),
+            ..Model::default()
+        };
         for event in self.log.iter().filter(is_exported) {
             let mut event = event.clone();
             event.cause = None;

@@ -89,6 +89,18 @@ pub(crate) enum Operation {
         stream: Stream,
         back: u64,
     },
+    /// Sets a timer that is due at once, or one that never is.
+    SetTimer {
+        stream: Stream,
+        is_due: bool,
+    },
+    CancelTimer {
+        stream: Stream,
+    },
+    /// Enforces the schema of `Added` from now on, or removes it.
+    ToggleSchema,
+    /// Fails a delivery of a new consumer group, and waits for its retry.
+    FailDelivery,
     CreateProjection(Projection),
     /// Installs a script with another factor, and keeps the states.
     EditProjection(Projection),
@@ -242,6 +254,9 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
     let place_hold = (scope, any::<bool>())
         .prop_map(|(scope, immutable)| Operation::PlaceHold { scope, immutable });
     let lift_hold = (0..2_usize).prop_map(|back| Operation::LiftHold { back });
+    let set_timer =
+        (cart(), any::<bool>()).prop_map(|(stream, is_due)| Operation::SetTimer { stream, is_due });
+    let cancel_timer = cart().prop_map(|stream| Operation::CancelTimer { stream });
     vec![
         ("append", 14, append.boxed()),
         ("append-many", 4, append_many.boxed()),
@@ -273,6 +288,10 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
         ),
         ("snapshot", 6, snapshot.boxed()),
         ("racing-snapshots", 4, racing.boxed()),
+        ("set-timer", 6, set_timer.boxed()),
+        ("cancel-timer", 1, cancel_timer.boxed()),
+        ("fail-delivery", 1, Just(Operation::FailDelivery).boxed()),
+        ("toggle-schema", 2, Just(Operation::ToggleSchema).boxed()),
         (
             "create",
             10,

@@ -6,7 +6,9 @@
 
 mod erasure;
 mod report;
+mod timers;
 
+use std::fmt::Debug;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -21,7 +23,7 @@ use tonic::Code;
 
 use self::report::Outside;
 use super::checks::compare;
-use super::model::{Draft, LINK, Model, Outcome, Part, SNAPSHOT_PREFIX, Subject};
+use super::model::{Draft, LINK, Model, Outcome, Part, SCHEMA, SNAPSHOT_PREFIX, Subject};
 use super::node::{Node, event_id, eventually, outcome, run, until_caught_up};
 use super::operations::{CARTS, Expect, NOTES, Operation};
 use super::projections::{Folded, Projection};
@@ -160,6 +162,7 @@ impl World {
                 guard,
                 back,
             } => {
+                self.skip_invalid_amount();
                 let part = self.part(stream, 1, Expect::Any);
                 queries::append_if(self, part, guard, back).await?;
             }
@@ -214,6 +217,10 @@ impl World {
                 self.snapshot(stream, 0).await?;
                 self.snapshot(stream, back).await?;
             }
+            Operation::SetTimer { stream, is_due } => self.set_timer(stream, is_due).await?,
+            Operation::CancelTimer { stream } => self.cancel_timer(stream).await?,
+            Operation::FailDelivery => super::checks::groups(self, true).await?,
+            Operation::ToggleSchema => self.toggle_schema()?,
             Operation::CreateProjection(projection) => self.create_projection(projection).await?,
             Operation::EditProjection(projection) => self.edit_projection(projection).await?,
             Operation::RebuildProjection(projection) => self.rebuild_projection(projection)?,
@@ -328,6 +335,14 @@ fn same_outcome(found: Outcome, expected: Outcome) -> Result<()> {
     Ok(())
 }
 
+fn ensure_invalid<T: Debug>(what: &str, result: &Result<T, Error>) -> Result<()> {
+    ensure!(
+        matches!(result, Err(Error::Status(status)) if status.code() == Code::InvalidArgument),
+        "{what} returned {result:?}"
+    );
+    Ok(())
+}
+
 // Writes.
 impl World {
     fn draft(&mut self, event_type: &str, data: Value) -> Draft {
@@ -346,6 +361,26 @@ impl World {
             draft.metadata["$correlationId"] = NOTES.into();
         }
         draft
+    }
+
+    /// Makes the next event one that [`SCHEMA`] accepts.
+    fn skip_invalid_amount(&mut self) {
+        if (self.counter + 1).is_multiple_of(5) {
+            self.counter += 1;
+        }
+    }
+
+    fn toggle_schema(&mut self) -> Result<()> {
+        let file = self.new_path("schema");
+        fs::write(&file, SCHEMA)?;
+        if self.model.has_schema {
+            self.node.command(&["schema", "delete", "Added"])?;
+        } else {
+            self.node
+                .command(&["schema", "apply", "Added", text(&file), "--from-now"])?;
+        }
+        self.model.has_schema = !self.model.has_schema;
+        Ok(())
     }
 
     fn part(&mut self, stream: &str, events: u64, expect: Expect) -> Part {
@@ -368,22 +403,18 @@ impl World {
         if self.node.caller == Account::Application
             && drafts.any(|draft| self.model.is_dangling(draft))
         {
-            ensure!(
-                matches!(&result, Err(Error::Status(status)) if status.code() == Code::InvalidArgument),
-                "a link to a missing event returned {result:?}"
-            );
-            return Ok(());
+            return ensure_invalid("a link to a missing event", &result);
+        }
+        let mut drafts = parts.iter().flat_map(|part| &part.events);
+        if drafts.any(|draft| self.model.violates_schema(draft)) && !self.model.is_retry(&parts) {
+            return ensure_invalid("an event that does not match the schema", &result);
         }
 
         let last_position = result.as_ref().ok().copied();
         let log_len = self.model.log.len();
         let expected = self.model.append(&parts);
         if expected == Outcome::Accepted && self.model.may_repeat_erased_event(&parts[0]) {
-            ensure!(
-                matches!(&result, Err(Error::Status(status)) if status.code() == Code::InvalidArgument),
-                "the retry of an erased event returned {result:?}"
-            );
-            return Ok(());
+            return ensure_invalid("the retry of an erased event", &result);
         }
         same_outcome(outcome(result)?, expected)?;
 

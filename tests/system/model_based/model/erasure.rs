@@ -105,6 +105,10 @@ impl Model {
             Subject::Stream { .. } | Subject::Event { .. } => {}
         }
 
+        if matches!(erasure.subject, Subject::Stream { .. }) {
+            self.timers.remove(stream);
+        }
+
         let snapshots = format!("{SNAPSHOT_PREFIX}{stream}");
         for index in named[0]..self.log.len() {
             let event = &self.log[index];

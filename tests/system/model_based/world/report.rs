@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use annals_client::erasures::{CopyStatus, Report, State};
 use anyhow::{Context as _, Result, ensure};
 
-use crate::model_based::model::{Erasure, Model, SNAPSHOT_PREFIX};
+use crate::model_based::model::{Erasure, Model, PENDING_TIMER, SNAPSHOT_PREFIX, Subject};
 use crate::model_based::projections::{INVOICES, Projection};
 
 /// The kind of the rows that are about the states of a projection.
@@ -202,7 +202,7 @@ impl Expectation<'_> {
         Ok(())
     }
 
-    /// The streams of the named events, of their snapshots and of the events emitted for them are listed as kept.
+    /// The streams of the named events, of their snapshots and timers, and of the events emitted for them are listed as kept.
     fn check_kept(&self, report: &Report) -> Result<()> {
         let kept = report.kept.as_ref().context("nothing is listed as kept")?;
         ensure!(!kept.truncated, "the list of kept values is truncated");
@@ -228,6 +228,16 @@ impl Expectation<'_> {
                 Copies::Intact => ensure!(is_listed, "{name} is not listed as kept"),
             }
         }
+
+        // The model does not know the timers that have ended.
+        let timers = format!("$timer-{stream}@");
+        let is_whole = matches!(self.erasure.subject, Subject::Stream { .. });
+        let has_pending = names.contains(format!("{timers}{PENDING_TIMER}").as_str());
+        ensure!(
+            has_pending || !(is_whole && self.before.timers.contains(stream)),
+            "the pending timer is not listed as kept"
+        );
+        names.retain(|name| !name.starts_with(&timers));
         ensure!(names.is_empty(), "{names:?} are listed as kept");
         Ok(())
     }
