@@ -92,6 +92,14 @@ const BUGS: &[Bug] = &[
     bug("S52", "revocation", 4, &[], "with the revoked Key"),
     bug("S53", "enrolment", 2, &[], "match its condition after"),
     bug("S54", "enrolment", 1, &[], "which is no match after"),
+    bug(
+        "S55",
+        "timers",
+        1,
+        &[],
+        "had already fired or was cancelled",
+    ),
+    bug("S56", "timers", 1, &[], "has never fired"),
 ];
 
 const fn bug(
