@@ -203,20 +203,22 @@ class EventHeader(_message.Message):
     def __init__(self, stream: _Optional[str] = ..., revision: _Optional[int] = ..., position: _Optional[int] = ..., type: _Optional[str] = ..., created: _Optional[int] = ...) -> None: ...
 
 class SearchRequest(_message.Message):
-    __slots__ = ("prefix", "contains", "after", "limit", "categories", "snapshot")
+    __slots__ = ("prefix", "contains", "after", "limit", "categories", "snapshot", "types")
     PREFIX_FIELD_NUMBER: _ClassVar[int]
     CONTAINS_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     LIMIT_FIELD_NUMBER: _ClassVar[int]
     CATEGORIES_FIELD_NUMBER: _ClassVar[int]
     SNAPSHOT_FIELD_NUMBER: _ClassVar[int]
+    TYPES_FIELD_NUMBER: _ClassVar[int]
     prefix: str
     contains: str
     after: str
     limit: int
     categories: bool
     snapshot: ScanSnapshot
-    def __init__(self, prefix: _Optional[str] = ..., contains: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., categories: bool = ..., snapshot: _Optional[_Union[ScanSnapshot, _Mapping]] = ...) -> None: ...
+    types: bool
+    def __init__(self, prefix: _Optional[str] = ..., contains: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., categories: bool = ..., snapshot: _Optional[_Union[ScanSnapshot, _Mapping]] = ..., types: bool = ...) -> None: ...
 
 class SearchReply(_message.Message):
     __slots__ = ("matches", "next")

@@ -15,7 +15,20 @@ class ProjectionRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ...) -> None: ...
 
 class DescribeReply(_message.Message):
-    __slots__ = ("node", "inline", "generation", "position", "tail", "lag_ms", "failed_partitions", "rebuild", "first_missing", "columns", "indexes")
+    __slots__ = ("node", "inline", "generation", "position", "tail", "lag_ms", "failed_partitions", "rebuild", "first_missing", "columns", "indexes", "selection")
+    class Selection(_message.Message):
+        __slots__ = ("all", "streams", "categories", "all_types", "types")
+        ALL_FIELD_NUMBER: _ClassVar[int]
+        STREAMS_FIELD_NUMBER: _ClassVar[int]
+        CATEGORIES_FIELD_NUMBER: _ClassVar[int]
+        ALL_TYPES_FIELD_NUMBER: _ClassVar[int]
+        TYPES_FIELD_NUMBER: _ClassVar[int]
+        all: bool
+        streams: _containers.RepeatedScalarFieldContainer[str]
+        categories: _containers.RepeatedScalarFieldContainer[str]
+        all_types: bool
+        types: _containers.RepeatedScalarFieldContainer[str]
+        def __init__(self, all: bool = ..., streams: _Optional[_Iterable[str]] = ..., categories: _Optional[_Iterable[str]] = ..., all_types: bool = ..., types: _Optional[_Iterable[str]] = ...) -> None: ...
     class Rebuilding(_message.Message):
         __slots__ = ("generation", "position", "events", "fault", "first_missing", "needs_confirmation")
         GENERATION_FIELD_NUMBER: _ClassVar[int]
@@ -42,6 +55,7 @@ class DescribeReply(_message.Message):
     FIRST_MISSING_FIELD_NUMBER: _ClassVar[int]
     COLUMNS_FIELD_NUMBER: _ClassVar[int]
     INDEXES_FIELD_NUMBER: _ClassVar[int]
+    SELECTION_FIELD_NUMBER: _ClassVar[int]
     node: int
     inline: bool
     generation: int
@@ -53,7 +67,8 @@ class DescribeReply(_message.Message):
     first_missing: int
     columns: _containers.RepeatedCompositeFieldContainer[Column]
     indexes: _containers.RepeatedCompositeFieldContainer[Index]
-    def __init__(self, node: _Optional[int] = ..., inline: bool = ..., generation: _Optional[int] = ..., position: _Optional[int] = ..., tail: _Optional[int] = ..., lag_ms: _Optional[int] = ..., failed_partitions: _Optional[int] = ..., rebuild: _Optional[_Union[DescribeReply.Rebuilding, _Mapping]] = ..., first_missing: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ...) -> None: ...
+    selection: DescribeReply.Selection
+    def __init__(self, node: _Optional[int] = ..., inline: bool = ..., generation: _Optional[int] = ..., position: _Optional[int] = ..., tail: _Optional[int] = ..., lag_ms: _Optional[int] = ..., failed_partitions: _Optional[int] = ..., rebuild: _Optional[_Union[DescribeReply.Rebuilding, _Mapping]] = ..., first_missing: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., selection: _Optional[_Union[DescribeReply.Selection, _Mapping]] = ...) -> None: ...
 
 class PartitionsRequest(_message.Message):
     __slots__ = ("name", "prefix", "after", "limit")
