@@ -114,6 +114,8 @@ pub(crate) struct Model {
     pub(crate) projections: BTreeMap<Projection, Folded>,
     /// The accepted erasures, oldest first.
     pub(crate) erasures: Vec<Erasure>,
+    /// The number of events that each stream had when it was last erased as a whole.
+    pub(crate) erased_lengths: BTreeMap<&'static str, u64>,
     /// The legal holds that are in force, oldest first.
     pub(crate) holds: Vec<Hold>,
     /// The streams with a pending timer.
@@ -173,13 +175,15 @@ impl Model {
         first_visible.is_some_and(|first| length > first.revision + max_count)
     }
 
-    /// The first revision that `$tb` and `$maxCount` leave.
+    /// The first revision that `$tb`, `$maxCount` and the erasure of the stream leave.
     fn first_kept(&self, stream: &str) -> u64 {
         let metadata = self.metadata(stream);
         let by_count = metadata["$maxCount"]
             .as_u64()
             .map(|count| self.next_revision(stream).saturating_sub(count));
-        by_count.max(metadata["$tb"].as_u64()).unwrap_or(0)
+        let by_truncation = metadata["$tb"].as_u64();
+        let by_erasure = self.erased_lengths.get(stream).copied();
+        by_count.max(by_truncation).max(by_erasure).unwrap_or(0)
     }
 
     /// The snapshot of a stream that reaches furthest; the later one of two that reach equally far.

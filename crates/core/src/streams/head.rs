@@ -20,7 +20,7 @@ pub struct Head {
     /// was derived from the stream before that position may contain erased content.
     pub redacted_at: Option<Position>,
     /// The number of events that the stream had when it was last erased as a whole. They count as erased
-    /// from the request on, although its job redacts them later. No rule reads this.
+    /// from the request on, although its job redacts them later, and no metadata makes them visible again.
     pub erased_before: u64,
     /// True if the stream may have a stub between whole events. Unlike the two fields above, this
     /// also covers the placeholders and the stubs of an import.
@@ -54,8 +54,8 @@ impl Head {
         }
     }
 
-    /// Returns the first revision that `$maxCount` and `$tb` leave visible. It may be beyond the
-    /// last event. The reader must apply `$maxAge` itself.
+    /// Returns the first revision that `$maxCount`, `$tb` and the erasure of the stream leave visible. It
+    /// may be beyond the last event. The reader must apply `$maxAge` itself.
     pub fn first_visible(&self) -> Revision {
         let kept = match (self.metadata.max_count, self.last) {
             (Some(count), Some(last)) => {
@@ -66,7 +66,9 @@ impl Head {
             }
             _ => Revision::FIRST,
         };
-        kept.max(self.metadata.truncate_before.unwrap_or(Revision::FIRST))
+        let truncated = self.metadata.truncate_before.unwrap_or(Revision::FIRST);
+        let erased = Revision::saturating(self.erased_before);
+        kept.max(truncated).max(erased)
     }
 
     /// Replaces the metadata. A snapshot that it deletes or truncates no longer competes with later

@@ -509,6 +509,22 @@ fn erasing_a_stream_deletes_it_and_records_its_last_revision() {
 }
 
 #[test]
+fn no_metadata_reveals_the_events_of_an_erased_stream() {
+    let mut log = Log::default();
+    log.append("a-1", "{}");
+    log.append("a-1", "{}");
+    log.applies(erase_stream(1, "a-1", false));
+    log.append("a-1", "{}");
+
+    // This replaces the `$tb` of the deletion, before the job has redacted anything.
+    log.append("$$a-1", "{}");
+
+    let head = &log.heads[&name("a-1")];
+    assert_eq!(head.metadata.truncate_before, None);
+    assert_eq!(head.first_visible(), Revision::saturating(2));
+}
+
+#[test]
 fn one_erasure_removes_all_its_streams_and_events_or_none() {
     let mut log = Log::default();
     log.append("a-1", "{}");

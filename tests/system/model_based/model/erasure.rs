@@ -107,6 +107,8 @@ impl Model {
 
         if matches!(erasure.subject, Subject::Stream { .. }) {
             self.timers.remove(stream);
+            let length = self.next_revision(stream);
+            self.erased_lengths.insert(stream, length);
         }
 
         let snapshots = format!("{SNAPSHOT_PREFIX}{stream}");
