@@ -270,20 +270,23 @@ fn labels(metadata: Vec<MetadataEntry>) -> Result<(ByteString, ByteString), Fail
     let mut event_type = None;
     let mut content_type = None;
     for MetadataEntry { key, value } in metadata {
-        let (Ok(key), Ok(value)) = (ByteString::try_from(key), ByteString::try_from(value)) else {
-            return Err(Failure::invalid(
-                "metadata",
-                "the event's metadata is not valid UTF-8",
-            ));
-        };
-        match &*key {
-            TYPE => event_type = Some(value),
-            CONTENT_TYPE => content_type = Some(value),
+        let value = utf8(value)?;
+        // This runs for every event, so only an unknown key is validated.
+        if key == TYPE {
+            event_type = Some(value);
+        } else if key == CONTENT_TYPE {
+            content_type = Some(value);
+        } else {
             // Clients send no others, and the protocol keeps none.
-            _ => {}
+            utf8(key)?;
         }
     }
     event_type.zip(content_type).ok_or(Failure::MissingMetadata)
+}
+
+fn utf8(bytes: Bytes) -> Result<ByteString, Failure> {
+    ByteString::try_from(bytes)
+        .map_err(|_| Failure::invalid("metadata", "the event's metadata is not valid UTF-8"))
 }
 
 /// Checks that an id can be that of an event.
