@@ -11,7 +11,7 @@ pub(crate) mod writer;
 
 use anyhow::bail;
 
-use crate::event::Template;
+use crate::event::{Data, Template};
 use crate::length::{Length, rate};
 use crate::load::{self, Worker};
 use crate::report::Report;
@@ -44,6 +44,11 @@ pub struct Arguments {
     /// Size of an event's random data, in bytes.
     #[arg(long, default_value_t = 256, value_name = "N", value_parser = clap::value_parser!(u32).range(..=16 << 20))]
     bytes: u32,
+
+    /// Send this JSON as the data of every event, instead of random bytes. The events have the type
+    /// Measured.
+    #[arg(long, value_name = "JSON", conflicts_with = "bytes")]
+    data: Option<String>,
 
     /// Number of streams. There is at least one for each append in flight.
     #[arg(long, default_value_t = 1_000, value_name = "N")]
@@ -114,12 +119,15 @@ pub async fn run(target: &Target, arguments: &Arguments, watch: &Watch) -> anyho
     let workers = arguments.clients.saturating_mul(in_flight);
     let prefix = arguments.prefix.clone().unwrap_or_else(Streams::new_prefix);
     let streams = Streams::new(&prefix, arguments.streams.max(workers));
-    let bytes = arguments.bytes as usize;
+    let data = match &arguments.data {
+        Some(document) => Data::Json(document),
+        None => Data::Random(arguments.bytes as usize),
+    };
     let load = Load {
         streams: streams.clone(),
         template: match arguments.mode {
-            Mode::Unary => Template::unary(bytes),
-            Mode::Batch => Template::batch(bytes),
+            Mode::Unary => Template::unary(data),
+            Mode::Batch => Template::batch(data),
         },
         events: u64::from(arguments.events),
         expect: arguments.expect,
@@ -131,7 +139,7 @@ pub async fn run(target: &Target, arguments: &Arguments, watch: &Watch) -> anyho
         .with("clients", arguments.clients)
         .with("in_flight_per_client", in_flight)
         .with("events_per_request", arguments.events)
-        .with("event_bytes", arguments.bytes)
+        .with("event_bytes", data.bytes())
         .with("streams", streams.count())
         .with("prefix", prefix)
         .with("wanted_requests_per_second", arguments.rate);

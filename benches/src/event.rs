@@ -3,7 +3,8 @@
 //! Events differ on the wire only in their id and their data, so everything else is encoded once,
 //! into a [`Template`]. Each event consists of the template, a new random id, and a slice of a pool
 //! of random bytes that starts at a different offset every time. Data that is more compressible
-//! than real data would give storage engines an unrealistic advantage.
+//! than real data would give storage engines an unrealistic advantage. To measure what parses the data,
+//! such as a schema, all events can have the same JSON instead.
 //!
 //! A *stamp* at the start of the data contains the time at which the event was sent, and its
 //! sequence number in the stream. Only workloads with subscriptions use it.
@@ -29,7 +30,48 @@ const POOL_BYTES: usize = 1 << 20;
 const ID_BYTES: usize = uuid::fmt::Hyphenated::LENGTH;
 
 const EVENT_TYPE: &str = "Measured";
-const CONTENT_TYPE: &str = "application/octet-stream";
+
+/// The data of the events of a run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Data<'a> {
+    /// This many bytes, which differ between events.
+    Random(usize),
+    /// This document in every event.
+    Json(&'a str),
+}
+
+impl Data<'_> {
+    /// Returns the size of one event's data, in bytes.
+    pub(crate) fn bytes(self) -> usize {
+        match self {
+            Data::Random(bytes) => bytes,
+            Data::Json(document) => document.len(),
+        }
+    }
+
+    /// Returns the bytes of which each event gets a slice.
+    fn pool(self) -> Bytes {
+        match self {
+            Data::Random(bytes) => {
+                let mut pool = vec![0; POOL_BYTES + bytes];
+                rand::rng().fill_bytes(&mut pool);
+                pool.into()
+            }
+            Data::Json(document) => Bytes::copy_from_slice(document.as_bytes()),
+        }
+    }
+
+    fn metadata(self) -> Vec<MetadataEntry> {
+        let content_type = match self {
+            Data::Random(_) => "application/octet-stream",
+            Data::Json(_) => "application/json",
+        };
+        vec![
+            MetadataEntry::new("type", EVENT_TYPE),
+            MetadataEntry::new("content-type", content_type),
+        ]
+    }
+}
 
 /// The part that all events of a run share.
 pub(crate) struct Template {
@@ -42,48 +84,47 @@ pub(crate) struct Template {
 
 impl Template {
     /// Returns a template for unary appends, with a message for each event.
-    pub(crate) fn unary(data_bytes: usize) -> Arc<Self> {
+    pub(crate) fn unary(data: Data<'_>) -> Arc<Self> {
         let message = append_req::ProposedMessage {
             id: Some(hole()),
-            metadata: metadata(),
+            metadata: data.metadata(),
             custom_metadata: Bytes::new(),
-            data: vec![0; data_bytes].into(),
+            data: vec![0; data.bytes()].into(),
         };
         let message = AppendReq {
             content: Some(append_req::Content::ProposedMessage(message)),
         };
-        Self::cut(message.encode_to_vec(), data_bytes)
+        Self::cut(message.encode_to_vec(), data)
     }
 
     /// Returns a template for batch appends, where events are fields that follow each other.
-    pub(crate) fn batch(data_bytes: usize) -> Arc<Self> {
+    pub(crate) fn batch(data: Data<'_>) -> Arc<Self> {
         let message = batch_append_req::ProposedMessage {
             id: Some(hole()),
-            metadata: metadata(),
+            metadata: data.metadata(),
             custom_metadata: Bytes::new(),
-            data: vec![0; data_bytes].into(),
+            data: vec![0; data.bytes()].into(),
         };
         let message = BatchAppendReq {
             proposed_messages: vec![message],
             ..BatchAppendReq::default()
         };
-        Self::cut(message.encode_to_vec(), data_bytes)
+        Self::cut(message.encode_to_vec(), data)
     }
 
-    fn cut(mut encoded: Vec<u8>, data_bytes: usize) -> Arc<Self> {
+    fn cut(mut encoded: Vec<u8>, data: Data<'_>) -> Arc<Self> {
         // Fields are encoded in the order of their numbers: the id precedes anything that could be
         // confused with it, and the data is last.
         let nil = Uuid::nil().to_string();
         let id_at = encoded
             .windows(ID_BYTES)
             .position(|window| window == nil.as_bytes());
+        let data_bytes = data.bytes();
         encoded.truncate(encoded.len() - data_bytes);
-        let mut pool = vec![0; POOL_BYTES + data_bytes];
-        rand::rng().fill_bytes(&mut pool);
         Arc::new(Template {
             head: encoded.into(),
             id_at: id_at.expect("the id was just encoded"),
-            pool: pool.into(),
+            pool: data.pool(),
             data_bytes,
         })
     }
@@ -93,13 +134,6 @@ fn hole() -> WireUuid {
     WireUuid {
         value: Some(wire_uuid::Value::String(Uuid::nil().to_string())),
     }
-}
-
-fn metadata() -> Vec<MetadataEntry> {
-    vec![
-        MetadataEntry::new("type", EVENT_TYPE),
-        MetadataEntry::new("content-type", CONTENT_TYPE),
-    ]
 }
 
 /// One event.
@@ -171,10 +205,11 @@ impl Iterator for Events {
         if let Some(stamp) = &mut self.stamp {
             stamp.sequence += 1;
         }
+        let last_offset = self.template.pool.len() - self.template.data_bytes;
         Some(Event {
             template: self.template.clone(),
             id: uuid::Builder::from_random_bytes(self.random.random()).into_uuid(),
-            data_at: self.random.random_range(0..POOL_BYTES),
+            data_at: self.random.random_range(0..=last_offset),
             stamp,
         })
     }
@@ -244,13 +279,14 @@ mod tests {
     #[test]
     fn a_template_makes_what_the_contract_says() {
         for bytes in [0, 1, 256, 100_000] {
+            let data = Data::Random(bytes);
             let mut ids = HashSet::new();
-            for encoded in events(Template::unary(bytes), 3, None) {
+            for encoded in events(Template::unary(data), 3, None) {
                 let message = AppendReq::decode(encoded.as_slice()).expect("as in the contract");
                 let Some(append_req::Content::ProposedMessage(event)) = message.content else {
                     panic!("an event")
                 };
-                assert_eq!((event.data.len(), event.metadata), (bytes, metadata()));
+                assert_eq!((event.data.len(), event.metadata), (bytes, data.metadata()));
                 let Some(wire_uuid::Value::String(id)) = event.id.and_then(|id| id.value) else {
                     panic!("an id")
                 };
@@ -264,7 +300,8 @@ mod tests {
 
     #[test]
     fn events_of_a_batch_are_put_one_behind_the_other() {
-        let encoded = events(Template::batch(64), 5, None).concat();
+        let data = Data::Random(64);
+        let encoded = events(Template::batch(data), 5, None).concat();
         let message = BatchAppendReq::decode(encoded.as_slice()).expect("as in the contract");
         assert_eq!(message.proposed_messages.len(), 5);
         let ids: HashSet<_> = message
@@ -277,8 +314,21 @@ mod tests {
             message
                 .proposed_messages
                 .iter()
-                .all(|event| event.data.len() == 64 && event.metadata == metadata())
+                .all(|event| event.data.len() == 64 && event.metadata == data.metadata())
         );
+    }
+
+    #[test]
+    fn every_json_event_has_the_whole_document() {
+        let document = r#"{"celsius":21}"#;
+        let encoded = events(Template::batch(Data::Json(document)), 5, None).concat();
+        let message = BatchAppendReq::decode(encoded.as_slice()).expect("as in the contract");
+        assert_eq!(message.proposed_messages.len(), 5);
+        let content_type = MetadataEntry::new("content-type", "application/json");
+        for event in message.proposed_messages {
+            assert_eq!(event.data, document);
+            assert!(event.metadata.contains(&content_type));
+        }
     }
 
     #[test]
@@ -287,7 +337,7 @@ mod tests {
             sent_nanos: 123,
             sequence: 7,
         };
-        let encoded = events(Template::unary(20), 2, Some(first));
+        let encoded = events(Template::unary(Data::Random(20)), 2, Some(first));
         let stamps = encoded.iter().map(|encoded| {
             let message = AppendReq::decode(encoded.as_slice()).expect("as in the contract");
             let Some(append_req::Content::ProposedMessage(event)) = message.content else {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::append::Expect;
 use crate::append::unary::{self, FILL_CLIENTS, Unary};
 use crate::append::writer::Load;
-use crate::event::{Stamp, Template, Timeline};
+use crate::event::{Data, Stamp, Template, Timeline};
 use crate::length::{Length, rate};
 use crate::load;
 use crate::report::Report;
@@ -168,7 +168,7 @@ async fn appenders(
 ) -> anyhow::Result<Vec<Noted<Unary>>> {
     let load = Load {
         streams: streams.clone(),
-        template: Template::unary(arguments.bytes as usize),
+        template: Template::unary(Data::Random(arguments.bytes as usize)),
         events: u64::from(arguments.events),
         expect: Expect::Exact,
         timeline: Some(timeline),

@@ -15,7 +15,7 @@ mod subscriber;
 use crate::append::Expect;
 use crate::append::unary::Unary;
 use crate::append::writer::Load;
-use crate::event::{Stamp, Template, Timeline};
+use crate::event::{Data, Stamp, Template, Timeline};
 use crate::length::{Length, rate};
 use crate::load;
 use crate::report::Report;
@@ -108,7 +108,7 @@ pub async fn run(target: &Target, arguments: &Arguments, watch: &Watch) -> anyho
 
     let load = Load {
         streams: streams.clone(),
-        template: Template::unary(arguments.bytes as usize),
+        template: Template::unary(Data::Random(arguments.bytes as usize)),
         events: u64::from(arguments.events),
         expect: Expect::Exact,
         timeline: Some(timeline),

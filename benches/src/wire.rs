@@ -256,7 +256,7 @@ pub(crate) struct Anything {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::event::Template;
+    use crate::event::{Data, Template};
     use annals_proto::event_store::client::streams::read_resp::{self, Content};
     use annals_proto::event_store::client::streams::{ReadResp, batch_append_req};
     use annals_proto::event_store::client::{StreamIdentifier, Uuid, uuid};
@@ -342,7 +342,7 @@ mod tests {
             ..BatchAppendReq::default()
         };
         let mut random = rand::rngs::SmallRng::seed_from_u64(1);
-        let events = Events::new(Template::batch(10), &mut random, 3, None);
+        let events = Events::new(Template::batch(Data::Random(10)), &mut random, 3, None);
         let mut encoded = Vec::new();
         Frame::Batch(head, events).encode(&mut encoded);
         let message = BatchAppendReq::decode(encoded.as_slice()).expect("as in the contract");

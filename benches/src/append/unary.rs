@@ -11,7 +11,7 @@ use futures::stream;
 use super::Expect;
 use super::overload::{self, Appender};
 use super::writer::{Expected, Load, Turn, Writer};
-use crate::event::{Events, Template, Timeline};
+use crate::event::{Data, Events, Template, Timeline};
 use crate::load::Worker;
 use crate::open_loop::{Attempt, Outcome};
 use crate::streams::Streams;
@@ -133,7 +133,7 @@ pub(crate) async fn fill(
 ) -> anyhow::Result<()> {
     let load = Load {
         streams: streams.clone(),
-        template: Template::unary(bytes),
+        template: Template::unary(Data::Random(bytes)),
         events: FILL_EVENTS
             .min(FILL_BYTES / (bytes as u64 + 1))
             .clamp(1, events.max(1)),

@@ -137,7 +137,7 @@ mod tests {
     fn a_writer_goes_round_its_own_streams_and_follows_what_was_answered() {
         let load = Load {
             streams: Streams::new("s", 5),
-            template: Template::unary(1),
+            template: Template::unary(crate::event::Data::Random(1)),
             events: 2,
             expect: Expect::Exact,
             timeline: None,
