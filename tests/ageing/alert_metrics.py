@@ -35,6 +35,7 @@ FAULTS = [
     "annals_readers_parked_total",
     "annals_rocksdb_background_errors",
     "annals_rocksdb_write_stopped",
+    "annals_timer_lag_seconds",
     "annals_tls_reloads_total",
     "annals_users_file_accounts_blocked",
     "annals_users_file_invalid",

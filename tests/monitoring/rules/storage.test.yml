@@ -176,6 +176,26 @@ tests:
           - labels: 'ALERTS{alertname="AnnalsScavengeStuck",alertstate="firing",severity="warning",cluster="c",job="annals"}'
             value: 1
 
+  - name: timers are late on the leader, and then fire
+    interval: 1m
+    input_series:
+      - series: 'annals_timer_lag_seconds{cluster="c",job="annals",instance="n1"}'
+        values: '0+60x20 0x10'
+      - series: 'annals_timer_lag_seconds{cluster="c",job="annals",instance="n2"}'
+        values: '0x31'
+    promql_expr_test:
+      - expr: ALERTS{alertname="AnnalsTimersLate",severity="warning",alertstate="firing"}
+        eval_time: 8m
+        exp_samples: []
+      - expr: ALERTS{alertname="AnnalsTimersLate",severity="warning",alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="AnnalsTimersLate",alertstate="firing",severity="warning",cluster="c",job="annals"}'
+            value: 1
+      - expr: ALERTS{alertname="AnnalsTimersLate",severity="warning",alertstate="firing"}
+        eval_time: 25m
+        exp_samples: []
+
   - name: an erasure is suspended, and then retried
     interval: 1m
     input_series:

@@ -1478,6 +1478,18 @@ spec:
         labels:
           namespace: annals
           severity: warning
+      - alert: AnnalsTimersLate
+        annotations:
+          description: A timer has been due for {{ $value | humanizeDuration }} without
+            firing.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsTimersLate.md
+          summary: Timers of cluster {{ $labels.cluster }} are late
+        expr: max by (cluster, job) (annals_timer_lag_seconds{cluster="annals/annals"})
+          > 300
+        for: 5m
+        labels:
+          namespace: annals
+          severity: warning
       - alert: AnnalsWorkSuspended
         annotations:
           description: The work has crashed a node or failed repeatedly. It does not continue

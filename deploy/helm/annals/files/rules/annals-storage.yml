@@ -123,6 +123,17 @@ groups:
             A scavenge is running, but has not examined any event for 30 minutes.
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsScavengeStuck.md
 
+      - alert: AnnalsTimersLate
+        expr: max by (cluster, job) (annals_timer_lag_seconds{cluster=~".*"}) > 300
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Timers of cluster {{ $labels.cluster }} are late"
+          description: >-
+            A timer has been due for {{ $value | humanizeDuration }} without firing.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsTimersLate.md
+
       - alert: AnnalsWorkSuspended
         expr: max by (cluster, job, kind) (annals_work_suspended{cluster=~".*"}) > 0
         for: 1m
