@@ -1,9 +1,10 @@
 """One bad event does not block the others, and operators can skip or replay it alone."""
 
+import json
 import time
 
 import pytest
-from harness import sql, until
+from harness import annals, sql, until
 from support import Sink, Worker, load
 
 FAILURES = {"500": lambda: (500, {}, []), "404": lambda: (404, {}, []), "closed": lambda: 1 / 0}
@@ -11,6 +12,16 @@ FAILURES = {"500": lambda: (500, {}, []), "404": lambda: (404, {}, []), "closed"
 
 def origins(sink):
     return [event["origin"] for event in sink("parked ls")]
+
+
+def test_a_timer_is_delivered_once_it_has_fired_and_not_when_it_is_set():
+    sink = Sink("http")
+    Worker()
+    for number, delay in (1, "3d"), (0, "1s"):
+        event = ["--type", "Counted", "--data", json.dumps({"n": number, "s": 0})]
+        annals("timer", "set", f"{sink.name}-0", f"timer{number}", "--in", delay, *event)
+    until("the fired event has come", lambda: sink.system.read(sink.name))
+    assert [data["n"] for data in sink.system.read(sink.name)] == [0]
 
 
 @pytest.mark.parametrize("failure", FAILURES)

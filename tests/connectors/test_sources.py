@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from confluent_kafka import Producer
 from harness import annals, parallel, until
 from servers import SECRET, Webhook
-from support import FULL, Connector, Worker, kill_leader, meanwhile, post, system
+from support import FULL, Connector, Worker, kill_leader, meanwhile, post, started, system
 
 
 def signed(scheme, id, body, now):
@@ -61,6 +61,47 @@ def test_each_scheme_takes_only_what_is_signed():
         assert found == [201, 401, 400, 201 if scheme in ("github", "shopify") else 401], scheme
         assert len(annals("stream", "read", name)) == 1
     assert post(worker, name, "x" * (2**20 + 1), {})[0] == 413
+
+
+def require_total(event_type):
+    """Enforces a schema for a type: its data is an object with a number `total`."""
+    schema = {"type": "object", "properties": {"total": {"type": "number"}}, "required": ["total"]}
+    annals("schema", "apply", event_type, "-", stdin=json.dumps(schema))
+    started.callback(annals, "schema", "delete", event_type)
+
+
+def test_a_delivery_that_violates_a_schema_is_rejected():
+    name, worker = webhook("github"), Worker()
+    require_total("Delivered")
+
+    def deliver(id, total):
+        body = json.dumps({"stream": name, "total": total})
+        return post(worker, name, body, signed("github", id, body, 0))
+
+    status, answer = deliver("1", "a secret")
+    assert status == 400
+    assert "/total" in json.dumps(answer) and "a secret" not in json.dumps(answer)
+    assert deliver("2", 7)[0] == 201
+    assert [event["data"]["total"] for event in annals("stream", "read", name)] == [7]
+
+
+def test_a_record_of_kafka_that_violates_a_schema_is_parked_alone():
+    kafka, source = system("kafka"), Connector()
+    require_total("Totalled")
+    source.apply(kafka.target(source.name) + "from = 'start'", f"stream = '\"{source.name}-1\"'\ntype = '\"Totalled\"'")
+    producer = Producer(kafka.settings)
+    for total in 1, "two", 3:
+        producer.produce(source.name, json.dumps({"total": total}), "one partition")
+    producer.flush()
+
+    Worker()
+
+    def totals():
+        return [event["data"]["total"] for event in annals("log", "export", "--prefix", source.name)]
+
+    until("the last record has come", lambda: 3 in totals())
+    assert totals() == [1, 3]
+    assert len(source("parked ls")) == 1
 
 
 def test_c14_each_committed_record_of_kafka_is_in_the_log_once():
