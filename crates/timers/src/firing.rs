@@ -4,8 +4,8 @@
 //! - The append is rejected if the timer's stream, its metadata or the metadata of the target has changed since it was
 //!   read. A soft deletion changes only metadata, and an expected revision alone would not notice it.
 //! - The revision of a metadata stream is read before the head that it describes.
-//! - An append checks that all earlier timers of its page with the same target have ended. So if one of them is
-//!   rejected and stays pending, none overtakes it.
+//! - An append checks that all earlier timers of its page with the same target have ended, also those that were
+//!   to be skipped. So if one of them is rejected and stays pending, none overtakes it.
 
 use annals_core::erasure::{self, Started};
 use annals_core::system_streams::metadata_keys::{CAUSATION_ID, DUE, IF_REVISION};
@@ -72,8 +72,10 @@ pub(crate) struct Firing {
     pub(crate) set_by: String,
     /// The position of the event that has set it, unless that was imported.
     pub(crate) validated_at: Option<Position>,
-    /// The target stream, unless the timer is skipped.
-    pub(crate) appends_to: Option<StreamName>,
+    /// The stream that the timer is for.
+    pub(crate) target: StreamName,
+    /// True if the append has no event for the target.
+    pub(crate) is_skipped: bool,
     /// The checks that this timer and the earlier ones of its page with the same target have ended.
     have_ended: Vec<Target>,
     pub(crate) command: Command,
@@ -134,8 +136,8 @@ impl Pending {
         self.setting.if_revision.is_some() || replaces_earlier || is_full
     }
 
-    /// Builds the append from the current state of the target. `earlier` is the last firing of the same page that appends
-    /// to it. Blocking.
+    /// Builds the append from the current state of the target. `earlier` is the last firing of the same page with that
+    /// target. Blocking.
     pub(crate) fn plan(
         self,
         store: &Store,
@@ -173,13 +175,12 @@ impl Pending {
             role: Role::Write,
         };
         let mut targets = vec![timer_write, self.metadata_check];
-        let mut appends_to = None;
+        let is_skipped = decision.is_err();
         let events = match decision {
             Ok(event) => {
-                appends_to = Some(target.clone());
                 let if_revision = self.setting.if_revision;
                 targets.push(Target {
-                    stream: target,
+                    stream: target.clone(),
                     expected: if_revision.map_or(Expected::Any, Expected::Exactly),
                     role: Role::Write,
                 });
@@ -197,7 +198,8 @@ impl Pending {
             key: attempt.key,
             set_by: self.record.created_by().unwrap_or_default().to_owned(),
             validated_at,
-            appends_to,
+            target,
+            is_skipped,
             have_ended,
             command: Command::Append(Append {
                 targets,

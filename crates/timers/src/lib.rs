@@ -201,9 +201,7 @@ impl Timers {
             .await;
         let outcome = match result {
             // The gate would reject every attempt with this event.
-            Err(Failure::Invalid { .. } | Failure::SchemaMismatch(_))
-                if firing.appends_to.is_some() =>
-            {
+            Err(Failure::Invalid { .. } | Failure::SchemaMismatch(_)) if !firing.is_skipped => {
                 return Ok(Some(Attempt::after_invalid(firing.key)));
             }
             result => result?,

@@ -214,10 +214,7 @@ impl Queue {
 
         // A condition must see the earlier events for its target, and then the later ones must wait too.
         let target = pending.target();
-        let earlier = page
-            .firings
-            .iter()
-            .rfind(|firing| firing.appends_to.as_ref() == Some(&target));
+        let earlier = page.firings.iter().rfind(|firing| firing.target == target);
         if page.blocked.contains(&target)
             || earlier.is_some_and(|earlier| pending.depends_on(earlier))
         {

@@ -362,6 +362,20 @@ fn a_timer_that_has_to_be_retried_is_not_overtaken() {
 }
 
 #[test]
+fn a_timer_whose_skip_has_to_be_retried_does_not_fire_after_a_later_one() {
+    let mut leader = Leader::new();
+    leader.append("a", event("Opened", ""));
+    leader.append("$timer-a@1", timer("First", 100, r#","$ifRevision":1"#));
+    leader.append("$timer-a@2", timer("Second", 100, ""));
+    let firings = leader.plan();
+    leader.append("$$$timer-a@1", event("$metadata", ""));
+    leader.commit(firings);
+    leader.run_at(100);
+    assert_eq!(leader.types("a"), ["Opened", "Second"]);
+    assert_eq!(leader.reason("$timer-a@1"), "revision");
+}
+
+#[test]
 fn an_imported_timer_does_not_outlive_a_deletion_that_may_have_been_an_erasure() {
     // `s` sets the timer, `d` deletes the stream, `r` creates it again, and `.` lets a second pass.
     for (history, fires) in [
