@@ -158,11 +158,9 @@ pub(crate) fn is_known_to_be_shown(store: &Store, record: &Record) -> bool {
 
 /// Returns a view in which newer events do not displace older ones.
 fn without_max_count(mut view: StreamView) -> StreamView {
-    view.first_visible = view
-        .head
-        .metadata
-        .truncate_before
-        .unwrap_or(Revision::FIRST);
+    let mut head = view.head.clone();
+    head.metadata.max_count = None;
+    view.first_visible = head.first_visible();
     view
 }
 
@@ -192,6 +190,7 @@ fn record_of(event: &RecordedEvent<Record>) -> Option<&Record> {
 
 #[cfg(test)]
 mod tests {
+    use annals_core::erasure::{Actor, Change, Request, Subject};
     use annals_core::group::Origin;
     use annals_core::{Command, Expected, Housekeeping};
     use annals_store::{PageLimit, ScanLimit};
@@ -227,6 +226,23 @@ mod tests {
         let stream = StreamName::new("order-1").expect("a name");
         let expected = Expected::Any;
         apply(store, Command::Tombstone { stream, expected });
+    }
+
+    /// Requests the erasure of the stream. No job redacts its events.
+    fn erase(store: &Store) {
+        let request = Request {
+            id: uuid::Uuid::from_u128(1),
+            subject: Subject {
+                streams: vec![StreamName::new("order-1").expect("a name")],
+                events: Vec::new(),
+                tombstone: false,
+            },
+            reason: "a test".to_owned(),
+            rebuild: false,
+            emitted: false,
+            actor: Actor::Cluster,
+        };
+        apply(store, Command::from(Change::Start(request)));
     }
 
     fn set_metadata(store: &Store, json: &'static str) {
@@ -267,7 +283,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_loaded_event_is_sent_as_a_new_read_returns_it() {
-        let changes: [fn(&Store); 8] = [
+        let changes: [fn(&Store); 9] = [
             |_| {},
             delete,
             |store| set_metadata(store, r#"{"$tb":1}"#),
@@ -287,6 +303,11 @@ mod tests {
             |store| {
                 set_metadata(store, r#"{"$tb":1}"#);
                 scavenge(store);
+                set_metadata(store, "{}");
+            },
+            |store| {
+                erase(store);
+                append(store, "order-1", "T", "{}");
                 set_metadata(store, "{}");
             },
         ];
