@@ -21,6 +21,9 @@ pub const SAMPLE_EVENTS_MAX: u64 = NEWEST_EVENTS + SLICES * SLICE_EVENTS;
 /// The data of a larger event is not parsed, because the console runs in the node's process.
 const PARSED_BYTES_MAX: usize = 1024 * 1024;
 
+/// The sample ends once it has received this many bytes of such events, which cost much and show nothing.
+const SKIPPED_BYTES_MAX: usize = 8 * PARSED_BYTES_MAX;
+
 const SUMMARY_FIELDS: [Field; 4] = [
     Field::Position,
     Field::Stream,
@@ -36,6 +39,8 @@ struct Sampler<'a> {
     snapshot: Option<ScanSnapshot>,
     /// The length of the type's index, if the caller may know it.
     indexed: Option<u64>,
+    /// The size of the events that were too large to parse.
+    skipped_bytes: usize,
 }
 
 /// The result of one scan.
@@ -70,6 +75,7 @@ pub(crate) async fn describe(
         streams: BTreeSet::new(),
         snapshot: None,
         indexed: None,
+        skipped_bytes: 0,
     };
 
     let newest = sampler
@@ -116,6 +122,9 @@ impl Sampler<'_> {
         let spacing = (until - first.position) / slices;
         let mut through = oldest.through;
         for number in 1..slices {
+            if self.detail == Detail::Summary {
+                break;
+            }
             let after = through.max(first.position + number * spacing);
             through = self
                 .scan(Direction::Forwards, after, Some(until), slice_events)
@@ -172,6 +181,12 @@ impl Sampler<'_> {
                 self.add(event, seen);
             }
             is_done = page.done;
+
+            // From here on, only the time of the first event is still wanted.
+            if self.detail == Detail::Fields && self.skipped_bytes >= SKIPPED_BYTES_MAX {
+                self.detail = Detail::Summary;
+                break;
+            }
         }
         Ok(Slice {
             first,
@@ -189,6 +204,7 @@ impl Sampler<'_> {
                 described.data.add(&event);
             } else {
                 described.data.skip();
+                self.skipped_bytes += event.data.len();
             }
         }
 
