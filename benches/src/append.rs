@@ -47,7 +47,7 @@ pub struct Arguments {
 
     /// Send this JSON as the data of every event, instead of random bytes. The events have the type
     /// Measured.
-    #[arg(long, value_name = "JSON", conflicts_with = "bytes")]
+    #[arg(long, value_name = "JSON", conflicts_with = "bytes", value_parser = json)]
     data: Option<String>,
 
     /// Number of streams. There is at least one for each append in flight.
@@ -105,6 +105,12 @@ impl Arguments {
     pub fn length(&self) -> Length {
         self.length
     }
+}
+
+/// Checks that an argument is JSON, and returns it unchanged.
+fn json(text: &str) -> Result<String, serde_json::Error> {
+    serde_json::from_str::<serde_json::Value>(text)?;
+    Ok(text.to_owned())
 }
 
 /// Runs the measurement.
