@@ -2,7 +2,7 @@
 //!
 //! Erasing needs `$erase` on the streams, and holds need an administrator.
 //!
-//! An erasure removes its events from all reads at once. A job then follows their content into the
+//! An erasure removes its events from the reads of their streams at once. A job then follows their content into the
 //! derived copies, and the [`Report`] lists each copy as done, pending or manual.
 //!
 //! ```no_run

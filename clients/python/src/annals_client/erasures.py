@@ -43,7 +43,7 @@ class ErasureKept:
 
 @dataclass(frozen=True)
 class Erasure:
-    """An erasure. Its events are already gone from all reads, and a job removes their copies."""
+    """An erasure. Its events are already gone from their streams, and a job removes their copies."""
 
     id: UUID
     position: int

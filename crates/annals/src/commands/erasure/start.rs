@@ -22,9 +22,11 @@ use crate::output::{self, Format};
 A stream is deleted, and the content of all its events is removed, including hidden ones. Its name
 and its metadata remain. A single event (--event) is redacted, which leaves a gap in its stream.
 
-The events disappear from all reads immediately. A job then removes their copies: see
-`annals erasure show`. One erasure names up to 64 streams and events. If one of them is rejected,
-for example because of a legal hold, nothing is erased, and the command exits with code 4.
+A single event disappears from all reads immediately. A stream reads as deleted immediately, but
+`$all` and exports have its events until a job has redacted them. That job also removes their
+copies: see `annals erasure show`. One erasure names up to 64 streams and events. If one of them
+is rejected, for example because of a legal hold, nothing is erased, and the command exits with
+code 4.
 
 Examples:
   annals erasure create customer-7 --reason 'ticket 4711' --dry-run
