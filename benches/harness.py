@@ -77,9 +77,15 @@ class Cluster(launcher.Cluster):
         """Runs a command against the cluster, or against `url`, and returns its JSON output."""
         return run_json(self.binary, *arguments, "--server", url or self.url)
 
-    def bench(self, *arguments):
+    def create_service(self, login):
+        """Creates an account without groups. Returns its connection string, which has an API key."""
+        self.annals("user", "create", login, "--service")
+        key = self.annals("user", "key", "create", login)["secret"]
+        return f"kurrentdb://{login}:{key}@{self.url.partition('@')[2]}"
+
+    def bench(self, *arguments, url=None):
         """Runs `annals cluster bench`, which verifies every response, and returns its results."""
-        results = self.annals("cluster", "bench", *arguments)
+        results = self.annals("cluster", "bench", *arguments, url=url)
         if results["interrupted"]:
             raise Failure(f"annals cluster bench {arguments[0]} ended early: {results}")
         return results
