@@ -64,9 +64,9 @@ def test_each_scheme_takes_only_what_is_signed():
 
 
 def require_total(event_type):
-    """Enforces a schema for a type: its data is an object with a number `total`."""
+    """Enforces a schema for new events of a type: their data is an object with a number `total`."""
     schema = {"type": "object", "properties": {"total": {"type": "number"}}, "required": ["total"]}
-    annals("schema", "apply", event_type, "-", stdin=json.dumps(schema))
+    annals("schema", "apply", event_type, "-", "--from-now", stdin=json.dumps(schema))
     started.callback(annals, "schema", "delete", event_type)
 
 
