@@ -1,5 +1,6 @@
 """Tests of commands by query, and of plain reads and appends."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 from uuid import uuid4, uuid5
 
@@ -151,6 +152,29 @@ def test_a_query_that_would_overlook_its_own_events_is_rejected(annals: Annals, 
     with pytest.raises((ValueError, CodecError)):
         annals.execute_by_query(mistaken, 1)
     assert annals.read("seat:A").events == ()
+
+
+@pytest.mark.parametrize(
+    ("queried", "written", "is_accepted"),
+    [
+        pytest.param(["seat:A", "seat:b"], [["seat:A"], ["seat:B"]], False, id="one of two values differs"),
+        pytest.param(["seat:A", "seat:b"], [["seat:A", "seat:B"]], False, id="the same within one event"),
+        pytest.param(["seat:A"], [["seat:A"], ["seats:A"]], False, id="the key of one event differs"),
+        pytest.param(["seat:A", "seat:B"], [["seat:B", "guest:1"]], True, id="a choice"),
+        pytest.param(["account:1"], [["account:1"], ["account:2"]], True, id="a transfer checks only its source"),
+    ],
+)
+def test_one_matching_event_does_not_hide_a_misspelled_tag(
+    queried: list[str], written: list[list[str]], is_accepted: bool
+) -> None:
+    decider = replace(
+        tagged_account("seats"),
+        query=lambda _amount: Query(*(QueryItem(types=[Booked], tags=[tag]) for tag in queried)),
+        decide=lambda _state, _amount: [Booked(index) for index in range(len(written))],
+        tags=lambda event: written[event.amount],
+    )
+    with nullcontext() if is_accepted else pytest.raises(ValueError, match="spell them alike"):
+        given(decider, []).when(1)
 
 
 def test_given_shows_a_decider_only_the_events_of_its_query() -> None:

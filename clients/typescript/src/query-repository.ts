@@ -8,6 +8,7 @@
 //   already has its events.
 
 import { randomUUID } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
 
 import { withCause } from "./causes.js";
 import { Codec } from "./codec.js";
@@ -159,26 +160,43 @@ export function matches(query: Query, event: Pick<NewEvent, "type" | "tags">): b
 /**
  * Throws a `TypeError` if the query of a command would overlook its new events.
  *
- * An item that accepts the type of a new event must match one. Items that differ only in the values of their tags
- * count together, because a command may choose among several seats.
+ * Unless an item is read-only, these rules hold for the new events whose types it accepts:
+ *
+ * 1. An event whose type the item lists has tags with all of the item's keys.
+ * 2. The item matches one of them, or is an alternative that was not chosen, such as another seat. Then an item
+ *    with the same keys matches, and the query finds each event by every tag that it has under those keys.
  */
 export function checkTags(name: string, query: Query, events: readonly Pick<NewEvent, "type" | "tags">[]): void {
-  const matched = new Set(query.filter((item) => events.some((event) => itemMatches(item, event))).map(kindOf));
+  const matched = query.filter((item) => events.some((event) => itemMatches(item, event)));
   for (const item of query) {
-    if (item.readOnly || matched.has(kindOf(item))) continue;
-    const event = events.find((event) => itemMatches({ types: item.types }, event));
-    if (event === undefined) continue;
-    const ownTags = event.tags?.filter((tag) => !tag.startsWith(COMMAND_TAG_PREFIX));
-    throw new TypeError(
-      `the query of ${name} looks for ${event.type} with the tags ${JSON.stringify(item.tags)}, but the new event ` +
-        `has ${JSON.stringify(ownTags)}; spell them alike, or set readOnly if the command only reads that item`,
-    );
+    if (item.readOnly) continue;
+    const keys = keysOf(item.tags);
+    const isAlternative = matched.some((other) => isDeepStrictEqual(keysOf(other.tags), keys));
+
+    for (const event of events) {
+      if (!itemMatches({ types: item.types }, event)) continue;
+      const tags = (event.tags ?? []).filter((tag) => !tag.startsWith(COMMAND_TAG_PREFIX));
+      const foundBy = matched.filter((other) => itemMatches(other, event)).flatMap((other) => other.tags ?? []);
+      const hasUnqueriedValue = tags.some((tag) => keys.has(keyOf(tag)) && !foundBy.includes(tag));
+      const lacksKey = Boolean(item.types?.length) && [...keys].some((key) => !keysOf(tags).has(key));
+      const isUnexplained = !matched.includes(item) && (hasUnqueriedValue || !isAlternative);
+      if (lacksKey || isUnexplained) {
+        throw new TypeError(
+          `the query of ${name} looks for ${event.type} with the tags ${JSON.stringify(item.tags)}, but the new ` +
+            `event has ${JSON.stringify(tags)}; spell them alike, or set readOnly if the command only reads that item`,
+        );
+      }
+    }
   }
 }
 
-/** Returns the tags of an item without their values, which follow the first colon. */
-function kindOf({ tags = [] }: QueryItem): string {
-  return JSON.stringify(tags.map((tag) => tag.split(":")[0]).toSorted());
+function keysOf(tags: readonly string[] = []): Set<string> {
+  return new Set(tags.map(keyOf));
+}
+
+/** Returns a tag without its value, which follows the first colon. */
+function keyOf(tag: string): string {
+  return tag.replace(/:.*/s, "");
 }
 
 function itemMatches({ types = [], tags = [] }: QueryItem, event: Pick<NewEvent, "type" | "tags">): boolean {

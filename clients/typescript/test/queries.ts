@@ -135,3 +135,22 @@ test("a query that would overlook the events of its own command is rejected", as
   // A command may choose among several shows.
   given({ ...seats, query: () => [ofShow, { tags: ["show:B"] }] }, []).when(command);
 });
+
+test("one matching event does not hide a misspelled tag", () => {
+  const execute = (queried: string[], written: string[][]) => {
+    const decider: typeof seats = {
+      ...seats,
+      query: () => queried.map((tag) => ({ types: ["SeatTaken"], tags: [tag] })),
+      decide: () => written.map((tags) => ({ type: "SeatTaken", data: { show: tags.join(), guest: "g" } })),
+      tags: ({ data }) => data.show.split(","),
+    };
+    given(decider, []).when({ show: "", guest: "g" });
+  };
+  assert.throws(() => execute(["seat:A", "seat:b"], [["seat:A"], ["seat:B"]]), /spell them alike/);
+  assert.throws(() => execute(["seat:A", "seat:b"], [["seat:A", "seat:B"]]), /spell them alike/);
+  assert.throws(() => execute(["seat:A"], [["seat:A"], ["seats:A"]]), /spell them alike/);
+
+  // A choice, and a transfer that checks only its source.
+  execute(["seat:A", "seat:B"], [["seat:B", "guest:1"]]);
+  execute(["account:1"], [["account:1"], ["account:2"]]);
+});
