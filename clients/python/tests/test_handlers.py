@@ -166,19 +166,27 @@ def test_a_group_that_is_deleted_is_not_created_again(annals: Annals, name: str)
         annals.consume(Handler(name="g", source=name, codec=account.codec, handle=delete))
 
 
-def test_a_changed_script_is_deployed_and_a_failing_one_is_not(annals: Annals, name: str) -> None:
-    def deploy(state: str) -> None:
-        annals.deploy_projection(name, f'fromCategory("{name}").foreachStream().when({{ Booked: (_, e) => {state} }})')
+def test_a_script_replaces_only_a_lower_version_and_only_if_it_works(annals: Annals, name: str) -> None:
+    def deploy(version: int, amount: str) -> None:
+        script = f'fromCategory("{name}").foreachStream().when({{ Booked: (_, e) => ({{ amount: {amount} }}) }})'
+        annals.deploy_projection(name, script, version=version)
 
     book(annals, f"{name}-1", 5)
     for _ in ("created", "unchanged"):
         with pytest.raises(RequestError):
-            deploy("e.data.missing.field")
-    for factor in (1, 1, 2):
-        with ThreadPoolExecutor() as instances:
-            list(instances.map(deploy, [f"({{ amount: e.data.amount * {factor} }})"] * 4))
-        assert annals.select(name).rows[0].state == {"amount": 5 * factor}
+            deploy(1, "e.data.missing.field")
 
+    # Old instances start beside the new ones, and after them.
+    for versions, live in [([2, 2, 2], 2), ([2, 3, 2, 3], 3), ([2], 3)]:
+        with ThreadPoolExecutor() as instances:
+            list(instances.map(lambda version: deploy(version, str(version)), versions))
+        assert annals.select(name).rows[0].state == {"amount": live}
+
+    with pytest.raises(AnnalsError, match="pass version=4"):
+        deploy(3, "0")
     with pytest.raises(AnnalsError, match="the old one keeps running"):
-        deploy("e.data.missing.field")
-    assert annals.select(name).rows[0].state == {"amount": 10}
+        deploy(4, "e.data.missing.field")
+    deploy(3, "3")
+    assert annals.select(name).rows[0].state == {"amount": 3}
+    deploy(4, "4")
+    assert annals.select(name).rows[0].state == {"amount": 4}

@@ -4,7 +4,7 @@ import { KurrentDBClient } from "@kurrent/kurrentdb-client";
 
 import { Connection } from "./connection.js";
 import type { Decider, DomainEvent, QueryDecider } from "./decider.js";
-import { deployProjection } from "./deployment.js";
+import { type DeployOptions, deployProjection } from "./deployment.js";
 import { type EraseOptions, type Erasure, confirm, erase, erasure } from "./erasures.js";
 import { append, fold } from "./events.js";
 import type { Appended, AppendOptions, NewEvent, Query, ReadOptions, ReadSummary, RecordedEvent } from "./events.js";
@@ -103,12 +103,14 @@ export class Annals {
   }
 
   /**
-   * Creates a continuous projection, or rebuilds it if it has another script, and waits for that rebuild.
+   * Creates a continuous projection, or rebuilds it if it has a lower version, and waits for that rebuild. A
+   * projection of a later version stays, with a warning.
    *
-   * @throws {@link AnnalsError} if the new script fails or would miss removed events. The old one then keeps running.
+   * @throws {@link AnnalsError} if that version is deployed with another script, or if the new script fails or would
+   * miss removed events. The old one then keeps running.
    */
-  deployProjection(name: string, script: string): Promise<void> {
-    return deployProjection(this.#connection, name, script);
+  deployProjection(name: string, script: string, options: DeployOptions = {}): Promise<void> {
+    return deployProjection(this.#connection, name, script, options, this.#warn);
   }
 
   /** Filters and sorts the states of a projection by its columns, once it has caught up. `State` is not checked. */

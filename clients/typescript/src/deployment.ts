@@ -1,5 +1,9 @@
 // Deploys a projection: creates it, or rebuilds it with a changed script.
+//
+// Instances of an application start in any order, so a script replaces only one of a lower version. The version is stored
+// in a comment on the last line of the script, as the Python package does it. A script without one has version 1.
 
+import assert from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import { status } from "@grpc/grpc-js";
@@ -11,12 +15,33 @@ import { Projections as OfficialProjections } from "./generated/event_store/clie
 
 const POLL_INTERVAL_MS = 100;
 const STALL_MS_MAX = 60_000;
+const VERSION_COMMENT = "// Deployed as version ";
 
-/** Returns once the projection exists and its states are those of this script. */
-export async function deployProjection(connection: Connection, name: string, script: string): Promise<void> {
+/** The options of {@link Annals.deployProjection}. */
+export interface DeployOptions {
+  /** Increase it whenever the script changes. Default: 1. */
+  version?: number | undefined;
+}
+
+/** Returns once the projection exists and its states are those of this script, or of a later version. */
+export async function deployProjection(
+  connection: Connection,
+  name: string,
+  source: string,
+  { version = 1 }: DeployOptions,
+  warn: (warning: Error) => void,
+): Promise<void> {
+  if (!Number.isSafeInteger(version) || version < 1) {
+    throw new TypeError(`the version of a projection is an integer from 1 on: ${version}`);
+  }
+  if (versionOf(source) !== 1) {
+    throw new TypeError(`remove the last line from the script of ${name}, and pass that version as an option`);
+  }
+  const script = version === 1 ? source : `${source.trimEnd()}\n${VERSION_COMMENT}${version}`;
+
   try {
     await createIfMissing(connection, name, script);
-    await rebuildIfChanged(connection, name, script);
+    await rebuildIfOlder(connection, name, script, warn);
     await checkRunning(connection, name);
   } catch (error) {
     if (!(error instanceof AnnalsError) || error.status !== status.PERMISSION_DENIED) throw error;
@@ -64,21 +89,46 @@ async function exists(connection: Connection, name: string): Promise<boolean> {
   }
 }
 
-async function rebuildIfChanged(connection: Connection, name: string, script: string): Promise<void> {
+function versionOf(script: string): number {
+  const found = new RegExp(`(?:^|\n)${VERSION_COMMENT}([0-9]+)$`).exec(script.trimEnd());
+  return Number(found?.[1] ?? 1);
+}
+
+async function rebuildIfOlder(
+  connection: Connection,
+  name: string,
+  script: string,
+  warn: (warning: Error) => void,
+): Promise<void> {
+  const version = versionOf(script);
   // Set once this call has requested a rebuild: the error if none with this script is running afterwards.
   let failure: unknown;
   let position: bigint | undefined;
   let advancedAt = performance.now();
   for (;;) {
-    // The versions are read after the rebuild, so they show one that has switched in between.
+    // The scripts are read after the rebuild, so they show one that has switched in between.
     const { rebuild } = await connection.unary("read", Projections.method.describe, { name });
-    const { versions } = await connection.unary("read", Projections.method.versions, { name });
-    const isCurrent = versions.some((version) => version.current && version.script.trim() === script.trim());
-    const isLatest = versions[0]?.script.trim() === script.trim();
-    if (isCurrent && (isLatest || rebuild === undefined)) return;
+    const { versions: saved } = await connection.unary("read", Projections.method.versions, { name });
+    const live = saved.find((entry) => entry.current)?.script;
+    const latest = saved[0]?.script;
+    assert(live !== undefined && latest !== undefined, "the server always lists the live script");
 
-    // Start a rebuild, unless another process already runs one with this script.
-    if (rebuild === undefined || !isLatest) {
+    // A live script of the same or a later version stays, and so does any rebuild beside it.
+    if (live.trim() === script.trim()) return;
+    if (versionOf(live) > version) {
+      warn(new AnnalsError(`the projection ${name} keeps version ${versionOf(live)}, which is later than ${version}`));
+      return;
+    }
+    if (versionOf(live) === version) {
+      throw new AnnalsError(
+        `version ${version} of the projection ${name} is deployed with another script; ` +
+          `to replace it, pass { version: ${version + 1} }`,
+      );
+    }
+
+    // Start a rebuild, unless another process already runs one with this script or a later one.
+    const isWanted = latest.trim() === script.trim() || versionOf(latest) > version;
+    if (rebuild === undefined || !isWanted) {
       if (failure !== undefined) throw failure;
       try {
         await connection.unary("write", Projections.method.rebuild, { name, script });

@@ -51,19 +51,27 @@ test("a select filters, sorts and pages, and sees earlier writes", async () => {
   await assert.rejects(annals.select(name, { where: [["name", "=", undefined as never]] }), TypeError);
 });
 
-test("instances can deploy a script at the same time, and a failing one is not deployed", async () => {
+test("instances can deploy a script at the same time, and an older or a failing one is not deployed", async () => {
   const name = unique();
   const other = unique();
   await set(name, "a", { total: 1 });
   await set(other, "a", { total: 2 });
   const partitions = async () => (await annals.select(name)).rows.map((row) => row.partition);
 
-  for (const category of [name, other]) {
-    await Promise.all([1, 2, 3].map(() => annals.deployProjection(name, scriptFor(category))));
-    assert.deepEqual(await partitions(), [`${category}-a`]);
-  }
+  const deploy = (version: number, category: string) => annals.deployProjection(name, scriptFor(category), { version });
+
+  await Promise.all([deploy(1, name), deploy(1, name), deploy(1, name)]);
+  assert.deepEqual(await partitions(), [`${name}-a`]);
+  await assert.rejects(deploy(1, other), /pass { version: 2 }/);
+
+  // Old instances start beside the new ones, and after them.
+  await Promise.all([deploy(2, other), deploy(1, name), deploy(2, other)]);
+  await deploy(1, name);
+  assert.deepEqual(await partitions(), [`${other}-a`]);
+
   await set(name, "b", null);
-  await assert.rejects(annals.deployProjection(name, scriptFor(name)), /the old one keeps running/);
+  await assert.rejects(deploy(3, name), /the old one keeps running/);
+  await deploy(2, other);
   assert.deepEqual(await partitions(), [`${other}-a`]);
   await assert.rejects(annals.deployProjection(unique(), "not a script("), { code: "ANN-2013" });
 });

@@ -11,7 +11,8 @@ fromCategory("task").foreachStream().when({
 });`;
 
 export function createOpenTasks(annals: Annals): Promise<void> {
-  return annals.deployProjection(NAME, SCRIPT);
+  // Increase the version whenever you change the script.
+  return annals.deployProjection(NAME, SCRIPT, { version: 1 });
 }
 
 /** Returns the titles of open tasks, by id. The result includes every command that has completed. */

@@ -1,5 +1,11 @@
-"""The operation that deploys a projection."""
+"""The operation that deploys a projection.
 
+Instances of an application start in any order, so a script replaces only one of a lower version. The version is stored
+in a comment on the last line of the script, as the TypeScript package does it. A script without one has version 1.
+"""
+
+import logging
+import re
 import time
 
 import grpc
@@ -9,17 +15,27 @@ from ._calls import Call, Operation, Sleep, consistency, send
 from ._proto import projections_pb2 as pb
 from .errors import AnnalsError, IncompleteHistoryError, RequestError, UnavailableError
 
+logger = logging.getLogger("annals_client")
+
 _SERVICE = "/annals.v1.Projections"
+_VERSION_COMMENT = "// Deployed as version "
 
 # In seconds.
 _POLL_INTERVAL = 0.1
 _STALL_MAX = 60
 
 
-def deploy_projection(name: str, script: str) -> Operation[None]:
+def deploy_projection(name: str, script: str, version: int) -> Operation[None]:
+    if type(version) is not int or version < 1:
+        raise ValueError(f"the version of a projection is an integer from 1 on: {version!r}")
+    if _version_of(script) != 1:
+        raise ValueError(f"remove the last line from the script of {name}, and pass that version as an argument")
+    if version > 1:
+        script = f"{script.rstrip()}\n{_VERSION_COMMENT}{version}"
+
     try:
         yield from _create_if_missing(name, script)
-        yield from _rebuild_if_changed(name, script)
+        yield from _rebuild_if_older(name, script)
         yield from _check_running(name)
     except RequestError as error:
         if error.status == grpc.StatusCode.PERMISSION_DENIED:
@@ -28,26 +44,44 @@ def deploy_projection(name: str, script: str) -> Operation[None]:
         raise
 
 
-def _rebuild_if_changed(name: str, script: str) -> Operation[None]:
+def _version_of(script: str) -> int:
+    found = re.search(f"^{_VERSION_COMMENT}([0-9]+)$", script.rstrip().rpartition("\n")[2])
+    return int(found[1]) if found else 1
+
+
+def _rebuild_if_older(name: str, script: str) -> Operation[None]:
+    version = _version_of(script)
     # Set once this call has requested a rebuild: the error if none with this script is running afterwards.
     failure: AnnalsError | None = None
     position = None
     advanced_at = time.monotonic()
     while True:
-        # The versions are read after the rebuild, so they show one that has switched in between.
+        # The scripts are read after the rebuild, so they show one that has switched in between.
         described = yield from _describe(name)
-        is_rebuilding = described.HasField("rebuild")
         reply = yield from send(
             Call(f"{_SERVICE}/Versions", pb.ProjectionRequest(name=name), pb.VersionsReply, consistency(None))
         )
-        versions = reply.messages[0].versions
-        is_current = any(version.current and version.script.strip() == script.strip() for version in versions)
-        is_latest = versions[0].script.strip() == script.strip()
-        if is_current and (is_latest or not is_rebuilding):
-            return
+        saved = reply.messages[0].versions
+        live = next(entry.script for entry in saved if entry.current)
+        latest = saved[0].script
 
-        # Start a rebuild, unless another process already runs one with this script.
-        if not (is_rebuilding and is_latest):
+        # A live script of the same or a later version stays, and so does any rebuild beside it.
+        if live.strip() == script.strip():
+            return
+        if _version_of(live) > version:
+            logger.warning(
+                "the projection %s keeps version %d, which is later than %d", name, _version_of(live), version
+            )
+            return
+        if _version_of(live) == version:
+            raise AnnalsError(
+                f"version {version} of the projection {name} is deployed with another script; "
+                f"to replace it, pass version={version + 1}"
+            )
+
+        # Start a rebuild, unless another process already runs one with this script or a later one.
+        is_wanted = latest.strip() == script.strip() or _version_of(latest) > version
+        if not (described.HasField("rebuild") and is_wanted):
             if failure is not None:
                 raise failure
             request = pb.RebuildRequest(name=name, script=script)

@@ -142,9 +142,9 @@ class AsyncAnnals:
             if not stop.is_set():
                 await asyncio.sleep(reconnects.delay_after(error, node))
 
-    async def deploy_projection(self, name: str, script: str) -> None:
+    async def deploy_projection(self, name: str, script: str, *, version: int = 1) -> None:
         """See `Annals.deploy_projection`."""
-        await self._run(_deploy.deploy_projection(name, script))
+        await self._run(_deploy.deploy_projection(name, script, version))
 
     async def select(
         self,

@@ -181,13 +181,15 @@ class Annals:
             if not stop.is_set():
                 stop.wait(reconnects.delay_after(error, node))
 
-    def deploy_projection(self, name: str, script: str) -> None:
-        """Creates a continuous projection, or rebuilds it if it has another script, and waits for that rebuild.
+    def deploy_projection(self, name: str, script: str, *, version: int = 1) -> None:
+        """Creates a continuous projection, or rebuilds it if it has a lower version, and waits for that rebuild.
 
-        Raises `AnnalsError` if the new script fails, and `IncompleteHistoryError` if it would miss removed events.
-        The old script then keeps running.
+        Increase `version` whenever the script changes. A projection of a later version stays, with a warning in the log.
+
+        Raises `AnnalsError` if that version is deployed with another script or if the new script fails, and
+        `IncompleteHistoryError` if it would miss removed events. The old script then keeps running.
         """
-        self._run(_deploy.deploy_projection(name, script))
+        self._run(_deploy.deploy_projection(name, script, version))
 
     def select(
         self,

@@ -18,7 +18,8 @@ PROJECTION = "tasks"
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with AsyncAnnals() as annals:
         script = Path(__file__).with_name("open_tasks.js").read_text()
-        await annals.deploy_projection(PROJECTION, script)
+        # Increase the version whenever you change the script.
+        await annals.deploy_projection(PROJECTION, script, version=1)
         app.state.annals = annals
         yield
 
