@@ -3,6 +3,7 @@
 //! Codes give users and runbooks a stable term to search for. Errors with the same remedy share a
 //! code. The pages are compiled in from `docs/errors`.
 
+use annals_backup::FileError;
 use annals_client::{Error as ClientError, ErrorCode};
 use annals_identity::login::LoginError;
 use annals_program::connect::protocol::CommandError;
@@ -48,7 +49,7 @@ pub(crate) fn of(error: &anyhow::Error) -> Option<ErrorCode> {
         if let Some(error) = cause.downcast_ref::<annals_client::sql::Error>() {
             return Some(error.code());
         }
-        if let Some(annals_backup::Error::Format { .. }) = cause.downcast_ref() {
+        if let Some(annals_backup::Error::Files(FileError::Format { .. })) = cause.downcast_ref() {
             return Some(ErrorCode::UnknownFormat);
         }
         if let Some(annals_backup::Error::Cluster(error)) = cause.downcast_ref() {

@@ -191,9 +191,13 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "annals-core",
                 "annals-proto",
                 "annals-raft",
+                "annals-segments",
                 "annals-store",
-                "object_store",
             ]),
+        ),
+        (
+            "annals-segments",
+            BTreeSet::from(["annals-core", "annals-store", "object_store"]),
         ),
         (
             "annals",

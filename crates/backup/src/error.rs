@@ -1,24 +1,11 @@
 //! Errors of backups, restores and imports.
 
-use annals_core::Position;
-use annals_store::{ChainHash, Corruption};
-
-use crate::manifest::FORMAT;
-
 /// An error of a backup, a restore or an import.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The backup location cannot be read or written.
-    #[error("cannot {attempted} {name}")]
-    Place {
-        /// The operation that failed.
-        attempted: &'static str,
-        /// The name of the file or folder.
-        name: String,
-        /// The cause.
-        #[source]
-        source: Box<dyn std::error::Error + Send + Sync>,
-    },
+    /// A file or its location cannot be used.
+    #[error(transparent)]
+    Files(#[from] annals_segments::Error),
     /// An argument or other input is invalid, such as a place, a time or an id.
     #[error("{0}")]
     Invalid(String),
@@ -81,44 +68,6 @@ pub enum Error {
     /// The requested backup or position does not exist.
     #[error("{0}")]
     NotFound(String),
-    /// A file of a backup is not what was written.
-    #[error("{file} is damaged: {why}")]
-    Damaged {
-        /// The file.
-        file: String,
-        /// The damage.
-        why: String,
-    },
-    /// A backup is intact, but has a format that this program does not read.
-    #[error(
-        "{file} has backup format {format}, but this program reads only format {FORMAT}: restore it with the \
-         program that wrote it, export the events with that program, and import them with this one"
-    )]
-    Format {
-        /// Its manifest.
-        file: String,
-        /// Its format.
-        format: u32,
-    },
-    /// A record is damaged.
-    #[error("the record at position {position} is damaged")]
-    Record {
-        /// Its position.
-        position: Position,
-        /// The damage.
-        #[source]
-        source: Corruption,
-    },
-    /// The chain hash of the records is not the one that their writer had.
-    #[error("at position {position} the chain hash of the records is {found}, not {expected}")]
-    Diverged {
-        /// The position.
-        position: Position,
-        /// The expected hash.
-        expected: String,
-        /// The hash of the records.
-        found: ChainHash,
-    },
     /// The cluster is unreachable or rejected the request.
     #[error(transparent)]
     Cluster(#[from] annals_client::Error),
@@ -131,23 +80,8 @@ pub enum Error {
 }
 
 impl Error {
-    pub(crate) fn place(
-        attempted: &'static str,
-        name: impl Into<String>,
-        source: impl Into<Box<dyn std::error::Error + Send + Sync>>,
-    ) -> Self {
-        Error::Place {
-            attempted,
-            name: name.into(),
-            source: source.into(),
-        }
-    }
-
     pub(crate) fn damaged(file: impl Into<String>, why: impl Into<String>) -> Self {
-        Error::Damaged {
-            file: file.into(),
-            why: why.into(),
-        }
+        annals_segments::Error::damaged(file, why).into()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Backups of a cluster: their format and storage, and how they are made, verified and restored.
+//! Backups of a cluster: how they are made, verified and restored.
 //!
 //! A backup is a range of the log's stored records, in immutable files ([`segment`]) that a
 //! [`manifest`] lists. The manifest is written last, so a backup without one is incomplete. A
@@ -6,11 +6,7 @@
 //! ends. A [`place`] is a directory or bucket that holds backups. Each backup also has the states
 //! of all projections as of its last event (`states`).
 //!
-//! Three checks protect its integrity: each record's own checksums, each file's SHA-256, and the
-//! cluster's chain hash at the end of every file, recomputed from the records. The chain hash ties
-//! a backup to its log: no event is missing, changed or reordered.
-//!
-//! The folders `backups` and `imports` build on `format` and `error`.
+//! The folders `backups` and `imports` build on [`annals_segments`].
 //! Reading order: [`manifest`], [`segment`], [`place`]; then the operations [`create`], [`verify`]
 //! and [`restore`], which applies later [`erasures`].
 //! Export and import of single events are in [`history`], [`line`], [`admission`],
@@ -20,21 +16,17 @@
 
 mod backups;
 mod error;
-mod format;
 mod imports;
+mod unrestored;
 
 // The folders are private: other crates import these modules from the root.
 pub use backups::{access, create, erasures, restore, search, verify};
-pub use format::{manifest, place, segment};
 pub use imports::{
     admission, compatibility, gaps, history, import, line, overlap, owned, races, stubs,
 };
 
 pub use annals_core::{Cut, Position, Timestamp, rfc3339};
+pub use annals_segments::manifest::{Kind, Manifest};
+pub use annals_segments::place::Place;
+pub use annals_segments::{Error as FileError, FILE_MODE, manifest, place, segment};
 pub use error::Error;
-pub use format::manifest::{Kind, Manifest};
-pub use format::place::Place;
-
-/// The permissions of a new file that has events, before the umask applies. The group can read it, so that a
-/// separate account can copy backups to another site.
-pub const FILE_MODE: u32 = 0o640;

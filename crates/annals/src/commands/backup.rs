@@ -12,7 +12,7 @@ use annals_backup::create::{self, BackupOptions};
 use annals_backup::erasures::LaterErasures;
 use annals_backup::place::{BackupState, check_local};
 use annals_backup::restore::{self, Recomputed, RestoreReport, Until};
-use annals_backup::{Error, Kind, Manifest, Place, Position, rfc3339, verify};
+use annals_backup::{Error, FileError, Kind, Manifest, Place, Position, rfc3339, verify};
 use annals_client::when;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -693,15 +693,25 @@ fn progress_text(what: &str, position: u64, end: u64, seconds: f64) -> String {
     )
 }
 
+impl From<FileError> for Failure {
+    fn from(error: FileError) -> Self {
+        Error::Files(error).into()
+    }
+}
+
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let code = match &error {
-            Error::NotFound(_) => Code::NotFound,
-            Error::Invalid(_) | Error::Truncation(_) => Code::Usage,
-            Error::Damaged { .. }
-            | Error::Format { .. }
-            | Error::Record { .. }
-            | Error::Diverged { .. }
+            Error::NotFound(_) | Error::Files(FileError::NotFound(_)) => Code::NotFound,
+            Error::Invalid(_) | Error::Truncation(_) | Error::Files(FileError::Invalid(_)) => {
+                Code::Usage
+            }
+            Error::Files(
+                FileError::Damaged { .. }
+                | FileError::Format { .. }
+                | FileError::Record { .. }
+                | FileError::Diverged { .. },
+            )
             | Error::Erasures(_)
             | Error::Deleted(_)
             | Error::Overlap(_)
@@ -709,7 +719,9 @@ impl From<Error> for Failure {
             | Error::Interference { .. }
             | Error::TooManyStubs { .. } => Code::Conflict,
             Error::Cluster(error) => Code::of(error),
-            Error::Place { .. } | Error::Restore(_) | Error::Cancelled => Code::Failed,
+            Error::Files(FileError::Place { .. } | FileError::Cancelled)
+            | Error::Restore(_)
+            | Error::Cancelled => Code::Failed,
         };
         Failure::new(code, error)
     }

@@ -65,7 +65,7 @@ async fn boundaries(
         WriteMark::Ends => Some(record.position()),
         WriteMark::Continues => None,
     };
-    segment::pick_from(place, manifest, index, end_of_write).await
+    Ok(segment::pick_from(place, manifest, index, end_of_write).await?)
 }
 
 #[cfg(test)]
@@ -125,8 +125,7 @@ mod tests {
             let place = Place::open(directory.path().to_str().expect("UTF-8")).expect("a place");
             let mut manifest = Manifest {
                 through: 10,
-                segments: Vec::new(),
-                ..crate::manifest::tests::manifest()
+                ..Manifest::empty("b".into(), crate::Kind::Full, "c".into())
             };
             let mut reached = Reached::START;
             for chunk in records.chunks(per_file) {

@@ -22,11 +22,12 @@ use annals_store::ChainHash;
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use uuid::Uuid;
 
+use crate::FileError;
 use crate::error::Error;
-use crate::format::states::StateWriter;
 use crate::manifest::{self, FORMAT, Kind, Manifest, Reclaimed, StateFile, parse_hash};
 use crate::place::{BackupState, Place, lineage};
 use crate::segment::{Builder, Reached, SEGMENT_BYTES};
+use annals_segments::states::StateWriter;
 
 /// Consecutive attempts that receive no record before the backup fails.
 const ATTEMPTS: u32 = 8;
@@ -121,11 +122,12 @@ pub async fn create(
     // The chain hash of the received records must match the node's.
     let last = writer.builder.reached();
     if end.through != last.position.get() || end.hash != last.hash.to_string() {
-        return Err(Error::Diverged {
+        return Err(FileError::Diverged {
             position: last.position,
             expected: end.hash,
             found: last.hash,
-        });
+        }
+        .into());
     }
 
     // Write the last segment, then the manifest, which makes the backup complete.
@@ -434,14 +436,13 @@ impl BackupWriter<'_> {
         manifest.through_created = created.ticks();
         manifest.segments.push(segment);
         let progress = format!("{}/{}", manifest.id, manifest::PROGRESS);
-        self.place.put(&progress, manifest.encode()?.into()).await
+        Ok(self.place.put(&progress, manifest.encode()?.into()).await?)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::manifest::tests::manifest;
 
     #[tokio::test]
     async fn an_incremental_backup_needs_all_its_ancestors() {
@@ -458,7 +459,11 @@ mod tests {
             as_applied: false,
             retention: None,
         };
-        let full = manifest();
+        let first = BackupOptions {
+            kind: Kind::Full,
+            ..options
+        };
+        let full = begin(&place, first, "c").await.expect("a manifest");
         put(&full.id, full.encode().expect("JSON")).await;
         let second = begin(&place, options, &full.cluster)
             .await

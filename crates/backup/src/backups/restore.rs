@@ -27,13 +27,14 @@ use annals_store::TimerSetting;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
+use crate::FileError;
 use crate::backups::boundary;
 use crate::erasures::{Applied, LaterErasures, Plan};
 use crate::error::Error;
-use crate::format::states;
 use crate::manifest::{Manifest, Segment};
 use crate::place::{Place, fetch};
 use crate::segment::{self, Reached};
+use annals_segments::states;
 
 /// Bytes of records that are ingested at once.
 const CHUNK: usize = 4 * 1024 * 1024;
@@ -184,11 +185,12 @@ pub async fn restore(
     }
     if restoration.chain_hash() != reached.hash || restoration.position() != reached.position {
         let found = restoration.chain_hash();
-        return Err(Error::Diverged {
+        return Err(FileError::Diverged {
             position: reached.position,
             expected: reached.hash.to_string(),
             found,
-        });
+        }
+        .into());
     }
 
     // Take the projection states from the latest backup whose chain hash matches the restored log.
@@ -321,7 +323,7 @@ fn ingest_files(
     while let Some((segment, file)) = files.blocking_recv() {
         let mut chunk = Vec::new();
         let mut bytes = 0;
-        read = segment::read(&segment, &file, read, |record, reached| {
+        read = segment::read::<Error>(&segment, &file, read, |record, reached| {
             if !until.includes(reached) {
                 return Ok(());
             }

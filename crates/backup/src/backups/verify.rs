@@ -4,11 +4,12 @@
 //! hash at the end of each file, recomputed from the start of the log. So a backup and its
 //! ancestors form one log.
 
+use crate::FileError;
 use crate::error::Error;
-use crate::format::states;
 use crate::manifest::Manifest;
 use crate::place::{Place, fetch};
 use crate::segment::{self, Reached};
+use annals_segments::states;
 
 /// The result of a verification.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +57,7 @@ pub async fn verify(
             let from = verified.reached;
             let read = tokio::task::spawn_blocking(move || {
                 let mut stubs = 0;
-                let reached = segment::read(&segment, &file, from, |record, _| {
+                let reached = segment::read::<Error>(&segment, &file, from, |record, _| {
                     stubs += u64::from(record.is_reclaimed());
                     Ok(())
                 });
@@ -71,11 +72,12 @@ pub async fn verify(
         }
         if manifest.through_hash != verified.reached.hash.to_string() {
             let Reached { position, hash, .. } = verified.reached;
-            return Err(Error::Diverged {
+            return Err(FileError::Diverged {
                 position,
                 expected: manifest.through_hash.clone(),
                 found: hash,
-            });
+            }
+            .into());
         }
         for (index, file) in manifest.states.iter().enumerate() {
             states::read(place, manifest, index).await?;

@@ -20,9 +20,9 @@ use uuid::Uuid;
 
 use self::named::NamedStreams;
 use crate::error::Error;
-use crate::format::unrestored::Unrestored;
 pub use crate::line::{TOMBSTONE, TOMBSTONE_TYPE, snapshot_parts};
 use crate::stubs;
+use crate::unrestored::Unrestored;
 
 /// The number of consecutive attempts without an event before the read fails.
 const ATTEMPTS: u32 = 8;

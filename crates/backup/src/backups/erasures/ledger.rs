@@ -12,10 +12,10 @@ use annals_store::Record;
 use uuid::Uuid;
 
 use crate::error::Error;
-use crate::format::unrestored::{Unrestored, UnrestoredEvent};
 use crate::manifest::{LastPositions, Manifest};
 use crate::place::Place;
 use crate::segment;
+use crate::unrestored::{Unrestored, UnrestoredEvent};
 
 /// The erasures and legal holds of a log, as of some position.
 #[derive(Debug, Default)]

@@ -10,13 +10,14 @@ use annals_store::{Author, Record};
 
 use super::ledger::{Erasure, Ledger};
 use super::{LaterErasures, inherited};
+use crate::FileError;
 use crate::error::Error;
-use crate::format::states;
 use crate::line::snapshot_parts;
 use crate::manifest::Manifest;
 use crate::place::Place;
 use crate::restore::Until;
 use crate::segment;
+use annals_segments::states;
 
 /// The erasures that a restore applies, and the events that they have met so far.
 #[derive(Debug)]
@@ -76,8 +77,8 @@ impl Plan {
                 Ok(saved) => newest_projections = saved.registry.unwrap_or_default(),
                 // Every projection then counts as changed. A restore that needs these states fails
                 // when it reads them.
-                Err(Error::Damaged { .. }) => {}
-                Err(error) => return Err(error),
+                Err(FileError::Damaged { .. }) => {}
+                Err(error) => return Err(error.into()),
             }
         }
         let backups = inherited::find(place, restored, later, &ledger, end).await?;

@@ -23,7 +23,7 @@ use uuid::Uuid;
 use super::ledger::Erasure;
 use super::{Applied, AppliedErasure, Plan};
 use crate::error::Error;
-use crate::format::unrestored::{Unrestored, UnrestoredEvent};
+use crate::unrestored::{Unrestored, UnrestoredEvent};
 
 impl Plan {
     /// Adds to a restored log what the ledger has after its end. Blocks.

@@ -184,13 +184,13 @@ impl Builder {
 ///
 /// # Errors
 /// [`Error::Damaged`], [`Error::Record`], [`Error::Diverged`], and those of `with`.
-pub fn read(
+pub fn read<E: From<Error>>(
     segment: &Segment,
     file: &[u8],
     from: Reached,
-    mut with: impl FnMut(Record, Reached) -> Result<(), Error>,
-) -> Result<Reached, Error> {
-    let damaged = |why: String| Error::damaged(&segment.file, why);
+    mut with: impl FnMut(Record, Reached) -> Result<(), E>,
+) -> Result<Reached, E> {
+    let damaged = |why: String| E::from(Error::damaged(&segment.file, why));
     if file.len() as u64 != segment.file_bytes {
         return Err(damaged(format!(
             "it has {} bytes instead of {}",
@@ -249,7 +249,8 @@ pub fn read(
             position: reached.position,
             expected,
             found: reached.hash,
-        });
+        }
+        .into());
     }
     Ok(reached)
 }
@@ -259,7 +260,7 @@ pub fn read(
 ///
 /// # Errors
 /// The file cannot be read, or is damaged.
-pub(crate) async fn pick_from<T: Send + 'static>(
+pub async fn pick_from<T: Send + 'static>(
     place: &Place,
     manifest: &Manifest,
     index: usize,
@@ -282,7 +283,7 @@ pub(crate) async fn pick_from<T: Send + 'static>(
     let file = fetch(place, manifest, &segment).await?;
     let reading = tokio::task::spawn_blocking(move || {
         let mut picked = Vec::new();
-        read(&segment, &file, from, |record, reached| {
+        read::<Error>(&segment, &file, from, |record, reached| {
             picked.extend(pick(record, reached));
             Ok(())
         })?;
@@ -344,7 +345,7 @@ mod tests {
     fn records_come_back_as_they_were_added() {
         let (segment, file) = segment();
         let mut found = Vec::new();
-        let reached = read(&segment, &file, Reached::START, |record, _| {
+        let reached = read::<Error>(&segment, &file, Reached::START, |record, _| {
             found.push(record.encoded().clone());
             Ok(())
         });
@@ -357,7 +358,7 @@ mod tests {
     fn a_modified_segment_is_rejected() {
         let (segment, file) = segment();
         let is_rejected = |segment: &Segment, file: &[u8]| {
-            read(segment, file, Reached::START, |_, _| Ok(())).is_err()
+            read::<Error>(segment, file, Reached::START, |_, _| Ok(())).is_err()
         };
         assert!(!is_rejected(&segment, &file));
         assert!(is_rejected(&segment, &file[..file.len() - 1]));
@@ -371,7 +372,7 @@ mod tests {
                 ..segment.clone()
             };
             let mut found = Vec::new();
-            let result = read(&fitting, &changed, Reached::START, |record, _| {
+            let result = read::<Error>(&fitting, &changed, Reached::START, |record, _| {
                 found.push(record.encoded().clone());
                 Ok(())
             });

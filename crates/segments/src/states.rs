@@ -24,7 +24,7 @@ const MAGIC: [u8; 8] = *b"ANNSTA\0\x01";
 const PLAIN_BYTES_MAX: u64 = SEGMENT_BYTES + 64 * 1024 * 1024;
 
 /// Writes the states of one backup. One file is in memory at a time.
-pub(crate) struct StateWriter<'a> {
+pub struct StateWriter<'a> {
     place: &'a Place,
     /// The id of the backup.
     backup: String,
@@ -35,7 +35,7 @@ pub(crate) struct StateWriter<'a> {
 
 impl<'a> StateWriter<'a> {
     /// Starts with the encoded registry.
-    pub(crate) fn new(place: &'a Place, backup: &str, registry: &[u8]) -> StateWriter<'a> {
+    pub fn new(place: &'a Place, backup: &str, registry: &[u8]) -> StateWriter<'a> {
         let mut writer = StateWriter {
             place,
             backup: backup.to_owned(),
@@ -50,7 +50,7 @@ impl<'a> StateWriter<'a> {
     ///
     /// # Errors
     /// The view is damaged, or a file cannot be written.
-    pub(crate) async fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
+    pub async fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         verify_view("the received data", key, value)?;
         if self.plain.len() as u64 >= SEGMENT_BYTES {
             self.write_file().await?;
@@ -63,7 +63,7 @@ impl<'a> StateWriter<'a> {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub(crate) async fn finish(mut self) -> Result<Vec<StateFile>, Error> {
+    pub async fn finish(mut self) -> Result<Vec<StateFile>, Error> {
         self.write_file().await?;
         Ok(self.files)
     }
@@ -118,22 +118,18 @@ fn verify_view(file: &str, key: &[u8], value: &[u8]) -> Result<(), Error> {
 
 /// The content of one file of states.
 #[derive(Debug)]
-pub(crate) struct SavedStates {
+pub struct SavedStates {
     /// The registry, in the first file of a backup only.
-    pub(crate) registry: Option<Registry>,
+    pub registry: Option<Registry>,
     /// Keys and values of views.
-    pub(crate) views: Vec<(Bytes, Bytes)>,
+    pub views: Vec<(Bytes, Bytes)>,
 }
 
 /// Reads and verifies the file with this index among [`Manifest::states`].
 ///
 /// # Errors
 /// It is missing or damaged, or the place cannot be read.
-pub(crate) async fn read(
-    place: &Place,
-    manifest: &Manifest,
-    index: usize,
-) -> Result<SavedStates, Error> {
+pub async fn read(place: &Place, manifest: &Manifest, index: usize) -> Result<SavedStates, Error> {
     let entry = manifest.states[index].clone();
     let file = fetch_file(place, manifest, &entry.file, entry.file_bytes).await?;
     let decoded = tokio::task::spawn_blocking(move || decode(&entry, &file, index == 0));

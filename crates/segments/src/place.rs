@@ -61,8 +61,9 @@ pub enum BackupState {
 
 /// The backups of a location, without the interrupted ones.
 #[derive(Debug, Default)]
-pub(crate) struct Listing {
-    pub(crate) complete: Vec<Manifest>,
+pub struct Listing {
+    /// The readable ones.
+    pub complete: Vec<Manifest>,
     /// The reason why each of the others cannot be read, by its id.
     unreadable: BTreeMap<String, Error>,
 }
@@ -70,7 +71,7 @@ pub(crate) struct Listing {
 impl Listing {
     /// Returns the error of an unreadable backup that may be newer than the one with this id. Only
     /// its own id is known, which starts with the second in which it began.
-    pub(crate) fn take_unreadable_since(&mut self, id: &str) -> Option<Error> {
+    pub fn take_unreadable_since(&mut self, id: &str) -> Option<Error> {
         let began = id.split_once('-').map_or(id, |(began, _)| began);
         let (_, error) = self.unreadable.split_off(began).pop_last()?;
         Some(error)
@@ -126,7 +127,10 @@ impl Place {
     }
 
     /// The names of all folders here, sorted.
-    pub(crate) async fn list(&self) -> Result<Vec<String>, Error> {
+    ///
+    /// # Errors
+    /// The place cannot be read.
+    pub async fn list(&self) -> Result<Vec<String>, Error> {
         let mut names = match &self.inner {
             Inner::Directory(path) => {
                 list_directory(path).map_err(|error| Error::place("list", self.name(""), error))?
@@ -148,7 +152,7 @@ impl Place {
     ///
     /// # Errors
     /// The place cannot be read.
-    pub(crate) async fn files(&self, folder: &str) -> Result<Vec<String>, Error> {
+    pub async fn files(&self, folder: &str) -> Result<Vec<String>, Error> {
         let mut names = match &self.inner {
             Inner::Directory(path) => list_entries(&path.join(folder))
                 .map_err(|error| Error::place("list", self.name(folder), error))?,
@@ -187,7 +191,7 @@ impl Place {
     ///
     /// # Errors
     /// The place cannot be read.
-    pub(crate) async fn listing(&self) -> Result<Listing, Error> {
+    pub async fn listing(&self) -> Result<Listing, Error> {
         let mut listing = Listing::default();
         for found in self.backups().await? {
             match found.state {
@@ -389,7 +393,10 @@ pub fn check_local(path: &Path) -> Result<(), Error> {
 }
 
 /// Returns a backup and its ancestors, starting with the full backup.
-pub(crate) fn lineage(complete: &[Manifest], newest: &Manifest) -> Result<Vec<Manifest>, Error> {
+///
+/// # Errors
+/// One of them is missing, or they are not contiguous.
+pub fn lineage(complete: &[Manifest], newest: &Manifest) -> Result<Vec<Manifest>, Error> {
     let mut line = vec![newest.clone()];
     while let Some(parent) = line.last().and_then(|last| last.parent.clone()) {
         let found = complete.iter().find(|manifest| manifest.id == parent);
@@ -481,7 +488,10 @@ fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
 }
 
 /// The content of a file that a manifest names.
-pub(crate) async fn fetch(
+///
+/// # Errors
+/// It is missing, has another size, or cannot be read.
+pub async fn fetch(
     place: &Place,
     manifest: &Manifest,
     segment: &crate::manifest::Segment,
@@ -517,7 +527,6 @@ pub(crate) async fn fetch_file(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::erasures::find_unapplied;
     use crate::manifest::tests::manifest;
 
     fn chain() -> Vec<Manifest> {
@@ -627,8 +636,8 @@ mod tests {
         assert_eq!(place.lineage(None).await.expect("readable")[0].id, READABLE);
         let named = place.lineage(Some(OLDER)).await;
         assert!(matches!(named, Err(Error::Damaged { .. })), "{named:?}");
-        let unapplied = find_unapplied(&place, &readable).await.expect("listed");
-        assert_eq!(unapplied.unreadable, None);
+        let mut listing = place.listing().await.expect("listed");
+        assert!(listing.take_unreadable_since(READABLE).is_none());
 
         for damaged in [SAME_SECOND, NEWER] {
             put(damaged, b"{".to_vec()).await;
@@ -638,8 +647,9 @@ mod tests {
             assert!(message.ends_with(READABLE), "{message}");
             assert!(place.lineage(Some(READABLE)).await.is_ok());
 
-            let unapplied = find_unapplied(&place, &readable).await.expect("listed");
-            let problem = unapplied.unreadable.expect("it may record erasures");
+            let mut listing = place.listing().await.expect("listed");
+            let problem = listing.take_unreadable_since(READABLE);
+            let problem = problem.expect("it may record erasures").to_string();
             assert!(problem.starts_with(damaged), "{problem}");
         }
     }

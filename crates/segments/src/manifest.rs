@@ -17,9 +17,9 @@ use crate::segment::sha256;
 pub const FORMAT: u32 = 2;
 
 /// The file that makes a backup complete.
-pub(crate) const FILE: &str = "manifest.json";
+pub const FILE: &str = "manifest.json";
 /// The file of a backup that is not complete.
-pub(crate) const PROGRESS: &str = "progress.json";
+pub const PROGRESS: &str = "progress.json";
 
 /// The kind of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -154,6 +154,33 @@ struct Sealed {
 }
 
 impl Manifest {
+    /// Returns a manifest without events and without times.
+    pub fn empty(id: String, kind: Kind, cluster: String) -> Manifest {
+        let epoch = rfc3339::exact(Timestamp::default());
+        Manifest {
+            format: FORMAT,
+            id,
+            kind,
+            parent: None,
+            cluster,
+            began: epoch.clone(),
+            ended: epoch,
+            expires: None,
+            after: 0,
+            after_hash: ChainHash::START.to_string(),
+            through: 0,
+            through_hash: ChainHash::START.to_string(),
+            through_created: 0,
+            events: 0,
+            record_bytes: 0,
+            file_bytes: 0,
+            reclaimed: None,
+            started_at: None,
+            segments: Vec::new(),
+            states: Vec::new(),
+        }
+    }
+
     /// The bytes of its file.
     ///
     /// # Errors
@@ -258,7 +285,7 @@ impl Manifest {
     }
 
     /// Returns its report for `$backups`. `place` is its location.
-    pub(crate) fn to_report(&self, place: &Place) -> Completed {
+    pub fn to_report(&self, place: &Place) -> Completed {
         let expires = self.expires.as_deref().and_then(rfc3339::parse);
         Completed {
             kind: self.kind.as_str().to_owned(),
@@ -287,8 +314,11 @@ impl Manifest {
     }
 }
 
-/// The chain hash in 32 hexadecimal digits.
-pub(crate) fn parse_hash(text: &str) -> Result<ChainHash, Error> {
+/// Parses a chain hash in 32 hexadecimal digits.
+///
+/// # Errors
+/// [`Error::Damaged`].
+pub fn parse_hash(text: &str) -> Result<ChainHash, Error> {
     let is_hash = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let number = u128::from_str_radix(text, 16).ok().filter(|_| is_hash);
     let number = number
