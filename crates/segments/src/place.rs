@@ -1,4 +1,4 @@
-//! The storage of backups: a directory, or a bucket of S3-compatible storage.
+//! The storage of backups: a directory, or a bucket of object storage.
 //!
 //! Each backup is one folder without subfolders. A file is written atomically, and is durable when
 //! [`Place::put`] returns. In a directory, that means writing a temporary file, syncing it,
@@ -25,7 +25,19 @@ const BACKUPS_MAX: usize = 100_000;
 /// Bytes of a manifest: some hundred thousand files.
 const MANIFEST_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// A backup location: a directory or an S3-compatible bucket.
+/// The schemes of S3, of Azure Blob Storage and of Google Cloud Storage.
+const BUCKET_SCHEMES: [&str; 3] = ["s3", "az", "gs"];
+
+/// A file or a subfolder in a folder.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Entry {
+    /// Its name within the folder.
+    pub name: String,
+    /// The size of a file.
+    pub bytes: u64,
+}
+
+/// A backup location: a directory or a bucket.
 #[derive(Debug)]
 pub struct Place {
     inner: Inner,
@@ -79,26 +91,28 @@ impl Listing {
 }
 
 impl Place {
-    /// The place with this name: a path, or `s3://BUCKET/PREFIX`. Keys, region and
-    /// endpoint of a bucket come from the environment (`AWS_ACCESS_KEY_ID`,
-    /// `AWS_SECRET_ACCESS_KEY`, `AWS_REGION`, `AWS_ENDPOINT`, `AWS_ALLOW_HTTP` …).
+    /// The place with this name: a path, `s3://BUCKET/PREFIX`, `az://CONTAINER/PREFIX` or `gs://BUCKET/PREFIX`.
+    /// The credentials and the endpoint of a bucket come from the environment (`AWS_…`, `AZURE_…`, `GOOGLE_…`).
     ///
     /// # Errors
     /// [`Error::Invalid`].
     pub fn open(text: &str) -> Result<Place, Error> {
         let inner = match text.split_once("://") {
             #[cfg(feature = "s3")]
-            Some(("s3", _)) => Inner::Bucket(bucket::Bucket::open(text)?),
+            Some((scheme, _)) if BUCKET_SCHEMES.contains(&scheme) => {
+                Inner::Bucket(bucket::Bucket::open(text)?)
+            }
             #[cfg(not(feature = "s3"))]
-            Some(("s3", _)) => {
+            Some((scheme, _)) if BUCKET_SCHEMES.contains(&scheme) => {
                 return Err(Error::Invalid(
-                    "this annals was built without S3 (feature s3): use a directory".into(),
+                    "this annals was built without object storage (feature s3): use a directory"
+                        .into(),
                 ));
             }
             Some(("file", path)) => Inner::Directory(path.into()),
             Some((scheme, _)) => {
                 return Err(Error::Invalid(format!(
-                    "{scheme}:// is not a supported backup location: use a directory or s3://…"
+                    "{scheme}:// is not a supported backup location: use a directory, s3://…, az://… or gs://…"
                 )));
             }
             None => {
@@ -148,19 +162,32 @@ impl Place {
         Ok(names)
     }
 
-    /// Returns the names of all entries of a folder, sorted.
+    /// Returns all entries of a folder, sorted by name. A folder that does not exist has none.
     ///
     /// # Errors
     /// The place cannot be read.
-    pub async fn files(&self, folder: &str) -> Result<Vec<String>, Error> {
-        let mut names = match &self.inner {
-            Inner::Directory(path) => list_entries(&path.join(folder))
-                .map_err(|error| Error::place("list", self.name(folder), error))?,
+    pub async fn entries(&self, folder: &str) -> Result<Vec<Entry>, Error> {
+        let mut entries = match &self.inner {
+            Inner::Directory(path) => {
+                let path = path.join(folder);
+                let listed = tokio::task::spawn_blocking(move || list_entries(&path)).await;
+                let listed = listed.map_err(|_| Error::Cancelled)?;
+                listed.map_err(|error| Error::place("list", self.name(folder), error))?
+            }
             #[cfg(feature = "s3")]
-            Inner::Bucket(bucket) => bucket.files(folder).await?,
+            Inner::Bucket(bucket) => bucket.entries(folder).await?,
         };
-        names.sort_unstable();
-        Ok(names)
+        entries.sort_unstable();
+        Ok(entries)
+    }
+
+    /// True if a file that [`Place::put`] has written shows that the bucket keeps deleted files as old versions.
+    pub fn keeps_versions(&self) -> bool {
+        match &self.inner {
+            Inner::Directory(_) => false,
+            #[cfg(feature = "s3")]
+            Inner::Bucket(bucket) => bucket.keeps_versions(),
+        }
     }
 
     /// Returns all backups in this location, ordered by id and therefore by time.
@@ -338,15 +365,18 @@ impl Place {
         }
     }
 
-    /// Removes a file, if it is there.
+    /// Removes a file if it is there, durably on return.
     ///
     /// # Errors
     /// The place cannot be written.
     pub async fn remove(&self, name: &str) -> Result<(), Error> {
         match &self.inner {
-            Inner::Directory(path) => if_exists(fs::remove_file(path.join(name)))
-                .map(|_| ())
-                .map_err(|error| Error::place("remove", self.name(name), error)),
+            Inner::Directory(path) => {
+                let path = path.join(name);
+                let removed = tokio::task::spawn_blocking(move || remove_durably(&path)).await;
+                let removed = removed.map_err(|_| Error::Cancelled)?;
+                removed.map_err(|error| Error::place("remove", self.name(name), error))
+            }
             #[cfg(feature = "s3")]
             Inner::Bucket(bucket) => bucket.remove(name).await,
         }
@@ -380,7 +410,7 @@ pub fn check_local(path: &Path) -> Result<(), Error> {
     let text = path.to_string_lossy();
     let lowercase = text.to_ascii_lowercase();
     let first = text.split('/').next().unwrap_or_default();
-    let has_scheme = ["s3:", "s3;", "s3//", "file:"]
+    let has_scheme = ["s3:", "s3;", "s3//", "az:", "gs:", "file:"]
         .iter()
         .any(|start| lowercase.starts_with(start));
     if has_scheme || first.ends_with(':') {
@@ -447,12 +477,28 @@ fn list_directory(path: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-fn list_entries(path: &Path) -> io::Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(path)? {
-        names.push(entry?.file_name().to_string_lossy().into_owned());
+fn list_entries(path: &Path) -> io::Result<Vec<Entry>> {
+    let mut entries = Vec::new();
+    for entry in if_exists(fs::read_dir(path))?.into_iter().flatten() {
+        let entry = entry?;
+        // Another process may remove the file meanwhile.
+        if let Some(metadata) = if_exists(fs::metadata(entry.path()))? {
+            entries.push(Entry {
+                name: entry.file_name().to_string_lossy().into_owned(),
+                bytes: metadata.len(),
+            });
+        }
     }
-    Ok(names)
+    Ok(entries)
+}
+
+fn remove_durably(path: &Path) -> io::Result<()> {
+    if if_exists(fs::remove_file(path))?.is_some()
+        && let Some(folder) = path.parent()
+    {
+        File::open(folder)?.sync_all()?;
+    }
+    Ok(())
 }
 
 fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {

@@ -59,7 +59,8 @@ pub async fn search(
     let needle = Needle::new(text);
     let mut findings = Findings::default();
     for folder in folders {
-        let files = place.files(&folder).await?;
+        let entries = place.entries(&folder).await?;
+        let files = Vec::from_iter(entries.into_iter().map(|entry| entry.name));
         if !files
             .iter()
             .any(|file| is_compressed(file) || is_plain(file))

@@ -1,45 +1,51 @@
-//! A bucket of S3-compatible storage.
+//! A bucket of S3, of Azure Blob Storage or of Google Cloud Storage.
+
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::{ClientConfigKey, ObjectStore, ObjectStoreExt};
 
+use super::Entry;
 use crate::error::Error;
 
-/// An S3-compatible bucket, with the prefix under which backups are stored.
+/// A bucket, with the prefix under which the folders are stored.
 #[derive(Debug)]
 pub(super) struct Bucket {
-    store: AmazonS3,
+    store: Box<dyn ObjectStore>,
     /// The prefix of all names.
     prefix: Path,
     text: String,
+    /// True once a file that was written has got a version id.
+    has_seen_version: AtomicBool,
 }
 
 impl Bucket {
-    /// `s3://BUCKET/PREFIX`, the rest from the environment.
+    /// Opens `SCHEME://BUCKET/PREFIX`, whose scheme is one of [`super::BUCKET_SCHEMES`]. The credentials and
+    /// the endpoint come from the environment.
     pub(super) fn open(text: &str) -> Result<Bucket, Error> {
-        let path = text.strip_prefix("s3://").unwrap_or_default();
+        let (scheme, path) = text
+            .split_once("://")
+            .expect("the caller has seen a scheme");
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
         if bucket.contains(['@', ':']) {
-            let advice = "a bucket URL must not contain credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+            let advice = "a bucket URL must not contain credentials: set them in the environment, such as \
+                          AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
             return Err(Error::Invalid(advice.into()));
         }
         if bucket.is_empty() {
-            return Err(Error::Invalid(
-                "missing bucket name: use s3://BUCKET or s3://BUCKET/PREFIX".into(),
-            ));
+            return Err(Error::Invalid(format!(
+                "missing bucket name: use {scheme}://BUCKET or {scheme}://BUCKET/PREFIX"
+            )));
         }
-        // The S3 client uses the process's default crypto provider, and panics without one. An
+
+        // The clients use the process's default crypto provider, and panic without one. An
         // error only means that one is already installed.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let mut builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
-        if is_in_clear_text(&builder) {
-            // A minimal container may have no CA certificates, and plain HTTP needs none.
-            let key = AmazonS3ConfigKey::Client(ClientConfigKey::NoSystemCertificates);
-            builder = builder.with_config(key, "true");
-        }
-        let store = builder.build().map_err(|error| {
+        let store = connect(scheme, bucket).map_err(|error| {
             Error::Invalid(format!("{text} cannot be used: {}", with_causes(&error)))
         })?;
         let prefix = Path::parse(prefix.trim_end_matches('/'))
@@ -48,7 +54,12 @@ impl Bucket {
             store,
             prefix,
             text: text.to_owned(),
+            has_seen_version: AtomicBool::new(false),
         })
+    }
+
+    pub(super) fn keeps_versions(&self) -> bool {
+        self.has_seen_version.load(Ordering::Relaxed)
     }
 
     pub(super) async fn list(&self) -> Result<Vec<String>, Error> {
@@ -62,23 +73,36 @@ impl Bucket {
             .collect())
     }
 
-    pub(super) async fn files(&self, folder: &str) -> Result<Vec<String>, Error> {
+    pub(super) async fn entries(&self, folder: &str) -> Result<Vec<Entry>, Error> {
         let listed = self
             .store
             .list_with_delimiter(Some(&self.path(folder)))
             .await;
         let listed = listed.map_err(|error| self.failed("list", folder, error))?;
-        let files = listed.objects.iter().map(|object| &object.location);
-        Ok(files
-            .chain(&listed.common_prefixes)
-            .filter_map(|path| Some(path.filename()?.to_owned()))
-            .collect())
+        let files = listed
+            .objects
+            .iter()
+            .map(|object| (&object.location, object.size));
+        let folders = listed.common_prefixes.iter().map(|path| (path, 0));
+
+        let mut entries = Vec::new();
+        for (path, bytes) in files.chain(folders) {
+            if let Some(name) = path.filename() {
+                let name = name.to_owned();
+                entries.push(Entry { name, bytes });
+            }
+        }
+        Ok(entries)
     }
 
     pub(super) async fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
         let put = self.store.put(&self.path(name), bytes.into()).await;
-        put.map(|_| ())
-            .map_err(|error| self.failed("write", name, error))
+        let put = put.map_err(|error| self.failed("write", name, error))?;
+        // S3 calls the version `null` if versioning is off or suspended.
+        if put.version.is_some_and(|id| !id.is_empty() && id != "null") {
+            self.has_seen_version.store(true, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     pub(super) async fn get(&self, name: &str) -> Result<Option<Bytes>, Error> {
@@ -112,6 +136,31 @@ impl Bucket {
             error,
         )
     }
+}
+
+fn connect(scheme: &str, bucket: &str) -> object_store::Result<Box<dyn ObjectStore>> {
+    Ok(match scheme {
+        "az" => Box::new(
+            MicrosoftAzureBuilder::from_env()
+                .with_container_name(bucket)
+                .build()?,
+        ),
+        "gs" => Box::new(
+            GoogleCloudStorageBuilder::from_env()
+                .with_bucket_name(bucket)
+                .build()?,
+        ),
+        "s3" => {
+            let mut builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
+            if is_in_clear_text(&builder) {
+                // A minimal container may have no CA certificates, and plain HTTP needs none.
+                let key = AmazonS3ConfigKey::Client(ClientConfigKey::NoSystemCertificates);
+                builder = builder.with_config(key, "true");
+            }
+            Box::new(builder.build()?)
+        }
+        _ => unreachable!("{scheme} is not the scheme of a bucket"),
+    })
 }
 
 /// True if nothing is called over TLS: neither the store nor, for keys, another service.
