@@ -8,8 +8,9 @@
 //! | `cluster` | the nodes, and the search of their files |
 //! | `erasures` | the calls of the service `Erasures`, and assertions about a report |
 //! | `copies` | puts the marker into every copy, and finds it there |
-//! | `healthy`, `faults`, `interruptions`, `holds`, `timers` | the tests |
+//! | `healthy`, `faults`, `interruptions`, `holds`, `timers`, `archive` | the tests |
 
+mod archive;
 mod cluster;
 mod copies;
 mod erasures;

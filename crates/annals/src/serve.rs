@@ -315,6 +315,7 @@ pub(crate) fn server_flag(url: &str) -> String {
 pub(crate) fn rejected(error: RunError) -> Failure {
     let code = match &error {
         RunError::Config(_)
+        | RunError::Archive(_)
         | RunError::Tls(_)
         | RunError::AdminPassword { .. }
         | RunError::UsersFile { .. } => Code::Usage,

@@ -36,8 +36,9 @@ const SERVER_LAYERS: [&[&str]; 5] = [
 ];
 
 /// The crates on which every crate of the server may depend.
-const BELOW_SERVER: [&str; 15] = [
+const BELOW_SERVER: [&str; 16] = [
     "annals-access",
+    "annals-archive",
     "annals-background",
     "annals-connectors",
     "annals-core",
@@ -161,6 +162,18 @@ fn allowed() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
                 "annals-projections",
                 "annals-raft",
                 "annals-reading",
+                "annals-store",
+            ]),
+        ),
+        (
+            "annals-archive",
+            BTreeSet::from([
+                "annals-background",
+                "annals-core",
+                "annals-erasure",
+                "annals-log",
+                "annals-raft",
+                "annals-segments",
                 "annals-store",
             ]),
         ),

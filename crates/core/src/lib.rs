@@ -30,7 +30,7 @@ mod streams;
 mod values;
 
 // The folders are private: other crates import these modules from the root.
-pub use cluster::{backup, cluster_version, former_nodes, lease, registers, scavenge};
+pub use cluster::{archive, backup, cluster_version, former_nodes, lease, registers, scavenge};
 pub use commands::{command, housekeeping, import, origin, outcome, proposal, reserve};
 pub use streams::{conventions, filter, head, metadata, query};
 pub use values::{

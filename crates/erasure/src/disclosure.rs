@@ -236,7 +236,7 @@ fn shows_row(reads: &impl Reads, sight: Sight, row: &CopyStatus, named: Named) -
     let is_summary = row.name.is_empty();
     match row.kind {
         // These have addresses and locations, and confirmations that were made for other erasures.
-        CopyKind::NodeFiles | CopyKind::Backup | CopyKind::Connector => false,
+        CopyKind::NodeFiles | CopyKind::Archive | CopyKind::Backup | CopyKind::Connector => false,
         CopyKind::Events if is_summary => sight.subject && sight.is_subject_redacted,
         CopyKind::EmittedEvents if is_summary => sight.kept,
         CopyKind::Events

@@ -8,7 +8,7 @@
 //! | `search`, `derived` | the leader; for a preview, any node | finds the events that were derived from erased ones |
 //! | `scrub` | every node | removes the replaced bytes from the node's files, and reports that |
 //! | `resent` | every node | requests another scrub when a client sends erased content again |
-//! | `report`, `kept`, `former_nodes`, `connectors`, `preview` | any node | answers what is left, and what an erasure would do |
+//! | `report`, `kept`, `former_nodes`, `archive`, `connectors`, `preview` | any node | answers what is left, and what an erasure would do |
 //! | `rows`, `confirmations` | any node | closes the manual rows that a person has confirmed |
 //! | `disclosure`, `shares` | any node | limits what an ordinary account sees, and what it may use |
 //! | `completion` | any node, and the leader | records when a report has become done |
@@ -22,6 +22,7 @@
 #![forbid(unsafe_code)]
 
 mod actors;
+mod archive;
 mod completion;
 mod confirmations;
 mod connectors;
@@ -49,11 +50,12 @@ use annals_log::{Failure, Log};
 use annals_projections::Projections;
 use uuid::Uuid;
 
+pub use self::archive::open_archive;
 pub use self::kept::{Kept, KeptEntry, KeptKind};
 pub use self::preview::Preview;
 pub use self::report::{Report, ReportPage};
-pub use self::running_backups::{BackupRead, QueryRead};
-pub use self::scrub::check_held_states;
+pub use self::running_backups::{BackupRead, ContentRead};
+pub use self::scrub::{ScrubProgress, check_held_states};
 pub use self::shares::Turn;
 
 /// The erasures of a cluster, as one node runs and reports them.

@@ -1,6 +1,6 @@
 //! The report of an erasure, and the request to run its job again.
 //!
-//! The job records the rows about the log and the projections. The rows about nodes, backups and connectors are
+//! The job records the rows about the log and the projections. The rows about nodes, the archive, backups and connectors are
 //! computed for each report, because they can change after the job has finished. So are the effects of
 //! confirmations, and of a job that is suspended or cancelled.
 
@@ -30,7 +30,7 @@ use crate::former_nodes::Departures;
 use crate::journal::{self, Recorded, work_of};
 use crate::rows::reaches_later_backups;
 use crate::scrub::{self, Scrubs};
-use crate::{Erasures, disclosure, rows};
+use crate::{Erasures, archive, disclosure, rows};
 
 /// The number of the latest erasures that a list of the open ones examines although they were completed. A report
 /// opens again if a client sends the content again, for example, and that concerns recent erasures.
@@ -395,6 +395,9 @@ fn report_of(
     let first_redaction = first_redaction.unwrap_or(recorded.position);
     let first_erased = first_erased(store, &recorded.request)?;
     copies.extend(scrubs.rows(&progress, first_redaction, status, departures));
+    if let Some(open) = archive::open_archive(store)? {
+        copies.push(archive::row(&open, &progress));
+    }
     copies.extend(backup_rows(store, departures, id, first_erased, &progress)?);
     let revisions = recorded.request.first_redaction..redactions_until;
     copies.extend(systems.rows(store, id, revisions, &progress)?);
@@ -495,6 +498,7 @@ pub(crate) fn backup_rows(
     let first_report = store.stream_len_at(&stream, Position::new(from))?;
     let mut rows = Vec::new();
     let now = store.now();
+    let open_archive = archive::open_archive(store)?;
     let mut unreadable = 0;
     for revision in (first_report..journal::length(store, &stream)?).rev() {
         let record = store.record_at(&stream, Revision::saturating(revision))?;
@@ -502,11 +506,16 @@ pub(crate) fn backup_rows(
             unreadable += 1;
             continue;
         };
-        let Ok(report) = annals_json::from_slice(record.data_slice()) else {
+        let Ok(report) = annals_json::from_slice::<Completed>(record.data_slice()) else {
             unreadable += 1;
             continue;
         };
-        if !may_have_content(&report, first_erased, progress)
+        // An archive that is written again has a row of its own.
+        let is_reopened = open_archive.as_ref().is_some_and(|open| {
+            report.backup == open.folder() && report.location.as_ref() == Some(&open.location)
+        });
+        if is_reopened
+            || !may_have_content(&report, first_erased, progress)
             || was_clean_in_old_cluster(store, erasure, &report, record.position())?
         {
             continue;

@@ -4,7 +4,8 @@
 //! would be missing from the report until then. So a node does not report its scrub while such a backup
 //! runs, and the erasure stays pending.
 //!
-//! It also waits for earlier projection queries, which may still send states that they folded from the content.
+//! It also waits for earlier projection queries, which may still send states that they folded from the content, and for
+//! earlier uploads to the archive.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -63,17 +64,17 @@ impl Erasures {
     }
 }
 
-/// Registers a projection query until it is dropped.
-pub struct QueryRead(BackupRead);
+/// Registers a projection query or an upload to the archive until it is dropped.
+pub struct ContentRead(BackupRead);
 
 impl Erasures {
-    /// Registers a projection query. Call it before anything is read.
-    pub fn begin_query_read(self: &Arc<Self>) -> QueryRead {
-        QueryRead(self.begin_backup_read())
+    /// Registers a projection query or an upload. Call it before anything is read.
+    pub fn begin_content_read(self: &Arc<Self>) -> ContentRead {
+        ContentRead(self.begin_backup_read())
     }
 }
 
-impl Drop for QueryRead {
+impl Drop for ContentRead {
     fn drop(&mut self) {
         // Unlike a backup, it has no report to wait for.
         let BackupRead { erasures, number } = &self.0;
@@ -132,7 +133,9 @@ pub(crate) async fn wait_for_earlier(
         }
         if !is_logged {
             is_logged = true;
-            tracing::info!("an erasure is waiting for a backup or a query that started before it");
+            tracing::info!(
+                "an erasure is waiting for a backup, an upload or a query that started before it"
+            );
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -213,6 +213,29 @@ impl Scrubs {
     }
 }
 
+/// How far the members are with the latest scrub.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ScrubProgress {
+    /// The position of its request; the start of the log if there is none.
+    pub requested: Position,
+    /// True if every member has reported it. None of them then sends content that it had read before.
+    pub is_reported_by_all: bool,
+}
+
+impl Erasures {
+    /// Returns the progress of the latest scrub, as far as this node has applied the log.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub async fn scrub_progress(&self) -> Result<ScrubProgress, Failure> {
+        let scrubs = current(self).await?;
+        Ok(ScrubProgress {
+            requested: scrubs.requested,
+            is_reported_by_all: scrubs.unscrubbed_members(&self.log.status()) == 0,
+        })
+    }
+}
+
 /// Returns the current state of `$scrubs` on this node.
 pub(crate) async fn current(erasures: &Erasures) -> Result<Scrubs, Failure> {
     // A copy is updated, so that nobody waits for the lock while the disk is read.

@@ -25,6 +25,12 @@ pub enum Error {
     /// The requested location or backup does not exist.
     #[error("{0}")]
     NotFound(String),
+    /// A file that a manifest lists does not exist.
+    #[error("{file} is damaged: it is missing")]
+    Missing {
+        /// The file.
+        file: String,
+    },
     /// A file of a backup is not what was written.
     #[error("{file} is damaged: {why}")]
     Damaged {

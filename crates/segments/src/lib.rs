@@ -2,15 +2,18 @@
 //!
 //! A range of the log's stored records is an immutable file ([`segment`]). A [`manifest`] lists such files, and those
 //! with the [`states`] of projections. A [`place`] is a directory or a bucket, with one folder for each manifest.
+//! An [`archive`] is such a folder, whose manifest follows from the names of its files.
 //!
 //! Three checks protect a copy: each record's own checksums, each file's SHA-256, and the cluster's chain hash at the
 //! end of every file, recomputed from the records. The chain hash ties the copy to its log: no event is missing,
 //! changed or reordered.
 #![forbid(unsafe_code)]
 
+pub mod archive;
 mod error;
 pub mod manifest;
 pub mod place;
+mod replaced;
 pub mod segment;
 pub mod states;
 

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 
 use crate::error::Error;
 use crate::place::Place;
-use crate::segment::sha256;
+use crate::segment::{Reached, sha256};
 
 /// The version of manifests and of the records in segments. No other one is read.
 pub const FORMAT: u32 = 2;
@@ -29,14 +29,17 @@ pub enum Kind {
     Full,
     /// From the end of another backup.
     Incremental,
+    /// The archive of a cluster ([`crate::archive`]).
+    Archive,
 }
 
 impl Kind {
-    /// `full` or `incremental`.
+    /// `full`, `incremental` or `archive`.
     pub fn as_str(self) -> &'static str {
         match self {
             Kind::Full => "full",
             Kind::Incremental => "incremental",
+            Kind::Archive => annals_core::archive::KIND,
         }
     }
 }
@@ -89,6 +92,9 @@ pub struct Manifest {
     /// cluster never had a projection, and none before the backup is complete.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub states: Vec<StateFile>,
+    /// The other contents of an archive, which has several copies of states instead of `states`.
+    #[serde(skip)]
+    pub archive: Option<crate::archive::Contents>,
 }
 
 /// A file with states of projections.
@@ -124,6 +130,9 @@ pub struct Segment {
     pub first: u64,
     /// The position of its last event.
     pub last: u64,
+    /// The number of its records that are stubs.
+    #[serde(default)]
+    pub stubs: u64,
     /// Bytes of the records in it.
     pub record_bytes: u64,
     /// Its own bytes.
@@ -178,6 +187,7 @@ impl Manifest {
             started_at: None,
             segments: Vec::new(),
             states: Vec::new(),
+            archive: None,
         }
     }
 
@@ -248,7 +258,8 @@ impl Manifest {
                 self.through
             ));
         }
-        if (self.kind == Kind::Full) != (self.after == 0)
+        if self.kind == Kind::Archive
+            || (self.kind == Kind::Full) != (self.after == 0)
             || (self.kind == Kind::Full) != self.parent.is_none()
         {
             return Err("it is neither full nor incremental".into());
@@ -262,6 +273,23 @@ impl Manifest {
     /// [`Error::Damaged`].
     pub fn begins(&self) -> Result<(Position, ChainHash), Error> {
         Ok((Position::new(self.after), parse_hash(&self.after_hash)?))
+    }
+
+    /// Returns the end of the records before the file with this index.
+    pub(crate) fn start_of(&self, index: usize) -> Result<Reached, Error> {
+        let (position, hash) = match index.checked_sub(1) {
+            Some(previous) => {
+                let previous = &self.segments[previous];
+                (Position::new(previous.last), parse_hash(&previous.hash)?)
+            }
+            None => self.begins()?,
+        };
+        // The time of the record before takes no part in the verification.
+        Ok(Reached {
+            position,
+            hash,
+            created: Timestamp::default(),
+        })
     }
 
     /// Returns its last records about erasures and legal holds.
@@ -278,7 +306,7 @@ impl Manifest {
     /// files can then have the erased content.
     pub fn may_precede_own_erasure(&self) -> bool {
         let oldest_read = match self.kind {
-            Kind::Full => self.started_at.unwrap_or(0),
+            Kind::Full | Kind::Archive => self.started_at.unwrap_or(0),
             Kind::Incremental => self.after,
         };
         self.last_of().erasure > oldest_read
@@ -297,7 +325,7 @@ impl Manifest {
             after: Some(self.after),
             location: Some(place.location()),
             started_at: self.started_at,
-            has_states: Some(!self.states.is_empty()),
+            has_states: Some(!self.states.is_empty() || self.archive.is_some()),
             expires: expires.map(Timestamp::ticks),
             inherited: None,
         }
@@ -354,6 +382,7 @@ pub(crate) mod tests {
                 file: "f".into(),
                 first: 1,
                 last: 3,
+                stubs: 0,
                 record_bytes: 30,
                 file_bytes: 20,
                 sha256: sha256(b""),
@@ -362,6 +391,7 @@ pub(crate) mod tests {
                 last_of: LastPositions::default(),
             }],
             states: Vec::new(),
+            archive: None,
         }
     }
 

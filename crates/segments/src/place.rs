@@ -17,7 +17,8 @@ mod bucket;
 
 use crate::FILE_MODE;
 use crate::error::Error;
-use crate::manifest::{self, Kind, Manifest};
+use crate::manifest::{self, Kind, Manifest, Segment};
+use crate::replaced::{self, LastReplacement};
 
 /// The maximum number of folders in one location.
 const BACKUPS_MAX: usize = 100_000;
@@ -29,7 +30,7 @@ const MANIFEST_BYTES_MAX: u64 = 64 * 1024 * 1024;
 const BUCKET_SCHEMES: [&str; 3] = ["s3", "az", "gs"];
 
 /// A file or a subfolder in a folder.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Entry {
     /// Its name within the folder.
     pub name: String,
@@ -42,6 +43,7 @@ pub struct Entry {
 pub struct Place {
     inner: Inner,
     text: String,
+    pub(crate) last_replacement: LastReplacement,
 }
 
 #[derive(Debug)]
@@ -123,6 +125,7 @@ impl Place {
         Ok(Place {
             inner,
             text: text.to_owned(),
+            last_replacement: LastReplacement::default(),
         })
     }
 
@@ -197,6 +200,13 @@ impl Place {
     pub async fn backups(&self) -> Result<Vec<FoundBackup>, Error> {
         let mut found = Vec::new();
         for id in self.list().await? {
+            if id.starts_with(annals_core::archive::FOLDER_PREFIX) {
+                if let Some(manifest) = self.archive(&id).await? {
+                    let state = BackupState::Complete(manifest);
+                    found.push(FoundBackup { id, state });
+                }
+                continue;
+            }
             let state = match self.manifest(&id, manifest::FILE).await {
                 Ok(Some(manifest)) => BackupState::Complete(manifest),
                 Ok(None) => match self.manifest(&id, manifest::PROGRESS).await {
@@ -212,6 +222,24 @@ impl Place {
             found.push(FoundBackup { id, state });
         }
         Ok(found)
+    }
+
+    /// Describes the archive in a folder, if it has records.
+    pub(crate) async fn archive(&self, folder: &str) -> Result<Option<Manifest>, Error> {
+        // A listing is not atomic. It may miss both a new file and those that it has replaced, so a gap
+        // counts only if two listings in a row show the same one.
+        let mut gap_after = None;
+        loop {
+            let manifest = Manifest::of_archive(folder, &self.entries(folder).await?);
+            let incomplete = manifest
+                .as_ref()
+                .filter(|manifest| manifest.gap().is_some());
+            let through = incomplete.map(|manifest| manifest.through);
+            if through.is_none() || through == gap_after {
+                return Ok(manifest);
+            }
+            gap_after = through;
+        }
     }
 
     /// Returns the complete and the unreadable backups in this location.
@@ -259,6 +287,24 @@ impl Place {
     }
 
     fn latest(&self, listing: &mut Listing) -> Result<Manifest, Error> {
+        // Nodes that have lost their disks may start a new, empty cluster, whose archive is then the latest.
+        let mut archives = Vec::new();
+        for manifest in &listing.complete {
+            if manifest.kind == Kind::Archive {
+                let Manifest {
+                    id, events, ended, ..
+                } = manifest;
+                archives.push(format!("{id} ({events} events, until {ended})"));
+            }
+        }
+        if archives.len() > 1 {
+            return Err(Error::Invalid(format!(
+                "{} has the archives of several clusters, so name one with --backup: {}",
+                self.text,
+                archives.join(", ")
+            )));
+        }
+
         let latest = listing
             .complete
             .iter()
@@ -448,7 +494,10 @@ pub fn lineage(complete: &[Manifest], newest: &Manifest) -> Result<Vec<Manifest>
         }
         line.push(found.clone());
     }
-    debug_assert!(line.last().is_some_and(|first| first.kind == Kind::Full));
+    debug_assert!(
+        line.last()
+            .is_some_and(|first| first.kind != Kind::Incremental)
+    );
     line.reverse();
     Ok(line)
 }
@@ -533,16 +582,25 @@ fn write_durably(path: &Path, bytes: &[u8]) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// The content of a file that a manifest names.
+/// Returns the file with this index among [`Manifest::segments`], and the entry that describes it. If the leader has
+/// replaced a file of an archive, that is a new one with the same range.
 ///
 /// # Errors
 /// It is missing, has another size, or cannot be read.
 pub async fn fetch(
     place: &Place,
     manifest: &Manifest,
-    segment: &crate::manifest::Segment,
-) -> Result<bytes::Bytes, Error> {
-    fetch_file(place, manifest, &segment.file, segment.file_bytes).await
+    index: usize,
+) -> Result<(Segment, Bytes), Error> {
+    let segment = &manifest.segments[index];
+    match fetch_file(place, manifest, &segment.file, segment.file_bytes).await {
+        Err(missing @ Error::Missing { .. }) if manifest.kind == Kind::Archive => {
+            replaced::rebuild(place, manifest, index)
+                .await?
+                .ok_or(missing)
+        }
+        fetched => Ok((segment.clone(), fetched?)),
+    }
 }
 
 /// The content of a file of a backup, which must have this many bytes.
@@ -553,8 +611,11 @@ pub(crate) async fn fetch_file(
     bytes: u64,
 ) -> Result<bytes::Bytes, Error> {
     let name = format!("{}/{file}", manifest.id);
+    let missing = || Error::Missing {
+        file: place.name(&name),
+    };
     match place.size(&name).await? {
-        None => return Err(Error::damaged(place.name(&name), "it is missing")),
+        None => return Err(missing()),
         // Check the size before the file is read into memory.
         Some(size) if size != bytes => {
             return Err(Error::damaged(
@@ -564,10 +625,7 @@ pub(crate) async fn fetch_file(
         }
         Some(_) => {}
     }
-    place
-        .get(&name)
-        .await?
-        .ok_or_else(|| Error::damaged(place.name(&name), "it is missing"))
+    place.get(&name).await?.ok_or_else(missing)
 }
 
 #[cfg(test)]

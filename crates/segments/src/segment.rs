@@ -13,7 +13,7 @@ pub use annals_store::Record;
 use bytes::Bytes;
 
 use crate::error::Error;
-use crate::manifest::{LastPositions, Manifest, Segment, parse_hash};
+use crate::manifest::{LastPositions, Manifest, Segment};
 use crate::place::{Place, fetch};
 
 const MAGIC: [u8; 8] = *b"ANNBAK\0\x01";
@@ -74,6 +74,7 @@ impl Reached {
 pub struct Builder {
     first: Position,
     reached: Reached,
+    stubs: u64,
     record_bytes: u64,
     last_of: LastPositions,
     encoder: zstd::Encoder<'static, Vec<u8>>,
@@ -95,6 +96,7 @@ impl Builder {
         Ok(Builder {
             first: reached.position.next(),
             reached,
+            stubs: 0,
             record_bytes: 0,
             last_of: LastPositions::default(),
             encoder,
@@ -119,7 +121,16 @@ impl Builder {
         let position = self.reached.position.next();
         let record =
             Record::from_bytes(bytes).map_err(|source| Error::Record { position, source })?;
-        let reached = self.reached.then(&record, "the received data")?;
+        self.add_record(&record)
+    }
+
+    /// Adds the record that follows, which the caller has verified.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`].
+    pub fn add_record(&mut self, record: &Record) -> Result<(), Error> {
+        let reached = self.reached.then(record, "the received data")?;
+        let position = reached.position;
         let encoded = record.encoded();
         let length = u32::try_from(encoded.len())
             .ok()
@@ -135,6 +146,7 @@ impl Builder {
             .write_all(&length.to_le_bytes())
             .and_then(|()| self.encoder.write_all(encoded));
         written.map_err(|error| Error::place("compress", "a segment", error))?;
+        self.stubs += u64::from(record.is_reclaimed());
         self.record_bytes += u64::from(length);
         self.reached = reached;
         match kind_of(record.stream()) {
@@ -167,6 +179,7 @@ impl Builder {
             file: format!("records-{first:020}-{last:020}.zst"),
             first,
             last,
+            stubs: self.stubs,
             record_bytes: self.record_bytes,
             file_bytes: file.len() as u64,
             sha256: sha256(&file),
@@ -256,7 +269,7 @@ pub fn read<E: From<Error>>(
 }
 
 /// Fetches and verifies the file with this index among [`Manifest::segments`], and returns what
-/// `pick` makes of its records.
+/// `pick_record` makes of its records.
 ///
 /// # Errors
 /// The file cannot be read, or is damaged.
@@ -264,23 +277,19 @@ pub async fn pick_from<T: Send + 'static>(
     place: &Place,
     manifest: &Manifest,
     index: usize,
+    pick_record: impl FnMut(Record, Reached) -> Option<T> + Send + 'static,
+) -> Result<Vec<T>, Error> {
+    let (segment, file) = fetch(place, manifest, index).await?;
+    pick(segment, file, manifest.start_of(index)?, pick_record).await
+}
+
+/// Verifies a file on another thread, and returns what `pick` makes of its records.
+pub(crate) async fn pick<T: Send + 'static>(
+    segment: Segment,
+    file: Bytes,
+    from: Reached,
     mut pick: impl FnMut(Record, Reached) -> Option<T> + Send + 'static,
 ) -> Result<Vec<T>, Error> {
-    let (position, hash) = match index.checked_sub(1) {
-        Some(previous) => {
-            let previous = &manifest.segments[previous];
-            (Position::new(previous.last), parse_hash(&previous.hash)?)
-        }
-        None => manifest.begins()?,
-    };
-    // The time of the record before takes no part in the verification.
-    let from = Reached {
-        position,
-        hash,
-        created: Timestamp::default(),
-    };
-    let segment = manifest.segments[index].clone();
-    let file = fetch(place, manifest, &segment).await?;
     let reading = tokio::task::spawn_blocking(move || {
         let mut picked = Vec::new();
         read::<Error>(&segment, &file, from, |record, reached| {

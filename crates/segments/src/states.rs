@@ -12,6 +12,7 @@ use std::io::{self, Write};
 use annals_core::projection::Registry;
 use bytes::{Buf, Bytes};
 
+use crate::archive::StatePoint;
 use crate::error::Error;
 use crate::manifest::{Manifest, StateFile};
 use crate::place::{Place, fetch_file};
@@ -28,6 +29,8 @@ pub struct StateWriter<'a> {
     place: &'a Place,
     /// The id of the backup.
     backup: String,
+    /// Set if the files are for an archive, where their names replace the manifest.
+    point: Option<StatePoint>,
     /// The content of the next file, not compressed yet.
     plain: Vec<u8>,
     files: Vec<StateFile>,
@@ -39,11 +42,20 @@ impl<'a> StateWriter<'a> {
         let mut writer = StateWriter {
             place,
             backup: backup.to_owned(),
+            point: None,
             plain: MAGIC.to_vec(),
             files: Vec::new(),
         };
         writer.push(&[], registry);
         writer
+    }
+
+    /// Names the files as those of this copy in an archive.
+    pub fn in_archive(self, point: StatePoint) -> StateWriter<'a> {
+        StateWriter {
+            point: Some(point),
+            ..self
+        }
     }
 
     /// Verifies a view and adds it.
@@ -53,7 +65,7 @@ impl<'a> StateWriter<'a> {
     pub async fn add(&mut self, key: &[u8], value: &[u8]) -> Result<(), Error> {
         verify_view("the received data", key, value)?;
         if self.plain.len() as u64 >= SEGMENT_BYTES {
-            self.write_file().await?;
+            self.write_file(false).await?;
         }
         self.push(key, value);
         Ok(())
@@ -64,7 +76,7 @@ impl<'a> StateWriter<'a> {
     /// # Errors
     /// The file cannot be written.
     pub async fn finish(mut self) -> Result<Vec<StateFile>, Error> {
-        self.write_file().await?;
+        self.write_file(true).await?;
         Ok(self.files)
     }
 
@@ -77,21 +89,30 @@ impl<'a> StateWriter<'a> {
         }
     }
 
-    async fn write_file(&mut self) -> Result<(), Error> {
+    async fn write_file(&mut self, is_last: bool) -> Result<(), Error> {
         let plain = std::mem::replace(&mut self.plain, MAGIC.to_vec());
-        let compressed = compress(&plain)
-            .map_err(|error| Error::place("compress", "states of projections", error))?;
-        let checksum = sha256(&compressed);
-        // Two runs may resume the same backup. With the checksum in the name, neither overwrites
-        // the other's file.
-        let file = format!("states-{:06}-{}.zst", self.files.len(), &checksum[..16]);
+        let plain_bytes = plain.len() as u64;
+        let compressing = tokio::task::spawn_blocking(move || {
+            compress(&plain).map(|compressed| (sha256(&compressed), compressed))
+        });
+        let compressed = compressing.await.map_err(|_| Error::Cancelled)?;
+        let (checksum, compressed) =
+            compressed.map_err(|error| Error::place("compress", "states of projections", error))?;
+
+        let index = self.files.len();
+        let file = match &self.point {
+            Some(point) => point.file_name(index, is_last, plain_bytes, &checksum),
+            // Two runs may resume the same backup. With the checksum in the name, neither overwrites
+            // the other's file.
+            None => format!("states-{index:06}-{}.zst", &checksum[..16]),
+        };
         let file_bytes = compressed.len() as u64;
         self.place
             .put(&format!("{}/{file}", self.backup), compressed.into())
             .await?;
         self.files.push(StateFile {
             file,
-            plain_bytes: plain.len() as u64,
+            plain_bytes,
             file_bytes,
             sha256: checksum,
         });

@@ -503,6 +503,14 @@ options! {
     /// the background budget limits it.
     backup_bytes_per_second: u64 = 0,
 
+    /// The location to which the leader continuously copies the log: `s3://BUCKET/PREFIX`,
+    /// `az://CONTAINER/PREFIX`, `gs://BUCKET/PREFIX`, or a directory that all nodes share. The credentials
+    /// of a bucket come from the environment. Use the same location on all nodes. Default: no archive.
+    archive: Option<String> = None,
+
+    /// The time between two uploads to the archive, in milliseconds. A lost cluster loses about this much.
+    archive_interval_ms: u64 = 5_000,
+
     /// The memory, in bytes, for the node's caches and buffers; at least 35 MiB. The node divides it
     /// among them, and logs the result at startup (`memory budgets`). Memory above the default goes to
     /// the read caches. Allow for large appends (`append_bytes_max`) and connections in addition. In a

@@ -256,6 +256,7 @@ impl Config {
             ("request_timeout_ms", self.request_timeout_ms),
             ("write_timeout_ms", self.write_timeout_ms),
             ("heartbeat_ms", self.heartbeat_ms),
+            ("archive_interval_ms", self.archive_interval_ms),
         ] {
             check(option, value, value > 0, positive)?;
         }

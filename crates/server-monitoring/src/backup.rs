@@ -95,8 +95,8 @@ fn search(
     for _ in 0..PAGES_MAX {
         let page = read(from)?;
         for backup in page.backups {
-            // A restored cluster needs backups of its own.
-            if backup.inherited.is_some() {
+            // A restored cluster needs backups of its own, and an archive is reported only once it has ended.
+            if backup.inherited.is_some() || backup.kind == annals_core::archive::KIND {
                 continue;
             }
             if !newest.iter().any(|newer| newer.kind == backup.kind) {

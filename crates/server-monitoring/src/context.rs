@@ -36,6 +36,8 @@ pub struct Context {
     pub projections: Arc<Projections>,
     /// The jobs and reports of erasures.
     pub erasures: Arc<Erasures>,
+    /// The task that writes the archive.
+    pub archive: Arc<annals_archive::Archive>,
     /// The task that fires timers.
     pub timers: Arc<annals_timers::Timers>,
     /// Returns true while the node is overloaded with appends.

@@ -9,6 +9,7 @@
 //! scrape.
 
 mod api_keys;
+mod archive;
 mod background;
 mod backups;
 mod declare;
@@ -44,6 +45,7 @@ use prometheus::{
 };
 
 use self::api_keys::ApiKeyGauges;
+use self::archive::ArchiveMetrics;
 use self::background::Background;
 use self::backups::BackupGauges;
 pub use self::declare::Declaration;
@@ -104,6 +106,7 @@ struct Inner {
     disk: DiskMetrics,
     scavenge: Scavenges,
     erasure: ErasureMetrics,
+    archive: ArchiveMetrics,
     work: WorkMetrics,
     schemas: SchemaMetrics,
     background: Background,
@@ -266,6 +269,7 @@ impl Metrics {
         let disk = DiskMetrics::declare(&mut d);
         let scavenge = Scavenges::declare(&mut d);
         let erasure = ErasureMetrics::declare(&mut d);
+        let archive = ArchiveMetrics::declare(&mut d);
         let work = WorkMetrics::declare(&mut d);
         let schemas = SchemaMetrics::declare(&mut d);
         let background = Background::declare(&mut d, budget);
@@ -335,6 +339,7 @@ impl Metrics {
             disk,
             scavenge,
             erasure,
+            archive,
             work,
             schemas,
             background,

@@ -20,6 +20,7 @@ use annals_access::identity::Secrets;
 use annals_access::local_token::LocalToken;
 use annals_access::users_file::{UsersFile, UsersFileError};
 use annals_access::{Access, Directory};
+use annals_archive::Archive;
 use annals_background::Budget;
 use annals_erasure::Erasures;
 use annals_groups::Groups;
@@ -64,6 +65,9 @@ pub enum RunError {
     /// The configuration cannot be used.
     #[error(transparent)]
     Config(#[from] ConfigError),
+    /// The location of the archive is invalid.
+    #[error("cannot use `archive`")]
+    Archive(#[source] annals_archive::LocationError),
     /// The node cannot listen on the address.
     #[error("cannot listen on {address}")]
     Listen {
@@ -132,6 +136,7 @@ pub struct Server {
     reloading: Option<JoinHandle<()>>,
     scavenging: JoinHandle<()>,
     erasing: JoinHandle<()>,
+    archiving: JoinHandle<()>,
     firing_timers: JoinHandle<()>,
     following_halts: JoinHandle<()>,
     maintaining: JoinHandle<()>,
@@ -192,6 +197,11 @@ impl Server {
         logs: Logs,
         site: Option<MakeSite>,
     ) -> Result<Server, RunError> {
+        let interval = Duration::from_millis(config.archive_interval_ms);
+        let open_archive = |location| annals_archive::Settings::new(location, interval);
+        let archive_settings = config.archive.as_deref().map(open_archive).transpose();
+        let archive_settings = archive_settings.map_err(RunError::Archive)?;
+
         // Bind before touching the disk: a port that is in use is the most common error, and must
         // not leave a half-opened node.
         let listener = match listener {
@@ -284,6 +294,11 @@ impl Server {
         ));
         let groups = Arc::new(Groups::new(log.clone()));
         let erasures = Arc::new(Erasures::new(log.clone(), projections.clone()));
+        let archive = Arc::new(Archive::new(
+            log.clone(),
+            erasures.clone(),
+            archive_settings,
+        ));
         let timers = Arc::new(Timers::new(log.clone()));
         let health = Arc::new(Health::new(access.clone(), log.clone()));
         let overload = Overload::new(Duration::from_millis(config.append_latency_target_ms));
@@ -313,6 +328,7 @@ impl Server {
             groups: groups.clone(),
             projections: projections.clone(),
             erasures: erasures.clone(),
+            archive: archive.clone(),
             timers: timers.clone(),
             is_overloaded,
         });
@@ -369,6 +385,7 @@ impl Server {
             reloading: tls.map(|tls| spawn(tls.reload(context.stopping.clone()))),
             scavenging: spawn(scavenging.map(|_| ())),
             erasing: spawn(erasures.run()),
+            archiving: spawn(archive.run()),
             firing_timers: spawn(timers.run()),
             following_halts: spawn(work::keep(admin.clone())),
             maintaining: spawn(maintenance::keep(admin.clone())),
@@ -416,6 +433,7 @@ impl Server {
         let _ = tokio::time::timeout_at(deadline, self.auditing).await;
         let _ = tokio::time::timeout_at(deadline, self.scavenging).await;
         let _ = tokio::time::timeout_at(deadline, self.erasing).await;
+        let _ = tokio::time::timeout_at(deadline, self.archiving).await;
         let _ = tokio::time::timeout_at(deadline, self.firing_timers).await;
         let _ = tokio::time::timeout_at(deadline, self.following_halts).await;
         self.context.log.note_orderly_stop();

@@ -108,6 +108,8 @@ pub enum StreamKind {
     Session,
     /// The audit trail.
     Audit,
+    /// The state of the archive.
+    Archive,
     /// Reports of backups.
     Backup,
     /// The cluster's records of its own history: cluster versions, recoveries and scavenges.
@@ -201,7 +203,7 @@ mod rows {
     /// An hour longer than any session lasts, because clocks differ.
     const SESSIONS: Retention = UntilEnded(13 * 60 * 60);
 
-    pub(crate) const TABLE: [SystemStream; 43] = [
+    pub(crate) const TABLE: [SystemStream; 44] = [
         row(Exact(ALL),                   StreamKind::Log,                  Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(CATEGORY),             StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
         row(Prefix(EVENT_TYPE),           StreamKind::Index,                Readers::Applications,  Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Derived),
@@ -225,6 +227,7 @@ mod rows {
         row(Exact(ACCOUNTS),              StreamKind::Account,              Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Operator),
         row(Prefix(SESSION),              StreamKind::Session,              Readers::Admins,        Writers::Server,    Credentials, NOT_AUDITED, OPEN,   SESSIONS),
         row(Exact(AUDIT),                 StreamKind::Audit,                Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     OPEN,   Metadata),
+        row(Exact(ARCHIVE),               StreamKind::Archive,              Readers::Acl,           Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
         row(Exact(BACKUPS),               StreamKind::Backup,               Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     OPEN,   Operator),
         row(Exact(RECOVERIES),            StreamKind::Cluster,              Readers::Acl,           Writers::Admins,    Ordinary,    AUDITED,     OPEN,   Operator),
         row(Exact(CLUSTER_VERSION),       StreamKind::Cluster,              Readers::Acl,           Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Permanent),

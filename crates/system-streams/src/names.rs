@@ -50,6 +50,8 @@ pub const IDENTITY: &str = "$identity-";
 /// The audit trail.
 pub const AUDIT: &str = "$audit";
 
+/// The location of the archive, its sealed files, and how far it follows erasures.
+pub const ARCHIVE: &str = "$archive";
 /// The reports of completed backups.
 pub const BACKUPS: &str = "$backups";
 /// The forced recoveries of the cluster, and the nodes that have left it.

@@ -12,6 +12,17 @@ groups:
       - record: cluster:annals_full_backup_age_seconds:limit
         expr: group by (cluster, job) (annals_backup_last_success_timestamp_seconds{cluster=~".*"}) * 8 * 86400
 
+      - alert: AnnalsArchiveLag
+        expr: max by (cluster, job) (annals_archive_lag_seconds{cluster=~".*"}) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of cluster {{ $labels.cluster }} is behind"
+          description: >-
+            A restore from the archive would lose the events of the last {{ $value | humanizeDuration }}.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsArchiveLag.md
+
       - alert: AnnalsBackupMissing
         expr: max by (cluster, job) (annals_backup_last_success_timestamp_seconds{cluster=~".*",kind="full"}) == 0
         for: 1h

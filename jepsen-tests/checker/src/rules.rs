@@ -21,7 +21,7 @@ pub(crate) fn is_bookkeeping(stream: &str) -> bool {
         .unwrap_or(stream);
     matches!(
         plain,
-        "$persistentSubscriptionConfig" | "$backups" | "$clusterVersion" | "$system"
+        "$persistentSubscriptionConfig" | "$archive" | "$backups" | "$clusterVersion" | "$system"
     ) || plain.starts_with("$persistentsubscription-")
         || plain.starts_with("$projections-")
 }

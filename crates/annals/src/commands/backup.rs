@@ -162,8 +162,8 @@ pub(crate) struct BackupSummary {
     #[schemars(extend("enum" = ["complete", "incomplete"]))]
     state: &'static str,
     /// Kind of backup. A full backup starts at the start of the log, an incremental backup at the
-    /// end of its parent.
-    #[schemars(extend("enum" = ["full", "incremental"]))]
+    /// end of its parent. An archive starts at the start of the log, and may still grow.
+    #[schemars(extend("enum" = ["full", "incremental", "archive"]))]
     kind: &'static str,
     /// Id of the parent backup; null for a full backup.
     parent: Option<String>,
@@ -708,6 +708,7 @@ impl From<Error> for Failure {
             }
             Error::Files(
                 FileError::Damaged { .. }
+                | FileError::Missing { .. }
                 | FileError::Format { .. }
                 | FileError::Record { .. }
                 | FileError::Diverged { .. },

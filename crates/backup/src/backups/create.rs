@@ -180,7 +180,9 @@ async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<M
     let complete: Vec<Manifest> = found
         .iter()
         .filter_map(|found| match &found.state {
-            BackupState::Complete(manifest) if manifest.cluster == cluster => {
+            BackupState::Complete(manifest)
+                if manifest.cluster == cluster && manifest.archive.is_none() =>
+            {
                 Some(manifest.clone())
             }
             BackupState::Complete(_) | BackupState::Incomplete(_) | BackupState::Unreadable(_) => {
@@ -192,6 +194,7 @@ async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<M
     // An incremental backup continues from the complete backup that reaches furthest.
     let parent = match options.kind {
         Kind::Full => None,
+        Kind::Archive => return Err(Error::Invalid("only the leader writes an archive".into())),
         Kind::Incremental => {
             let newest = complete
                 .iter()
@@ -274,6 +277,7 @@ async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<M
         started_at: None,
         segments: Vec::new(),
         states: Vec::new(),
+        archive: None,
     })
 }
 
@@ -459,11 +463,7 @@ mod tests {
             as_applied: false,
             retention: None,
         };
-        let first = BackupOptions {
-            kind: Kind::Full,
-            ..options
-        };
-        let full = begin(&place, first, "c").await.expect("a manifest");
+        let full = Manifest::empty("b".into(), Kind::Full, "c".into());
         put(&full.id, full.encode().expect("JSON")).await;
         let second = begin(&place, options, &full.cluster)
             .await

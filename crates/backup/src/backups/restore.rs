@@ -31,7 +31,7 @@ use crate::FileError;
 use crate::backups::boundary;
 use crate::erasures::{Applied, LaterErasures, Plan};
 use crate::error::Error;
-use crate::manifest::{Manifest, Segment};
+use crate::manifest::{Kind, Manifest, Segment};
 use crate::place::{Place, fetch};
 use crate::segment::{self, Reached};
 use annals_segments::states;
@@ -129,10 +129,12 @@ pub async fn restore(
 
     // Any backup of this cluster may have the states. The chain hash shows later if it is of the
     // same log.
-    let mut with_states = place.listing().await?.complete;
-    with_states.retain(|manifest| {
-        !manifest.states.is_empty() && lineage.iter().any(|own| own.cluster == manifest.cluster)
-    });
+    let mut with_states = Vec::new();
+    for manifest in place.listing().await?.complete {
+        if lineage.iter().any(|own| own.cluster == manifest.cluster) {
+            with_states.extend(manifest.state_copies());
+        }
+    }
     let backup_ends: BTreeSet<u64> = with_states
         .iter()
         .map(|manifest| manifest.through)
@@ -146,10 +148,10 @@ pub async fn restore(
     });
     let sending = async {
         for manifest in lineage {
-            for segment in &manifest.segments {
-                let file = fetch(place, manifest, segment).await?;
+            for index in 0..manifest.segments.len() {
+                let file = fetch(place, manifest, index).await?;
                 // The receiver has finished or failed.
-                if files.send((segment.clone(), file)).await.is_err() {
+                if files.send(file).await.is_err() {
                     return Ok::<(), Error>(());
                 }
             }
@@ -258,7 +260,11 @@ async fn restore_states(
     let saved_at = Position::new(manifest.through);
     let mut discarded = Vec::new();
     for index in 0..manifest.states.len() {
-        let saved = states::read(place, manifest, index).await?;
+        let saved = match states::read(place, manifest, index).await {
+            // The leader has deleted this copy since the archive was listed. The states are recomputed.
+            Err(FileError::Missing { .. }) if index == 0 && manifest.kind == Kind::Archive => break,
+            read => read?,
+        };
         if let Some(registry) = &saved.registry {
             discarded = plan.tainted_projections(registry, saved_at);
             restoration.restore_registry(registry, saved_at, &discarded);
@@ -279,6 +285,14 @@ fn check(lineage: &[Manifest], until: Until) -> Result<(), Error> {
     let Some(last) = lineage.last() else {
         return Err(Error::NotFound("there is no backup".into()));
     };
+    let ends_before_gap = match until {
+        Until::End => false,
+        Until::Position(wanted) => wanted.get() <= last.through,
+        Until::Time(wanted) => wanted.ticks() < last.through_created,
+    };
+    if !ends_before_gap && let Some(gap) = last.gap() {
+        return Err(Error::damaged(&last.id, gap));
+    }
     match until {
         Until::Position(wanted) if wanted.get() > last.through => Err(Error::NotFound(format!(
             "backup {} ends at position {}, before {wanted}: restore a later one, or omit --to-position",

@@ -44,6 +44,9 @@ pub async fn verify(
         reclaimed: 0,
     };
     for manifest in lineage {
+        if let Some(gap) = manifest.gap() {
+            return Err(Error::damaged(place.name(&manifest.id), gap));
+        }
         let (position, hash) = manifest.begins()?;
         if position != verified.reached.position || hash != verified.reached.hash {
             return Err(Error::damaged(
@@ -51,9 +54,8 @@ pub async fn verify(
                 "it does not start where the previous backup ends",
             ));
         }
-        for segment in &manifest.segments {
-            let file = fetch(place, manifest, segment).await?;
-            let segment = segment.clone();
+        for index in 0..manifest.segments.len() {
+            let (segment, file) = fetch(place, manifest, index).await?;
             let from = verified.reached;
             let read = tokio::task::spawn_blocking(move || {
                 let mut stubs = 0;
@@ -79,10 +81,16 @@ pub async fn verify(
             }
             .into());
         }
-        for (index, file) in manifest.states.iter().enumerate() {
-            states::read(place, manifest, index).await?;
-            verified.files += 1;
-            verified.file_bytes += file.file_bytes;
+        for copy in manifest.state_copies() {
+            for (index, file) in copy.states.iter().enumerate() {
+                match states::read(place, &copy, index).await {
+                    // The leader has deleted this copy since the archive was listed.
+                    Err(FileError::Missing { .. }) if manifest.archive.is_some() => break,
+                    read => read?,
+                };
+                verified.files += 1;
+                verified.file_bytes += file.file_bytes;
+            }
         }
     }
     Ok(verified)

@@ -7,7 +7,7 @@ use uuid::Uuid;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Completed {
-    /// `full` or `incremental`.
+    /// `full`, `incremental`, or [`crate::archive::KIND`].
     pub kind: String,
     /// Its id.
     pub backup: String,

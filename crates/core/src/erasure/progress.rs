@@ -189,7 +189,9 @@ pub enum CopyKind {
     ParkedEvents,
     /// The files of one node: its RocksDB files and its Raft log.
     NodeFiles,
-    /// A backup.
+    /// The archive that the cluster writes.
+    Archive,
+    /// A backup, or an archive that is no longer written.
     Backup,
     /// An external system that a connector has written to, or read from.
     Connector,
@@ -207,6 +209,7 @@ impl CopyKind {
             CopyKind::EmittedEvents => "emitted-events",
             CopyKind::ParkedEvents => "parked-events",
             CopyKind::NodeFiles => "node-files",
+            CopyKind::Archive => "archive",
             CopyKind::Backup => "backup",
             CopyKind::Connector => "connector",
         }

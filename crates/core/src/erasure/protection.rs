@@ -38,6 +38,7 @@ pub fn has_server_state(stream: &str) -> bool {
         | StreamKind::Provider
         | StreamKind::Account
         | StreamKind::Session
+        | StreamKind::Archive
         | StreamKind::Backup
         | StreamKind::Cluster
         | StreamKind::Redactions

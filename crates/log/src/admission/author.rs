@@ -47,7 +47,8 @@ impl<'a> Author<'a> {
             Author::Caller(_) | Author::Component(_) | Author::Timer { .. } => true,
             Author::ComponentFor(component, _) => match component {
                 Component::Accounts | Component::Erasure | Component::Providers => true,
-                Component::Audit
+                Component::Archive
+                | Component::Audit
                 | Component::Backups
                 | Component::Groups
                 | Component::Projections
@@ -66,6 +67,8 @@ impl<'a> Author<'a> {
 pub enum Component {
     /// Accounts. A change of an account is one append together with its audit entry.
     Accounts,
+    /// The archive. One that has ended is reported as a backup.
+    Archive,
     /// The audit trail.
     Audit,
     /// Reports of backups.
@@ -119,6 +122,7 @@ impl Component {
     fn owns_stream(self, stream: &StreamName) -> bool {
         let kinds: &[StreamKind] = match self {
             Component::Accounts => &[StreamKind::Account, StreamKind::Audit],
+            Component::Archive => &[StreamKind::Archive, StreamKind::Backup],
             Component::Audit => &[StreamKind::Audit],
             Component::Backups => &[StreamKind::Backup],
             Component::Erasure => &[StreamKind::Erasure],

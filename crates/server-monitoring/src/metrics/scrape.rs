@@ -70,6 +70,7 @@ impl Metrics {
         );
         inner.scavenge.refresh(node.store());
         inner.erasure.refresh(&context.erasures);
+        inner.archive.refresh(context);
         inner.work.refresh(context);
         inner.schemas.refresh(context);
         inner.background.refresh();

@@ -63,7 +63,7 @@ pub(super) async fn query(
         turn = QueryTurn::take(&context.projections, &caller) => turn,
         () = context.stopping.cancelled() => return Err(Failure::ShuttingDown),
     };
-    let registered = context.erasures.begin_query_read();
+    let registered = context.erasures.begin_content_read();
 
     // Find the script: either in the request, or that of an existing projection.
     let audited_name = match &of {

@@ -11,7 +11,8 @@
 //! # Invariants
 //! - A map contains no entry that a reader is shown. That cannot become false later, because a stub stays a
 //!   stub and a list grows only at its end. The entry of a deletion outlives its event, so it is never added.
-//! - A map may lack a stub, which only costs a read. The first entry of a stream, an index or a tag is left
+//! - The map of the log has every stub. The archive relies on that to find the files that it must rewrite.
+//! - Any other map may lack a stub, which only costs a read. The first entry of a stream, an index or a tag is left
 //!   out, so that the many lists with one entry need no key.
 //! - No rule reads a map. Each node derives its maps whenever it stores a stub, also in a catch-up or a
 //!   restore.

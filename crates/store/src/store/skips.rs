@@ -1,6 +1,6 @@
 //! Lets readers pass the stubs of a list ([`crate::reads::skips`]).
 
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 use annals_core::{Position, StreamName};
 
@@ -49,6 +49,17 @@ impl Store {
             return Ok(0);
         };
         SkipMap::new(&state.database, &MapId::List(head.list)).count_absent(revisions)
+    }
+
+    /// Returns the number of stubs at these positions, without reading a record. The log must have them. Blocking.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn count_stubs(&self, positions: RangeInclusive<Position>) -> Result<u64, Error> {
+        let numbers = positions.start().get()..positions.end().next().get();
+        let state = self.state();
+        let whole = SkipMap::new(&state.database, &MapId::Log).count_absent(numbers.clone())?;
+        Ok(numbers.end - numbers.start - whole)
     }
 
     /// Returns the first of these revisions of a stream that is in its map. Blocking.

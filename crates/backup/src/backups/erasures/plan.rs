@@ -29,6 +29,8 @@ pub(crate) struct Plan {
     pub(super) is_continuation: bool,
     /// True if the old cluster ran a scavenge between the full backup and the end of the ledger.
     pub(super) was_scavenged_since: bool,
+    /// True if the records come from an archive, which may not have followed the latest erasures yet.
+    pub(super) is_from_archive: bool,
     /// For each erasure of the ledger, the ascending positions of its events in the restored log.
     pub(super) erased: Vec<Vec<u64>>,
     /// The backups and clusters that may have copies of the restored events.
@@ -77,7 +79,7 @@ impl Plan {
                 Ok(saved) => newest_projections = saved.registry.unwrap_or_default(),
                 // Every projection then counts as changed. A restore that needs these states fails
                 // when it reads them.
-                Err(FileError::Damaged { .. }) => {}
+                Err(FileError::Damaged { .. } | FileError::Missing { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -89,7 +91,9 @@ impl Plan {
             ledger,
             end,
             is_continuation: through == end && !is_strict,
-            was_scavenged_since: newest.reclaimed != lineage[0].reclaimed,
+            was_scavenged_since: newest.archive.is_some()
+                || newest.reclaimed != lineage[0].reclaimed,
+            is_from_archive: restored.archive.is_some(),
             newest_projections,
             by_position: HashMap::new(),
             by_stream: HashMap::new(),

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeSet, HashSet};
 
+use annals_core::archive;
 use annals_core::backup::Completed;
 use annals_core::erasure::{
     self, Actor, Answer, Change, EVENTS_MAX, Hold, Progress, Request, Subject,
@@ -43,6 +44,12 @@ impl Plan {
 
         recorder.list_unrestored(&self.ledger.unrestored)?;
 
+        // Until an archive is rewritten, it may have copies that a scavenge had hidden from the job of an erasure.
+        let mut clean_through = u64::MAX;
+        if self.is_from_archive {
+            clean_through = recorder.archive_clean_through()?;
+        }
+
         for (erasure, erased) in self.ledger.erasures.iter().zip(&self.erased) {
             if erased.is_empty() {
                 continue;
@@ -60,6 +67,12 @@ impl Plan {
                 }
             }
             if unrecorded.is_empty() {
+                if erasure
+                    .clean_after
+                    .is_some_and(|scrub| scrub > clean_through)
+                {
+                    recorder.reopen(erasure.started.id, erasure.emitted.clone())?;
+                }
                 continue;
             }
             recorder.clear_obstacles(erasure, &unrecorded)?;
@@ -224,6 +237,14 @@ impl Recorder<'_> {
             ..Progress::default()
         };
         self.append(stream, Progress::TYPE, progress.to_json())
+    }
+
+    /// Returns the position up to which the archive had followed erasures, according to the restored log.
+    fn archive_clean_through(&self) -> Result<u64, Error> {
+        let updates: Vec<archive::Entry> = self.read_all(names::ARCHIVE, archive::UPDATED)?;
+        Ok(updates
+            .last()
+            .map_or(0, |entry| entry.status.clean_through()))
     }
 
     /// Records those clusters that the restored log does not name yet.

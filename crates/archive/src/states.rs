@@ -1,0 +1,193 @@
+//! Saves the states of projections, and deletes old copies of them.
+//!
+//! States cannot be recomputed from events that were deleted. A restore takes the latest copy before its end, and
+//! folds only the events after that.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use annals_background::Task;
+use annals_core::{Position, Timestamp};
+use annals_log::Failure;
+use annals_segments::archive::{self, StateCopy, StatePoint};
+use annals_segments::place::{Entry, Place};
+use annals_segments::states::StateWriter;
+use annals_store::{Store, ViewExport};
+use tokio::sync::mpsc;
+
+use crate::writer::{STEP, Writer, chain_hash};
+use crate::{Error, LocationError};
+
+/// The time between two copies, while events are appended.
+const SAVE_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
+
+/// The time after which a copy is deleted, unless it is the latest.
+const RETENTION: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
+/// Saves a new copy if one is due, and deletes the obsolete ones in a listing of the folder.
+///
+/// Returns true if no copy from before the position `scrub` is left. Those may have been folded from erased events.
+pub(crate) async fn review(
+    writer: &Writer<'_>,
+    entries: &[Entry],
+    scrub: Position,
+) -> Result<bool, Error> {
+    let store = writer.log.store();
+    let copies = archive::state_copies(entries);
+    let now = store.now();
+
+    let latest = copies.iter().rfind(|(_, copy)| copy.is_complete);
+    let mut latest = latest.map(|(point, _)| point.clone());
+    let is_due = latest.as_ref().is_none_or(|point| {
+        let is_old = age(point, now) >= SAVE_INTERVAL && point.position < store.tail().get();
+        is_old || point.position < scrub.get()
+    });
+    if is_due && !store.projections().is_untouched() {
+        latest = Some(save(writer).await?);
+    }
+
+    // A copy is useless until the archive has the records before it, so the earlier ones must stay that long.
+    let end = writer.files.lock().end();
+    if latest.as_ref().is_some_and(|point| point.position > end) {
+        return Ok(false);
+    }
+    let obsolete = obsolete(&copies, latest.as_ref(), writer.number, scrub, now);
+    writer.delete(obsolete).await?;
+    Ok(true)
+}
+
+/// Returns the files that a leader deletes. `latest` is a complete copy from after `scrub`.
+fn obsolete(
+    copies: &BTreeMap<StatePoint, StateCopy>,
+    latest: Option<&StatePoint>,
+    writer: u64,
+    scrub: Position,
+    now: Timestamp,
+) -> Vec<String> {
+    let mut names = Vec::new();
+    for (point, copy) in copies {
+        if Some(point) == latest || point.writer > writer {
+            continue;
+        }
+        if !copy.is_complete || point.position < scrub.get() || age(point, now) > RETENTION {
+            names.extend(copy.files.iter().map(|file| file.file.clone()));
+        }
+    }
+    names
+}
+
+fn age(point: &StatePoint, now: Timestamp) -> Duration {
+    now.since(Timestamp::from_ticks(point.saved))
+}
+
+async fn save(writer: &Writer<'_>) -> Result<StatePoint, Error> {
+    let read = writer.archive.erasures.begin_content_read();
+    let store = writer.log.store().clone();
+    let place = Arc::clone(writer.place);
+    let folder = writer.folder.clone();
+    let number = writer.number;
+    let task = writer.background_task();
+
+    // A request that is abandoned may still take effect. So the upload outlives this task, together with the guard.
+    let saving = tokio::spawn(async move {
+        let _read = read;
+        upload(store, &place, &folder, number, &task).await
+    });
+    let point = saving.await.map_err(|_| LocationError::Cancelled)??;
+    tracing::info!(
+        position = point.position,
+        "saved the states of projections in the archive"
+    );
+    Ok(point)
+}
+
+async fn upload(
+    store: Store,
+    place: &Place,
+    folder: &str,
+    writer: u64,
+    task: &Task,
+) -> Result<StatePoint, Error> {
+    // This thread waits for the location, so it must not be one of those that reads depend on.
+    let (sender, mut parts) = mpsc::channel(1);
+    let exported = store.clone();
+    let exporting = tokio::task::spawn_blocking(move || {
+        let mut started = Instant::now();
+        exported.export_views(STEP.bytes, |part| {
+            let sent = sender.blocking_send((part, started.elapsed()));
+            started = Instant::now();
+            sent.is_ok()
+        })
+    });
+
+    let mut copy = None;
+    while let Some((part, took)) = parts.recv().await {
+        task.admit().await.finish(took);
+        match part {
+            ViewExport::Begin { tail, registry } => {
+                let point = StatePoint {
+                    position: tail.get(),
+                    writer,
+                    saved: store.now().ticks(),
+                    hash: chain_hash(&store, tail).await?.to_string(),
+                };
+                let files = StateWriter::new(place, folder, &registry.encode());
+                copy = Some((point.clone(), files.in_archive(point)));
+            }
+            ViewExport::Views(views) => {
+                let (_, files) = copy.as_mut().expect("the registry comes first");
+                for (key, value) in views {
+                    files.add(&key, &value).await?;
+                }
+            }
+        }
+    }
+
+    // The last file makes the copy complete, so it is written only if all states were read.
+    let exported = exporting.await.map_err(|_| LocationError::Cancelled)?;
+    exported.map_err(Failure::from)?;
+    let (point, files) = copy.expect("an export has a registry");
+    files.finish().await?;
+    Ok(point)
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_segments::manifest::StateFile;
+
+    use super::*;
+
+    #[test]
+    fn a_copy_is_deleted_if_it_is_incomplete_old_or_from_before_an_erasure() {
+        let now = Timestamp::default().plus(RETENTION * 2);
+        let point = |position, writer, saved: Timestamp| StatePoint {
+            position,
+            writer,
+            saved: saved.ticks(),
+            hash: String::new(),
+        };
+        let latest = point(90, 5, Timestamp::default());
+        let copies = [
+            ("before the erasure", point(49, 5, now), true),
+            ("recent", point(50, 4, now), true),
+            ("old", point(60, 5, Timestamp::default()), true),
+            ("incomplete", point(70, 5, now), false),
+            ("of a later leader", point(80, 6, now), false),
+            ("the latest", latest.clone(), true),
+        ];
+        let copies = copies.map(|(name, point, is_complete)| {
+            let file = StateFile {
+                file: name.to_owned(),
+                plain_bytes: 0,
+                file_bytes: 0,
+                sha256: String::new(),
+            };
+            let files = vec![file];
+            (point, StateCopy { files, is_complete })
+        });
+
+        let deleted = obsolete(&copies.into(), Some(&latest), 5, Position::new(50), now);
+        assert_eq!(deleted, ["before the erasure", "old", "incomplete"]);
+    }
+}

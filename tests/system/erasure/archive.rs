@@ -1,0 +1,257 @@
+//! The archive: recovery from it, and erasures in it. Only real nodes can be frozen, and lose their disks.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use annals_proto::annals::v1::Erasure;
+use annals_proto::annals::v1::erasure_copy::State;
+use anyhow::ensure;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::cluster::{EXIT_FOUND, Fixture, utf8};
+use super::copies::{ADA, Copies, append, event, new_marker};
+use super::erasures::{self, Erasures};
+use super::until;
+use crate::support::{CommandOutput, run};
+
+/// The exit code of a command that has found damage.
+const EXIT_DAMAGED: i32 = 4;
+
+/// A directory that all nodes share.
+struct Location(TempDir);
+
+impl Location {
+    fn new() -> Location {
+        Location(tempfile::tempdir().expect("a directory"))
+    }
+
+    async fn start_cluster(&self, nodes: u16) -> Fixture {
+        let archive = format!("archive={}", utf8(self.0.path()));
+        Fixture::start(nodes, &[&archive, "archive_interval_ms=50"]).await
+    }
+
+    /// Runs `annals backup COMMAND` on it.
+    fn backup(&self, command: &str, more: &[&str]) -> CommandOutput {
+        let from = [
+            "backup",
+            command,
+            "--from",
+            utf8(self.0.path()),
+            "-o",
+            "json",
+        ];
+        run(&[&from, more].concat())
+    }
+
+    /// Waits until the archive has all that the cluster has now. Returns that position.
+    async fn wait_until_current(&self, cluster: &Fixture) -> u64 {
+        let status = cluster.admin().await.cluster().status().await;
+        let tail = status.expect("a status").tail;
+        until("the archive is current", async || {
+            let listed: Value = serde_json::from_str(&self.backup("ls", &[]).out)?;
+            ensure!(listed["through"].as_u64() >= Some(tail), "{listed}");
+            Ok(())
+        })
+        .await;
+        tail
+    }
+
+    /// Returns the files of records, sorted by their first position.
+    fn record_files(&self) -> Vec<PathBuf> {
+        let paths_in = |directory: &Path| {
+            let entries = fs::read_dir(directory).expect("a directory");
+            Vec::from_iter(entries.map(|entry| entry.expect("an entry").path()))
+        };
+        let mut files = paths_in(&paths_in(self.0.path())[0]);
+        files.retain(|path| utf8(path).contains("/records-") && utf8(path).ends_with(".zst"));
+        files.sort();
+        files
+    }
+}
+
+fn state_of_archive(report: &Erasure) -> State {
+    let row = report.copies.iter().find(|copy| copy.kind == "archive");
+    row.expect("the archive has a row").state()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_lost_cluster_is_restored_from_its_archive_unless_a_file_is_missing() {
+    let location = Location::new();
+    let mut cluster = location.start_cluster(3).await;
+    Copies::make(&cluster).await;
+    location.wait_until_current(&cluster).await;
+
+    // The next leader continues the archive.
+    let first_leader = cluster.leader().await;
+    cluster.nodes.kill(first_leader);
+    cluster.wait_until_current().await;
+    let mut position = 0;
+    for number in 0..3 {
+        append(
+            &cluster.admin().await,
+            "order-1",
+            event("Placed", &json!(number)),
+        )
+        .await;
+        position = location.wait_until_current(&cluster).await;
+    }
+    let expected = cluster.admin().await.cluster().hash(Some(position)).await;
+    cluster.kill_all();
+
+    let target = tempfile::tempdir().expect("a directory");
+    let restore = |name: &str, more: &[&str]| {
+        let data = target.path().join(name);
+        location.backup("restore", &[&["--data", utf8(&data)], more].concat())
+    };
+    location.backup("verify", &[]).exits(0);
+    let restored = restore("whole", &["--to-position", &position.to_string()]).exits(0);
+    let restored: Value = serde_json::from_str(&restored.out).expect("JSON");
+    assert_eq!(restored["hash"], expected.expect("a hash").hash);
+    run(&[
+        "node",
+        "verify",
+        "--data",
+        utf8(&target.path().join("whole")),
+    ])
+    .exits(0);
+
+    // Neither a truncated file nor a missing one passes for the end of the archive.
+    let files = location.record_files();
+    let damaged = &files[files.len() - 2];
+    let content = fs::read(damaged).expect("a file");
+    fs::write(damaged, &content[..content.len() - 1]).expect("written");
+    location.backup("verify", &[]).exits(EXIT_DAMAGED);
+    restore("truncated", &[]).exits(EXIT_DAMAGED);
+
+    fs::remove_file(damaged).expect("removed");
+    location.backup("verify", &[]).exits(EXIT_DAMAGED);
+    let advice = restore("missing", &[]).exits(EXIT_DAMAGED).err;
+    let (_, rest) = advice
+        .split_once("--to-position ")
+        .expect("it names the remedy");
+    let before_gap: String = rest.chars().take_while(char::is_ascii_digit).collect();
+    restore("before the gap", &["--to-position", &before_gap]).exits(0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_erasure_waits_for_a_frozen_leader_and_then_leaves_no_content_in_the_archive() {
+    let location = Location::new();
+    let mut cluster = location.start_cluster(3).await;
+    let copies = Copies::make(&cluster).await;
+    location.wait_until_current(&cluster).await;
+
+    // An earlier erasure makes the leader seal the marked event, and save the states with its content.
+    let client = cluster.admin().await;
+    let other = append(&client, "note-1", event("Noted", &json!({}))).await;
+    let earlier = erasures::of_event(other);
+    Erasures(client.clone())
+        .start(&earlier)
+        .await
+        .expect("started");
+    Erasures(client).wait(&earlier.id).await;
+    let found = location
+        .backup("verify", &["--search", &copies.marker])
+        .exits(EXIT_FOUND);
+    assert!(
+        found.out.contains("/records-") && found.out.contains("/states-"),
+        "{found:?}"
+    );
+
+    let follower = cluster.follower().await;
+    let frozen = cluster.leader().await;
+    cluster.nodes.pause(frozen);
+    let request = erasures::of_event(copies.position);
+    let erasures = Erasures(cluster.client(follower));
+    until("another node leads", async || {
+        Ok(erasures.start(&request).await?)
+    })
+    .await;
+    let report = erasures.wait_until_pending(&request.id, 2).await;
+    assert_eq!(state_of_archive(&report), State::Pending);
+
+    cluster.nodes.resume(frozen);
+    let report = erasures.wait(&request.id).await;
+    assert_eq!(state_of_archive(&report), State::Done);
+    location
+        .backup("verify", &["--search", &copies.marker])
+        .exits(0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_erasure_rewrites_files_in_which_only_a_scavenge_has_removed_something() {
+    let location = Location::new();
+    let cluster = location.start_cluster(1).await;
+    let port = cluster.nodes.first();
+    let client = cluster.admin().await;
+    let erasures = Erasures(client.clone());
+    let erase_new_event = async || {
+        let position = append(&client, "note-1", event("Noted", &json!({}))).await;
+        location.wait_until_current(&cluster).await;
+        let request = erasures::of_event(position);
+        erasures.start(&request).await.expect("started");
+        assert_eq!(
+            state_of_archive(&erasures.wait(&request.id).await),
+            State::Done
+        );
+    };
+
+    // The first erasure seals the marked event, so the second one has no position in its file.
+    let marker = new_marker();
+    append(&client, ADA, event("Noted", &json!({ "email": marker }))).await;
+    append(&client, ADA, event("Noted", &json!({}))).await;
+    erase_new_event().await;
+    cluster
+        .command(
+            port,
+            &["stream", "meta", "set", ADA, r#"{"$tb":1}"#, "--yes"],
+        )
+        .exits(0);
+    cluster
+        .command(port, &["log", "scavenge", "start", "--wait"])
+        .exits(0);
+    location
+        .backup("verify", &["--search", &marker])
+        .exits(EXIT_FOUND);
+
+    erase_new_event().await;
+    location.backup("verify", &["--search", &marker]).exits(0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_archive_that_is_no_longer_written_is_reported_as_a_backup() {
+    let location = Location::new();
+    let mut cluster = location.start_cluster(1).await;
+    let port = cluster.nodes.first();
+    let marker = new_marker();
+    let position = append(&cluster.admin().await, ADA, event("Noted", &json!(marker))).await;
+    location.wait_until_current(&cluster).await;
+
+    let next_location = Location::new();
+    cluster.nodes.kill(port);
+    cluster.nodes.add_argument(
+        port,
+        &format!("--set=archive={}", utf8(next_location.0.path())),
+    );
+    cluster.spawn(port);
+    cluster.wait_until_current().await;
+    next_location.wait_until_current(&cluster).await;
+
+    let erasures = Erasures(cluster.admin().await);
+    let request = erasures::of_event(position);
+    erasures.start(&request).await.expect("started");
+    let report = erasures.wait(&request.id).await;
+    assert_eq!(state_of_archive(&report), State::Done);
+    let manual = erasures::in_state(&report, State::Manual);
+    assert_eq!(manual.len(), 1, "{report:#?}");
+    assert!(
+        manual[0].name.starts_with(utf8(location.0.path())),
+        "{report:#?}"
+    );
+    location
+        .backup("verify", &["--search", &marker])
+        .exits(EXIT_FOUND);
+    next_location
+        .backup("verify", &["--search", &marker])
+        .exits(0);
+}
