@@ -34,7 +34,7 @@ pages!(
     "ANN-2022", "ANN-2024", "ANN-2026", "ANN-2027", "ANN-3001", "ANN-3002", "ANN-3003", "ANN-3004",
     "ANN-3005", "ANN-3006", "ANN-3007", "ANN-3008", "ANN-3009", "ANN-3010", "ANN-3011", "ANN-3012",
     "ANN-3013", "ANN-3014", "ANN-3015", "ANN-3016", "ANN-3017", "ANN-3018", "ANN-3019", "ANN-3020",
-    "ANN-3021", "ANN-3022", "ANN-3023", "ANN-3024", "ANN-3025",
+    "ANN-3021", "ANN-3022", "ANN-3023", "ANN-3024", "ANN-3025", "ANN-3026",
 );
 
 /// Returns the code of an error, if it has one.

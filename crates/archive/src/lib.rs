@@ -65,7 +65,8 @@ impl Settings {
 pub struct Progress {
     /// The last position that was uploaded.
     pub position: u64,
-    /// The time for which the archive may have lacked an event. It starts again with each leader.
+    /// The time for which the archive may have lacked an event. It starts again with each leader, but not if
+    /// the task of one fails.
     pub lag: Duration,
     /// The size of the files of records.
     pub bytes: u64,
@@ -79,9 +80,10 @@ pub struct Archive {
     erasures: Arc<Erasures>,
     /// `None` if this node has no archive.
     settings: Option<Settings>,
-    /// The files of the running task.
+    /// The files of the task, while this node leads.
     files: Mutex<Option<Arc<Mutex<Files>>>>,
     failures: AtomicU64,
+    failed_at: Mutex<Option<Instant>>,
 }
 
 /// The reason why a step has failed.
@@ -113,12 +115,17 @@ impl Archive {
             settings,
             files: Mutex::new(None),
             failures: AtomicU64::new(0),
+            failed_at: Mutex::new(None),
         }
     }
 
     /// Returns the state of the archive, or `None` if this node is not writing it.
     pub fn progress(&self) -> Option<Progress> {
         let files = self.files.lock().clone()?;
+        let status = self.log.status();
+        if status.leader.as_ref().map(|(id, _)| *id) != Some(status.node) {
+            return None;
+        }
         let progress = files.lock().progress(self.log.store().tail());
         Some(progress)
     }
@@ -126,6 +133,18 @@ impl Archive {
     /// Returns the number of steps that have failed because of the location, since the process started.
     pub fn failures(&self) -> u64 {
         self.failures.load(Ordering::Relaxed)
+    }
+
+    /// Returns the time since the last of those failures.
+    pub fn since_last_failure(&self) -> Option<Duration> {
+        self.failed_at.lock().map(|at| at.elapsed())
+    }
+
+    /// Returns a number that is equal on nodes with the same location, or `None` if this node has no archive.
+    pub fn location_digest(&self) -> Option<u32> {
+        let location = self.settings.as_ref()?.place.location();
+        let hash = annals_segments::segment::sha256(location.as_bytes());
+        Some(u32::from_str_radix(&hash[..8], 16).expect("hexadecimal digits"))
     }
 
     /// Writes the archive whenever this node leads. Returns when the process stops.
@@ -139,7 +158,9 @@ impl Archive {
         let archive = &*self;
         let lead = |leadership: Leadership| async move {
             let result = leadership.stop.run_until_cancelled(archive.lead()).await;
-            *archive.files.lock() = None;
+            if result.is_none() {
+                *archive.files.lock() = None;
+            }
             result.unwrap_or(Ok(()))
         };
         task.run(self.log.watch_status(), lead).await;
@@ -156,9 +177,11 @@ impl Archive {
             return journal::close(&self.log).await;
         };
 
+        // The lag grows from here on, also if the journal cannot be opened.
+        let files = Arc::clone(self.files.lock().get_or_insert_default());
         let (journal, sealed) = Journal::open(&self.log, settings.place.location()).await?;
-        let writer = Writer::new(self, settings, &journal, sealed);
-        *self.files.lock() = Some(writer.files.clone());
+        files.lock().restart(sealed);
+        let writer = Writer::new(self, settings, &journal, files);
         tracing::info!(folder = %settings.place.name(&writer.folder), "writing the archive");
 
         let has_files = journal.status().has_files;
@@ -197,6 +220,7 @@ impl<'a> Retries<'a> {
             }
             Err(Error::Location(error)) => {
                 self.archive.failures.fetch_add(1, Ordering::Relaxed);
+                *self.archive.failed_at.lock() = Some(Instant::now());
                 let cause = std::error::Error::source(&error).map(ToString::to_string);
                 tracing::warn!(%error, cause, "cannot write the archive; retrying");
                 tokio::time::sleep(self.delay).await;

@@ -40,7 +40,25 @@ pub(crate) struct Files {
     pub(crate) stale: u64,
 }
 
+impl Default for Files {
+    fn default() -> Files {
+        Files {
+            sealed: Vec::new(),
+            tail: Vec::new(),
+            complete_at: Instant::now(),
+            stale: 0,
+        }
+    }
+}
+
 impl Files {
+    /// Continues from the sealed files alone.
+    pub(crate) fn restart(&mut self, sealed: Vec<Segment>) {
+        self.sealed = sealed;
+        self.tail.clear();
+        self.stale = 0;
+    }
+
     pub(crate) fn all(&self) -> impl DoubleEndedIterator<Item = &Segment> {
         self.sealed.iter().chain(&self.tail)
     }
@@ -102,14 +120,8 @@ impl<'a> Writer<'a> {
         archive: &'a Archive,
         settings: &'a Settings,
         journal: &Journal<'_>,
-        sealed: Vec<Segment>,
+        files: Arc<Mutex<Files>>,
     ) -> Writer<'a> {
-        let files = Files {
-            sealed,
-            tail: Vec::new(),
-            complete_at: Instant::now(),
-            stale: 0,
-        };
         Writer {
             archive,
             log: &archive.log,
@@ -117,7 +129,7 @@ impl<'a> Writer<'a> {
             interval: settings.interval,
             folder: journal.status().folder(),
             number: journal.writer(),
-            files: Arc::new(Mutex::new(files)),
+            files,
         }
     }
 

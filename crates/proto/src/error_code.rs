@@ -162,6 +162,8 @@ error_codes! {
     DoctorProviders = "ANN-3024",
     /// Resumable work is suspended, or a node pauses all of it.
     DoctorWork = "ANN-3025",
+    /// The archive lags or fails, or the voters do not agree on its location.
+    DoctorArchive = "ANN-3026",
 }
 
 impl fmt::Display for ErrorCode {

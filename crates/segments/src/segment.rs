@@ -302,7 +302,7 @@ pub(crate) async fn pick<T: Send + 'static>(
 }
 
 /// The SHA-256 of these bytes, in 64 hexadecimal digits.
-pub(crate) fn sha256(bytes: &[u8]) -> String {
+pub fn sha256(bytes: &[u8]) -> String {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
     digest
         .as_ref()

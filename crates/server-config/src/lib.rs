@@ -508,7 +508,7 @@ options! {
     /// of a bucket come from the environment. Use the same location on all nodes. Default: no archive.
     archive: Option<String> = None,
 
-    /// The time between two uploads to the archive, in milliseconds. A lost cluster loses about this much.
+    /// The time between two uploads to the archive, in milliseconds; at most 30,000. A lost cluster loses about this much.
     archive_interval_ms: u64 = 5_000,
 
     /// The memory, in bytes, for the node's caches and buffers; at least 35 MiB. The node divides it

@@ -256,10 +256,15 @@ impl Config {
             ("request_timeout_ms", self.request_timeout_ms),
             ("write_timeout_ms", self.write_timeout_ms),
             ("heartbeat_ms", self.heartbeat_ms),
-            ("archive_interval_ms", self.archive_interval_ms),
         ] {
             check(option, value, value > 0, positive)?;
         }
+        check(
+            "archive_interval_ms",
+            self.archive_interval_ms,
+            (1..=30_000).contains(&self.archive_interval_ms),
+            "but must be between 1 and 30000: a lag of a minute counts as a failure",
+        )?;
         check(
             "request_timeout_max_ms",
             self.request_timeout_max_ms,

@@ -3,6 +3,7 @@
 //! Each check inspects one thing, changes nothing, and suggests a fix for what it finds. A warning
 //! means that something works now but is at risk. Only failures affect the exit code.
 
+mod archive;
 mod certificates;
 mod clocks;
 mod cluster;

@@ -61,6 +61,16 @@ pub(crate) struct Service {
 
 type Streams = Pin<Box<dyn Stream<Item = Result<ListStreamsReply, Status>> + Send>>;
 
+fn archive_status(context: &Context) -> Option<annals_proto::annals::v1::status_reply::Archive> {
+    let archive = &context.monitoring.archive;
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    Some(annals_proto::annals::v1::status_reply::Archive {
+        location_digest: archive.location_digest()?,
+        lag_ms: archive.progress().map(|progress| millis(progress.lag)),
+        since_failure_ms: archive.since_last_failure().map(millis),
+    })
+}
+
 #[tonic::async_trait]
 impl Cluster for Service {
     /// Needs no credentials, because gossip exposes the same information.
@@ -99,6 +109,7 @@ impl Cluster for Service {
             cluster_version: versions.log.get().into(),
             cluster_version_max: versions.newest.get().into(),
             sql_address: self.context.config.sql_address.clone().unwrap_or_default(),
+            archive: archive_status(&self.context),
         }))
     }
 

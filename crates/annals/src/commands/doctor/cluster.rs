@@ -12,7 +12,8 @@ use tokio::time::timeout;
 use super::clocks::{self, Clock};
 use super::machine::gib;
 use super::{
-    Check, Finding, certificates, erasures, names, owners, providers, runner, scavenges, work,
+    Check, Finding, archive, certificates, erasures, names, owners, providers, runner, scavenges,
+    work,
 };
 use crate::commands::{host, member};
 use crate::duration;
@@ -103,6 +104,7 @@ pub(super) async fn check(settings: &Settings) -> Vec<Finding> {
     findings.extend(versions(&members));
     findings.extend(check_cluster_version(&members));
     findings.extend(disks(&members));
+    findings.extend(check_archive(&members));
     let (clocks, unread) = clocks_of(&members);
     findings.extend(unread);
     findings.extend(clocks::compare(&clocks));
@@ -189,6 +191,7 @@ pub(super) async fn check_from_node(
             .map(|finding| Finding { advice, ..finding }),
     );
     findings.extend(disks(&members));
+    findings.extend(check_archive(&members));
     findings.extend(
         [
             versions(&members),
@@ -379,6 +382,12 @@ fn reachable(members: &[ProbedMember]) -> Vec<Finding> {
         ),
     };
     members.iter().map(found).collect()
+}
+
+fn check_archive(members: &[ProbedMember]) -> Vec<Finding> {
+    let voters = members.iter().filter(|member| member.node.voter);
+    let responses = Vec::from_iter(voters.filter_map(|member| member.response.as_ref().ok()));
+    archive::check(&responses)
 }
 
 fn versions(members: &[ProbedMember]) -> Option<Finding> {

@@ -1,0 +1,119 @@
+//! Checks that the archive is current, and that it stays so after a change of the leader.
+
+use std::time::Duration;
+
+use annals_client::ErrorCode;
+use annals_proto::annals::v1::StatusReply;
+
+use super::{Check, Finding};
+
+/// The longest normal lag, as in the alert `AnnalsArchiveLag`. A failure counts as recent for the same time,
+/// which is longer than the delay of any retry.
+const LAG_MAX: Duration = Duration::from_secs(60);
+
+const ARCHIVE: Check = Check {
+    name: "archive",
+    code: ErrorCode::DoctorArchive,
+};
+
+/// Returns the findings for the responses of the voters. There are none if no voter has an archive.
+pub(super) fn check(voters: &[&StatusReply]) -> Vec<Finding> {
+    let location_of = |voter: &StatusReply| voter.archive.map(|archive| archive.location_digest);
+    let Some(archiving) = voters.iter().find(|voter| voter.archive.is_some()) else {
+        return Vec::new();
+    };
+
+    let mut findings = Vec::new();
+    for voter in voters {
+        if location_of(voter) != location_of(archiving) {
+            findings.push(Finding::fail(
+                ARCHIVE,
+                format!(
+                    "nodes {} and {} differ in the option `archive`",
+                    archiving.node, voter.node
+                ),
+                "set the same location on all voters",
+            ));
+        }
+        findings.extend(of_writer(voter));
+    }
+    findings
+}
+
+/// Returns a finding if this node is writing the archive.
+fn of_writer(voter: &StatusReply) -> Option<Finding> {
+    let archive = voter.archive?;
+    let lag = Duration::from_millis(archive.lag_ms?);
+    let since_failure = archive.since_failure_ms.map(Duration::from_millis);
+    let has_failed = since_failure.is_some_and(|elapsed| elapsed <= LAG_MAX);
+
+    let found = format!("written by node {}, {} s behind", voter.node, lag.as_secs());
+    let advice = "look for \"cannot write the archive\" in the log of that node";
+    Some(match (lag > LAG_MAX, has_failed) {
+        (false, false) => Finding::pass(ARCHIVE, found),
+        (false, true) => Finding::warn(
+            ARCHIVE,
+            format!("{found}; a request has just failed"),
+            advice,
+        ),
+        (true, false) => Finding::warn(
+            ARCHIVE,
+            found,
+            "wait if it is new: it starts with the whole log",
+        ),
+        (true, true) => Finding::fail(ARCHIVE, format!("{found}; requests are failing"), advice),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_proto::annals::v1::status_reply::Archive;
+
+    use super::*;
+    use crate::commands::doctor::Grade;
+
+    fn voter(
+        location_digest: u32,
+        lag_ms: Option<u64>,
+        since_failure_ms: Option<u64>,
+    ) -> StatusReply {
+        StatusReply {
+            archive: Some(Archive {
+                location_digest,
+                lag_ms,
+                since_failure_ms,
+            }),
+            ..StatusReply::default()
+        }
+    }
+
+    fn grades(voters: &[&StatusReply]) -> Vec<Grade> {
+        check(voters).iter().map(|finding| finding.grade).collect()
+    }
+
+    #[test]
+    fn the_grade_follows_the_lag_and_the_recent_failures_of_the_leader() {
+        let follower = voter(1, None, Some(0));
+        for (lag_ms, since_failure_ms, expected) in [
+            (5_000, None, Grade::Pass),
+            (5_000, Some(61_000), Grade::Pass),
+            (5_000, Some(1_000), Grade::Warn),
+            (61_000, None, Grade::Warn),
+            (61_000, Some(1_000), Grade::Fail),
+        ] {
+            let leader = voter(1, Some(lag_ms), since_failure_ms);
+            assert_eq!(grades(&[&follower, &leader]), [expected]);
+        }
+    }
+
+    #[test]
+    fn all_voters_have_the_same_location_or_none_has_one() {
+        let without = StatusReply::default();
+        assert_eq!(grades(&[&without, &without]), []);
+        assert_eq!(grades(&[&without, &voter(1, None, None)]), [Grade::Fail]);
+        assert_eq!(
+            grades(&[&voter(2, None, None), &voter(1, None, None)]),
+            [Grade::Fail]
+        );
+    }
+}
