@@ -220,7 +220,7 @@ def maintenance(site, prefix):
     metrics = site.await_scavenge()
     assert_near("the scavenge", metrics.one("annals_scavenge_last_success_timestamp_seconds"), time.time(), 5)
     assert metrics.one("annals_scavenge_position") == metrics.one("annals_scavenge_point")
-    assert_near("the backup", metrics.one("annals_backup_last_success_timestamp_seconds", kind="full"), backed_up, 5)
+    assert_near("the backup", metrics.one("annals_backup_last_success_timestamp_seconds"), backed_up, 5)
 
 
 @counts(

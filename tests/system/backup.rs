@@ -82,7 +82,7 @@ fn restore(from: &Path, data: &Path, port: u16, more: &[&str]) -> CommandOutput 
 }
 
 #[test]
-fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identity() {
+fn a_cluster_comes_back_from_its_latest_backup_under_a_new_identity() {
     let directory = tempfile::tempdir().expect("a directory");
     let place = directory.path().join("backups");
     let data = directory.path().join("restored");
@@ -91,16 +91,16 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
     append(&server, "order-1", 300);
     append(&server, "order-2", 300);
     old.run(&["stream", "delete", "order-2", "--yes"]).exits(0);
-    let full = create(&server, &place, &[]);
+    let first = create(&server, &place, &[]);
     append(&server, "order-3", 50);
-    let incremental = create(&server, &place, &["--incremental"]);
-    assert_eq!(incremental["parent"], full["backup"]);
-    assert_eq!(incremental["after"], full["through"]);
+    let latest = create(&server, &place, &[]);
     // New are the 50 events, and the report of the first backup.
-    assert_eq!(incremental["events"], 51);
-    assert!(incremental["fileBytes"].as_u64() < full["fileBytes"].as_u64());
-    let position = incremental["through"].as_u64().expect("a position");
-    assert_eq!(incremental["hash"], hash(&server, position));
+    assert_eq!(
+        latest["events"].as_u64(),
+        first["events"].as_u64().map(|events| events + 51)
+    );
+    let position = latest["through"].as_u64().expect("a position");
+    assert_eq!(latest["hash"], hash(&server, position));
 
     let listed = run(&["backup", "ls", "--from", text(&place), "-o", "json"]).exits(0);
     let states: Vec<Value> = listed
@@ -112,22 +112,17 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
     let verified = run(&["backup", "verify", "--from", text(&place), "-o", "json"])
         .exits(0)
         .json();
-    assert_eq!(verified["hash"], incremental["hash"]);
-    assert_eq!(verified["backups"].as_array().map(Vec::len), Some(2));
+    assert_eq!(verified["hash"], latest["hash"]);
+    assert_eq!(verified["backup"], latest["backup"]);
 
-    // Every node reports it, for both kinds.
+    // Every node reports it.
     for port in old.port..old.port + 3 {
         eventually("the metric", || {
             let metrics = get(port, "/metrics").body;
-            let names = ["full", "incremental"].map(|kind| {
-                format!("annals_backup_last_success_timestamp_seconds{{kind=\"{kind}\"}} ")
-            });
-            let is_set = |name: &String| {
-                metrics
-                    .lines()
-                    .any(|line| line.strip_prefix(name).is_some_and(|at| at != "0"))
-            };
-            names.iter().all(is_set).then_some(())
+            let name = "annals_backup_last_position";
+            metrics
+                .contains(&format!("\n{name} {position}\n"))
+                .then_some(())
         });
     }
     let before = run(&["cluster", "show", "-o", "json", "--server", &server])
@@ -139,7 +134,7 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
     let restored = restore(&place, &data, port, &[]).exits(0).json();
     assert_eq!(
         (&restored["position"], &restored["hash"]),
-        (&incremental["through"], &incremental["hash"])
+        (&latest["through"], &latest["hash"])
     );
     assert_ne!(restored["cluster"], before["cluster"]);
     let checked = run(&["node", "verify", "--data", text(&data), "-o", "json"])
@@ -158,7 +153,7 @@ fn a_cluster_comes_back_from_a_full_and_an_incremental_backup_under_a_new_identi
         .start();
     assert_eq!(
         hash(&url(port), position),
-        incremental["hash"].as_str().expect("a hash")
+        latest["hash"].as_str().expect("a hash")
     );
     // The category has a link for each event, and one for the deletion.
     for (stream, events) in [("order-1", 300), ("order-3", 50), ("$ce-order", 651)] {
@@ -207,7 +202,7 @@ fn events_up_to_a_position_or_a_time_come_back_and_no_more() {
     append(&server, "a", 14);
     let first = create(&server, &place, &[]);
     append(&server, "b", 20);
-    let second = create(&server, &place, &["--incremental"]);
+    let second = create(&server, &place, &[]);
     let read = old.run(&["log", "read", "-o", "json"]).exits(0).lines();
     let events: Vec<(u64, String)> = read
         .iter()
@@ -283,8 +278,6 @@ fn what_was_damaged_is_found_and_nothing_is_made_of_it() {
     let node = Running::dev(1, &[]);
     append(&node.url(), "a", 100);
     let full = create(&node.url(), &place, &[]);
-    append(&node.url(), "a", 100);
-    create(&node.url(), &place, &["--incremental"]);
     let folder = place.join(full["backup"].as_str().expect("an id"));
     let file = std::fs::read_dir(&folder)
         .expect("readable")
@@ -335,7 +328,7 @@ fn what_was_damaged_is_found_and_nothing_is_made_of_it() {
     std::fs::write(&file, &whole).expect("written");
     run(&["backup", "verify", "--from", text(&place)]).exits(0);
     restore(&place, &data, free_ports(1), &[]).exits(0);
-    // Without the full backup the ones that continue it are useless.
+    // Without its manifest, a folder is not a backup.
     std::fs::remove_file(folder.join("manifest.json")).expect("removed");
     run(&["backup", "verify", "--from", text(&place)]).exits(3);
 }
@@ -387,16 +380,6 @@ fn an_interrupted_backup_is_resumed_and_is_none_before_that() {
         .lines();
     assert_eq!(listed[0]["state"], "incomplete");
     run(&["backup", "verify", "--from", text(&place)]).exits(3);
-    run(&[
-        "backup",
-        "create",
-        "--to",
-        text(&place),
-        "--incremental",
-        "--server",
-        &server,
-    ])
-    .exits(3);
 
     let resumed = create(&server, &place, &["--resume"]);
     assert_eq!(
@@ -412,20 +395,9 @@ fn an_interrupted_backup_is_resumed_and_is_none_before_that() {
 }
 
 #[test]
-fn a_backup_of_another_log_is_not_gone_on_from() {
+fn a_backup_needs_a_node() {
     let directory = tempfile::tempdir().expect("a directory");
     let place = directory.path().join("backups");
-    let first = Running::dev(1, &[]);
-    append(&first.url(), "a", 10);
-    create(&first.url(), &place, &[]);
-    let second = Running::dev(1, &[]);
-    append(&second.url(), "a", 30);
-    let rejected = second.run(&["backup", "create", "--to", text(&place), "--incremental"]);
-    assert!(
-        rejected.code == 3 && rejected.err.contains("take a full backup first"),
-        "{rejected:?}"
-    );
-    first.terminate();
     let nobody = run(&[
         "backup",
         "create",
@@ -472,12 +444,12 @@ fn a_backup_is_made_while_events_are_written_and_reclaimed() {
     let full = create(&server, &place, &[]);
     writer.join().expect("it writes");
     node.run(&["log", "scavenge", "show", "--wait"]).exits(0);
-    let incremental = create(&server, &place, &["--incremental"]);
+    let latest = create(&server, &place, &[]);
     assert!(
-        incremental["reclaimed"]["events"].as_u64() >= Some(2_000),
-        "{incremental}"
+        latest["reclaimed"]["events"].as_u64() >= Some(2_000),
+        "{latest}"
     );
-    for backup in [&full, &incremental] {
+    for backup in [&full, &latest] {
         let position = backup["through"].as_u64().expect("a position");
         assert_eq!(backup["hash"], hash(&server, position));
     }
@@ -486,7 +458,7 @@ fn a_backup_is_made_while_events_are_written_and_reclaimed() {
     restore(&place, &data, port, &[]).exits(0);
     let served = node_on(&data, port).start();
     served.run(&["stream", "read", "drop-1"]).exits(3);
-    // A scavenge removes again what the backup still contained.
+    // The progress of the old cluster's scavenge is not restored.
     served.run(&["log", "scavenge", "show"]).exits(3);
     let scavenged = served
         .run(&["log", "scavenge", "start", "--wait", "-o", "json"])

@@ -178,14 +178,14 @@ fn a_bucket_is_a_place_like_any_other() {
         ];
         run(port, &[&arguments[..], more].concat()).exits(0).json()
     };
-    let full = create(&[]);
+    let first = create(&[]);
     run_with_input(
         &["stream", "append", "b", "--server", &node.url()],
         &line.repeat(10),
     )
     .exits(0);
-    let incremental = create(&["--incremental", "--resume"]);
-    assert_eq!(incremental["parent"], full["backup"]);
+    let latest = create(&["--resume"]);
+    assert_ne!(latest["backup"], first["backup"]);
     {
         let objects = objects.lock().expect("nobody panics");
         let names: Vec<&str> = objects
@@ -205,7 +205,7 @@ fn a_bucket_is_a_place_like_any_other() {
     let verified = run(port, &["backup", "verify", "--from", place, "-o", "json"])
         .exits(0)
         .json();
-    assert_eq!(verified["hash"], incremental["hash"]);
+    assert_eq!(verified["hash"], latest["hash"]);
     let data = directory.path().join("data");
     let data = data.to_str().expect("UTF-8");
     let restored = run(
@@ -216,7 +216,7 @@ fn a_bucket_is_a_place_like_any_other() {
     )
     .exits(0)
     .json();
-    assert_eq!(restored["hash"], incremental["hash"]);
+    assert_eq!(restored["hash"], latest["hash"]);
 
     for (key, bytes) in objects.lock().expect("nobody panics").iter_mut() {
         if key.ends_with(".zst") {

@@ -325,7 +325,7 @@ fn a_restore_from_before_a_redaction_never_has_the_marker() {
 }
 
 #[test]
-fn a_chain_of_backups_applies_its_own_erasures_at_every_position() {
+fn a_backup_applies_its_own_erasures_at_every_position() {
     let site = Site::with_copies();
     let (_, before) = site.back_up(&[]);
     let id = site.erase(&["erasure", "create", "user-1", "--emitted"]);
@@ -334,14 +334,14 @@ fn a_chain_of_backups_applies_its_own_erasures_at_every_position() {
         .expect("its progress");
     let finished = finished["position"].to_string();
     site.append("other", "Noted", &json!({}));
-    site.back_up(&["--incremental"]);
+    site.back_up(&[]);
 
     let end = site.restore("end", &[]);
     assert_eq!(end.report()["applied"]["erasures"], json!([]));
     assert_eq!(end.report()["recomputed"], json!([]));
     assert!(!serves_marker(&end.start_without_marker()));
 
-    // The job has finished at this position, but the only states before it are those of the full backup.
+    // The job has finished at this position, but the only states before it are those of the earlier backup.
     let after_job = site.restore("after-job", &["--to-position", &finished]);
     assert!(!serves_marker(&after_job.start_without_marker()));
 
@@ -410,7 +410,7 @@ fn an_unfinished_job_in_the_newer_backup_is_rejected_if_copies_may_remain() {
     let site = Site::with_copies();
     let (old, _) = site.back_up(&[]);
     let id = site.erase(&["erasure", "create", "user-1", "--emitted"]);
-    site.back_up(&["--incremental"]);
+    site.back_up(&[]);
 
     // A restore to the request, which the link in `$erasures` ends, has the job at its start.
     let request = &read(&site.node, &format!("$erasure-{id}"))[0];
@@ -438,27 +438,24 @@ fn an_unfinished_job_in_the_newer_backup_is_rejected_if_copies_may_remain() {
     rejected.assert_rejected(4, "had not finished");
 }
 
-/// Writes a full backup without states that has the records of the latest backup up to a position.
+/// Writes a backup without states that has the records of the latest backup up to a position.
 #[tokio::main(flavor = "current_thread")]
 async fn truncate_backup(from: &str, to: &str, through: u64) {
     use annals_backup::segment::{self, Builder, Reached};
 
     let source = annals_backup::Place::open(from).expect("a location");
-    let lineage = source.lineage(None).await.expect("a backup");
+    let manifest = source.backup(None).await.expect("a backup");
     let mut builder = Builder::new(Reached::START).expect("zstd");
     let mut reached = Reached::START;
-    for manifest in &lineage {
-        for file in &manifest.segments {
-            let bytes =
-                fs::read(Path::new(from).join(&manifest.id).join(&file.file)).expect("a file");
-            let copy = |record: annals_backup::segment::Record, _| {
-                if record.position().get() > through {
-                    return Ok(());
-                }
-                builder.add(record.encoded().clone())
-            };
-            reached = segment::read(file, &bytes, reached, copy).expect("intact");
-        }
+    for file in &manifest.segments {
+        let bytes = fs::read(Path::new(from).join(&manifest.id).join(&file.file)).expect("a file");
+        let copy = |record: annals_backup::segment::Record, _| {
+            if record.position().get() > through {
+                return Ok(());
+            }
+            builder.add(record.encoded().clone())
+        };
+        reached = segment::read(file, &bytes, reached, copy).expect("intact");
     }
 
     let (file, bytes) = builder.finish().expect("zstd").expect("records");
@@ -467,7 +464,7 @@ async fn truncate_backup(from: &str, to: &str, through: u64) {
         through_hash: file.hash.clone(),
         segments: vec![file.clone()],
         states: Vec::new(),
-        ..lineage[0].clone()
+        ..manifest
     };
     let folder = Path::new(to).join(&manifest.id);
     fs::create_dir_all(&folder).expect("a folder");
@@ -496,7 +493,7 @@ fn a_hold_that_was_lifted_later_does_not_prevent_the_erasure() {
         .exits(0);
     site.erase(&["erasure", "create", "user-1", "--tombstone"]);
     hold("later", "user-2");
-    site.back_up(&["--incremental"]);
+    site.back_up(&[]);
 
     let restore = site.restore(
         "data",
@@ -521,7 +518,7 @@ fn erasures_of_another_log_or_of_an_older_backup_are_rejected() {
     site.register("user-2", "another@example.com");
     let (first, _) = site.back_up(&[]);
     site.register("user-1", MARKER);
-    site.back_up(&["--incremental"]);
+    site.back_up(&[]);
     site.restore("older", &["--erasures-from", &first])
         .assert_rejected(4, "is not newer");
     site.restore("missing", &["--erasures-from", "none"])
@@ -583,7 +580,7 @@ fn a_backup_that_runs_during_an_erasure_is_listed_and_can_be_restored() {
         .to_owned();
 
     assert_eq!(listed_backups(&report), [during]);
-    site.back_up(&["--incremental"]);
+    site.back_up(&[]);
     site.restore("data", &[]).start_without_marker();
 }
 

@@ -646,11 +646,6 @@ fn moved(commands: &mut Commands, server: &str, directory: &Path) {
     let lines = directory.join("events");
     let state = directory.join("state");
     commands.at(server, "backup create", &["--to", text(&place)]);
-    commands.at(
-        server,
-        "backup create",
-        &["--to", text(&place), "--incremental"],
-    );
     fs::create_dir(place.join("20260101T000000Z-full-000000")).expect("made");
     fs::write(
         place.join("20260101T000000Z-full-000000/manifest.json"),

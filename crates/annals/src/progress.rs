@@ -11,7 +11,7 @@ pub(crate) struct Progress {
     interval: Duration,
     reported_at: Instant,
     started_at: Instant,
-    /// The work that was done when it was first reported, such as the base of an incremental backup.
+    /// The work that was done when it was first reported, such as the completed part of a resumed backup.
     first: Option<u64>,
 }
 

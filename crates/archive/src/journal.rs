@@ -261,7 +261,6 @@ fn report_of(log: &Log, status: &Status) -> Completed {
         backup: status.folder(),
         through: store.tail().get(),
         ended: store.now().ticks(),
-        after: Some(0),
         location: Some(status.location.clone()),
         started_at: Some(started_at),
         inherited,

@@ -1,9 +1,8 @@
 //! Backups of a cluster: how they are made, verified and restored.
 //!
-//! A backup is a range of the log's stored records, in immutable files ([`segment`]) that a
-//! [`manifest`] lists. The manifest is written last, so a backup without one is incomplete. A
-//! *full* backup starts at the start of the log, and an *incremental* one starts where its parent
-//! ends. A [`place`] is a directory or bucket that holds backups. Each backup also has the states
+//! A backup is the log's stored records up to some position, in immutable files ([`segment`]) that a
+//! [`manifest`] lists. The manifest is written last, so a backup without one is incomplete.
+//! A [`place`] is a directory or bucket that holds backups. Each backup also has the states
 //! of all projections as of its last event (`states`).
 //!
 //! The folders `backups` and `imports` build on [`annals_segments`].

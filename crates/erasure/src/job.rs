@@ -371,7 +371,6 @@ impl Job<'_> {
             lists_only_kept: self.findings.lists_only_kept(),
             clean_after,
             scrub: Some(scrub.get()),
-            last_erased: self.findings.last_position(),
             ..self.recorded.progress.clone()
         };
         self.write(progress).await

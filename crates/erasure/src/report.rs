@@ -384,9 +384,8 @@ fn report_of(
         && !copies.iter().any(reaches_later_backups)
     {
         // A person has dealt with the content that the job left, so later backups must not open the report
-        // again. The positions of that content are unknown.
+        // again.
         progress.clean_after = Some(confirmed_at.max(last_redaction).get());
-        progress.last_erased = Some(u64::MAX);
     }
 
     // Add the copies outside the log.
@@ -595,12 +594,7 @@ fn may_have_content(report: &Completed, first_erased: u64, progress: &Progress) 
         return true;
     };
     let started_at = report.started_at.unwrap_or(report.through);
-    if started_at >= clean_after {
-        return false;
-    }
-    let has_only_later_events =
-        has_own_positions && report.after.is_some() && report.after >= progress.last_erased;
-    !has_only_later_events || report.has_states != Some(false)
+    started_at < clean_after
 }
 
 /// True for a backup that the cluster from which this one was restored took after it had finished the erasure.

@@ -25,36 +25,31 @@ pub const PROGRESS: &str = "progress.json";
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
-    /// From the start of the log.
+    /// The log up to one position. It never changes.
     Full,
-    /// From the end of another backup.
-    Incremental,
     /// The archive of a cluster ([`crate::archive`]).
     Archive,
 }
 
 impl Kind {
-    /// `full`, `incremental` or `archive`.
+    /// `full` or `archive`.
     pub fn as_str(self) -> &'static str {
         match self {
-            Kind::Full => "full",
-            Kind::Incremental => "incremental",
+            Kind::Full => annals_core::backup::FULL,
             Kind::Archive => annals_core::archive::KIND,
         }
     }
 }
 
-/// The description of a backup: its range of the log, its files and their checksums.
+/// The description of a backup: its end, its files and their checksums.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// [`FORMAT`].
     pub format: u32,
     /// Identifies the backup within its location.
     pub id: String,
-    /// Full or incremental.
+    /// A backup or an archive.
     pub kind: Kind,
-    /// The backup that it continues.
-    pub parent: Option<String>,
     /// The cluster that it was taken from.
     pub cluster: String,
     /// RFC 3339.
@@ -64,15 +59,11 @@ pub struct Manifest {
     /// The end of its declared retention, in RFC 3339. `None` if it has none, or is not complete.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<String>,
-    /// It holds the events after this position ...
-    pub after: u64,
-    /// ... where the chain hash is this one ...
-    pub after_hash: String,
-    /// ... up to this position ...
+    /// It holds the events from the start of the log up to this position.
     pub through: u64,
-    /// ... where it is this one.
+    /// The chain hash at that position.
     pub through_hash: String,
-    /// The creation time of its last event, in ticks; that of its parent if it has no events.
+    /// The creation time of its last event, in ticks; 0 if it has no events.
     pub through_created: u64,
     /// Events.
     pub events: u64,
@@ -80,8 +71,7 @@ pub struct Manifest {
     pub record_bytes: u64,
     /// Bytes of the files.
     pub file_bytes: u64,
-    /// The reclaimed part of the log when the backup began. Events before `after` that were
-    /// reclaimed since are still whole in the backups before this one.
+    /// The reclaimed part of the log when the backup began.
     pub reclaimed: Option<Reclaimed>,
     /// The end of the log when the backup first read from it. That is before `through` if it was
     /// resumed. An event that was redacted later may be whole in it. `None` until that read.
@@ -170,13 +160,10 @@ impl Manifest {
             format: FORMAT,
             id,
             kind,
-            parent: None,
             cluster,
             began: epoch.clone(),
             ended: epoch,
             expires: None,
-            after: 0,
-            after_hash: ChainHash::START.to_string(),
             through: 0,
             through_hash: ChainHash::START.to_string(),
             through_created: 0,
@@ -235,7 +222,7 @@ impl Manifest {
 
     /// Checks that its parts fit each other.
     fn check(&self) -> Result<(), String> {
-        let mut at = self.after;
+        let mut at = 0;
         for segment in &self.segments {
             if segment.first != at + 1 || segment.last < segment.first {
                 return Err(format!(
@@ -258,36 +245,22 @@ impl Manifest {
                 self.through
             ));
         }
-        if self.kind == Kind::Archive
-            || (self.kind == Kind::Full) != (self.after == 0)
-            || (self.kind == Kind::Full) != self.parent.is_none()
-        {
-            return Err("it is neither full nor incremental".into());
+        if self.kind == Kind::Archive {
+            return Err("an archive has no manifest".into());
         }
         Ok(())
     }
 
-    /// The position that it starts after, with the chain hash there.
-    ///
-    /// # Errors
-    /// [`Error::Damaged`].
-    pub fn begins(&self) -> Result<(Position, ChainHash), Error> {
-        Ok((Position::new(self.after), parse_hash(&self.after_hash)?))
-    }
-
     /// Returns the end of the records before the file with this index.
     pub(crate) fn start_of(&self, index: usize) -> Result<Reached, Error> {
-        let (position, hash) = match index.checked_sub(1) {
-            Some(previous) => {
-                let previous = &self.segments[previous];
-                (Position::new(previous.last), parse_hash(&previous.hash)?)
-            }
-            None => self.begins()?,
+        let Some(previous) = index.checked_sub(1) else {
+            return Ok(Reached::START);
         };
+        let previous = &self.segments[previous];
         // The time of the record before takes no part in the verification.
         Ok(Reached {
-            position,
-            hash,
+            position: Position::new(previous.last),
+            hash: parse_hash(&previous.hash)?,
             created: Timestamp::default(),
         })
     }
@@ -302,14 +275,9 @@ impl Manifest {
         last
     }
 
-    /// True if it records an erasure that it, or a backup that it continues, may be older than. The
-    /// files can then have the erased content.
+    /// True if it records an erasure that came after its first read. The files can then have the erased content.
     pub fn may_precede_own_erasure(&self) -> bool {
-        let oldest_read = match self.kind {
-            Kind::Full | Kind::Archive => self.started_at.unwrap_or(0),
-            Kind::Incremental => self.after,
-        };
-        self.last_of().erasure > oldest_read
+        self.last_of().erasure > self.started_at.unwrap_or(0)
     }
 
     /// Returns its report for `$backups`. `place` is its location.
@@ -322,10 +290,8 @@ impl Manifest {
             bytes: self.file_bytes,
             began: self.began_ticks(),
             ended: self.ended_ticks(),
-            after: Some(self.after),
             location: Some(place.location()),
             started_at: self.started_at,
-            has_states: Some(!self.states.is_empty() || self.archive.is_some()),
             expires: expires.map(Timestamp::ticks),
             inherited: None,
         }
@@ -363,13 +329,10 @@ pub(crate) mod tests {
             format: FORMAT,
             id: "b".into(),
             kind: Kind::Full,
-            parent: None,
             cluster: "c".into(),
             began: "2024-02-29T12:34:56.0000000Z".into(),
             ended: "2024-02-29T12:34:57.0000000Z".into(),
             expires: None,
-            after: 0,
-            after_hash: ChainHash::START.to_string(),
             through: 3,
             through_hash: ChainHash::START.to_string(),
             through_created: 9,
@@ -412,12 +375,11 @@ pub(crate) mod tests {
 
     #[test]
     fn parts_that_do_not_fit_are_rejected() {
-        let wrong: [fn(&mut Manifest); 6] = [
+        let wrong: [fn(&mut Manifest); 5] = [
             |manifest| manifest.segments[0].first = 2,
             |manifest| manifest.through = 4,
             |manifest| manifest.segments[0].file = "../f".into(),
-            |manifest| manifest.kind = Kind::Incremental,
-            |manifest| manifest.parent = Some("p".into()),
+            |manifest| manifest.kind = Kind::Archive,
             |manifest| manifest.format = FORMAT + 1,
         ];
         for change in wrong {

@@ -260,20 +260,17 @@ impl Place {
         Ok(listing)
     }
 
-    /// Returns a backup and its ancestors, starting with the full backup. Without an id, uses the
-    /// latest backup, and never an earlier one in its place.
+    /// Returns the backup with an id. Without one, returns the latest backup, and never an earlier one in its place.
     ///
     /// # Errors
-    /// [`Error::NotFound`] if one of them is missing; [`Error::Damaged`] if they are not
-    /// contiguous. [`Error::Damaged`] or [`Error::Format`] if the manifest of the backup cannot be
+    /// [`Error::NotFound`] if it is missing. [`Error::Damaged`] or [`Error::Format`] if its manifest cannot be
     /// read, or without an id, that of a backup that may be the latest.
-    pub async fn lineage(&self, id: Option<&str>) -> Result<Vec<Manifest>, Error> {
+    pub async fn backup(&self, id: Option<&str>) -> Result<Manifest, Error> {
         let mut listing = self.listing().await?;
-        let newest = match id {
-            Some(id) => self.named(&mut listing, id)?,
-            None => self.latest(&mut listing)?,
-        };
-        lineage(&listing.complete, &newest)
+        match id {
+            Some(id) => self.named(&mut listing, id),
+            None => self.latest(&mut listing),
+        }
     }
 
     fn named(&self, listing: &mut Listing, id: &str) -> Result<Manifest, Error> {
@@ -468,40 +465,6 @@ pub fn check_local(path: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns a backup and its ancestors, starting with the full backup.
-///
-/// # Errors
-/// One of them is missing, or they are not contiguous.
-pub fn lineage(complete: &[Manifest], newest: &Manifest) -> Result<Vec<Manifest>, Error> {
-    let mut line = vec![newest.clone()];
-    while let Some(parent) = line.last().and_then(|last| last.parent.clone()) {
-        let found = complete.iter().find(|manifest| manifest.id == parent);
-        let found = found.ok_or_else(|| {
-            Error::NotFound(format!(
-                "backup {parent}, which {} depends on, is missing, incomplete or unreadable",
-                newest.id
-            ))
-        })?;
-        let child = line.last().ok_or(Error::Cancelled)?;
-        let follows = found.cluster == child.cluster
-            && found.through == child.after
-            && found.through_hash == child.after_hash;
-        if !follows || line.len() > complete.len() {
-            return Err(Error::damaged(
-                &child.id,
-                format!("it does not start where {parent} ends"),
-            ));
-        }
-        line.push(found.clone());
-    }
-    debug_assert!(
-        line.last()
-            .is_some_and(|first| first.kind != Kind::Incremental)
-    );
-    line.reverse();
-    Ok(line)
-}
-
 fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Ok(value) => Ok(Some(value)),
@@ -633,57 +596,6 @@ mod tests {
     use super::*;
     use crate::manifest::tests::manifest;
 
-    fn chain() -> Vec<Manifest> {
-        let full = manifest();
-        let next = |id: &str, parent: &Manifest| {
-            let mut next = Manifest {
-                id: id.into(),
-                kind: Kind::Incremental,
-                parent: Some(parent.id.clone()),
-                ..parent.clone()
-            };
-            next.after = parent.through;
-            next.through = parent.through + 3;
-            next.segments[0].first = next.after + 1;
-            next.segments[0].last = next.through;
-            next
-        };
-        let second = next("c", &full);
-        let third = next("d", &second);
-        vec![full, second, third]
-    }
-
-    #[test]
-    fn a_backup_is_found_with_its_ancestors() {
-        let all = chain();
-        let ids = |line: Vec<Manifest>| {
-            line.into_iter()
-                .map(|manifest| manifest.id)
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(ids(lineage(&all, &all[2]).expect("whole")), ["b", "c", "d"]);
-        assert_eq!(ids(lineage(&all, &all[0]).expect("whole")), ["b"]);
-        assert!(matches!(
-            lineage(&all[1..], &all[2]),
-            Err(Error::NotFound(_))
-        ));
-        for change in [
-            (|manifest| manifest.through_hash = "0".repeat(31) + "1") as fn(&mut Manifest),
-            |manifest| manifest.cluster = "another".into(),
-            |manifest| manifest.through += 1,
-        ] {
-            let mut changed = chain();
-            change(&mut changed[0]);
-            assert!(matches!(
-                lineage(&changed, &changed[2]),
-                Err(Error::Damaged { .. })
-            ));
-        }
-        let mut circle = chain();
-        circle[0].parent = Some("d".into());
-        assert!(lineage(&circle, &circle[2]).is_err(), "a circle ends");
-    }
-
     #[tokio::test]
     async fn a_backup_of_another_format_is_rejected_and_not_passed_over() {
         let directory = tempfile::tempdir().expect("a directory");
@@ -699,7 +611,7 @@ mod tests {
             place.put(&name, bytes.into()).await.expect("written");
         };
         let is_rejected = async |id: Option<&str>| {
-            let found = place.lineage(id).await;
+            let found = place.backup(id).await;
             matches!(found, Err(Error::Format { .. }))
         };
 
@@ -708,11 +620,11 @@ mod tests {
 
         put("b", crate::manifest::FORMAT).await;
         assert!(is_rejected(Some("a")).await);
-        assert_eq!(place.lineage(None).await.expect("readable")[0].id, "b");
+        assert_eq!(place.backup(None).await.expect("readable").id, "b");
 
         put("c", crate::manifest::FORMAT + 1).await;
         assert!(is_rejected(None).await);
-        assert!(place.lineage(Some("b")).await.is_ok());
+        assert!(place.backup(Some("b")).await.is_ok());
     }
 
     #[tokio::test]
@@ -733,23 +645,23 @@ mod tests {
         };
 
         put(OLDER, b"{".to_vec()).await;
-        let only = place.lineage(None).await;
+        let only = place.backup(None).await;
         assert!(matches!(only, Err(Error::Damaged { .. })), "{only:?}");
 
         put(READABLE, readable.encode().expect("it can be written")).await;
-        assert_eq!(place.lineage(None).await.expect("readable")[0].id, READABLE);
-        let named = place.lineage(Some(OLDER)).await;
+        assert_eq!(place.backup(None).await.expect("readable").id, READABLE);
+        let named = place.backup(Some(OLDER)).await;
         assert!(matches!(named, Err(Error::Damaged { .. })), "{named:?}");
         let mut listing = place.listing().await.expect("listed");
         assert!(listing.take_unreadable_since(READABLE).is_none());
 
         for damaged in [SAME_SECOND, NEWER] {
             put(damaged, b"{".to_vec()).await;
-            let error = place.lineage(None).await.expect_err("it may be the latest");
+            let error = place.backup(None).await.expect_err("it may be the latest");
             let message = error.to_string();
             assert!(message.starts_with(damaged), "{message}");
             assert!(message.ends_with(READABLE), "{message}");
-            assert!(place.lineage(Some(READABLE)).await.is_ok());
+            assert!(place.backup(Some(READABLE)).await.is_ok());
 
             let mut listing = place.listing().await.expect("listed");
             let problem = listing.take_unreadable_since(READABLE);

@@ -1,7 +1,7 @@
 //! The states of projections in a backup.
 //!
 //! States cannot be recomputed from events that were deleted, truncated or expired. So every
-//! backup, also an incremental one, has the registry and all views as of its last event.
+//! backup has the registry and all views as of its last event.
 //!
 //! A file is a zstd stream of `ANNSTA` 0 1, then pairs of a key and a value, each after its length
 //! (u32, little-endian). The first pair of the first file is the encoded registry, with an empty

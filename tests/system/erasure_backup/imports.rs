@@ -115,7 +115,7 @@ fn an_erased_event_that_is_newer_than_the_restored_backup_is_not_imported() {
         .run(&["log", "export", "--after-position", &after, "--to", &source])
         .exits(0);
     site.erase(&["erasure", "create", "user-1"]);
-    let (newer, _) = site.back_up(&["--incremental"]);
+    let (newer, _) = site.back_up(&[]);
 
     // The second restore learns of the erasure only from a backup of the first.
     let of_first = site.path("backups-of-first");

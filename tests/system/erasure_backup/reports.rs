@@ -200,9 +200,9 @@ fn a_backup_after_the_confirmation_of_a_projection_does_not_open_the_report() {
 fn a_restored_cluster_lists_the_backups_of_the_old_one() {
     let site = Site::new();
     site.register("user-1", MARKER);
-    let (full, end) = site.back_up(&[]);
+    let (first, end) = site.back_up(&[]);
     site.register("user-2", "bob@example.com");
-    let (incremental, _) = site.back_up(&["--incremental"]);
+    let (later, _) = site.back_up(&[]);
 
     let backups_with = |node: &Running, stream: &str| {
         let erase = [
@@ -218,8 +218,8 @@ fn a_restored_cluster_lists_the_backups_of_the_old_one() {
     // Each backup is listed for its own events, and neither for a new one.
     let node = site.restore("latest", &[]).start();
     register(&node, "user-3");
-    assert_eq!(backups_with(&node, "user-1"), [full].into());
-    assert_eq!(backups_with(&node, "user-2"), [incremental.clone()].into());
+    assert_eq!(backups_with(&node, "user-1"), [first, later.clone()].into());
+    assert_eq!(backups_with(&node, "user-2"), [later.clone()].into());
     assert_eq!(backups_with(&node, "user-3"), [].into());
 
     // If a part of the old log was not restored, a new event may have been imported from there.
@@ -227,7 +227,7 @@ fn a_restored_cluster_lists_the_backups_of_the_old_one() {
         .restore("position", &["--to-position", &end.to_string()])
         .start();
     register(&node, "user-2");
-    assert_eq!(backups_with(&node, "user-2"), [incremental].into());
+    assert_eq!(backups_with(&node, "user-2"), [later].into());
 }
 
 #[test]
@@ -260,19 +260,18 @@ fn a_restored_cluster_lists_the_nodes_of_the_old_one_until_they_are_confirmed() 
 }
 
 #[test]
-fn a_restored_cluster_lists_a_later_incremental_backup_that_has_only_unrestored_events_of_the_erasure()
- {
+fn a_restored_cluster_lists_a_later_backup_from_before_the_erasure_but_none_from_after_it() {
     let site = Site::new();
     site.register("user-1", "first@example.com");
-    let (full, _) = site.back_up(&[]);
+    let (first, _) = site.back_up(&[]);
     site.register("user-1", MARKER);
-    let (incremental, _) = site.back_up(&["--incremental"]);
+    let (later, _) = site.back_up(&[]);
     let id = site.erase(&["erasure", "create", "user-1"]);
     let (clean, _) = site.back_up(&[]);
 
-    let restore = site.restore("node", &["--backup", &full, "--erasures-from", &clean]);
+    let restore = site.restore("node", &["--backup", &first, "--erasures-from", &clean]);
     let listed = listed_backups(&wait_for_erasure(&restore.start(), &id));
-    assert_eq!(BTreeSet::from_iter(listed), [full, incremental].into());
+    assert_eq!(BTreeSet::from_iter(listed), [first, later].into());
 }
 
 #[test]
@@ -327,7 +326,7 @@ fn a_restore_names_the_accounts_whose_later_changes_it_undoes() {
         .run(&["user", "delete", "deleted", "--yes"])
         .exits(0);
     create("new");
-    let (newer, _) = site.back_up(&["--incremental"]);
+    let (newer, _) = site.back_up(&[]);
 
     let named = "accounts or their API keys: \"deleted\", \"disabled\"\n";
     let end = end.to_string();

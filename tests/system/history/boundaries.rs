@@ -93,7 +93,7 @@ async fn a_position_inside_an_append_or_a_step_is_rejected_with_the_nearest_vali
     let cause = node.append("in", &[1]).await;
     node.state("p", cause);
     let step = node.read("y")[0]["position"].as_u64().expect("a position");
-    node.back_up(&["--incremental"]);
+    node.back_up(&[]);
 
     assert_cannot_be_cut(&node, append - 4, append);
     assert_cannot_be_cut(&node, transfer - 2, transfer);

@@ -82,7 +82,7 @@ async fn states_over_deleted_streams_come_back_from_a_backup() {
     eventually("the cart is folded", || {
         (partitions(&old, "picky").len() == 5).then_some(())
     });
-    old.back_up(&["--incremental"]);
+    old.back_up(&[]);
 
     let restore = old.restore(&[]);
     assert!(!restore.ran.err.contains("warning"), "{:#?}", restore.ran);
@@ -119,7 +119,7 @@ async fn a_restore_between_backups_continues_from_saved_states_and_says_so() {
     check_out(&old, 6).await;
     let between = old.append("other", &[1]).await;
     check_out(&old, 7).await;
-    old.back_up(&["--incremental"]);
+    old.back_up(&[]);
 
     let exact = old
         .restore(&["--to-position", &full.to_string()])

@@ -354,19 +354,9 @@ fn backups(victim: &Victim) {
         }
     }
     let long = "x".repeat(1 << 20);
-    for (kind, backup) in [
-        ("", "a"),
-        ("both", "a"),
-        ("full", ""),
-        ("full", "\0"),
-        ("full", &long),
-        (&long, "a"),
-    ] {
-        let kind = kind.to_owned();
-        let backup = backup.to_owned();
+    for backup in ["", "\0", &long] {
         let report = ReportRequest {
-            kind,
-            backup,
+            backup: backup.to_owned(),
             through: u64::MAX,
             bytes: u64::MAX,
             began: u64::MAX,

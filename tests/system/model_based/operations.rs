@@ -136,7 +136,7 @@ pub(crate) enum Operation {
         back: usize,
     },
     Scavenge,
-    /// Takes a backup, so that the next one is incremental.
+    /// Takes a backup, which the reports of later erasures must list.
     Backup,
     /// Takes a backup, restores all of it, and continues with the restored node.
     Restore,

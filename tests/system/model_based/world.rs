@@ -61,8 +61,6 @@ pub(crate) struct World {
     inside_appends: Vec<u64>,
     /// Accepted appends to one stream.
     sent: Vec<Part>,
-    /// The storage with the backups of this cluster since its last scavenge.
-    backups: Option<PathBuf>,
     /// What the reports of erasures must list outside this cluster.
     outside: Outside,
     /// The source of ids, amounts and names.
@@ -103,7 +101,6 @@ impl World {
             steps: Vec::new(),
             inside_appends: Vec::new(),
             sent: Vec::new(),
-            backups: None,
             outside: Outside::default(),
             counter: 0,
             directory,
@@ -586,9 +583,6 @@ impl World {
         })
         .await?;
         self.model.scavenge();
-
-        // Earlier backups still have the reclaimed events, so the next one is a full backup.
-        self.backups = None;
         Ok(())
     }
 
@@ -602,25 +596,17 @@ impl World {
     /// Continues with another cluster, whose data is in this directory or which is new.
     async fn move_to(&mut self, data: &Path, port: u16) -> Result<()> {
         self.follower = None;
-        self.backups = None;
         self.outside = Outside::default();
         self.node = Node::start(data, port, self.node.caller).await?;
         Ok(())
     }
 
-    /// Takes a backup, incremental if possible. Returns its storage.
+    /// Takes a backup in a new location, and returns that.
     fn backup(&mut self) -> Result<PathBuf> {
-        self.outside
-            .add_backup(self.model.log.len(), self.backups.is_some());
-        if let Some(storage) = &self.backups {
-            self.node
-                .command(&["backup", "create", "--to", text(storage), "--incremental"])?;
-            return Ok(storage.clone());
-        }
+        self.outside.backups.push(self.model.log.len());
         let storage = self.new_path("backups");
         self.node
             .command(&["backup", "create", "--to", text(&storage)])?;
-        self.backups = Some(storage.clone());
         Ok(storage)
     }
 
@@ -668,8 +654,7 @@ impl World {
         self.model = self.model.restored_to(&step.model);
         self.inside_appends.retain(|position| *position < tail);
 
-        // With a single full backup there are no earlier states, so a recomputation begins with the first event.
-        self.backups = None;
+        // With a single backup there are no earlier states, so a recomputation begins with the first event.
         let (ran, data, port) = self.run_restore(Some(tail))?;
         ensure!(
             ran.code == 0,

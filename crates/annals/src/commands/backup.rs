@@ -12,7 +12,7 @@ use annals_backup::create::{self, BackupOptions};
 use annals_backup::erasures::LaterErasures;
 use annals_backup::place::{BackupState, check_local};
 use annals_backup::restore::{self, Recomputed, RestoreReport, Until};
-use annals_backup::{Error, FileError, Kind, Manifest, Place, Position, rfc3339, verify};
+use annals_backup::{Error, FileError, Manifest, Place, Position, rfc3339, verify};
 use annals_client::when;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -33,19 +33,18 @@ pub(crate) enum Command {
 A backup contains every event that was acknowledged before it started, and the states of all
 projections. It is complete once its manifest has been written.
 
-The destination is a directory or s3://BUCKET/PREFIX. For S3, set AWS_ACCESS_KEY_ID,
-AWS_SECRET_ACCESS_KEY and AWS_REGION. For other S3-compatible stores, also set AWS_ENDPOINT.
+The destination is a directory, s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX.
+For S3, set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION. For other S3-compatible
+stores, also set AWS_ENDPOINT. To lose only seconds with the cluster, also set the node option
+`archive`.
 
 Examples:
   annals backup create --to /var/backups/annals --retention 30d
-  annals backup create --to s3://backups/annals --incremental --resume")]
+  annals backup create --to s3://backups/annals --resume")]
     Create {
-        /// Destination: a directory or s3://BUCKET/PREFIX.
+        /// Destination: a directory, or the URL of a bucket.
         #[arg(long, value_name = "LOCATION")]
         to: String,
-        /// Back up only the events after this cluster's latest complete backup at the destination.
-        #[arg(long)]
-        incremental: bool,
         /// Resume an interrupted backup, if there is one.
         #[arg(long)]
         resume: bool,
@@ -61,21 +60,21 @@ Examples:
         #[arg(long, value_name = "DURATION", value_parser = crate::duration::time)]
         retention: Option<Duration>,
     },
-    /// List the backups in a directory or bucket.
+    /// List the backups and archives in a directory or bucket.
     #[command(after_help = "\
 Examples:
   annals backup ls --from /var/backups/annals
   annals backup ls --from s3://backups/annals -o json")]
     Ls {
-        /// Directory or s3://BUCKET/PREFIX that contains the backups.
+        /// Directory or URL of the bucket that contains the backups.
         #[arg(long, value_name = "LOCATION")]
         from: String,
     },
-    /// Verify a backup and the earlier backups that it depends on.
+    /// Verify a backup or an archive.
     #[command(after_help = "\
 Checks the hash of every file, the checksums of every event, and that no position is missing.
-Also recomputes the cluster's chain hash, starting from the first event of the full backup,
-and compares it at the end of every file. Exits with code 4 if verification fails.
+Also recomputes the cluster's chain hash from the first event, and compares it at the end of
+every file. Exits with code 4 if verification fails.
 
 With --search, also decodes every file and lists those that contain a string, for example to
 confirm an erasure. It searches all backups in the location, including incomplete ones, unless
@@ -86,17 +85,17 @@ Examples:
   annals backup verify --from /var/backups/annals --search ada@example.com
   annals backup verify --from s3://backups/annals --backup 20260101T030000Z-full-a1b2c3")]
     Verify {
-        /// Directory or s3://BUCKET/PREFIX that contains the backup.
+        /// Directory or URL of the bucket that contains the backup.
         #[arg(long, value_name = "LOCATION")]
         from: String,
-        /// Id of the backup. Default: the latest complete backup.
+        /// Id of the backup or archive. Default: the latest complete one.
         #[arg(long, value_name = "ID")]
         backup: Option<String>,
         /// List the files that contain this string, in any case and also with JSON escapes.
         #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
         search: Option<String>,
     },
-    /// Restore a backup into the data directory of a new cluster.
+    /// Restore a backup or an archive into the data directory of a new cluster.
     #[command(after_help = "\
 The restored directory belongs to the only node of a new cluster. Start it with `annals serve`
 and add other nodes as usual. The new cluster has its own identity, so its nodes and those of
@@ -114,10 +113,10 @@ Examples:
   annals backup restore --from s3://backups/annals --data /var/lib/annals \\
       --to-time 2026-01-01T12:00:00Z --node-address annals-0.example:2113")]
     Restore {
-        /// Directory or s3://BUCKET/PREFIX that contains the backup.
+        /// Directory or URL of the bucket that contains the backup.
         #[arg(long, value_name = "LOCATION")]
         from: String,
-        /// Id of the backup. Default: the latest complete backup.
+        /// Id of the backup or archive. Default: the latest complete one.
         #[arg(long, value_name = "ID")]
         backup: Option<String>,
         /// Data directory to create. It must be empty or not exist.
@@ -161,12 +160,9 @@ pub(crate) struct BackupSummary {
     /// State of the backup. An incomplete backup was interrupted.
     #[schemars(extend("enum" = ["complete", "incomplete"]))]
     state: &'static str,
-    /// Kind of backup. A full backup starts at the start of the log, an incremental backup at the
-    /// end of its parent. An archive starts at the start of the log, and may still grow.
-    #[schemars(extend("enum" = ["full", "incremental", "archive"]))]
+    /// Kind of backup. A full backup never changes. An archive may still grow, and follows erasures.
+    #[schemars(extend("enum" = ["full", "archive"]))]
     kind: &'static str,
-    /// Id of the parent backup; null for a full backup.
-    parent: Option<String>,
     /// Id of the cluster that was backed up.
     cluster: String,
     /// Time at which the backup started.
@@ -175,8 +171,6 @@ pub(crate) struct BackupSummary {
     ended: Time,
     /// End of the retention that was declared for it; null if there is none.
     expires: Option<Time>,
-    /// The backup contains the events after this position.
-    after: u64,
     /// The backup contains the events up to and including this position.
     through: u64,
     /// Hash of all events of the cluster up to that position, as 32 hexadecimal digits.
@@ -224,8 +218,8 @@ pub(crate) struct Unreadable {
 #[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Verified {
-    /// Ids of the backups that were read, starting with the full backup.
-    backups: Vec<String>,
+    /// Id of the backup or archive that was read.
+    backup: String,
     /// Position of the last event.
     position: u64,
     /// Hash of all events up to that position, as 32 hexadecimal digits.
@@ -259,8 +253,8 @@ pub(crate) struct Restored {
     hash: String,
     /// Time at which the last event was written; null if there is none.
     created: Option<Time>,
-    /// Ids of the backups that were read, starting with the full backup.
-    backups: Vec<String>,
+    /// Id of the backup or archive that was read.
+    backup: String,
     /// Names of the projections whose states are recomputed, and may differ from those of the old cluster.
     recomputed: Vec<String>,
     /// Number of events that were scavenged before the backup. Only their positions remain.
@@ -274,19 +268,12 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
     match command {
         Command::Create {
             to,
-            incremental,
             resume,
             rate,
             without_quorum,
             retention,
         } => {
-            let kind = if incremental {
-                Kind::Incremental
-            } else {
-                Kind::Full
-            };
             let options = BackupOptions {
-                kind,
                 resume,
                 bytes_per_second: rate,
                 as_applied: without_quorum,
@@ -322,10 +309,9 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
             check_local(&data)?;
             let place = Place::open_existing(&from)?;
 
-            // An incremental backup needs all its ancestors, back to the full backup.
-            let lineage = place.lineage(backup.as_deref()).await?;
-            let later = erasures.choose(&place, &lineage).await?;
-            restore_backup(&place, &lineage, data, node_address, until, &later, format).await
+            let manifest = place.backup(backup.as_deref()).await?;
+            let later = erasures.choose(&place, &manifest).await?;
+            restore_backup(&place, &manifest, data, node_address, until, &later, format).await
         }
     }
 }
@@ -361,14 +347,14 @@ fn check_node_address(address: &str) -> Result<(), Failure> {
 /// Restores a backup into `data` and prints the result.
 async fn restore_backup(
     place: &Place,
-    lineage: &[Manifest],
+    manifest: &Manifest,
     data: PathBuf,
     node_address: String,
     until: Until,
     later: &LaterErasures,
     format: Format,
 ) -> Result<(), Failure> {
-    let end = lineage.last().map_or(0, |manifest| manifest.through);
+    let end = manifest.through;
 
     let mut progress = Progress::new();
     let on_progress = move |position| {
@@ -378,7 +364,7 @@ async fn restore_backup(
     };
     let report = restore::restore(
         place,
-        lineage,
+        manifest,
         &data,
         &node_address,
         until,
@@ -388,7 +374,7 @@ async fn restore_backup(
     .await?;
     warn_about_differences(&report, end);
     erasures::warn_about_copies(&report.erasures);
-    let undone = LaterChanges::find(place, lineage, later, report.reached.position).await;
+    let undone = LaterChanges::find(place, manifest, later, report.reached.position).await;
     access::warn(&undone);
 
     // Print the identity of the new cluster and how to start it.
@@ -415,13 +401,14 @@ async fn restore_backup(
             position: position.get(),
             hash,
             created,
-            backups: report.backups,
+            backup: manifest.id.clone(),
             recomputed,
             reclaimed: report.reclaimed,
             applied: report.erasures.into(),
         })?;
         return Ok(());
     }
+    output::line(&format!("backup   {}", manifest.id))?;
     output::line(&format!(
         "cluster  {cluster} (new), node 1 at {node_address}"
     ))?;
@@ -508,20 +495,15 @@ async fn create(
     }
     if manifest.may_precede_own_erasure() {
         eprintln!(
-            "note: this backup records an erasure, but it continues files that were written earlier and may still \
-             contain the erased data. To remove the data, take a new full backup and delete the older ones"
+            "note: this backup records an erasure, but some of its files were written earlier and may still \
+             contain the erased data. To remove the data, take a new backup and delete the older ones"
         );
     }
     match format {
         Format::Json => Ok(output::json(&BackupSummary::from(&manifest))?),
         Format::Table => {
             output::line(&format!("backup   {}", place.name(&manifest.id)))?;
-            output::line(&format!(
-                "events   {} to {} ({})",
-                manifest.after + 1,
-                manifest.through,
-                manifest.events
-            ))?;
+            output::line(&format!("events   {}", manifest.events))?;
             output::line(&format!(
                 "bytes    {} in {} files",
                 manifest.file_bytes,
@@ -569,16 +551,7 @@ async fn list(place: &Place, format: Format) -> Result<(), Failure> {
         BackupState::Unreadable(error) => vec![entry.id.clone(), format!("unreadable: {error}")],
     });
     Ok(output::table(
-        &[
-            "BACKUP",
-            "STATE",
-            "AFTER",
-            "THROUGH",
-            "EVENTS",
-            "BYTES",
-            "LAST EVENT",
-            "PARENT",
-        ],
+        &["BACKUP", "STATE", "THROUGH", "BYTES", "LAST EVENT"],
         rows.collect(),
     )?)
 }
@@ -587,12 +560,9 @@ fn row(manifest: &Manifest, state: &str) -> Vec<String> {
     vec![
         manifest.id.clone(),
         state.to_owned(),
-        manifest.after.to_string(),
         manifest.through.to_string(),
-        manifest.events.to_string(),
         manifest.file_bytes.to_string(),
         last_event(manifest).unwrap_or_default(),
-        manifest.parent.clone().unwrap_or_default(),
     ]
 }
 
@@ -611,12 +581,10 @@ impl From<&Manifest> for BackupSummary {
             backup: manifest.id.clone(),
             state: "complete",
             kind: manifest.kind.as_str(),
-            parent: manifest.parent.clone(),
             cluster: manifest.cluster.clone(),
             began: Time::of_text(manifest.began.clone()),
             ended: Time::of_text(manifest.ended.clone()),
             expires: manifest.expires.clone().map(Time::of_text),
-            after: manifest.after,
             through: manifest.through,
             hash: manifest.through_hash.clone(),
             last_event: last_event(manifest).map(Time::of_text),
@@ -639,19 +607,19 @@ async fn verify_backup(
     text: Option<&str>,
     format: Format,
 ) -> Result<(), Failure> {
-    let lineage = place.lineage(backup).await?;
+    let manifest = place.backup(backup).await?;
     let mut progress = Progress::new();
-    let end = lineage.last().map_or(0, |manifest| manifest.through);
+    let end = manifest.through;
     let on_progress = move |position| {
         progress.report(position, Some(end), |seconds| {
             progress_text("verified", position, end, seconds)
         })
     };
-    let verified = verify::verify(place, &lineage, on_progress).await?;
+    let verified = verify::verify(place, &manifest, on_progress).await?;
 
     let mut search = None;
     if let Some(text) = text {
-        let ids = backup.map(|_| verified.backups.clone());
+        let ids = backup.map(|_| vec![manifest.id.clone()]);
         let findings = annals_backup::search::search(place, ids, text).await?;
         search = Some(BackupSearch::from(findings));
     }
@@ -659,7 +627,7 @@ async fn verify_backup(
 
     if format == Format::Json {
         output::json(&Verified {
-            backups: verified.backups,
+            backup: manifest.id,
             position: verified.reached.position.get(),
             hash: verified.reached.hash.to_string(),
             files: verified.files,
@@ -669,7 +637,7 @@ async fn verify_backup(
         })?;
         return verdict;
     }
-    output::line(&format!("backups  {}", verified.backups.join(", ")))?;
+    output::line(&format!("backup   {}", manifest.id))?;
     output::line(&format!(
         "events   {}, of which {} were reclaimed",
         verified.reached.position, verified.reclaimed

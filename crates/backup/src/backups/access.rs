@@ -40,39 +40,37 @@ impl LaterChanges {
     /// unreadable file ends the search without an error, because the restore does not need it.
     pub async fn find(
         place: &Place,
-        lineage: &[Manifest],
+        manifest: &Manifest,
         later: &LaterErasures,
         end: Position,
     ) -> LaterChanges {
-        let (place, lineage) = match later {
-            LaterErasures::OfNewerBackup { place, lineage } => (place, &lineage[..]),
-            LaterErasures::OfSameBackup | LaterErasures::Ignored => (place, lineage),
+        let (place, manifest) = match later {
+            LaterErasures::OfNewerBackup { place, manifest } => (place, &**manifest),
+            LaterErasures::OfSameBackup | LaterErasures::Ignored => (place, manifest),
         };
         let mut changes = LaterChanges {
             through: end.get(),
             ..LaterChanges::default()
         };
         let mut created = BTreeSet::new();
-        'files: for manifest in lineage {
-            for (index, file) in manifest.segments.iter().enumerate() {
-                if file.last <= end.get() {
-                    continue;
+        for (index, file) in manifest.segments.iter().enumerate() {
+            if file.last <= end.get() {
+                continue;
+            }
+            let pick = move |record: Record, _| {
+                let is_wanted = record.position() > end && is_of_access(record.stream());
+                is_wanted.then(|| (record.stream().to_owned(), record.revision()))
+            };
+            match segment::pick_from(place, manifest, index, pick).await {
+                Ok(events) => {
+                    for (stream, revision) in events {
+                        changes.add(&stream, revision, &mut created);
+                    }
+                    changes.through = file.last;
                 }
-                let pick = move |record: Record, _| {
-                    let is_wanted = record.position() > end && is_of_access(record.stream());
-                    is_wanted.then(|| (record.stream().to_owned(), record.revision()))
-                };
-                match segment::pick_from(place, manifest, index, pick).await {
-                    Ok(events) => {
-                        for (stream, revision) in events {
-                            changes.add(&stream, revision, &mut created);
-                        }
-                        changes.through = file.last;
-                    }
-                    Err(error) => {
-                        changes.read_error = Some(error.to_string());
-                        break 'files;
-                    }
+                Err(error) => {
+                    changes.read_error = Some(error.to_string());
+                    break;
                 }
             }
         }

@@ -18,13 +18,12 @@ use crate::segment;
 /// A file cannot be read, or is damaged.
 pub(crate) async fn cut_at(
     place: &Place,
-    line: &[Manifest],
+    manifest: &Manifest,
     at: Position,
 ) -> Result<Option<Cut>, Error> {
-    let is_inside = |manifest: &&Manifest| manifest.after < at.get() && at.get() < manifest.through;
-    let Some(manifest) = line.iter().find(is_inside) else {
+    if at == Position::START || at.get() >= manifest.through {
         return Ok(None);
-    };
+    }
     let files = &manifest.segments;
     let file = files.partition_point(|segment| segment.last < at.get());
     let in_file = boundaries(place, manifest, file).await?;
@@ -50,7 +49,7 @@ pub(crate) async fn cut_at(
 
     Ok(Some(Cut {
         at,
-        before: before.unwrap_or(Position::new(manifest.after)),
+        before: before.unwrap_or(Position::START),
         after: after.unwrap_or(Position::new(manifest.through)),
     }))
 }
@@ -142,10 +141,9 @@ mod tests {
                 manifest.segments.push(segment);
             }
 
-            let line = [manifest];
             let mut cuts = Vec::new();
             for at in 0..=10 {
-                let cut = cut_at(&place, &line, Position::new(at))
+                let cut = cut_at(&place, &manifest, Position::new(at))
                     .await
                     .expect("readable");
                 cuts.extend(cut.map(|cut| (at, cut.before.get(), cut.after.get())));

@@ -18,14 +18,13 @@ use annals_client::Client;
 use annals_core::{Position, Timestamp, rfc3339};
 use annals_proto::annals::v1::records_reply::{Content, End};
 use annals_proto::annals::v1::{RecordsRequest, ReportRequest};
-use annals_store::ChainHash;
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use uuid::Uuid;
 
 use crate::FileError;
 use crate::error::Error;
-use crate::manifest::{self, FORMAT, Kind, Manifest, Reclaimed, StateFile, parse_hash};
-use crate::place::{BackupState, Place, lineage};
+use crate::manifest::{self, Kind, Manifest, Reclaimed, StateFile, parse_hash};
+use crate::place::{BackupState, Place};
 use crate::segment::{Builder, Reached, SEGMENT_BYTES};
 use annals_segments::states::StateWriter;
 
@@ -39,8 +38,6 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
 /// The options of a backup.
 #[derive(Clone, Copy, Debug)]
 pub struct BackupOptions {
-    /// Full or incremental.
-    pub kind: Kind,
     /// Resume an interrupted backup, if there is one.
     pub resume: bool,
     /// The rate limit in bytes of records per second; 0 uses the node's setting.
@@ -54,8 +51,6 @@ pub struct BackupOptions {
 /// The progress of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackupProgress {
-    /// The position that it starts after.
-    pub after: u64,
     /// The last position that was received.
     pub position: u64,
     /// The position that it will end at.
@@ -158,16 +153,13 @@ pub async fn create(
 pub async fn report(client: &Client, place: &Place, manifest: &Manifest) -> Result<(), Error> {
     let completed = manifest.to_report(place);
     let report = ReportRequest {
-        kind: completed.kind,
         backup: completed.backup,
         through: completed.through,
         bytes: completed.bytes,
         began: completed.began,
         ended: completed.ended,
-        after: completed.after,
         location: completed.location.unwrap_or_default(),
         started_at: completed.started_at,
-        has_states: completed.has_states,
         expires: completed.expires,
     };
     client.backups().report(report).await?;
@@ -176,64 +168,16 @@ pub async fn report(client: &Client, place: &Place, manifest: &Manifest) -> Resu
 
 /// Returns the manifest to start from: a new one, or that of an interrupted backup.
 async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<Manifest, Error> {
+    // Listing first also shows that the location can be reached, before a node sends anything.
     let found = place.backups().await?;
-    let complete: Vec<Manifest> = found
-        .iter()
-        .filter_map(|found| match &found.state {
-            BackupState::Complete(manifest)
-                if manifest.cluster == cluster && manifest.archive.is_none() =>
-            {
-                Some(manifest.clone())
-            }
-            BackupState::Complete(_) | BackupState::Incomplete(_) | BackupState::Unreadable(_) => {
-                None
-            }
-        })
-        .collect();
 
-    // An incremental backup continues from the complete backup that reaches furthest.
-    let parent = match options.kind {
-        Kind::Full => None,
-        Kind::Archive => return Err(Error::Invalid("only the leader writes an archive".into())),
-        Kind::Incremental => {
-            let newest = complete
-                .iter()
-                .max_by_key(|manifest| (manifest.through, manifest.ended_ticks()));
-            Some(newest.ok_or_else(|| {
-                let mut message = format!(
-                    "there is no complete backup of cluster {cluster} in {} to continue from: take a full backup first \
-                     (without --incremental)",
-                    place.name("")
-                );
-                let rejection = found.iter().rev().find_map(|found| match &found.state {
-                    BackupState::Unreadable(error) => Some(error),
-                    BackupState::Complete(_) | BackupState::Incomplete(_) => None,
-                });
-                if let Some(error) = rejection {
-                    message = format!("{message}. {error}");
-                }
-                Error::NotFound(message)
-            })?)
-        }
-    };
-
-    // The new backup could never be restored if its parent cannot.
-    if let Some(parent) = parent
-        && let Err(error) = lineage(&complete, parent)
-    {
-        return Err(Error::NotFound(format!(
-            "{error}: take a full backup first (without --incremental)"
-        )));
-    }
-
-    // Resume the latest matching interrupted backup, if all of its files still exist.
+    // Resume the latest interrupted backup of this cluster, if all of its files still exist.
     if options.resume {
         let interrupted = found.iter().rev().find_map(|found| match &found.state {
-            BackupState::Incomplete(progress) => Some(progress).filter(|progress| {
-                let same_parent = progress.parent.as_ref() == parent.map(|parent| &parent.id);
-                progress.cluster == cluster && progress.kind == options.kind && same_parent
-            }),
-            BackupState::Complete(_) | BackupState::Unreadable(_) => None,
+            BackupState::Incomplete(progress) if progress.cluster == cluster => Some(progress),
+            BackupState::Incomplete(_) | BackupState::Complete(_) | BackupState::Unreadable(_) => {
+                None
+            }
         });
         if let Some(progress) = interrupted
             && has_all_files(place, progress).await?
@@ -241,43 +185,19 @@ async fn begin(place: &Place, options: BackupOptions, cluster: &str) -> Result<M
             return Ok(progress.clone());
         }
     }
+
     let began = now();
-    let (after, hash, created) = match parent {
-        None => (0, ChainHash::START.to_string(), 0),
-        Some(parent) => (
-            parent.through,
-            parent.through_hash.clone(),
-            parent.through_created,
-        ),
-    };
     let random = Uuid::new_v4().simple().to_string();
+    let id = format!(
+        "{}-{}-{}",
+        rfc3339::compact(began),
+        Kind::Full.as_str(),
+        &random[..6]
+    );
     Ok(Manifest {
-        format: FORMAT,
-        id: format!(
-            "{}-{}-{}",
-            rfc3339::compact(began),
-            options.kind.as_str(),
-            random.get(..6).unwrap_or_default()
-        ),
-        kind: options.kind,
-        parent: parent.map(|parent| parent.id.clone()),
-        cluster: cluster.to_owned(),
         began: rfc3339::exact(began),
         ended: rfc3339::exact(began),
-        expires: None,
-        after,
-        after_hash: hash.clone(),
-        through: after,
-        through_hash: hash,
-        through_created: created,
-        events: 0,
-        record_bytes: 0,
-        file_bytes: 0,
-        reclaimed: None,
-        started_at: None,
-        segments: Vec::new(),
-        states: Vec::new(),
-        archive: None,
+        ..Manifest::empty(id, Kind::Full, cluster.to_owned())
     })
 }
 
@@ -404,7 +324,6 @@ impl BackupWriter<'_> {
                         }
                     }
                     on_progress(BackupProgress {
-                        after: self.manifest.after,
                         position: self.builder.reached().position.get(),
                         through: self.through.unwrap_or(0),
                         bytes: self.manifest.record_bytes - resumed_bytes
@@ -441,41 +360,5 @@ impl BackupWriter<'_> {
         manifest.segments.push(segment);
         let progress = format!("{}/{}", manifest.id, manifest::PROGRESS);
         Ok(self.place.put(&progress, manifest.encode()?.into()).await?)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn an_incremental_backup_needs_all_its_ancestors() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let place = Place::open(directory.path().to_str().expect("UTF-8")).expect("a path");
-        let put = async |id: &str, bytes: Vec<u8>| {
-            let name = format!("{id}/manifest.json");
-            place.put(&name, bytes.into()).await.expect("written");
-        };
-        let options = BackupOptions {
-            kind: Kind::Incremental,
-            resume: false,
-            bytes_per_second: 0,
-            as_applied: false,
-            retention: None,
-        };
-        let full = Manifest::empty("b".into(), Kind::Full, "c".into());
-        put(&full.id, full.encode().expect("JSON")).await;
-        let second = begin(&place, options, &full.cluster)
-            .await
-            .expect("a parent");
-        put(&second.id, second.encode().expect("JSON")).await;
-        let third = begin(&place, options, &full.cluster)
-            .await
-            .expect("a parent");
-        assert_eq!(third.parent, Some(second.id));
-
-        put(&full.id, b"{".to_vec()).await;
-        let rejected = begin(&place, options, &full.cluster).await;
-        assert!(matches!(rejected, Err(Error::NotFound(_))), "{rejected:?}");
     }
 }

@@ -43,8 +43,8 @@ pub enum LaterErasures {
     OfNewerBackup {
         /// Its location.
         place: Place,
-        /// The backup and its ancestors, the full one first.
-        lineage: Vec<Manifest>,
+        /// The backup.
+        manifest: Box<Manifest>,
     },
     /// None. Events that were erased later have their content again, if the backup has it.
     Ignored,
@@ -74,8 +74,8 @@ impl LaterErasures {
                 }
             }
         };
-        let lineage = place.lineage(id).await?;
-        Ok(LaterErasures::OfNewerBackup { place, lineage })
+        let manifest = Box::new(place.backup(id).await?);
+        Ok(LaterErasures::OfNewerBackup { place, manifest })
     }
 }
 

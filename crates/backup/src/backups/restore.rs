@@ -7,13 +7,13 @@
 //! until the next scavenge.
 //!
 //! Projections get the states of the last backup that does not reach beyond the end of the restore
-//! ([`annals_core::projection::RegistryReplay`]). That may be a backup of another line, such as an
-//! earlier full backup, if it is of the same cluster and its chain hash matches the restored
+//! ([`annals_core::projection::RegistryReplay`]). That may be another backup in the same
+//! location, if it is of the same cluster and its chain hash matches the restored
 //! records.
 //!
 //! Erased content is not restored, even if the files have it ([`crate::erasures`]).
 //!
-//! The chain hash is computed twice from the same bytes: here, to compare it with the manifests,
+//! The chain hash is computed twice from the same bytes: here, to compare it with the manifest,
 //! and by the new state. The file in which the restore ends is read to its end, so that a hash in
 //! the middle of it is verified too.
 
@@ -67,8 +67,6 @@ pub struct RestoreReport {
     pub restored: Restored,
     /// The end of the restored records, as computed from the backup.
     pub reached: Reached,
-    /// The backups that were read, the full one first.
-    pub backups: Vec<String>,
     /// True if the restore ends at a time at which the clock of the log was held
     /// ([`annals_core::clock`]). The server's own events at its end may then have been written
     /// after that time.
@@ -95,7 +93,7 @@ pub struct Recomputed {
     pub is_for_erasure: bool,
 }
 
-/// Restores a chain of backups into an empty directory, for a node at this `host:port`. `on_progress` is
+/// Restores a backup into an empty directory, for a node at this `host:port`. `on_progress` is
 /// called periodically with the current position.
 ///
 /// # Errors
@@ -103,7 +101,7 @@ pub struct Recomputed {
 /// beginning.
 pub async fn restore(
     place: &Place,
-    lineage: &[Manifest],
+    manifest: &Manifest,
     data: &Path,
     address: &str,
     until: Until,
@@ -111,18 +109,14 @@ pub async fn restore(
     mut on_progress: impl FnMut(u64),
 ) -> Result<RestoreReport, Error> {
     // Validate the requested end before anything is written.
-    check(lineage, until)?;
+    check(manifest, until)?;
     if let Until::Position(wanted) = until
-        && let Some(cut) = boundary::cut_at(place, lineage, wanted).await?
+        && let Some(cut) = boundary::cut_at(place, manifest, wanted).await?
     {
         return Err(Error::Invalid(cut.to_string()));
     }
-    let plan = Plan::prepare(place, lineage, until, later).await?;
-    let id = lineage
-        .last()
-        .map(|manifest| manifest.id.clone())
-        .unwrap_or_default();
-    let what = format!("{} {until:?}", place.name(&id));
+    let plan = Plan::prepare(place, manifest, until, later).await?;
+    let what = format!("{} {until:?}", place.name(&manifest.id));
     let directory = data.to_owned();
     let begun = tokio::task::spawn_blocking(move || Restoration::start(&directory, &what));
     let restoration = begun.await.map_err(|_| Error::Cancelled)??;
@@ -130,9 +124,9 @@ pub async fn restore(
     // Any backup of this cluster may have the states. The chain hash shows later if it is of the
     // same log.
     let mut with_states = Vec::new();
-    for manifest in place.listing().await?.complete {
-        if lineage.iter().any(|own| own.cluster == manifest.cluster) {
-            with_states.extend(manifest.state_copies());
+    for other in place.listing().await?.complete {
+        if other.cluster == manifest.cluster {
+            with_states.extend(other.state_copies());
         }
     }
     let backup_ends: BTreeSet<u64> = with_states
@@ -147,13 +141,11 @@ pub async fn restore(
         ingest_files(restoration, plan, waiting, until, &backup_ends, &positions)
     });
     let sending = async {
-        for manifest in lineage {
-            for index in 0..manifest.segments.len() {
-                let file = fetch(place, manifest, index).await?;
-                // The receiver has finished or failed.
-                if files.send(file).await.is_err() {
-                    return Ok::<(), Error>(());
-                }
+        for index in 0..manifest.segments.len() {
+            let file = fetch(place, manifest, index).await?;
+            // The receiver has finished or failed.
+            if files.send(file).await.is_err() {
+                return Ok::<(), Error>(());
             }
         }
         drop(files);
@@ -197,14 +189,9 @@ pub async fn restore(
 
     // Take the projection states from the latest backup whose chain hash matches the restored log.
     with_states.retain(|manifest| hashes.get(&manifest.through) == Some(&manifest.through_hash));
-    let is_in_line = |manifest: &Manifest| lineage.iter().any(|own| own.id == manifest.id);
-    let newest = with_states.iter().max_by_key(|manifest| {
-        (
-            manifest.through,
-            is_in_line(manifest),
-            manifest.ended_ticks(),
-        )
-    });
+    let newest = with_states
+        .iter()
+        .max_by_key(|copy| (copy.through, copy.id == manifest.id, copy.ended_ticks()));
     let (restoration, discarded) = match newest {
         Some(manifest) => restore_states(place, manifest, restoration, &plan).await?,
         None => (restoration, Vec::new()),
@@ -230,12 +217,10 @@ pub async fn restore(
     let (state, erasures) = recording.await.map_err(|_| Error::Cancelled)??;
     let restored = state.finish().await?;
 
-    let backups = lineage.iter().map(|manifest| manifest.id.clone()).collect();
     let may_exceed_time = is_clock_held && matches!(until, Until::Time(_));
     Ok(RestoreReport {
         restored,
         reached,
-        backups,
         may_exceed_time,
         recomputed,
         reclaimed,
@@ -281,23 +266,22 @@ async fn restore_states(
 }
 
 /// Rejects what can be rejected before anything is written.
-fn check(lineage: &[Manifest], until: Until) -> Result<(), Error> {
-    let Some(last) = lineage.last() else {
-        return Err(Error::NotFound("there is no backup".into()));
-    };
+fn check(manifest: &Manifest, until: Until) -> Result<(), Error> {
     let ends_before_gap = match until {
         Until::End => false,
-        Until::Position(wanted) => wanted.get() <= last.through,
-        Until::Time(wanted) => wanted.ticks() < last.through_created,
+        Until::Position(wanted) => wanted.get() <= manifest.through,
+        Until::Time(wanted) => wanted.ticks() < manifest.through_created,
     };
-    if !ends_before_gap && let Some(gap) = last.gap() {
-        return Err(Error::damaged(&last.id, gap));
+    if !ends_before_gap && let Some(gap) = manifest.gap() {
+        return Err(Error::damaged(&manifest.id, gap));
     }
     match until {
-        Until::Position(wanted) if wanted.get() > last.through => Err(Error::NotFound(format!(
-            "backup {} ends at position {}, before {wanted}: restore a later one, or omit --to-position",
-            last.id, last.through
-        ))),
+        Until::Position(wanted) if wanted.get() > manifest.through => {
+            Err(Error::NotFound(format!(
+                "backup {} ends at position {}, before {wanted}: restore a later one, or omit --to-position",
+                manifest.id, manifest.through
+            )))
+        }
         Until::End | Until::Position(_) | Until::Time(_) => Ok(()),
     }
 }

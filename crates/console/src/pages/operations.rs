@@ -132,46 +132,28 @@ fn timestamp(metrics: &Scraped, name: &str, labels: &[(&str, &str)]) -> Option<S
 }
 
 fn backups(metrics: &Scraped) -> Markup {
-    let rows = html! { @for kind in ["full", "incremental"] { (backup_row(metrics, kind)) } };
-    if rows.0.is_empty() {
+    let name = "annals_backup_last_success_timestamp_seconds";
+    let Some(completed) = timestamp(metrics, name, &[]) else {
         return empty(
             "This cluster has no backup. Create one:",
             "annals backup create --to /backups/annals",
         );
-    }
-    table(
-        "Backups",
-        &[
-            "Latest backup",
-            "Completed",
-            "#Age",
-            "#Size",
-            "#Up to position",
-        ],
-        &rows,
-    )
-}
-
-fn backup_row(metrics: &Scraped, kind: &str) -> Markup {
-    let labels = [("kind", kind)];
-    let Some(completed) = timestamp(
-        metrics,
-        "annals_backup_last_success_timestamp_seconds",
-        &labels,
-    ) else {
-        return html! {};
     };
     let age = seconds_between(completed, SystemTime::now());
-    let value = |name: &str| metrics.sum(name, &labels).unwrap_or_default() as u64;
-    html! {
+    let value = |name: &str| metrics.sum(name, &[]).unwrap_or_default() as u64;
+    let row = html! {
         tr {
-            td { (kind) }
             td { (time(completed)) }
             td.number { (duration(age)) }
             td.number { (size(value("annals_backup_last_bytes"))) }
             td.number { (links::position(value("annals_backup_last_position"))) }
         }
-    }
+    };
+    table(
+        "Backups",
+        &["Latest backup", "#Age", "#Size", "#Up to position"],
+        &row,
+    )
 }
 
 fn certificates(members: &[(u64, Scraped)]) -> Markup {

@@ -3,11 +3,14 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+/// The `kind` of a backup that is not an archive.
+pub const FULL: &str = "full";
+
 /// A complete backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Completed {
-    /// `full`, `incremental`, or [`crate::archive::KIND`].
+    /// [`FULL`] or [`crate::archive::KIND`].
     pub kind: String,
     /// Its id.
     pub backup: String,
@@ -19,9 +22,6 @@ pub struct Completed {
     pub began: u64,
     /// The time at which it ended, in ticks.
     pub ended: u64,
-    /// It has the events after this position.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub after: Option<u64>,
     /// The directory or bucket that has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub location: Option<String>,
@@ -29,9 +29,6 @@ pub struct Completed {
     /// redacted after this position.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_at: Option<u64>,
-    /// True if it has states of projections.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub has_states: Option<bool>,
     /// The time at which its declared retention ends, in ticks. From then on it counts as deleted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires: Option<u64>,
@@ -45,8 +42,8 @@ pub struct Completed {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Inherited {
-    /// True if it may have events that the restored log does not. [`Completed::after`] and
-    /// [`Completed::through`] then are positions of another log, and say nothing about events of this one.
+    /// True if it may have events that the restored log does not. [`Completed::through`] then is
+    /// a position of another log, and says nothing about events of this one.
     pub has_other_events: bool,
     /// The erasures that the old cluster had finished after the restored position, and before the backup
     /// started. Positions cannot show that, because the new log reuses them. The list may be incomplete.

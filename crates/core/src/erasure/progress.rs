@@ -31,8 +31,6 @@ pub struct Progress {
     /// finished for the first time, and while the cluster keeps a copy that a backup would include. A retry
     /// that redacts nothing leaves it unchanged.
     pub clean_after: Option<u64>,
-    /// The highest position that the erasure has redacted. Set when the job has finished.
-    pub last_erased: Option<u64>,
     /// The time of the original request, in [`crate::Timestamp`] ticks, if a restore has repeated the request
     /// in this log.
     #[serde(default, skip_serializing_if = "Option::is_none")]

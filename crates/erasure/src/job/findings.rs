@@ -35,8 +35,6 @@ pub(super) struct Findings {
     single_events: BTreeSet<u64>,
     /// The number of redacted copies of each kind.
     derived: BTreeMap<CopyKind, u64>,
-    /// The highest position that was redacted.
-    last_position: Option<u64>,
     blocked: BTreeMap<CopyKind, Blocked>,
     /// The positions of the emitted events that stay; at most [`REMEMBERED_MAX`].
     kept: BTreeSet<u64>,
@@ -53,7 +51,6 @@ impl Findings {
             single_events: BTreeSet::new(),
             kept: BTreeSet::new(),
             derived: BTreeMap::new(),
-            last_position: None,
             blocked: BTreeMap::new(),
             projections: BTreeMap::new(),
             has_endless_chain: false,
@@ -74,10 +71,6 @@ impl Findings {
         self.next_revisions[index]
     }
 
-    pub(super) fn last_position(&self) -> Option<u64> {
-        self.last_position
-    }
-
     /// The number of all redacted events.
     pub(super) fn total(&self) -> u64 {
         self.requested() + self.derived.values().sum::<u64>()
@@ -96,13 +89,11 @@ impl Findings {
                 self.single_events.insert(event.position);
             }
         }
-        self.last_position = self.last_position.max(Some(event.position));
     }
 
     /// Counts a redacted copy. The caller notes each one only once.
     pub(super) fn note_derived(&mut self, event: &RedactedEvent) {
         *self.derived.entry(derived::kind_of(event)).or_default() += 1;
-        self.last_position = self.last_position.max(Some(event.position));
     }
 
     pub(super) fn note_blocked(&mut self, kind: CopyKind, position: u64, rejection: &Rejection) {

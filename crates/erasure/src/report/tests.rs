@@ -45,20 +45,19 @@ fn a_halted_job_is_manual_and_needs_a_scrub_unless_it_is_only_paused() {
     assert_eq!(halted(Halt::Paused), (CopyState::Pending, None, Some(3)));
 }
 
-/// The erased events are at the positions 10 to 20, and the log is clean from position 30 on.
+/// The erased events start at position 10, and the log is clean from position 30 on.
 const FIRST_ERASED: u64 = 10;
 
 fn finished() -> Progress {
     Progress {
         is_finished: true,
-        last_erased: Some(20),
         clean_after: Some(30),
         ..Progress::default()
     }
 }
 
 #[test]
-fn a_full_backup_is_listed_unless_it_ended_before_the_content_or_started_after_its_removal() {
+fn a_backup_is_listed_unless_it_ended_before_the_content_or_started_after_its_removal() {
     for (started_at, through, is_listed) in [
         (Some(9), 9, false),
         (Some(9), 10, true),
@@ -72,28 +71,6 @@ fn a_full_backup_is_listed_unless_it_ended_before_the_content_or_started_after_i
         let backup = Completed {
             started_at,
             through,
-            ..Completed::default()
-        };
-        assert_eq!(
-            may_have_content(&backup, FIRST_ERASED, &finished()),
-            is_listed,
-            "{backup:?}"
-        );
-    }
-}
-
-#[test]
-fn an_incremental_backup_of_later_events_is_listed_unless_it_is_known_to_have_no_states() {
-    for (after, has_states, is_listed) in [
-        (20, Some(false), false),
-        (19, Some(false), true),
-        (20, Some(true), true),
-        (20, None, true),
-    ] {
-        let backup = Completed {
-            after: Some(after),
-            through: 25,
-            has_states,
             ..Completed::default()
         };
         assert_eq!(
@@ -124,24 +101,20 @@ fn every_later_backup_is_listed_while_the_cluster_may_have_the_content() {
 
 #[test]
 fn the_positions_of_another_log_do_not_clear_a_backup() {
-    for (after, through) in [(None, 9), (Some(20), 25)] {
-        for has_other_events in [false, true] {
-            let backup = Completed {
-                after,
-                through,
-                has_states: Some(false),
-                inherited: Some(Inherited {
-                    has_other_events,
-                    ..Inherited::default()
-                }),
-                ..Completed::default()
-            };
-            assert_eq!(
-                may_have_content(&backup, FIRST_ERASED, &finished()),
+    for has_other_events in [false, true] {
+        let backup = Completed {
+            through: 9,
+            inherited: Some(Inherited {
                 has_other_events,
-                "{backup:?}"
-            );
-        }
+                ..Inherited::default()
+            }),
+            ..Completed::default()
+        };
+        assert_eq!(
+            may_have_content(&backup, FIRST_ERASED, &finished()),
+            has_other_events,
+            "{backup:?}"
+        );
     }
 }
 

@@ -7,7 +7,7 @@ mod records;
 use std::sync::Arc;
 use std::time::Instant;
 
-use annals_core::backup::Completed;
+use annals_core::backup::{Completed, FULL};
 use annals_core::{Outcome, UnexpectedOutcome};
 use annals_log::{Author, Caller, Component, Failure};
 use annals_proto::annals::v1::backup_server::{Backup, BackupServer};
@@ -16,7 +16,7 @@ use annals_quota::{Exhausted, Guard, Key, Pool};
 use annals_raft::Route;
 use annals_server_common::authentication::CredentialsEnded;
 use annals_server_common::consistency::reject_v1;
-use annals_server_monitoring::backup::{self, KINDS};
+use annals_server_monitoring::backup;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::import::ImportAnswers;
@@ -67,23 +67,15 @@ impl Backup for Service {
     ) -> Result<Response<ReportReply>, Status> {
         let caller = self.authorize(&request).await?.caller;
         let ReportRequest {
-            kind,
             backup,
             through,
             bytes,
             began,
             ended,
-            after,
             location,
             started_at,
-            has_states,
             expires,
         } = request.into_inner();
-        if !KINDS.contains(&kind.as_str()) {
-            return Err(Status::invalid_argument(
-                "the backup kind must be full or incremental",
-            ));
-        }
         if backup.is_empty() || backup.len() > ID_BYTES_MAX || backup.chars().any(char::is_control)
         {
             return Err(Status::invalid_argument(format!(
@@ -96,16 +88,14 @@ impl Backup for Service {
             )));
         }
         let completed = Completed {
-            kind,
+            kind: FULL.to_owned(),
             backup,
             through,
             bytes,
             began,
             ended,
-            after,
             location: Some(location).filter(|location| !location.is_empty()),
             started_at,
-            has_states,
             expires,
             inherited: None,
         };

@@ -127,7 +127,7 @@ pub(super) async fn resolve_range(
     } else {
         (store.tail(), Bytes::new(), None)
     };
-    // Check that this node has the range, and that it continues the previous backup.
+    // Check that this node has the range, and that it continues the part that the caller has.
     let after = Position::new(request.after);
     let through = match Position::new(request.through) {
         requested if requested > Position::START => requested,
@@ -136,7 +136,7 @@ pub(super) async fn resolve_range(
     if after > tail {
         return Err(Status::failed_precondition(format!(
             "this node's latest event is at {tail}, before {after}: either the node is lagging, or \
-             the log was restored to an earlier point and needs a new full backup"
+             the log was restored to an earlier point and the backup cannot be resumed"
         )));
     }
     if through > tail || through < after {
@@ -149,7 +149,7 @@ pub(super) async fn resolve_range(
         if hash != request.after_hash {
             return Err(Status::failed_precondition(format!(
                 "at position {after} the chain hash is {hash} on this node but {} in the backup: \
-                 this is a different log, so start with a full backup",
+                 this is a different log, so the backup cannot be resumed",
                 request.after_hash.chars().take(32).collect::<String>()
             )));
         }
@@ -221,7 +221,7 @@ async fn send_all(context: &Context, wanted: RecordRange, replies: &Replies) -> 
     }
     let mut next = after.next();
     while next <= through {
-        // A series of incremental backups must not fall behind the log, however low the budget is.
+        // A backup must gain on the log, however low the budget is.
         let progress = Progress {
             done: next.get(),
             end: store.tail().next().get(),

@@ -1,70 +1,54 @@
-//! The last complete backups, as recorded in the log.
-
-use std::collections::BTreeMap;
+//! The last complete backup, as recorded in the log.
 
 use annals_core::{Revision, Timestamp};
 use annals_store::Store;
 use parking_lot::Mutex;
-use prometheus::{GaugeVec, IntGaugeVec};
+use prometheus::{Gauge, IntGauge};
 
 use super::declare::{Declarator, gauge};
-use crate::backup::{self, KINDS};
+use crate::backup;
 
-/// The metrics of the last backups. Every label is one of [`KINDS`].
+/// The metrics of the last backup.
 pub(super) struct BackupGauges {
-    last_success: GaugeVec,
-    bytes: IntGaugeVec,
-    position: IntGaugeVec,
+    last_success: Gauge,
+    bytes: IntGauge,
+    position: IntGauge,
     /// The latest event of `$backups` that was read.
     seen: Mutex<Option<Revision>>,
-    /// When the last backup of each kind ended.
-    ended: Mutex<BTreeMap<&'static str, Timestamp>>,
+    /// When the last backup ended.
+    ended: Mutex<Option<Timestamp>>,
 }
 
 impl BackupGauges {
     pub(super) fn declare(d: &mut Declarator) -> Self {
         d.group = "backup";
-        let gauges = BackupGauges {
-            last_success: d.real_gauges(
+        BackupGauges {
+            last_success: d.real_gauge(
                 "annals_backup_last_success_timestamp_seconds",
-                &["kind"],
                 "When the last complete backup of the cluster ended, in Unix seconds; 0 if there was none.",
             ),
-            bytes: d.gauges("annals_backup_last_bytes", &["kind"], "Size of the last complete backup, in bytes."),
-            position: d.gauges(
+            bytes: d.gauge("annals_backup_last_bytes", "Size of the last complete backup, in bytes."),
+            position: d.gauge(
                 "annals_backup_last_position",
-                &["kind"],
                 "The position of the last event in the last complete backup.",
             ),
             seen: Mutex::new(None),
-            ended: Mutex::default(),
-        };
-        for kind in KINDS {
-            gauges.last_success.with_label_values(&[kind]).set(0.0);
-            gauges.bytes.with_label_values(&[kind]).set(0);
-            gauges.position.with_label_values(&[kind]).set(0);
+            ended: Mutex::new(None),
         }
-        gauges
     }
 
     pub(super) fn refresh(&self, store: &Store) {
-        let newest = backup::newest(store, &mut self.seen.lock()).unwrap_or_default();
         let mut ended = self.ended.lock();
-        for kind in KINDS {
-            let Some(last) = newest.iter().find(|completed| completed.kind == kind) else {
-                continue;
-            };
-            ended.insert(kind, Timestamp::from_ticks(last.ended));
-            self.bytes.with_label_values(&[kind]).set(gauge(last.bytes));
-            self.position
-                .with_label_values(&[kind])
-                .set(gauge(last.through));
+        if let Some(last) = backup::newest(store, &mut self.seen.lock()) {
+            *ended = Some(Timestamp::from_ticks(last.ended));
+            self.bytes.set(gauge(last.bytes));
+            self.position.set(gauge(last.through));
         }
 
         // The real time of a timestamp changes when a wrong clock is corrected.
-        for (&kind, &time) in &*ended {
-            let seconds = crate::time::wall_seconds(store, time);
-            self.last_success.with_label_values(&[kind]).set(seconds);
+        if let Some(time) = *ended {
+            self.last_success
+                .set(crate::time::wall_seconds(store, time));
         }
     }
 }

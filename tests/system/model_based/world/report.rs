@@ -32,31 +32,10 @@ const FORMER_CLUSTER: &str = "former-cluster:";
 pub(super) struct Outside {
     /// True if the cluster was restored. The model does not know which backups it has inherited.
     pub(super) is_restored: bool,
-    /// The backups that this cluster has taken, oldest first.
-    backups: Vec<Backup>,
+    /// The length of the model's log at each backup that this cluster has taken.
+    pub(super) backups: Vec<usize>,
     /// The keys of the shared rows that were confirmed in this cluster.
     pub(super) confirmed: BTreeSet<String>,
-}
-
-/// The events of a backup, as a range of indexes in the model's log.
-#[derive(Debug)]
-struct Backup {
-    from: usize,
-    until: usize,
-}
-
-impl Outside {
-    /// Notes a backup of a log with this many events. An incremental one continues the previous one.
-    pub(super) fn add_backup(&mut self, log_len: usize, is_incremental: bool) {
-        let from = match self.backups.last() {
-            Some(previous) if is_incremental => previous.until,
-            Some(_) | None => 0,
-        };
-        self.backups.push(Backup {
-            from,
-            until: log_len,
-        });
-    }
 }
 
 /// An accepted erasure, with the model before it.
@@ -151,23 +130,20 @@ impl Expectation<'_> {
 
     fn check_backups(&self, report: &Report) -> Result<()> {
         let first = self.named[0];
-        let last = self.named[self.named.len() - 1];
-        let mut required = 0;
-        let mut allowed = 0;
-        for backup in &self.outside.backups {
-            // An incremental backup of later events is listed only if it has states.
-            allowed += usize::from(first < backup.until);
-            required += usize::from(first < backup.until && backup.from <= last);
-        }
+        let backups = self.outside.backups.iter();
+        let affected = backups.filter(|log_len| first < **log_len).count();
 
         let mut rows = rows_of(report, "backup");
         ensure!(!rows.is_empty(), "no row is about backups");
         rows.retain(|row| !row.name.is_empty());
-        ensure!(rows.len() >= required, "{required} backups have the events");
+        ensure!(rows.len() >= affected, "{affected} backups have the events");
         if self.outside.is_restored {
             return Ok(());
         }
-        ensure!(rows.len() <= allowed, "only {allowed} backups are affected");
+        ensure!(
+            rows.len() == affected,
+            "only {affected} backups are affected"
+        );
 
         // A confirmation in one report closes the row in all later ones.
         for row in rows_of(report, "backup") {

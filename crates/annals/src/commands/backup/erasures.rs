@@ -57,7 +57,7 @@ pub(crate) struct AppliedErasure {
 }
 
 impl ErasureFlags {
-    /// Returns the erasures that a restore of `lineage` applies.
+    /// Returns the erasures that a restore of a backup applies.
     ///
     /// # Errors
     /// The location has a backup that has more or may have more, and the flags do not say what to
@@ -65,7 +65,7 @@ impl ErasureFlags {
     pub(super) async fn choose(
         &self,
         place: &Place,
-        lineage: &[Manifest],
+        restored: &Manifest,
     ) -> Result<LaterErasures, Failure> {
         let later = match &self.erasures_from {
             Some(name) => LaterErasures::of_backup(place, name).await?,
@@ -79,11 +79,10 @@ impl ErasureFlags {
             return Ok(later);
         }
 
-        let source = match &later {
-            LaterErasures::OfNewerBackup { lineage, .. } => lineage,
-            LaterErasures::OfSameBackup | LaterErasures::Ignored => lineage,
+        let newest = match &later {
+            LaterErasures::OfNewerBackup { manifest, .. } => manifest,
+            LaterErasures::OfSameBackup | LaterErasures::Ignored => restored,
         };
-        let newest = source.last().expect("a lineage has a backup");
         let unapplied = erasures::find_unapplied(place, newest).await?;
         if let Some(id) = unapplied.same_cluster {
             return Err(Failure::usage(format!(
@@ -168,7 +167,7 @@ pub(super) fn warn_about_copies(applied: &Applied) {
     }
     if applied.may_miss_scavenged_copies {
         eprintln!(
-            "warning: the old cluster ran a scavenge after the full backup, so its erasures may not list every copy \
+            "warning: the old cluster ran a scavenge after the backup, so its erasures may not list every copy \
              that the backup has, such as old parked events. The node removes those when it starts: run `annals \
              erasure show ID --wait` for each erasure before you admit clients"
         );

@@ -26,7 +26,7 @@ pub(super) struct Found {
     pub(super) clusters: BTreeSet<Uuid>,
 }
 
-/// Returns the backups in the location of the restore, and those of `later`. The ledger
+/// Returns the backups in the location of the restore, and that of `later`. The ledger
 /// comes from the cluster of `later`, if that names a backup.
 ///
 /// Backups of other clusters are included, because restores and recoveries give the same events a new cluster id.
@@ -44,9 +44,9 @@ pub(super) async fn find(
     let mut backups = Vec::from_iter(in_location.iter().map(|manifest| (place, manifest)));
 
     let mut source_of_ledger = restored;
-    if let LaterErasures::OfNewerBackup { place, lineage } = later {
-        backups.extend(lineage.iter().map(|manifest| (place, manifest)));
-        source_of_ledger = lineage.last().expect("a lineage has a backup");
+    if let LaterErasures::OfNewerBackup { place, manifest } = later {
+        backups.push((place, manifest));
+        source_of_ledger = manifest;
     }
 
     let mut found = Found::default();

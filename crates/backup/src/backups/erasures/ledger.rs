@@ -91,31 +91,28 @@ pub(super) struct StreamRedactions {
 }
 
 impl Ledger {
-    /// Reads the ledger as of the position `through` from a backup and its ancestors, for a restore that
+    /// Reads the ledger as of the position `through` from a backup, for a restore that
     /// ends at `restored_end`.
     ///
     /// # Errors
     /// A file cannot be read, or is damaged.
     pub(super) async fn read(
         place: &Place,
-        lineage: &[Manifest],
+        manifest: &Manifest,
         through: u64,
         restored_end: u64,
     ) -> Result<Ledger, Error> {
         let mut ledger = Ledger::default();
-        for manifest in lineage {
-            for (index, file) in manifest.segments.iter().enumerate() {
-                if file.first > through || file.last_of == LastPositions::default() {
-                    continue;
-                }
-                let pick = move |record: Record, _| {
-                    let is_wanted =
-                        record.position().get() <= through && is_of_ledger(record.stream());
-                    is_wanted.then_some(record)
-                };
-                for record in segment::pick_from(place, manifest, index, pick).await? {
-                    ledger.add(record, restored_end)?;
-                }
+        for (index, file) in manifest.segments.iter().enumerate() {
+            if file.first > through || file.last_of == LastPositions::default() {
+                continue;
+            }
+            let pick = move |record: Record, _| {
+                let is_wanted = record.position().get() <= through && is_of_ledger(record.stream());
+                is_wanted.then_some(record)
+            };
+            for record in segment::pick_from(place, manifest, index, pick).await? {
+                ledger.add(record, restored_end)?;
             }
         }
         Ok(ledger)

@@ -27,7 +27,7 @@ pub(crate) struct Plan {
     pub(super) end: u64,
     /// True if the ledger ends with the restored log, which therefore has all its erasures and holds.
     pub(super) is_continuation: bool,
-    /// True if the old cluster ran a scavenge between the full backup and the end of the ledger.
+    /// True if the old cluster ran a scavenge between the backup and the end of the ledger.
     pub(super) was_scavenged_since: bool,
     /// True if the records come from an archive, which may not have followed the latest erasures yet.
     pub(super) is_from_archive: bool,
@@ -44,35 +44,33 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Reads the erasures for a restore of `lineage`, which must not be empty. Writes nothing.
+    /// Reads the erasures for a restore of a backup. Writes nothing.
     ///
     /// # Errors
     /// [`Error::Erasures`] if those of a newer backup cannot be applied, or a backup cannot be read.
     pub(crate) async fn prepare(
         place: &Place,
-        lineage: &[Manifest],
+        restored: &Manifest,
         until: Until,
         later: &LaterErasures,
     ) -> Result<Plan, Error> {
-        let restored = lineage.last().expect("a restore has a backup");
-        let end = end_of(place, lineage, until).await?;
+        let end = end_of(place, restored, until).await?;
 
         // Choose the log from which the erasures come.
-        let (source_place, source) = match later {
-            LaterErasures::OfNewerBackup { place, lineage } => {
-                check_same_log(restored, place, lineage).await?;
-                (place, &lineage[..])
+        let (source_place, newest) = match later {
+            LaterErasures::OfNewerBackup { place, manifest } => {
+                check_same_log(restored, place, manifest).await?;
+                (place, &**manifest)
             }
-            LaterErasures::OfSameBackup | LaterErasures::Ignored => (place, lineage),
+            LaterErasures::OfSameBackup | LaterErasures::Ignored => (place, restored),
         };
-        let newest = source.last().expect("a lineage has a backup");
         let through = match later {
             LaterErasures::Ignored => end,
             LaterErasures::OfSameBackup | LaterErasures::OfNewerBackup { .. } => newest.through,
         };
         let is_strict = matches!(later, LaterErasures::OfNewerBackup { .. });
 
-        let ledger = Ledger::read(source_place, source, through, end).await?;
+        let ledger = Ledger::read(source_place, newest, through, end).await?;
         let mut newest_projections = Registry::default();
         if !ledger.erasures.is_empty() && !newest.states.is_empty() {
             match states::read(source_place, newest, 0).await {
@@ -91,8 +89,7 @@ impl Plan {
             ledger,
             end,
             is_continuation: through == end && !is_strict,
-            was_scavenged_since: newest.archive.is_some()
-                || newest.reclaimed != lineage[0].reclaimed,
+            was_scavenged_since: newest.archive.is_some() || newest.reclaimed != restored.reclaimed,
             is_from_archive: restored.archive.is_some(),
             newest_projections,
             by_position: HashMap::new(),
@@ -101,7 +98,7 @@ impl Plan {
         plan.build_indexes();
 
         if is_strict {
-            plan.check_unfinished(place, lineage, newest).await?;
+            plan.check_unfinished(place, restored, newest).await?;
         }
         Ok(plan)
     }
@@ -218,7 +215,7 @@ impl Plan {
     async fn check_unfinished(
         &self,
         place: &Place,
-        lineage: &[Manifest],
+        restored: &Manifest,
         newest: &Manifest,
     ) -> Result<(), Error> {
         let is_unfinished = |index: &usize| self.ledger.erasures[*index].finished_at.is_none();
@@ -227,32 +224,29 @@ impl Plan {
         }
 
         let mut first_erased = None;
-        for manifest in lineage {
-            for (index, file) in manifest.segments.iter().enumerate() {
-                if file.first > self.end {
-                    return Ok(());
+        for (index, file) in restored.segments.iter().enumerate() {
+            if file.first > self.end {
+                return Ok(());
+            }
+            let end = self.end;
+            let pick = move |record: Record, _| (record.position().get() <= end).then_some(record);
+            for record in segment::pick_from(place, restored, index, pick).await? {
+                let erasures = self.erasures_of(&record);
+                if first_erased.is_none() {
+                    first_erased = erasures.iter().copied().find(is_unfinished);
                 }
-                let end = self.end;
-                let pick =
-                    move |record: Record, _| (record.position().get() <= end).then_some(record);
-                for record in segment::pick_from(place, manifest, index, pick).await? {
-                    let erasures = self.erasures_of(&record);
-                    if first_erased.is_none() {
-                        first_erased = erasures.iter().copied().find(is_unfinished);
-                    }
-                    if let Some(index) = first_erased
-                        && erasures.is_empty()
-                        && may_be_copy(&record)
-                    {
-                        return Err(Error::Erasures(format!(
-                            "the job of erasure {} had not finished in backup {}, and the event at position {} may \
+                if let Some(index) = first_erased
+                    && erasures.is_empty()
+                    && may_be_copy(&record)
+                {
+                    return Err(Error::Erasures(format!(
+                        "the job of erasure {} had not finished in backup {}, and the event at position {} may \
                              be a copy that it had not found yet. Use a backup that was taken after the job finished. \
                              If there is none, restore {1}, let the job finish there, and back that cluster up",
-                            self.ledger.erasures[index].started.id,
-                            newest.id,
-                            record.position()
-                        )));
-                    }
+                        self.ledger.erasures[index].started.id,
+                        newest.id,
+                        record.position()
+                    )));
                 }
             }
         }
@@ -310,20 +304,18 @@ fn has_same_builds(earlier: &Projection, later: &Projection) -> bool {
 }
 
 /// Returns the position of the last record that a restore will ingest.
-async fn end_of(place: &Place, lineage: &[Manifest], until: Until) -> Result<u64, Error> {
+async fn end_of(place: &Place, restored: &Manifest, until: Until) -> Result<u64, Error> {
     if let Until::Position(position) = until {
         return Ok(position.get());
     }
     let mut end = 0;
-    for manifest in lineage {
-        for (index, file) in manifest.segments.iter().enumerate() {
-            if matches!(until, Until::Time(time) if file.created > time.ticks()) {
-                let pick = move |_, reached| until.includes(reached).then_some(());
-                let included = segment::pick_from(place, manifest, index, pick).await?;
-                return Ok(end + included.len() as u64);
-            }
-            end = file.last;
+    for (index, file) in restored.segments.iter().enumerate() {
+        if matches!(until, Until::Time(time) if file.created > time.ticks()) {
+            let pick = move |_, reached| until.includes(reached).then_some(());
+            let included = segment::pick_from(place, restored, index, pick).await?;
+            return Ok(end + included.len() as u64);
         }
+        end = file.last;
     }
     Ok(end)
 }
@@ -332,9 +324,8 @@ async fn end_of(place: &Place, lineage: &[Manifest], until: Until) -> Result<u64
 async fn check_same_log(
     restored: &Manifest,
     place: &Place,
-    newer: &[Manifest],
+    newest: &Manifest,
 ) -> Result<(), Error> {
-    let newest = newer.last().expect("a lineage has a backup");
     let position = restored.through;
     if newest.through < position {
         return Err(Error::Erasures(format!(
@@ -347,26 +338,13 @@ async fn check_same_log(
     if position == 0 {
         return Ok(());
     }
-    for manifest in newer {
-        let index = manifest
-            .segments
-            .partition_point(|file| file.last < position);
-        if index == manifest.segments.len() {
-            continue;
-        }
-        let pick = move |_, reached: segment::Reached| {
-            (reached.position.get() == position).then_some(reached.hash)
-        };
-        let Some(hash) = segment::pick_from(place, manifest, index, pick)
-            .await?
-            .pop()
-        else {
-            break;
-        };
-        if hash.to_string() == restored.through_hash {
-            return Ok(());
-        }
-        break;
+    let index = newest.segments.partition_point(|file| file.last < position);
+    let pick = move |_, reached: segment::Reached| {
+        (reached.position.get() == position).then_some(reached.hash)
+    };
+    let hash = segment::pick_from(place, newest, index, pick).await?.pop();
+    if hash.is_some_and(|hash| hash.to_string() == restored.through_hash) {
+        return Ok(());
     }
     Err(Error::Erasures(format!(
         "backup {} is of another log than backup {}: their chain hashes differ at position {position}",
