@@ -382,7 +382,7 @@ class Objects(unittest.TestCase):
             ("StatefulSet", "annals", "nodes"),
             ("StatefulSet", "annals-replica", "nodes"),
             ("Deployment", "annals-connector", ""),
-            ("CronJob", "annals-backup-full", "all"),
+            ("CronJob", "annals-backup", "all"),
         ]:
             self.assertEqual(pod(find(objects, kind, name))["metadata"]["labels"]["team"], team)
 
@@ -428,12 +428,31 @@ class Objects(unittest.TestCase):
 
     def test_backups_and_workers_cannot_read_the_key_of_the_nodes(self):
         objects = render(values=EVERYTHING)
-        for kind, name in [("CronJob", "annals-backup-full"), ("Deployment", "annals-connector")]:
+        for kind, name in [("CronJob", "annals-backup"), ("Deployment", "annals-connector")]:
             [volume] = [
                 volume for volume in pod(find(objects, kind, name))["spec"]["volumes"] if volume["name"] == "tls"
             ]
             keys = [item["key"] for source in volume["projected"]["sources"] for item in source["secret"]["items"]]
             self.assertEqual(keys, ["ca.crt", "password"])
+
+    def test_only_voters_get_the_keys_of_the_archive_and_a_restore_prefers_it(self):
+        def container(objects, kind, name):
+            return pod(find(objects, kind, name))["spec"]["containers"][0]
+
+        keys = [{"secretRef": {"name": "s3-archive"}}]
+        objects = render(values=EVERYTHING)
+        self.assertEqual(environment(find(objects, "StatefulSet", "annals"))["ANNALS_ARCHIVE"], "s3://archive/annals")
+        self.assertEqual(container(objects, "StatefulSet", "annals")["envFrom"], keys)
+        self.assertNotIn("envFrom", container(objects, "StatefulSet", "annals-replica"))
+
+        restore = "restore.enabled=true,bootstrap=false"
+        job = container(render(restore, values=EVERYTHING), "Job", "annals-restore")
+        self.assertIn("s3://archive/annals", job["args"])
+        self.assertEqual(job["envFrom"], keys)
+        job = container(
+            render(f"{restore},restore.source=s3://backups/annals", values=EVERYTHING), "Job", "annals-restore"
+        )
+        self.assertEqual(job["envFrom"], [{"secretRef": {"name": "s3"}}])
 
     def test_sql_has_a_certificate_of_its_own_for_the_address_that_nodes_use(self):
         objects = render(release="shop", namespace="prod", values=EVERYTHING)

@@ -95,9 +95,7 @@ class Rules(unittest.TestCase):
             [rule] = [rule for rule in rules if rule.get("record") == "cluster:annals_backup_age_seconds:limit"]
             return int(rule["expr"].split("* ")[-1])
 
-        self.assertEqual(limit(), 2 * 3600)
-        self.assertEqual(limit("backup.incrementalSchedule="), 8 * 86400)
-        self.assertEqual(limit("backup.incrementalSchedule=@daily"), 26 * 3600)
+        self.assertEqual(limit(), 8 * 86400)
         self.assertEqual(limit("monitoring.rules.backupMaxAgeSeconds=60"), 60)
 
     def test_what_is_not_meant_to_run_has_no_rules(self):

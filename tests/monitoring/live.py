@@ -86,7 +86,7 @@ class Run:
         self.root, self.binary, self.python = root, binary, python
         self.work = tempfile.mkdtemp(prefix="annals-monitoring.")
         self.processes = []
-        self.cluster = launcher.Cluster.create(binary, self.work)
+        self.cluster = launcher.Cluster.create(binary, self.work, settings=[f"archive={self.work}/archive"])
         self.nodes = self.cluster.addresses
         self.url = self.cluster.url
         self.prometheus_port = None

@@ -237,6 +237,10 @@ networkPolicy:
   # Service's pods, not that of the Service.
   providersEgress:
     - ports: [{ port: 443 }, { port: 6443 }, { port: 8443 }, { port: 389 }, { port: 636 }]
+  # The egress rules from the voters to the bucket of the archive. Default: HTTPS, instance metadata
+  # and the usual ports of self-hosted stores, at any address.
+  archiveEgress:
+    - ports: [{ port: 443 }, { port: 80 }, { port: 8333 }, { port: 9000 }]
   # More egress rules for all pods, for example to an OpenTelemetry collector.
   extraEgress: []
 
@@ -304,16 +308,22 @@ readReplicas:
 
 # --- backup and restore --------------------------------------------------------------------------
 
+# The leader continuously copies the log to a bucket.
+archive:
+  # s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX. Default: no archive.
+  location: ""
+  # A Secret whose keys become environment variables of the voters, as in backup.existingSecret.
+  existingSecret: ""
+
 backup:
   enabled: false
-  # s3://BUCKET/PREFIX. Default: the key BACKUP_TO of existingSecret.
+  # The URL of a bucket, as in archive.location. Default: the key BACKUP_TO of existingSecret.
   destination: ""
   # A Secret whose keys become environment variables: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,
   # AWS_REGION and, for stores other than Amazon S3, AWS_ENDPOINT.
   existingSecret: ""
-  # Cron schedules. An empty incremental schedule disables incremental backups.
-  fullSchedule: "17 2 * * 0"
-  incrementalSchedule: "*/15 * * * *"
+  # A cron schedule. Each backup has the whole log.
+  schedule: "17 2 * * 0"
   # The time limit of one backup. The next one resumes where it stopped.
   activeDeadlineSeconds: 21600
   # With TLS: the account `backup`, a member of $ops.
@@ -335,9 +345,9 @@ backup:
 # voter. It needs `bootstrap: false`, and never overwrites data. See "Restore" in the guide.
 restore:
   enabled: false
-  # s3://BUCKET/PREFIX. Default: backup.destination, or the key BACKUP_TO of the Secret.
+  # Default: archive.location, backup.destination, or the key BACKUP_TO of the Secret.
   source: ""
-  # Default: backup.existingSecret.
+  # Default: the Secret of the archive if that is the source, and otherwise backup.existingSecret.
   existingSecret: ""
   # Default: the latest complete backup.
   backupId: ""
@@ -467,11 +477,8 @@ monitoring:
     alertLabels: {}
     # The names of alerts to leave out, such as [AnnalsBackupMissing].
     disabledAlerts: []
-    # AnnalsBackupOverdue fires if the latest backup is older. 0 chooses two hours with the default
-    # backup.incrementalSchedule, fullBackupMaxAgeSeconds with an empty one, and otherwise 26 hours.
-    backupMaxAgeSeconds: 0
-    # AnnalsFullBackupOverdue fires if the latest full backup is older. Default: eight days.
-    fullBackupMaxAgeSeconds: 691200
+    # AnnalsBackupOverdue fires if the latest backup is older. Default: eight days.
+    backupMaxAgeSeconds: 691200
   # ConfigMaps for Grafana's dashboard sidecar, which must watch this namespace. The dashboards use
   # the recording rules of `rules`.
   dashboards:

@@ -26,6 +26,7 @@ externalAccess:
   ingress: { enabled: true, className: haproxy, annotations: { haproxy.org/ssl-passthrough: "true" } }
   gateway: { enabled: true, parentRefs: [{ name: public, namespace: gateways }] }
 readReplicas: { count: 2 }
+archive: { location: s3://archive/annals, existingSecret: s3-archive }
 backup: { enabled: true, destination: s3://backups/annals, existingSecret: s3 }
 connectors:
   enabled: true

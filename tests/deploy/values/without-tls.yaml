@@ -9,7 +9,6 @@ readReplicas: { count: 1 }
 backup:
   enabled: true
   destination: /backups/annals
-  incrementalSchedule: ""
   extraVolumes: [{ name: backups, persistentVolumeClaim: { claimName: backups } }]
   extraVolumeMounts: [{ name: backups, mountPath: /backups }]
 connectors: { enabled: true }

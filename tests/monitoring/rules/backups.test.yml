@@ -10,10 +10,8 @@ tests:
   - name: no backup is taken for five hours
     interval: 1h
     input_series:
-      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n1",kind="full"}'
+      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n1"}'
         values: '0x5 18000x10'
-      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n1",kind="incremental"}'
-        values: '0x15'
     promql_expr_test:
       - expr: ALERTS{alertname="AnnalsBackupMissing",severity="warning",alertstate="firing"}
         eval_time: 0h
@@ -33,53 +31,29 @@ tests:
   - name: a node with an empty disk knows of no backup
     interval: 1h
     input_series:
-      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n1",kind="full"}'
+      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n1"}'
         values: '1x10'
-      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n2",kind="full"}'
+      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n2"}'
         values: '0x10'
     promql_expr_test:
       - expr: ALERTS
         eval_time: 5h
         exp_samples: []
 
-  - name: incremental backups stop after a day
+  - name: the latest backup is more than a week old
     interval: 1h
     input_series:
-      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n1",kind="full"}'
-        values: '1x60'
-      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n1",kind="incremental"}'
-        values: '1+3600x23 86400x36'
-      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n2",kind="incremental"}'
-        values: '1x60'
+      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n1"}'
+        values: '1x200'
     promql_expr_test:
       - expr: ALERTS{alertname="AnnalsBackupOverdue",severity="warning",alertstate="firing"}
-        eval_time: 49h
+        eval_time: 190h
         exp_samples: []
       - expr: ALERTS{alertname="AnnalsBackupOverdue",severity="warning",alertstate="firing"}
-        eval_time: 53h
+        eval_time: 196h
         exp_samples:
           - labels: 'ALERTS{alertname="AnnalsBackupOverdue",alertstate="firing",severity="warning",cluster="c",job="annals"}'
             value: 1
-
-  - name: incremental backups continue, but the full backup is a week old
-    interval: 1h
-    input_series:
-      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n1",kind="full"}'
-        values: '1x200'
-      - series: 'annals_backup_last_success_timestamp_seconds{cluster="c",job="annals",instance="n1",kind="incremental"}'
-        values: '1+3600x200'
-    promql_expr_test:
-      - expr: ALERTS{alertname="AnnalsFullBackupOverdue",severity="warning",alertstate="firing"}
-        eval_time: 190h
-        exp_samples: []
-      - expr: ALERTS{alertname="AnnalsFullBackupOverdue",severity="warning",alertstate="firing"}
-        eval_time: 196h
-        exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsFullBackupOverdue",alertstate="firing",severity="warning",cluster="c",job="annals"}'
-            value: 1
-      - expr: ALERTS{alertname="AnnalsBackupOverdue",severity="warning",alertstate="firing"}
-        eval_time: 196h
-        exp_samples: []
 
   - name: the bucket of the archive is down, and then the leader catches up
     interval: 1m

@@ -11,7 +11,7 @@ Quote every scalar that can consist of a value alone: 123, no and null are valid
 
 {{/*
 The prefix of all object names. It has at most 33 characters, because the name of a CronJob has at
-most 52, and the longest suffix is "-backup-incremental". A hash keeps long names distinct.
+most 52, and suffixes have up to 19. A hash keeps long names distinct.
 */}}
 {{- define "annals.fullname" -}}
 {{- $chart := include "annals.name" . }}

@@ -82,6 +82,10 @@ time, and a rollback undoes it. Nothing here may depend on replicaCount.
 - name: ANNALS_INSECURE
   value: "true"
 {{- end }}
+{{- if and $isVoter $values.archive.location }}
+- name: ANNALS_ARCHIVE
+  value: {{ quote $values.archive.location }}
+{{- end }}
 {{- if $values.sql.enabled }}
 # For the console, /api/sql and `annals sql`.
 - name: ANNALS_SQL_ADDRESS
@@ -121,6 +125,10 @@ time, and a rollback undoes it. Nothing here may depend on replicaCount.
 name: annals
 {{ include "annals.container" $root }}
 args: [serve]
+{{- if and $isVoter $root.Values.archive.location $root.Values.archive.existingSecret }}
+envFrom:
+  - secretRef: { name: {{ quote $root.Values.archive.existingSecret }} }
+{{- end }}
 env:
   {{- include "annals.nodeEnv" . | nindent 2 }}
 ports:

@@ -1,17 +1,14 @@
 {{- $settings := .Values.backup }}
 {{- if $settings.enabled }}
 {{- $tls := include "annals.tls" . }}
-{{- range $kind, $schedule := dict "full" $settings.fullSchedule "incremental" $settings.incrementalSchedule }}
-{{- if $schedule }}
----
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  {{- include "annals.metadata" (list $ (printf "-backup-%s" $kind) "backup") | nindent 2 }}
+  {{- include "annals.metadata" (list $ "-backup" "backup") | nindent 2 }}
   annotations:
     checkov.io/skip1: CKV_K8S_35=the clients of object stores take their keys from the environment
 spec:
-  schedule: {{ quote $schedule }}
+  schedule: {{ quote $settings.schedule }}
   {{- if include "annals.stopped" $ }}
   suspend: true
   {{- end }}
@@ -44,9 +41,6 @@ spec:
                 - {{ include "annals.text" $settings.destination | default "$(BACKUP_TO)" | quote }}
                 # An interrupted backup resumes where it stopped.
                 - --resume
-                {{- if eq $kind "incremental" }}
-                - --incremental
-                {{- end }}
               {{- with $settings.existingSecret }}
               envFrom:
                 - secretRef: { name: {{ quote . }} }
@@ -79,6 +73,4 @@ spec:
             {{- with $settings.extraVolumes }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-{{- end }}
-{{- end }}
 {{- end }}

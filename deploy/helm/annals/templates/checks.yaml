@@ -24,7 +24,7 @@ tests/deploy/chart.py has a test for each message.
   "tls_cert" "use tls.mode" "tls_key" "use tls.mode" "tls_ca" "use tls.mode"
   "tls_public_cert" "use tls.public" "tls_public_key" "use tls.public"
   "admin_password_file" "use auth.admin" "users_file" "use auth.users" "auth_secrets_dir" "use auth.secrets"
-  "connector_worker" "use connectors.enabled" "url" "it is not a node option"
+  "archive" "use archive.location" "connector_worker" "use connectors.enabled" "url" "it is not a node option"
 }}
 {{- if $values.sql.enabled }}
   {{- $_ := set $owned "sql_address" "with sql.enabled, the chart sets it" }}
@@ -149,7 +149,7 @@ tests/deploy/chart.py has a test for each message.
 {{- if and $backup.enabled (not (or $backup.destination $backup.existingSecret)) }}
   {{- fail "Set backup.destination to s3://BUCKET/PREFIX, and backup.existingSecret to a Secret with the keys for it." }}
 {{- end }}
-{{- if and $backup.enabled $backup.destination (not (hasPrefix "s3://" $backup.destination)) }}
+{{- if and $backup.enabled $backup.destination (not (regexMatch "^(s3|az|gs)://" $backup.destination)) }}
   {{- $isMounted := false }}
   {{- range $backup.extraVolumeMounts }}
     {{- $isMounted = or $isMounted (hasPrefix (printf "%s/" (clean .mountPath)) (printf "%s/" (clean $backup.destination))) }}
@@ -168,7 +168,7 @@ tests/deploy/chart.py has a test for each message.
   {{- if $values.bootstrap }}
     {{- fail "A restore needs bootstrap=false. Keep that value afterwards, so that the nodes do not start an empty cluster if the restore has failed." }}
   {{- end }}
-  {{- if not (or $restore.source $restore.existingSecret $backup.destination $backup.existingSecret) }}
+  {{- if not (or $restore.source $restore.existingSecret $values.archive.location $backup.destination $backup.existingSecret) }}
     {{- fail "Set restore.source to s3://BUCKET/PREFIX, and restore.existingSecret to a Secret with the keys for it." }}
   {{- end }}
   {{- if and $restore.toTime (include "annals.text" $restore.toPosition) }}

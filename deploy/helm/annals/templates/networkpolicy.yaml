@@ -55,4 +55,19 @@ spec:
   policyTypes: [Egress]
   egress:
     - {}
+{{- if and .Values.archive.location .Values.networkPolicy.archiveEgress }}
+---
+# The leader connects to the bucket of the archive.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  {{- include "annals.metadata" (list . "-to-archive" "") | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "annals.selector" (list . "voter") | nindent 6 }}
+  policyTypes: [Egress]
+  egress:
+    {{- toYaml .Values.networkPolicy.archiveEgress | nindent 4 }}
+{{- end }}
 {{- end }}

@@ -1,6 +1,12 @@
 {{- $settings := .Values.restore }}
 {{- if $settings.enabled }}
 {{- $fullname := include "annals.fullname" . }}
+{{- $archive := .Values.archive }}
+{{- $source := $settings.source | default $archive.location | default .Values.backup.destination }}
+{{- $secret := .Values.backup.existingSecret }}
+{{- if and $archive.location (eq $source $archive.location) }}
+  {{- $secret = $archive.existingSecret }}
+{{- end }}
 # The claim that the StatefulSet would create for its first pod. The StatefulSet adopts an existing
 # claim with this name, so the size must be that in its volumeClaimTemplates.
 apiVersion: v1
@@ -52,7 +58,7 @@ spec:
             - backup
             - restore
             - --from
-            - {{ include "annals.text" ($settings.source | default .Values.backup.destination) | default "$(BACKUP_TO)" | quote }}
+            - {{ include "annals.text" $source | default "$(BACKUP_TO)" | quote }}
             - --data
             - /var/lib/annals/data
             - --node-address
@@ -66,7 +72,7 @@ spec:
             {{- if $settings.ignoreLaterErasures }}
             - --ignore-later-erasures
             {{- end }}
-          {{- with $settings.existingSecret | default .Values.backup.existingSecret }}
+          {{- with $settings.existingSecret | default $secret }}
           envFrom:
             - secretRef: { name: {{ quote . }} }
           {{- end }}

@@ -4,8 +4,10 @@ import { CLUSTER, dashboard, series, stat } from "./panels";
 
 // Every node reports the backups of the whole cluster. A node that is catching up reports older ones.
 const LAST_SUCCESS = "annals_backup_last_success_timestamp_seconds";
-const FULL = `${CLUSTER},kind="full"`;
-const latest = (selector: string) => `(max(${LAST_SUCCESS}{${selector}}) > 0)`;
+const AGE = `time() - (max(${LAST_SUCCESS}{${CLUSTER}}) > 0)`;
+
+/** Only the leader has figures. A cluster without an archive must not look like one without lag. */
+const ofArchive = (expr: string) => `max(${expr}) and max(annals_archive_enabled{${CLUSTER}}) == 1`;
 
 /** Shows the lack of a backup in red, instead of as an empty panel. */
 const NEVER: ValueMapping[] = [
@@ -15,12 +17,12 @@ const NEVER: ValueMapping[] = [
   },
 ];
 
-/** The age and size of backups. */
+/** The age and size of backups, and the state of the archive. */
 export const backups = dashboard(
   {
     uid: "annals-backups",
     title: "Annals / Backups",
-    description: "The age and size of the latest backups, and what a restore would lose.",
+    description: "The age and size of the latest backup, and the lag of the archive.",
   },
   [
     {
@@ -28,27 +30,18 @@ export const backups = dashboard(
       panels: [
         stat({
           title: "Latest backup",
-          description: "The age of the latest backup of any kind. A restore loses the events of this period.",
+          description: "The age of the latest backup. A restore from it loses the events of this period.",
           unit: "s",
-          width: 8,
-          worry: { warn: 26 * 3600, bad: 2 * 86400 },
-          mappings: NEVER,
-          queries: [{ expr: `time() - ${latest(CLUSTER)}`, legend: "age" }],
-        }),
-        stat({
-          title: "Latest full backup",
-          description: "The age of the latest full backup. A restore needs it and every incremental backup since.",
-          unit: "s",
-          width: 8,
+          width: 12,
           worry: { warn: 8 * 86400, bad: 15 * 86400 },
           mappings: NEVER,
-          queries: [{ expr: `time() - ${latest(FULL)}`, legend: "age" }],
+          queries: [{ expr: AGE, legend: "age" }],
         }),
         stat({
           title: "Events not backed up",
           description: "Log positions after the latest backup. At least one: the event that recorded that backup.",
           unit: "short",
-          width: 8,
+          width: 12,
           queries: [
             {
               expr: `max(annals_position{${CLUSTER}}) - max(annals_backup_last_position{${CLUSTER}})`,
@@ -59,21 +52,59 @@ export const backups = dashboard(
       ],
     },
     {
+      title: "Archive",
+      panels: [
+        series({
+          title: "Archive lag",
+          description: "The events of this period would be lost with the cluster. Empty if there is no archive.",
+          unit: "s",
+          width: 12,
+          queries: [{ expr: ofArchive(`annals_archive_lag_seconds{${CLUSTER}}`), legend: "lag" }],
+        }),
+        series({
+          title: "Archive failures",
+          description: "Requests to the archive's location that have failed. Each is retried.",
+          unit: "ops",
+          width: 12,
+          queries: [
+            {
+              expr: ofArchive(`rate(annals_archive_failures_total{${CLUSTER}}[$__rate_interval])`),
+              legend: "failures",
+            },
+          ],
+        }),
+        series({
+          title: "Archive size",
+          description: "The size of the archive's files of events.",
+          unit: "bytes",
+          width: 12,
+          queries: [{ expr: ofArchive(`annals_archive_bytes{${CLUSTER}}`), legend: "size" }],
+        }),
+        series({
+          title: "Files to rewrite",
+          description: "Files of the archive that still have erased or scavenged events. Erasures wait for them.",
+          unit: "short",
+          width: 12,
+          queries: [{ expr: ofArchive(`annals_archive_stale_files{${CLUSTER}}`), legend: "files" }],
+        }),
+      ],
+    },
+    {
       title: "History",
       panels: [
         series({
           title: "Backup age",
-          description: "The age of the latest backup of each kind. It drops to zero whenever a backup completes.",
+          description: "The age of the latest backup. It drops to zero whenever a backup completes.",
           unit: "s",
           width: 12,
-          queries: [{ expr: `time() - (max by (kind) (${LAST_SUCCESS}{${CLUSTER}}) > 0)`, legend: "{{kind}}" }],
+          queries: [{ expr: AGE, legend: "age" }],
         }),
         series({
           title: "Backup size",
-          description: "The size of the files of the latest backup of each kind.",
+          description: "The size of the files of the latest backup.",
           unit: "bytes",
           width: 12,
-          queries: [{ expr: `max by (kind) (annals_backup_last_bytes{${CLUSTER}})`, legend: "{{kind}}" }],
+          queries: [{ expr: `max(annals_backup_last_bytes{${CLUSTER}})`, legend: "size" }],
         }),
       ],
     },

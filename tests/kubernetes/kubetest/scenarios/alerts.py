@@ -48,7 +48,9 @@ def side_by_side():
         "auth.users[0].groups={$monitoring}",
         "auth.users[0].existingSecret=scrape",
     ]
-    main.helm(*MONITORED, *SMALL, *CONNECTORS, *_backups(), *account, "monitoring.podMonitor.basicAuthSecret=scrape")
+    archive = [f"archive.location=s3://{s3.BUCKET}/{uuid.uuid4().hex[:8]}", "archive.existingSecret=s3"]
+    scrape = "monitoring.podMonitor.basicAuthSecret=scrape"
+    main.helm(*MONITORED, *SMALL, *CONNECTORS, *_backups(), *archive, *account, scrape)
     other = _prepare("other")
     other.helm(*MONITORED, *SMALL, "replicaCount=1", "tls.mode=disabled")
     main.wait_until_healthy()
@@ -160,7 +162,7 @@ def missing_backups():
     wait_for("the backup to end the alert", lambda: not Prometheus().query(missing), interval=5)
 
     kube.patch("secrets", "annals-s3", {"stringData": {"AWS_SECRET_ACCESS_KEY": "revoked"}}, "annals")
-    installation.helm("backup.incrementalSchedule=* * * * *", "monitoring.rules.backupMaxAgeSeconds=120")
+    installation.helm("backup.schedule=* * * * *", "monitoring.rules.backupMaxAgeSeconds=120")
     monitoring.expect_alert(Prometheus(), installation.cluster_label, "backup-fails")
 
     # The alert would also fire if no job had run. Its runbook looks for the cause in the logs of the jobs.
@@ -205,12 +207,12 @@ def _secret(installation, name, **keys):
 def _backups():
     """The values for backups to a new location. None is scheduled during a scenario."""
     destination = f"s3://{s3.BUCKET}/{uuid.uuid4().hex[:8]}"
-    schedules = ["backup.fullSchedule=0 0 29 2 *", "backup.incrementalSchedule="]
-    return ["backup.enabled=true", "backup.existingSecret=s3", f"backup.destination={destination}", *schedules]
+    schedule = "backup.schedule=0 0 29 2 *"
+    return ["backup.enabled=true", "backup.existingSecret=s3", f"backup.destination={destination}", schedule]
 
 
 def _back_up(installation):
-    installation.kubectl("create", "job", "backup", "--from=cronjob/annals-backup-full")
+    installation.kubectl("create", "job", "backup", "--from=cronjob/annals-backup")
     installation.kubectl("wait", "--for=condition=complete", "--timeout=5m", "job/backup")
 
 

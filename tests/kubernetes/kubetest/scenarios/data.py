@@ -28,16 +28,15 @@ cut_seconds = 2
 
 @scenario(machines=4)
 def backup_and_restore():
-    """A full and a scheduled incremental backup, restored into another namespace and in place. Then the runbooks."""
+    """A scheduled backup, and the archive, which is restored into another namespace and in place. Then the runbooks."""
     installation = steps.install()
     steps.write_s3_keys()
 
-    # The last of these events are only in the incremental backup.
     with installation.under_load() as load:
         guide.run("backup")
-        installation.helm("backup.incrementalSchedule=* * * * *")
+    installation.helm("backup.schedule=* * * * *")
     _wait_for_scheduled_backup(after=time.time())
-    installation.helm("backup.incrementalSchedule=0 0 29 2 *")
+    installation.helm("backup.schedule=0 0 29 2 *")
 
     # The copy has passwords of its own, and the guide declares only `admin` there.
     guide.run("restore-elsewhere")
@@ -62,7 +61,7 @@ def backup_and_restore():
 
 def _wait_for_scheduled_backup(after):
     def has_succeeded(job):
-        is_scheduled = job["metadata"]["name"].startswith("annals-backup-incremental-")
+        is_scheduled = job["metadata"]["name"].startswith("annals-backup-")
         is_new = steps.unix_time(job["metadata"]["creationTimestamp"]) > after
         return is_scheduled and is_new and kube.has_condition(job, "Complete")
 

@@ -19,21 +19,6 @@
 - { action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
 {{- end }}
 
-{{/* The maximum age of the latest backup of any kind, in seconds. */}}
-{{- define "annals.monitoring.backupMaxAge" -}}
-{{- $rules := .Values.monitoring.rules }}
-{{- $backup := .Values.backup }}
-{{- if $rules.backupMaxAgeSeconds }}
-  {{- int64 $rules.backupMaxAgeSeconds }}
-{{- else if and $backup.enabled (eq $backup.incrementalSchedule "*/15 * * * *") }}
-  {{- mul 2 3600 }}
-{{- else if and $backup.enabled (not $backup.incrementalSchedule) }}
-  {{- int64 $rules.fullBackupMaxAgeSeconds }}
-{{- else }}
-  {{- mul 26 3600 }}
-{{- end }}
-{{- end }}
-
 {{/* The expression of a rule, adjusted to the values if it records an expectation. Argument: (list ROOT RULE). */}}
 {{- define "annals.monitoring.expression" -}}
 {{- $root := index . 0 }}
@@ -49,9 +34,7 @@
 {{- else if eq $record "cluster:annals_connector_workers:expected" }}
   {{- printf `label_replace(vector(%d), "cluster", %q, "", "")` (int $values.connectors.replicaCount) $cluster }}
 {{- else if eq $record "cluster:annals_backup_age_seconds:limit" }}
-  {{- printf "%s * %s" $reported (include "annals.monitoring.backupMaxAge" $root) }}
-{{- else if eq $record "cluster:annals_full_backup_age_seconds:limit" }}
-  {{- printf "%s * %d" $reported (int64 $values.monitoring.rules.fullBackupMaxAgeSeconds) }}
+  {{- printf "%s * %d" $reported (int64 $values.monitoring.rules.backupMaxAgeSeconds) }}
 {{- else }}
   {{- $rule.expr }}
 {{- end }}
