@@ -78,6 +78,11 @@ pub(crate) struct Node {
 impl Node {
     /// Starts a node and waits until it has applied its whole log. An empty directory becomes a new cluster.
     pub(crate) async fn start(data: &Path, port: u16, caller: Account) -> Result<Node> {
+        Node::start_with(data, port, caller, &[]).await
+    }
+
+    /// The same, with more options in the form `NAME=VALUE`.
+    pub(crate) async fn start_with(data: &Path, port: u16, caller: Account, options: &[&str]) -> Result<Node> {
         let log = data.with_extension("log");
         let users = users_file(data.parent().context("the data is in a directory")?);
         let is_new = !data.exists();
@@ -86,6 +91,9 @@ impl Node {
             .log_level("warn")
             .log_to(&log)
             .kill_on_drop();
+        for option in options {
+            serve = serve.set(option);
+        }
         if is_new {
             serve = serve.bootstrap_alone();
         }

@@ -144,6 +144,8 @@ pub(crate) enum Operation {
     RestoreToStep {
         back: usize,
     },
+    /// Restarts the node with an archive, restores from that, and continues with the restored node.
+    RestoreFromArchive,
     /// Tries to restore to a position inside an append, which must be rejected.
     RestoreIntoAppend {
         back: usize,
@@ -314,7 +316,8 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
         ("lift-hold", 4, lift_hold.boxed()),
         ("scavenge", 5, Just(Operation::Scavenge).boxed()),
         ("backup", 1, Just(Operation::Backup).boxed()),
-        ("restore", 3, Just(Operation::Restore).boxed()),
+        ("restore", 2, Just(Operation::Restore).boxed()),
+        ("restore-from-archive", 1, Just(Operation::RestoreFromArchive).boxed()),
         (
             "restore-to-step",
             2,

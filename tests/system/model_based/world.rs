@@ -4,6 +4,7 @@
 //! - Between two steps every projection has processed every event. So the order of the log and the events
 //!   that a projection saw do not depend on the speed of the machine.
 
+mod archive;
 mod erasure;
 mod report;
 mod timers;
@@ -257,6 +258,7 @@ impl World {
             Operation::Scavenge => self.scavenge().await?,
             Operation::Backup => drop(self.backup()?),
             Operation::Restore => self.restore().await?,
+            Operation::RestoreFromArchive => self.restore_from_archive().await?,
             Operation::RestoreToStep { back } => self.restore_to_step(back).await?,
             Operation::RestoreIntoAppend { back } => self.restore_into_append(back)?,
             Operation::ExportImport => self.export_import().await?,
@@ -613,6 +615,10 @@ impl World {
     /// Takes a backup and runs the restore command. Returns its output, and the directory and port for a node.
     fn run_restore(&mut self, to_position: Option<u64>) -> Result<(CommandOutput, PathBuf, u16)> {
         let storage = self.backup()?;
+        self.run_restore_from(&storage, to_position)
+    }
+
+    fn run_restore_from(&mut self, storage: &Path, to_position: Option<u64>) -> Result<(CommandOutput, PathBuf, u16)> {
         let data = self.new_path("restored");
         let port = free_ports(1);
         let address = format!("127.0.0.1:{port}");
@@ -620,7 +626,7 @@ impl World {
             "backup",
             "restore",
             "--from",
-            text(&storage),
+            text(storage),
             "--data",
             text(&data),
             "-o",
