@@ -1,0 +1,220 @@
+"""The archive in real object stores. An ordinary account appends and erases."""
+
+import contextlib
+import itertools
+import json
+import os
+import shutil
+import signal
+import subprocess
+import threading
+import time
+import uuid
+from pathlib import Path
+
+import launcher
+import pytest
+from kurrentdbclient import KurrentDBClient, NewEvent, StreamState
+from kurrentdbclient.exceptions import KurrentDBClientError
+from stores import Azurite, SeaweedFS, wait_for
+
+# A lost cluster keeps what was acknowledged this long before: two default intervals.
+RECOVERY_POINT_SECONDS = 10
+APPEND_EVENTS = 5
+EXIT_FOUND = 4
+EXIT_UNHEALTHY = 6
+
+
+class Site:
+    """Three nodes that archive to a store."""
+
+    def __init__(self, directory, store, settings=(), environment=None):
+        self.store = store
+        self.cluster = launcher.Cluster.create(
+            os.environ["ANNALS"],
+            directory,
+            policy=Path(__file__).with_name("policies.json"),
+            settings=[f"archive={store.location}", *settings],
+            environment=environment or store.environment,
+        )
+
+    def __enter__(self):
+        try:
+            self.cluster.start()
+        except BaseException:
+            self.cluster.kill()
+            raise
+        return self
+
+    def __exit__(self, *_):
+        self.cluster.kill()
+
+    def run(self, *arguments, exits=0):
+        """Returns the objects that a command prints."""
+        command = [self.cluster.binary, *map(str, arguments), "-o", "json"]
+        environment = launcher.clean_environment() | self.store.environment
+        done = subprocess.run(command, env=environment, capture_output=True, text=True)
+        assert exits is None or done.returncode == exits, f"{arguments}:\n{done.stdout}{done.stderr}"
+        return [json.loads(line) for line in done.stdout.splitlines()]
+
+    def append(self, stream, data):
+        self.run("stream", "append", stream, "--type", "Noted", "--data", data, "--server", self.cluster.app_url)
+
+    def erase(self, stream, exits):
+        """Returns the state of the archive in the report."""
+        command = ["erasure", "create", stream, "--reason", "test", "--yes", "--wait"]
+        [report] = self.run(*command, "--server", self.cluster.app_url, exits=exits)
+        [row] = [row for row in report["copies"] if row["kind"] == "archive"]
+        return row["state"]
+
+    def doctor(self):
+        findings = self.run("doctor", "--server", self.cluster.url, exits=None)
+        return [finding["grade"] for finding in findings if finding["check"] == "archive"]
+
+    def wait_until_archived(self, seconds=60):
+        leader = self.cluster.leader()
+        tail = leader.metric("annals_position")
+        wait_for("the archive is current", lambda: leader.metric("annals_archive_position") >= tail, seconds)
+
+
+@contextlib.contextmanager
+def load(url):
+    """Appends from several threads. Yields a list of each acknowledged append's time and ids."""
+    acknowledged = []
+    stop = threading.Event()
+
+    def write(stream):
+        with KurrentDBClient(url) as client:
+            for number in itertools.takewhile(lambda _: not stop.is_set(), itertools.count()):
+                data = json.dumps({"append": number}).encode()
+                events = [NewEvent("Noted", data, id=uuid.uuid4()) for _ in range(APPEND_EVENTS)]
+                try:
+                    client.append_to_stream(stream, current_version=StreamState.ANY, events=events, timeout=5)
+                    acknowledged.append((time.monotonic(), {event.id for event in events}))
+                except KurrentDBClientError:
+                    time.sleep(0.1)
+
+    threads = [threading.Thread(target=write, args=[f"load-{number}"]) for number in range(4)]
+    for thread in threads:
+        thread.start()
+    try:
+        yield acknowledged
+    finally:
+        stop.set()
+        for thread in threads:
+            thread.join()
+
+
+@pytest.fixture
+def s3(tmp_path):
+    with SeaweedFS(tmp_path / "store") as store:
+        yield store
+
+
+@pytest.mark.parametrize("kind", [SeaweedFS, Azurite])
+def test_a_cluster_that_loses_all_disks_under_load_loses_only_seconds(tmp_path, kind):
+    with kind(tmp_path / "store") as store, Site(tmp_path / "old", store) as site:
+        old = site.cluster
+        with load(old.app_url) as acknowledged:
+            time.sleep(12)
+            old.leader().kill()
+            old.start()
+            time.sleep(12)
+            [hashed] = site.run("cluster", "hash", "--server", old.url)
+            time.sleep(RECOVERY_POINT_SECONDS)
+            lost_at = time.monotonic()
+            old.kill()
+        for node in old.nodes:
+            shutil.rmtree(node.data)
+
+        certs = old.directory / "certs"
+        with launcher.Node.create(old.binary, tmp_path / "new", port=old.nodes[0].port, certs=certs) as new:
+            site.run("backup", "restore", "--from", store.location, "--data", new.data, "--node-address", new.address)
+            new.start()
+            new.wait_ready()
+            [restored] = site.run("cluster", "hash", "--position", hashed["position"], "--server", new.url)
+            with KurrentDBClient(new.url) as client:
+                ids = {event.id for event in client.read_all(filter_include=["Noted"])}
+
+    assert restored["nodes"][0]["hash"] == hashed["nodes"][0]["hash"]
+    assert len(acknowledged) > 100
+    assert len(ids) % APPEND_EVENTS == 0
+    lost = [at for at, appended in acknowledged if not appended <= ids]
+    assert all(appended.isdisjoint(ids) or appended <= ids for _, appended in acknowledged)
+    lost_seconds = lost_at - min(lost, default=lost_at)
+    print(f"{len(lost)} of {len(acknowledged)} appends were lost, those of the last {lost_seconds:.1f} s")
+    assert lost_seconds < RECOVERY_POINT_SECONDS
+
+
+@pytest.mark.parametrize("kind", [SeaweedFS, Azurite])
+def test_an_erasure_reaches_the_bucket(tmp_path, kind):
+    with kind(tmp_path / "store") as store, Site(tmp_path / "cluster", store) as site:
+        search = ["backup", "verify", "--from", store.location, "--search", "marker-7f3a"]
+        site.append("user-1", '"marker-7f3a"')
+        site.wait_until_archived()
+        site.run(*search, exits=EXIT_FOUND)
+        assert site.erase("user-1", exits=0) == "done"
+        site.run(*search)
+
+
+def test_an_erasure_is_manual_if_the_bucket_keeps_versions(tmp_path, s3):
+    s3.enable_versioning()
+    with Site(tmp_path / "cluster", s3) as site:
+        site.append("user-1", '"marker-7f3a"')
+        site.wait_until_archived()
+        assert site.erase("user-1", exits=EXIT_UNHEALTHY) == "manual"
+
+
+def test_an_idle_cluster_uploads_nothing(tmp_path, s3):
+    with Site(tmp_path / "cluster", s3, ["archive_interval_ms=100"]) as site:
+        site.append("user-1", "{}")
+        site.wait_until_archived()
+        # The first upload is itself recorded in the log.
+        time.sleep(2)
+        before = s3.listing()
+        time.sleep(100 * 0.1)
+        assert "records-" in before
+        assert s3.listing() == before
+
+
+@pytest.mark.parametrize("fault", ["down", "hangs"])
+def test_appends_and_restarts_do_not_wait_for_the_bucket(tmp_path, s3, fault):
+    seconds = int(os.environ.get("OUTAGE_SECONDS", 600)) if fault == "down" else 70
+    with Site(tmp_path / "cluster", s3) as site:
+        site.wait_until_archived()
+        assert site.doctor() == ["PASS"]
+
+        if fault == "down":
+            s3.signal(signal.SIGTERM)
+            s3.process.wait()
+        else:
+            s3.signal(signal.SIGSTOP)
+        for _ in range(seconds):
+            site.append("order-1", "{}")
+            time.sleep(1)
+        leader = site.cluster.leader()
+        assert leader.metric("annals_archive_lag_seconds") > 60
+        assert site.doctor() == ["FAIL"]
+        assert leader.stop(timeout=15) == 0
+        site.cluster.start()
+
+        if fault == "down":
+            s3.start()
+        else:
+            s3.signal(signal.SIGCONT)
+        site.wait_until_archived(seconds=180)
+        [verified] = site.run("backup", "verify", "--from", s3.location)
+        [hashed] = site.run("cluster", "hash", "--position", verified["position"], "--server", site.cluster.url)
+        assert verified["hash"] == hashed["nodes"][0]["hash"]
+
+
+def test_rejected_credentials_are_reported_and_not_logged(tmp_path, s3):
+    environment = s3.environment | {"AWS_SECRET_ACCESS_KEY": "revoked-secret"}
+    with Site(tmp_path / "cluster", s3, environment=environment) as site:
+        site.append("order-1", "{}")
+        leader = site.cluster.leader()
+        wait_for("a failure", lambda: leader.metric("annals_archive_failures_total") > 0)
+        assert site.doctor() == ["WARN"]
+        log = leader.log.read_text()
+        assert "403" in log
+        assert "revoked-secret" not in log
