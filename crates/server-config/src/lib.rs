@@ -511,6 +511,10 @@ options! {
     /// The time between two uploads to the archive, in milliseconds; at most 30,000. A lost cluster loses about this much.
     archive_interval_ms: u64 = 5_000,
 
+    /// The compression of events on this node's disk: `lz4`, or `zstd`, which makes smaller files and slower reads.
+    /// It applies to new files. Nodes may differ, and you can change it at any restart.
+    compression: Compression = Compression::Lz4,
+
     /// The memory, in bytes, for the node's caches and buffers; at least 35 MiB. The node divides it
     /// among them, and logs the result at startup (`memory budgets`). Memory above the default goes to
     /// the read caches. Allow for large appends (`append_bytes_max`) and connections in addition. In a
@@ -538,6 +542,16 @@ pub enum RequiresLeader {
     Redirect,
     /// Contact the leader and serve the request.
     Serve,
+}
+
+/// The compression of events on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Compression {
+    /// The faster one.
+    Lz4,
+    /// The one with smaller files.
+    Zstd,
 }
 
 /// The format of log lines.

@@ -537,6 +537,10 @@ async fn open(
             memtable_bytes: bytes(config.budgets().memtable),
             block_cache_bytes: bytes(config.budgets().block_cache),
             ring_bytes: bytes(config.budgets().ring),
+            compression: match config.compression {
+                annals_server_config::Compression::Lz4 => annals_store::Compression::Lz4,
+                annals_server_config::Compression::Zstd => annals_store::Compression::Zstd,
+            },
             ..annals_store::Options::default()
         },
         heartbeat: Duration::from_millis(config.heartbeat_ms),

@@ -46,7 +46,7 @@ pub use offline::{search, verify};
 pub use reads::{index, read, reclaim, select, views};
 pub use store::{catch_up, statistics};
 
-pub use disk::options::Options;
+pub use disk::options::{Compression, Options};
 pub use disk::pace::{CompactionHook, CompactionStep};
 pub use disk::runs::Direction;
 pub use error::{Error, OpenError};

@@ -130,7 +130,7 @@ impl State {
         cache: &Cache,
         watches: &Arc<ListWatches>,
     ) -> Result<State, OpenError> {
-        let database = Database::open(&directory, cache)?;
+        let database = Database::open(&directory, cache, options.compression)?;
         let unreadable = |source| OpenError::Unreadable {
             directory: directory.clone(),
             source,

@@ -82,7 +82,12 @@ impl Node {
     }
 
     /// The same, with more options in the form `NAME=VALUE`.
-    pub(crate) async fn start_with(data: &Path, port: u16, caller: Account, options: &[&str]) -> Result<Node> {
+    pub(crate) async fn start_with(
+        data: &Path,
+        port: u16,
+        caller: Account,
+        options: &[&str],
+    ) -> Result<Node> {
         let log = data.with_extension("log");
         let users = users_file(data.parent().context("the data is in a directory")?);
         let is_new = !data.exists();

@@ -317,7 +317,11 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
         ("scavenge", 5, Just(Operation::Scavenge).boxed()),
         ("backup", 1, Just(Operation::Backup).boxed()),
         ("restore", 2, Just(Operation::Restore).boxed()),
-        ("restore-from-archive", 1, Just(Operation::RestoreFromArchive).boxed()),
+        (
+            "restore-from-archive",
+            1,
+            Just(Operation::RestoreFromArchive).boxed(),
+        ),
         (
             "restore-to-step",
             2,

@@ -618,7 +618,11 @@ impl World {
         self.run_restore_from(&storage, to_position)
     }
 
-    fn run_restore_from(&mut self, storage: &Path, to_position: Option<u64>) -> Result<(CommandOutput, PathBuf, u16)> {
+    fn run_restore_from(
+        &mut self,
+        storage: &Path,
+        to_position: Option<u64>,
+    ) -> Result<(CommandOutput, PathBuf, u16)> {
         let data = self.new_path("restored");
         let port = free_ports(1);
         let address = format!("127.0.0.1:{port}");

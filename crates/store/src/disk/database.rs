@@ -18,7 +18,7 @@ use rocksdb::{
     SingleThreaded, SnapshotWithThreadMode, WriteBatch, WriteOptions, checkpoint::Checkpoint,
 };
 
-use crate::disk::options::Options;
+use crate::disk::options::{Compression, Options};
 use crate::disk::pace::{Pace, Pacing};
 use crate::disk::runs::Run;
 use crate::error::{Error, OpenError};
@@ -95,13 +95,25 @@ const RECORD_COMPACTION_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// The age in seconds from which RocksDB rewrites a file of the last level after a snapshot is released.
 const REWRITE_DELAY_OPTION: &str = "bottommost_file_compaction_delay";
 
+/// The fastest regular level. Blocks are too small for higher ones to gain much.
+const ZSTD_LEVEL: i32 = 1;
+/// RocksDB's default, which its binding makes us repeat. Only zlib uses it.
+const DEFAULT_WINDOW_BITS: i32 = -14;
+
 impl Database {
     /// Opens the database in this directory, or makes it.
-    pub(crate) fn open(directory: &Path, cache: &Cache) -> Result<Database, OpenError> {
+    pub(crate) fn open(
+        directory: &Path,
+        cache: &Cache,
+        compression: Compression,
+    ) -> Result<Database, OpenError> {
         let pace = Arc::new(Pace::default());
         let open = |direct_io| {
             let columns = Column::ALL.map(|column| {
-                ColumnFamilyDescriptor::new(column.name(), column_options(column, cache, &pace))
+                ColumnFamilyDescriptor::new(
+                    column.name(),
+                    column_options(column, cache, &pace, compression),
+                )
             });
             let mut options = database_options();
             // Flushes and compactions bypass the page cache. Allocating pages for them takes
@@ -153,7 +165,10 @@ impl Database {
         options.create_if_missing(false);
         options.create_missing_column_families(false);
         let columns = Column::ALL.map(|column| {
-            ColumnFamilyDescriptor::new(column.name(), column_options(column, &cache, &pace))
+            ColumnFamilyDescriptor::new(
+                column.name(),
+                column_options(column, &cache, &pace, Compression::Lz4),
+            )
         });
         let rocks = Rocks::open_cf_descriptors_read_only(&options, directory, columns, false)?;
         Ok(Database {
@@ -496,7 +511,12 @@ fn database_options() -> rocksdb::Options {
     options
 }
 
-fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::Options {
+fn column_options(
+    column: Column,
+    cache: &Cache,
+    pace: &Arc<Pace>,
+    compression: Compression,
+) -> rocksdb::Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     blocks.set_block_size(16 * 1024);
@@ -544,7 +564,13 @@ fn column_options(column: Column, cache: &Cache, pace: &Arc<Pace>) -> rocksdb::O
     out.set_max_write_buffer_number(4);
     // The same on every level: files of records never overlap, and a file that
     // need not be recompressed is moved instead of rewritten.
-    out.set_compression_type(DBCompressionType::Lz4);
+    // The other columns are read by key, so each lookup would pay for a slower algorithm.
+    if column == Column::Records && compression == Compression::Zstd {
+        out.set_compression_type(DBCompressionType::Zstd);
+        out.set_compression_options(DEFAULT_WINDOW_BITS, ZSTD_LEVEL, 0, 0);
+    } else {
+        out.set_compression_type(DBCompressionType::Lz4);
+    }
     // Scavenges and scrubs compact these manually. With a filter, RocksDB also rewrites their files
     // instead of moving them.
     if matches!(
@@ -585,7 +611,7 @@ mod tests {
     fn a_released_snapshot_rewrites_records_only_on_request() {
         let directory = tempfile::tempdir().expect("a directory");
         let cache = Cache::new_lru_cache(128 * 1024);
-        let database = Database::open(directory.path(), &cache).expect("opens");
+        let database = Database::open(directory.path(), &cache, Compression::Lz4).expect("opens");
         let write = |position| {
             let mut batch = WriteBatch::default();
             batch.put_cf(
@@ -621,7 +647,7 @@ mod tests {
         const CACHE_BYTES: usize = 1024 * 1024;
         let directory = tempfile::tempdir().expect("a directory");
         let mut cache = Cache::new_lru_cache(CACHE_BYTES);
-        let database = Database::open(directory.path(), &cache).expect("opens");
+        let database = Database::open(directory.path(), &cache, Compression::Lz4).expect("opens");
         let written: Vec<[u8; 8]> = (1..=1_000).map(keys::number).collect();
         let mut batch = WriteBatch::default();
         for key in &written {
@@ -650,7 +676,7 @@ mod tests {
         const KEYS: u32 = 200_000;
         let directory = tempfile::tempdir().expect("a directory");
         let cache = Cache::new_lru_cache(128 * 1024);
-        let database = Database::open(directory.path(), &cache).expect("opens");
+        let database = Database::open(directory.path(), &cache, Compression::Lz4).expect("opens");
         let mut batch = WriteBatch::default();
         for number in 0..KEYS {
             batch.put_cf(database.column(Column::Heads), number.to_be_bytes(), b"");

@@ -15,9 +15,20 @@ pub struct Options {
     /// The latest records kept in memory, for live readers and for readers of what was just
     /// written. Default 64 MiB.
     pub ring_bytes: usize,
+    /// The compression of new files of records. Files with any compression are read. Default: LZ4.
+    pub compression: Compression,
     /// The latest cluster version that this node supports. Only tests override it, to simulate
     /// a later release.
     pub newest_cluster_version: ClusterVersion,
+}
+
+/// A compression algorithm for the blocks of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Compression {
+    /// The faster one.
+    Lz4,
+    /// The one with smaller files.
+    Zstd,
 }
 
 impl Default for Options {
@@ -27,6 +38,7 @@ impl Default for Options {
             memtable_bytes: 64 * MIB,
             block_cache_bytes: 64 * MIB,
             ring_bytes: 64 * MIB,
+            compression: Compression::Lz4,
             newest_cluster_version: ClusterVersion::NEWEST,
         }
     }

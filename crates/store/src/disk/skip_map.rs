@@ -250,7 +250,7 @@ mod tests {
     fn with_database(test: impl FnOnce(&Database)) {
         let directory = tempfile::tempdir().expect("a directory");
         let cache = Cache::new_lru_cache(128 * 1024);
-        test(&Database::open(directory.path(), &cache).expect("opens"));
+        test(&Database::open(directory.path(), &cache, crate::Compression::Lz4).expect("opens"));
     }
 
     fn store(database: &Database, ranges: impl IntoIterator<Item = Range<u64>>) {

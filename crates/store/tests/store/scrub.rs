@@ -16,7 +16,9 @@ use annals_core::{
     Properties, StreamName,
 };
 use annals_store::search::{Encoding, Marker};
-use annals_store::{Options, ScanLimit, Scrub, ScrubError, ScrubObstacle, ScrubStep, Store};
+use annals_store::{
+    Compression, Options, ScanLimit, Scrub, ScrubError, ScrubObstacle, ScrubStep, Store,
+};
 use bytes::Bytes;
 use serde_json::json;
 use uuid::Uuid;
@@ -209,6 +211,35 @@ fn redacted_events_are_removed_wherever_they_are_in_the_log() {
     scrub_all(&history.store);
     assert_gone(history.data.path());
     assert_eq!(problems(&history.close()), Vec::<String>::new());
+}
+
+#[test]
+fn redacted_events_are_found_and_removed_after_each_change_of_the_compression() {
+    let mut history = History::new();
+    let mut positions = Vec::new();
+    let mut files_with_content = 0;
+    for compression in [Compression::Zstd, Compression::Lz4, Compression::Zstd] {
+        let elsewhere = tempfile::tempdir().expect("a directory");
+        history.store.flush().expect("flushed");
+        history.store = Store::open(elsewhere.path(), Options::default()).expect("opens");
+        let options = Options {
+            compression,
+            newest_cluster_version: crate::common::NEWEST_CLUSTER_VERSION,
+            ..Options::default()
+        };
+        history.store = Store::open(history.data.path(), options).expect("opens");
+
+        // A block that does not shrink would be stored without compression.
+        positions.push(append(&mut history, "secret", [MARKER.repeat(50)]));
+        history.store.flush().expect("flushed");
+        let found = files_with_marker(history.data.path()).len();
+        assert!(found > files_with_content, "{compression:?}");
+        files_with_content = found;
+    }
+
+    redact(&mut history, positions);
+    scrub_all(&history.store);
+    assert_gone(history.data.path());
 }
 
 #[test]

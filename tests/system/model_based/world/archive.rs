@@ -14,19 +14,27 @@ impl World {
         let option = format!("archive={}", text(&location));
         self.follower = None;
         self.node.stop("TERM").await?;
-        let Node { data, port, caller, .. } = &self.node;
-        self.node = Node::start_with(data, *port, *caller, &[&option, "archive_interval_ms=10"]).await?;
+        let Node {
+            data, port, caller, ..
+        } = &self.node;
+        self.node =
+            Node::start_with(data, *port, *caller, &[&option, "archive_interval_ms=10"]).await?;
 
         let end = self.wait_until_archived(&location).await?;
         self.node.stop("KILL").await?;
         let (ran, data, port) = self.run_restore_from(&location, Some(end))?;
-        ensure!(ran.code == 0, "the restore from the archive failed: {ran:#?}");
+        ensure!(
+            ran.code == 0,
+            "the restore from the archive failed: {ran:#?}"
+        );
         self.move_to(&data, port).await?;
         self.outside.is_restored = true;
 
         // Until then, the reports of erasures would wait for the archive of the old cluster.
         eventually("the archive is closed", async || {
-            let read = self.node.command(&["stream", "read", "$archive", "-o", "json"])?;
+            let read = self
+                .node
+                .command(&["stream", "read", "$archive", "-o", "json"])?;
             let last = read.lines().pop().unwrap_or_default();
             Ok((last["type"] == "$archiveClosed").then_some(()))
         })

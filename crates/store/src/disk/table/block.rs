@@ -10,7 +10,7 @@
 //! search of the file's bytes misses most text.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::io::{self, Read as _};
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -19,6 +19,7 @@ pub(super) const TRAILER_BYTES: u64 = 5;
 
 const UNCOMPRESSED: u8 = 0;
 const LZ4: u8 = 4;
+const ZSTD: u8 = 7;
 
 /// LZ4 cannot compress by more than this factor.
 const LZ4_RATIO_MAX: u64 = 255;
@@ -75,7 +76,8 @@ impl Block {
                 stored.truncate(len);
                 stored
             }
-            LZ4 => decompress(payload)?,
+            LZ4 => decompress_lz4(payload)?,
+            ZSTD => decompress_zstd(payload)?,
             _ => return Err(invalid("the compression of a block is unknown")),
         };
 
@@ -158,7 +160,7 @@ fn checksum_of(payload: &[u8], compression: u8, offset: u64, base: u32) -> u32 {
     of_content.wrapping_add(base ^ of_offset)
 }
 
-fn decompress(mut payload: &[u8]) -> io::Result<Vec<u8>> {
+fn decompress_lz4(mut payload: &[u8]) -> io::Result<Vec<u8>> {
     let len = take_varint(&mut payload)?;
     if len > payload.len() as u64 * LZ4_RATIO_MAX {
         return Err(invalid("a block claims an impossible size"));
@@ -166,6 +168,20 @@ fn decompress(mut payload: &[u8]) -> io::Result<Vec<u8>> {
     let mut content = vec![0; len as usize];
     match lz4_flex::block::decompress_into(payload, &mut content) {
         Ok(written) if written == content.len() => Ok(content),
+        Ok(_) | Err(_) => Err(invalid("a block cannot be decompressed")),
+    }
+}
+
+fn decompress_zstd(mut payload: &[u8]) -> io::Result<Vec<u8>> {
+    // Zstd has no useful bound on its ratio, so memory is allocated as the content arrives.
+    let len = take_varint(&mut payload)?;
+    let mut content = Vec::new();
+    let decoder = zstd::Decoder::with_buffer(payload)?;
+    match decoder
+        .take(len.saturating_add(1))
+        .read_to_end(&mut content)
+    {
+        Ok(read) if read as u64 == len => Ok(content),
         Ok(_) | Err(_) => Err(invalid("a block cannot be decompressed")),
     }
 }

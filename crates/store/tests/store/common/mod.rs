@@ -1112,6 +1112,7 @@ pub(crate) fn small() -> annals_store::Options {
         memtable_bytes: 64 * 1024,
         block_cache_bytes: 1024 * 1024,
         ring_bytes: 500,
+        compression: annals_store::Compression::Lz4,
         newest_cluster_version: NEWEST_CLUSTER_VERSION,
     }
 }
