@@ -92,6 +92,7 @@ fn flags(config: &Config) -> WorkerFlags {
             env_prefix: config.connector_env_prefix.clone(),
             files_dir: config.connector_files_dir.clone(),
             s3_buckets: config.connector_s3_buckets.clone(),
+            aws_queues: config.connector_aws_queues.clone(),
         },
         log: config.log.clone(),
         log_format: log_format.to_owned(),

@@ -1,4 +1,4 @@
-//! The files, variables and buckets that definitions may use.
+//! The files, variables, buckets and queues that definitions may use.
 //!
 //! A definition can send whatever it names to an external system, with the permissions of the process that runs it.
 //! So the operator of that process decides, and not the author of the definition. By default nothing is allowed.
@@ -29,6 +29,8 @@ pub struct ConnectorAccess {
     pub files_dir: Option<PathBuf>,
     /// The buckets in which targets may keep files, with this process's credentials. `*` stands for all.
     pub s3_buckets: Vec<String>,
+    /// The ARNs of the SQS queues and SNS topics to which targets may send, likewise.
+    pub aws_queues: Vec<String>,
 }
 
 impl ConnectorAccess {
@@ -85,16 +87,25 @@ impl ConnectorAccess {
 
     /// Fails unless a target may use this bucket.
     pub(crate) fn check_bucket(&self, bucket: &str) -> Result<()> {
-        let is_allowed = self
-            .s3_buckets
-            .iter()
-            .any(|allowed| allowed == "*" || allowed == bucket);
-        if is_allowed {
+        if is_listed(&self.s3_buckets, bucket) {
             Ok(())
         } else {
             Err(denied(&format!("the bucket {bucket}"), "--s3-buckets"))
         }
     }
+
+    /// Fails unless a target may send to the queue or the topic with this ARN.
+    pub(crate) fn check_queue(&self, arn: &str) -> Result<()> {
+        if is_listed(&self.aws_queues, arn) {
+            Ok(())
+        } else {
+            Err(denied(arn, "--aws-queues"))
+        }
+    }
+}
+
+fn is_listed(allowed: &[String], name: &str) -> bool {
+    allowed.iter().any(|entry| entry == "*" || entry == name)
 }
 
 /// Returns a path with its symbolic links resolved, if it is inside a directory. A relative path starts there.
@@ -163,12 +174,18 @@ mod tests {
             env_prefix: Some(String::new()),
             files_dir: Some(PathBuf::new()),
             s3_buckets: Vec::new(),
+            aws_queues: vec![String::new()],
         };
         for access in [ConnectorAccess::default(), empty] {
             assert!(access.read_file(Path::new("Cargo.toml")).is_err());
             assert!(access.read_variable("PATH").is_err());
             assert!(access.check_target_path(Path::new("/tmp")).is_err());
             assert!(access.check_bucket("lake").is_err());
+            assert!(
+                access
+                    .check_queue("arn:aws:sqs:eu-west-1:123456789012:q")
+                    .is_err()
+            );
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod beginning;
 mod categories;
+mod dialect;
 mod on_erase;
 mod system;
 
@@ -16,6 +17,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 pub use self::beginning::Beginning;
+pub(crate) use self::dialect::{Arn, Dialect, ServiceBusSettings};
 pub(crate) use self::on_erase::EraseMessage;
 use crate::access::ConnectorAccess;
 use crate::expression::JqExpression;
@@ -187,7 +189,10 @@ pub(crate) enum ColumnType {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HttpSettings {
-    pub(crate) url: ReceiverUrl,
+    #[serde(skip)]
+    pub(crate) dialect: Dialect,
+    /// `None` for the services of AWS, whose address the worker decides.
+    pub(crate) url: Option<ReceiverUrl>,
     #[serde(default)]
     pub(crate) secrets: SecretPlaces,
     pub(crate) authorization: Option<SecretPlace>,
@@ -496,9 +501,9 @@ impl TargetSettings {
                     ..section("target", table)?
                 })
             }
-            Some("http") => {
-                let shape = MessageShape::take_from(&mut table, "http", "key")?;
-                TargetSettings::Http(section("target", table)?, shape)
+            Some(kind @ ("http" | "sqs" | "sns" | "service-bus" | "elasticsearch")) => {
+                let shape = MessageShape::take_from(&mut table, kind, "key")?;
+                TargetSettings::Http(HttpSettings::parse(kind, table)?, shape)
             }
             Some("kafka") => {
                 let shape = MessageShape::take_from(&mut table, "kafka", "key")?;
@@ -514,8 +519,8 @@ impl TargetSettings {
                 TargetSettings::Rabbitmq(section("target", table)?, shape)
             }
             _ => {
-                let rule =
-                    "the `kind` of [target] must be postgres, http, files, kafka, nats or rabbitmq";
+                let rule = "the `kind` of [target] must be postgres, http, files, kafka, nats, rabbitmq, sqs, sns, \
+                    service-bus or elasticsearch";
                 return Err(InvalidConnector(rule.to_owned()));
             }
         };
@@ -574,14 +579,15 @@ impl HttpSettings {
     /// Returns every secret that the receiver knows.
     pub(crate) fn secret_places(&self) -> Vec<&SecretPlace> {
         let url = match &self.url {
-            ReceiverUrl::Public(_) => None,
-            ReceiverUrl::Secret(place) => Some(place),
+            None | Some(ReceiverUrl::Public(_)) => None,
+            Some(ReceiverUrl::Secret(place)) => Some(place),
         };
         self.secrets
             .0
             .iter()
             .chain(&self.authorization)
             .chain(url)
+            .chain(self.dialect.secret_place())
             .collect()
     }
 }

@@ -91,7 +91,7 @@ pub(crate) enum OutboundKind {
     Event,
     /// It runs `on_erase` for an event: a statement or a message.
     Erasure,
-    /// It runs `on_erase` for an event: a record without a value.
+    /// It runs `on_erase` for an event: a record without a value, or a blank document.
     Tombstone,
 }
 

@@ -422,6 +422,9 @@ fn describe_erasure(target: &TargetSettings, erasure: &Outbound) -> String {
         return format!("{} with {arguments}", statement.sql);
     }
     if erasure.kind == OutboundKind::Tombstone {
+        if let TargetSettings::Http(..) = target {
+            return format!("a blank document with the id {}", erasure.key);
+        }
         return format!("a tombstone with the key {}", erasure.key);
     }
     let body = String::from_utf8_lossy(&erasure.body);

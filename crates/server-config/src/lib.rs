@@ -280,6 +280,10 @@ options! {
     /// all. If unset, it cannot use any bucket.
     connector_s3_buckets: Option<String> = None,
 
+    /// A comma-separated list of the ARNs of the SQS queues and SNS topics to which the connector worker may
+    /// send, or `*` for all. If unset, it cannot use any.
+    connector_aws_queues: Option<String> = None,
+
     /// The log level, or directives such as `info,annals_raft=debug`.
     log: String = "info".to_owned(),
 

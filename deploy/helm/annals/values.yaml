@@ -384,6 +384,8 @@ connectors:
   envSecret: ""
   # The buckets to which `files` targets may write.
   s3Buckets: []
+  # The ARNs of the queues and topics to which `sqs` and `sns` targets may send.
+  awsQueues: []
   # The Service FULLNAME-connector, which receives webhooks at /in/NAME, without TLS. The same port
   # serves /metrics without authentication, so forward only /in/ to it from outside.
   webhooks:

@@ -33,6 +33,7 @@ connectors:
   filesSecret: connector-secrets
   envSecret: s3
   s3Buckets: [lake, archive]
+  awsQueues: ["arn:aws:sqs:eu-central-1:123456789012:orders"]
   webhooks: { enabled: true }
 sql:
   enabled: true

@@ -144,7 +144,13 @@ const RULES: &[Rule] = &[
     },
     Rule {
         commands: &["connector apply"],
-        flags: &["secrets_dir", "env_prefix", "files_dir", "s3_buckets"],
+        flags: &[
+            "secrets_dir",
+            "env_prefix",
+            "files_dir",
+            "s3_buckets",
+            "aws_queues",
+        ],
         condition: Condition::With("no_check"),
         reaction: Reaction::Warn,
     },

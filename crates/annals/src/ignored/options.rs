@@ -51,6 +51,7 @@ const DEPENDENCIES: &[Dependency] = &[
             "connector_env_prefix",
             "connector_files_dir",
             "connector_s3_buckets",
+            "connector_aws_queues",
         ],
         has_effect: |config| config.connector_worker,
         when: "without `connector_worker`",

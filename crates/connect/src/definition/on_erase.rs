@@ -13,7 +13,7 @@ const STUB_ONLY: &str = "may read only .stream, .revision, .position, .id and .t
 
 /// `on_erase` of a message-based target.
 pub(crate) enum EraseMessage {
-    /// A Kafka record without a value, with the key of the event's own record.
+    /// A Kafka record without a value or a blank document, with the key that the event had.
     Tombstone,
     /// A message that names the event. Without an expression, it has the key of the event's own message.
     Notice(Option<JqExpression>),
@@ -76,6 +76,15 @@ pub(super) fn parse_message(
     // The key of an HTTP target only orders requests, and is not sent.
     let sends_key = kind != "http";
     match value {
+        toml::Value::String(word) if word == "blank" && kind == "elasticsearch" => {
+            require(
+                shape.has_stub_key(),
+                &format!("`on_erase` needs the id of the event's document, so `key` {STUB_ONLY}"),
+            )?;
+            Ok(EraseMessage::Tombstone)
+        }
+        // A message would replace the document, even a later one.
+        _ if kind == "elasticsearch" => Err(usage(kind, key_name)),
         toml::Value::String(word) if word == "tombstone" => {
             require(
                 kind == "kafka",
@@ -113,6 +122,7 @@ pub(super) fn parse_message(
 fn usage(kind: &str, key_name: &str) -> InvalidConnector {
     let forms = match kind {
         "http" => r#""message""#.to_owned(),
+        "elasticsearch" => r#""blank""#.to_owned(),
         "kafka" => r#""tombstone", "message" or { key = "…" }"#.to_owned(),
         _ => format!(r#""message" or {{ {key_name} = "…" }}"#),
     };

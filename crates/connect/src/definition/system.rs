@@ -6,7 +6,8 @@
 use annals_client::connectors::{self, ConnectorEntry, EventSelection, ExternalSystem, Removal};
 
 use super::{
-    ConnectorDefinition, ConnectorRoute, KafkaSettings, LogSource, StreamsTarget, TargetSettings,
+    ConnectorDefinition, ConnectorRoute, Dialect, KafkaSettings, LogSource, StreamsTarget,
+    TargetSettings,
 };
 use crate::secret::{PublicUrl, ReceiverUrl};
 
@@ -60,12 +61,26 @@ impl TargetSettings {
                 None => format!("the database {}", address(&postgres.url)),
             },
             TargetSettings::Files(files) => format!("the directory {}", files.path),
-            TargetSettings::Http(http, _) => match &http.url {
-                ReceiverUrl::Public(url) => format!("the receiver {}", address(url)),
-                ReceiverUrl::Secret(place) => {
-                    format!("the receiver whose URL is in {}", place.location())
+            TargetSettings::Http(http, shape) => {
+                let receiver = match &http.url {
+                    Some(ReceiverUrl::Public(url)) => format!("the receiver {}", address(url)),
+                    Some(ReceiverUrl::Secret(place)) => {
+                        format!("the receiver whose URL is in {}", place.location())
+                    }
+                    None => String::new(),
+                };
+                match &http.dialect {
+                    Dialect::Webhook => receiver,
+                    Dialect::Sqs(arn) => format!("the queue {}", arn.text),
+                    Dialect::Sns(arn) => format!("the topic {}", arn.text),
+                    Dialect::ServiceBus(bus) => format!("the queue {} of {receiver}", bus.queue),
+                    // A blank document does not reach those that were written with another key.
+                    Dialect::Elasticsearch(index) => {
+                        let key = shape.key.as_ref().map_or(".stream", |key| &key.text);
+                        format!("the index {index} of {receiver} (key `{key}`)")
+                    }
                 }
-            },
+            }
             // A tombstone does not reach the records that were written with another key.
             TargetSettings::Kafka(kafka, shape) => {
                 let key = shape.key.as_ref().map_or(".stream", |key| &key.text);

@@ -7,7 +7,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{EventMapping, Outbound, OutboundKind, header_lines, input};
-use crate::definition::{EraseMessage, TargetSettings};
+use crate::definition::{Dialect, EraseMessage, TargetSettings};
 use crate::fault::RejectionReason;
 
 /// The event type in the headers of a message for `on_erase`.
@@ -61,7 +61,7 @@ impl EventMapping<'_> {
             | TargetSettings::Rabbitmq(_, shape) => shape,
         };
 
-        // Only an HTTP target can have a key that reads the content here, and it does not send its keys.
+        // Only a webhook can depend on a key that reads the content here, and it does not send its keys.
         let original_key = match &shape.key {
             Some(key) if key.reads_only_stub() => key.string(&fields),
             _ => Ok(event.stream.clone()),
@@ -71,9 +71,7 @@ impl EventMapping<'_> {
             (Some(EraseMessage::Notice(Some(key))), _) => key
                 .string(&fields)
                 .map_err(RejectionReason::of_expression)?,
-            (Some(EraseMessage::Notice(None)), _)
-                if matches!(self.target, TargetSettings::Http(..)) =>
-            {
+            (Some(EraseMessage::Notice(None)), _) if matches!(self.target, TargetSettings::Http(http, _) if matches!(http.dialect, Dialect::Webhook)) => {
                 event.stream.clone()
             }
             (Some(EraseMessage::Notice(None)), key) => {

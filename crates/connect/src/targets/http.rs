@@ -1,23 +1,32 @@
-//! HTTP: one request for each event, in the format of Standard Webhooks 1.0.
+//! HTTP: one request for each event, in the format of Standard Webhooks 1.0 or of another [`Dialect`].
 //!
-//! This module sends one request and classifies its failure. `window` has the rules for order and retries.
+//! This module sends one request and classifies its failure. `window` has the rules for order and retries. A dialect
+//! only builds the request, and says what a response means.
+
+mod aws;
+mod elasticsearch;
+mod service_bus;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use annals_client::connectors::millis;
+use annals_client::connectors::{ConnectorMark, millis};
 use annals_client::error::find_cause;
 use async_trait::async_trait;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::{Client, RequestBuilder, Response, Url};
+use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use ring::hmac;
 
+use self::aws::AwsQueue;
+use self::elasticsearch::SearchIndex;
 use super::SinkTarget;
 use crate::access::ConnectorAccess;
 use crate::checkpoint::TargetCheckpoint;
-use crate::definition::HttpSettings;
+use crate::definition::{Dialect, HttpSettings, ServiceBusSettings};
 use crate::fault::{
     ConnectorFault, RejectionReason, Result, misconfigured, unreachable, with_causes,
 };
@@ -41,6 +50,23 @@ pub(crate) struct HttpTarget<'a> {
     access: &'a ConnectorAccess,
     client: Client,
     secrets: Mutex<Arc<HttpSecrets>>,
+    receiver: Receiver<'a>,
+}
+
+/// A [`Dialect`], with the state that it needs.
+enum Receiver<'a> {
+    Webhook,
+    Aws(AwsQueue<'a>),
+    ServiceBus(&'a ServiceBusSettings),
+    Search(SearchIndex<'a>),
+}
+
+/// The start of a response.
+struct Reply {
+    status: StatusCode,
+    /// The value of `Retry-After`.
+    delay: Option<Duration>,
+    body: String,
 }
 
 /// A request that was not accepted.
@@ -57,6 +83,8 @@ struct HttpSecrets {
     url: Url,
     keys: Vec<hmac::Key>,
     authorization: Option<String>,
+    /// The key of a Service Bus policy.
+    policy_key: Option<String>,
 }
 
 /// Resolves the name for each connection, and rejects private addresses. Otherwise whoever controls the name
@@ -67,6 +95,12 @@ pub(super) async fn connect<'a>(
     settings: &'a HttpSettings,
     access: &'a ConnectorAccess,
 ) -> Result<HttpTarget<'a>> {
+    let receiver = match &settings.dialect {
+        Dialect::Webhook => Receiver::Webhook,
+        Dialect::Sqs(arn) | Dialect::Sns(arn) => Receiver::Aws(AwsQueue::new(arn, access)?),
+        Dialect::ServiceBus(bus) => Receiver::ServiceBus(bus),
+        Dialect::Elasticsearch(index) => Receiver::Search(SearchIndex::new(index)),
+    };
     let secrets = HttpSecrets::read(settings, access)?;
     let url = &secrets.url;
     let timeout_seconds = settings
@@ -78,7 +112,8 @@ pub(super) async fn connect<'a>(
         .redirect(reqwest::redirect::Policy::none())
         .no_proxy()
         .user_agent("annals");
-    if !settings.allow_private {
+    // An address that the worker has decided is trusted.
+    if settings.url.is_some() && !settings.allow_private {
         // An address in the URL does not pass through the resolver.
         public_addresses(url.host_str().unwrap_or_default().trim_matches(['[', ']'])).await?;
         client = client.dns_resolver(Arc::new(PublicOnly));
@@ -92,11 +127,36 @@ pub(super) async fn connect<'a>(
         access,
         client: client.build().map_err(misconfigured)?,
         secrets: Mutex::new(Arc::new(secrets)),
+        receiver,
     })
 }
 
 #[async_trait]
 impl SinkTarget for HttpTarget<'_> {
+    async fn check(&self, _sample: &[Outbound]) -> Result<Vec<String>> {
+        if let Receiver::Search(index) = &self.receiver {
+            index.read_meta(&self.client, &*self.secrets()?).await?;
+        }
+        Ok(Vec::new())
+    }
+
+    async fn take_over(
+        &mut self,
+        initial: &TargetCheckpoint,
+        _truncate: bool,
+        progress: &ConnectorProgress,
+    ) -> Result<Option<ConnectorMark>> {
+        let secrets = self.secrets()?;
+        if let Receiver::Search(index) = &mut self.receiver {
+            let report = progress.snapshot();
+            let has_delivered = report.written != initial.mark || report.ahead.is_some();
+            index
+                .claim(&self.client, &secrets, initial, has_delivered)
+                .await?;
+        }
+        Ok(None)
+    }
+
     async fn write(
         &mut self,
         events: &[Outbound],
@@ -141,34 +201,46 @@ impl HttpTarget<'_> {
 
     /// Sends one event, once.
     pub(crate) async fn send(&self, outbound: &Outbound) -> std::result::Result<(), HttpFailure> {
-        let secrets = self.secrets().map_err(|fault| HttpFailure {
-            reason: RejectionReason::plain(fault.to_string()),
-            fault,
-            blame: Blame::Receiver,
-        })?;
-        let request = self.request(outbound, &secrets);
-        let response = request.send().await.map_err(HttpFailure::of_error)?;
-
-        // The body is read even after a success, so that the connection can be reused.
-        let status = response.status();
-        let delay = retry_after(&response);
-        let body = read_body_prefix(response).await;
-        if status.is_success() {
+        let secrets = self.secrets()?;
+        let request = match &self.receiver {
+            Receiver::Webhook => self.webhook_request(outbound, &secrets),
+            Receiver::Aws(queue) => queue.request(&self.client, &secrets.url, outbound).await?,
+            Receiver::ServiceBus(bus) => {
+                service_bus::request(&self.client, bus, &secrets, outbound)?
+            }
+            Receiver::Search(index) => match index.request(&self.client, &secrets, outbound).await?
+            {
+                Some(request) => request,
+                None => return Ok(()),
+            },
+        };
+        let reply = Reply::to(request).await?;
+        if reply.status.is_success() {
             return Ok(());
         }
 
         // A receiver can echo a secret in any encoding, and an error that is stored in the log cannot be removed.
-        let knows_secret = !self.settings.secret_places().is_empty();
-        let reason = if knows_secret {
-            RejectionReason::plain(status.to_string())
-        } else {
-            RejectionReason::new(status.to_string(), format!("{status} {body}"))
+        let knows_secret = self.settings.url.is_none() || !self.settings.secret_places().is_empty();
+        let reason = |code: &str| {
+            let summary = reply.summary(code);
+            if knows_secret {
+                return RejectionReason::plain(summary);
+            }
+            RejectionReason::new(&summary, format!("{summary} {}", reply.body))
         };
-        Err(HttpFailure::of_status(status.as_u16(), delay, reason))
+
+        Err(match &self.receiver {
+            Receiver::Webhook => HttpFailure::of_reply(&reply, reason("")),
+            Receiver::Aws(_) => aws::failure(&reply, reason),
+            Receiver::ServiceBus(_) => {
+                HttpFailure::with_blame(service_bus::blame(&reply), &reply, reason(""))
+            }
+            Receiver::Search(_) => return elasticsearch::outcome(&reply, reason),
+        })
     }
 
-    /// Builds and signs the request for an event.
-    fn request(&self, outbound: &Outbound, secrets: &HttpSecrets) -> RequestBuilder {
+    /// Builds and signs the request of a webhook.
+    fn webhook_request(&self, outbound: &Outbound, secrets: &HttpSecrets) -> RequestBuilder {
         let id = outbound.delivery_id();
         let timestamp = millis(SystemTime::now()) / 1_000;
         let mut request = self
@@ -209,7 +281,62 @@ impl HttpTarget<'_> {
     }
 }
 
+impl Reply {
+    /// Sends a request. The body is read even after a success, so that the connection can be reused.
+    async fn to(request: RequestBuilder) -> std::result::Result<Reply, HttpFailure> {
+        let response = request.send().await.map_err(HttpFailure::of_error)?;
+        Ok(Reply {
+            status: response.status(),
+            delay: retry_after(&response),
+            body: read_body_prefix(response).await,
+        })
+    }
+
+    /// Returns the status, followed by an error code from the body if that is a plain word.
+    fn summary(&self, code: &str) -> String {
+        let is_word = code
+            .bytes()
+            .all(|byte| byte.is_ascii_alphabetic() || b"._".contains(&byte));
+        if is_word && (1..=80).contains(&code.len()) {
+            format!("{} ({code})", self.status)
+        } else {
+            self.status.to_string()
+        }
+    }
+}
+
+impl From<ConnectorFault> for HttpFailure {
+    /// Classifies a fault that has prevented a request.
+    fn from(fault: ConnectorFault) -> Self {
+        let (blame, reason) = match &fault {
+            ConnectorFault::Rejected(reason) => (Blame::Event, reason.clone()),
+            _ => (Blame::Receiver, RejectionReason::plain(fault.to_string())),
+        };
+        HttpFailure {
+            fault,
+            blame,
+            reason,
+        }
+    }
+}
+
 impl HttpFailure {
+    /// Classifies a failure whose cause a dialect knows. Unless that is the event, the connector retries.
+    fn with_blame(blame: Blame, reply: &Reply, reason: RejectionReason) -> Self {
+        let summary = reason.to_string();
+        let fault = match (reply.status.as_u16(), reply.delay) {
+            _ if blame == Blame::Event => ConnectorFault::Rejected(reason.clone()),
+            (_, Some(delay)) => ConnectorFault::Later(summary, delay.min(RETRY_AFTER_MAX)),
+            (408 | 425 | 429 | 500.., None) => ConnectorFault::Unreachable(summary),
+            (_, None) => ConnectorFault::Misconfigured(summary),
+        };
+        HttpFailure {
+            fault,
+            blame,
+            reason,
+        }
+    }
+
     /// Classifies a request that got no response.
     fn of_error(error: reqwest::Error) -> Self {
         // Without a connection, the receiver has not seen the event.
@@ -239,26 +366,18 @@ impl HttpFailure {
         }
     }
 
-    /// Classifies a status other than 2xx. `delay` is the value of `Retry-After`.
-    fn of_status(status: u16, delay: Option<Duration>, reason: RejectionReason) -> Self {
-        let blame = match (status, delay) {
+    /// Classifies the response of a webhook, whose status is not 2xx.
+    fn of_reply(reply: &Reply, reason: RejectionReason) -> Self {
+        let blame = match (reply.status.as_u16(), reply.delay) {
             (400 | 409 | 413 | 415 | 422, _) => Blame::Event,
             (401 | 410 | 429, _) | (503, Some(_)) => Blame::Receiver,
             _ => Blame::Unknown,
         };
-        let summary = reason.to_string();
-        let fault = match (status, delay) {
-            (410, _) => ConnectorFault::Stop(summary),
-            _ if blame == Blame::Event => ConnectorFault::Rejected(reason.clone()),
-            (_, Some(delay)) => ConnectorFault::Later(summary, delay.min(RETRY_AFTER_MAX)),
-            (408 | 425 | 429 | 500.., None) => ConnectorFault::Unreachable(summary),
-            (_, None) => ConnectorFault::Misconfigured(summary),
-        };
-        HttpFailure {
-            fault,
-            blame,
-            reason,
+        let mut failure = HttpFailure::with_blame(blame, reply, reason);
+        if reply.status == StatusCode::GONE {
+            failure.fault = ConnectorFault::Stop(failure.reason.to_string());
         }
+        failure
     }
 }
 
@@ -270,13 +389,44 @@ impl HttpSecrets {
             .map(|place| place.read(access))
             .transpose()?;
         let keys = SignatureScheme::StandardWebhooks.keys(&settings.secrets.0, access)?;
+        let url = match (&settings.url, &settings.dialect) {
+            (Some(url), _) => url.read(access)?,
+            (None, Dialect::Sqs(arn) | Dialect::Sns(arn)) => aws::endpoint(arn)?,
+            (None, _) => unreachable!("the definition of any other dialect has a URL"),
+        };
+        let mut policy_key = None;
+        if let Dialect::ServiceBus(bus) = &settings.dialect {
+            policy_key = Some(bus.policy_key.read(access)?);
+        }
         Ok(HttpSecrets {
             read_at: Instant::now(),
-            url: settings.url.read(access)?,
+            url,
+            policy_key,
             keys,
             authorization,
         })
     }
+}
+
+/// Returns a URL with more segments in its path.
+fn with_path<'a>(url: &Url, segments: impl IntoIterator<Item = &'a str>) -> Result<Url> {
+    let mut url = url.clone();
+    let not_http =
+        |()| ConnectorFault::Misconfigured("`url` must be an https:// or http:// URL".into());
+    url.path_segments_mut()
+        .map_err(not_http)?
+        .pop_if_empty()
+        .extend(segments);
+    Ok(url)
+}
+
+/// Returns the id of a message group or a session for a key. A key that is not a valid id is hashed.
+fn group_id(key: &str) -> String {
+    const BYTES_MAX: usize = 128;
+    if (1..=BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return key.to_owned();
+    }
+    STANDARD.encode(ring::digest::digest(&ring::digest::SHA256, key.as_bytes()))
 }
 
 /// Reads the start of a body. The connection is reused only if that is the whole body.
@@ -349,12 +499,28 @@ fn is_public(address: IpAddr) -> bool {
 mod tests {
     use super::*;
 
+    pub(super) fn reply(status: u16, body: &str) -> Reply {
+        Reply {
+            status: StatusCode::from_u16(status).expect("a status"),
+            delay: None,
+            body: body.to_owned(),
+        }
+    }
+
     fn classify(status: u16, delay: Option<Duration>) -> HttpFailure {
-        HttpFailure::of_status(
-            status,
+        let reply = Reply {
             delay,
-            RejectionReason::new("status", "status and body"),
-        )
+            ..reply(status, "")
+        };
+        HttpFailure::of_reply(&reply, RejectionReason::new("status", "status and body"))
+    }
+
+    #[test]
+    fn a_key_that_is_not_a_valid_group_id_is_hashed() {
+        assert_eq!(group_id("order-1"), "order-1");
+        for key in ["", "two words", "größe", &"x".repeat(129)] {
+            assert_eq!(group_id(key).len(), 44, "{key}");
+        }
     }
 
     #[test]

@@ -72,6 +72,15 @@ pub struct AccessFlags {
         hide_env_values = true
     )]
     pub s3_buckets: Option<String>,
+    /// Allow `sqs` and `sns` targets to send to these queues and topics (comma-separated ARNs, or * for
+    /// all). Default: none.
+    #[arg(
+        long,
+        value_name = "ARNS",
+        env = "ANNALS_CONNECTOR_AWS_QUEUES",
+        hide_env_values = true
+    )]
+    pub aws_queues: Option<String>,
 }
 
 impl WorkerFlags {
@@ -93,6 +102,7 @@ impl WorkerFlags {
             env_prefix,
             files_dir,
             s3_buckets,
+            aws_queues,
         } = access;
 
         let mut arguments = vec![argument("--log", log), argument("--log-format", log_format)];
@@ -112,7 +122,11 @@ impl WorkerFlags {
                 arguments.push(argument(flag, path));
             }
         }
-        for (flag, value) in [("--env-prefix", env_prefix), ("--s3-buckets", s3_buckets)] {
+        for (flag, value) in [
+            ("--env-prefix", env_prefix),
+            ("--s3-buckets", s3_buckets),
+            ("--aws-queues", aws_queues),
+        ] {
             if let Some(value) = value {
                 arguments.push(argument(flag, value));
             }
@@ -149,7 +163,7 @@ mod tests {
     fn every_flag_is_passed_on() {
         let all = "--name=-a --name b --listen [::1]:2120 --tls-cert c --tls-key k --secrets-dir s \
             --env-prefix P_ --files-dir f --s3-buckets x,y --log debug --log-format json \
-            --until-stdin-ends";
+            --aws-queues q,t --until-stdin-ends";
         for arguments in ["", all] {
             let flags = Cli::parse_from(arguments.split_whitespace()).flags;
             assert_eq!(Cli::parse_from(flags.to_arguments()).flags, flags);

@@ -50,7 +50,7 @@ tests/deploy/chart.py has a test for each message.
 {{- end }}
 {{- range $path, $variables := dict "backup.extraEnv" $values.backup.extraEnv "connectors.extraEnv" $values.connectors.extraEnv }}
   {{- range $variables }}
-    {{- if has .name (list "ANNALS_URL" "ANNALS_CONNECTOR_SECRETS_DIR" "ANNALS_CONNECTOR_S3_BUCKETS") }}
+    {{- if has .name (list "ANNALS_URL" "ANNALS_CONNECTOR_SECRETS_DIR" "ANNALS_CONNECTOR_S3_BUCKETS" "ANNALS_CONNECTOR_AWS_QUEUES") }}
       {{- fail (printf "Remove %s from %s: the chart sets this variable itself." .name $path) }}
     {{- end }}
   {{- end }}

@@ -65,6 +65,10 @@ spec:
             - name: ANNALS_CONNECTOR_S3_BUCKETS
               value: {{ join "," . | quote }}
             {{- end }}
+            {{- with $settings.awsQueues }}
+            - name: ANNALS_CONNECTOR_AWS_QUEUES
+              value: {{ join "," . | quote }}
+            {{- end }}
             {{- with $settings.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}

@@ -105,14 +105,15 @@ fn usage(message: impl std::fmt::Display) -> CommandError {
 
 /// Returns the resources of this machine that the flags allow connectors to use.
 fn access(flags: AccessFlags) -> ConnectorAccess {
-    let buckets = flags.s3_buckets.unwrap_or_default();
+    let names_in = |list: Option<String>| {
+        let list = list.unwrap_or_default();
+        list.split(',').map(|name| name.trim().to_owned()).collect()
+    };
     ConnectorAccess {
         secrets_dir: flags.secrets_dir,
         env_prefix: flags.env_prefix,
         files_dir: flags.files_dir,
-        s3_buckets: buckets
-            .split(',')
-            .map(|name| name.trim().to_owned())
-            .collect(),
+        s3_buckets: names_in(flags.s3_buckets),
+        aws_queues: names_in(flags.aws_queues),
     }
 }

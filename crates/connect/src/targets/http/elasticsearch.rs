@@ -1,0 +1,285 @@
+//! Elasticsearch and OpenSearch. The key of an event is the id of a document, and its position is the version.
+//!
+//! # Invariants
+//! - The index rejects a version that is not later than the document's. So a repeated or late write has no effect,
+//!   and that conflict counts as a delivery.
+//! - That holds only if all versions are positions of one log, written by one generation of one connector. The
+//!   index's `_meta` names that owner, and the connector writes to no other index.
+//! - An erased document is blanked, not deleted. The index forgets the version of a deleted document after a minute,
+//!   and a late write would then bring it back.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use reqwest::{Client, Method, RequestBuilder, Url};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
+
+use super::{HttpFailure, HttpSecrets, Reply, with_path};
+use crate::checkpoint::TargetCheckpoint;
+use crate::fault::{ConnectorFault, RejectionReason, Result};
+use crate::mapping::{Outbound, OutboundKind};
+use crate::window::Blame;
+
+/// The key of the owner in `_meta`.
+const OWNER: &str = "annals";
+
+/// A write creates a missing index. So the owner is checked before a write, unless that has happened within this time.
+const OWNER_VALID_FOR: Duration = Duration::from_secs(1);
+
+const ID_BYTES_MAX: usize = 512;
+
+/// The types of errors for a document that is not a JSON object, or does not fit the mapping.
+const INVALID_DOCUMENT: [&str; 7] = [
+    "document_parsing_exception",
+    "mapper_parsing_exception",
+    "strict_dynamic_mapping_exception",
+    "parse_exception",
+    "not_x_content_exception",
+    "x_content_parse_exception",
+    "action_request_validation_exception",
+];
+
+const START_AGAIN: &str = "create a new, empty index, and reset the connector";
+
+pub(super) struct SearchIndex<'a> {
+    name: &'a str,
+    /// The value of [`OWNER`] for this connector, from the takeover on.
+    owner: Value,
+    confirmed_at: Mutex<Instant>,
+}
+
+#[derive(Deserialize)]
+struct IndexDescription {
+    #[serde(default)]
+    mappings: Mappings,
+}
+
+#[derive(Default, Deserialize)]
+struct Mappings {
+    #[serde(default, rename = "_meta")]
+    meta: Map<String, Value>,
+}
+
+impl<'a> SearchIndex<'a> {
+    pub(super) fn new(name: &'a str) -> Self {
+        SearchIndex {
+            name,
+            owner: Value::Null,
+            confirmed_at: Mutex::new(Instant::now()),
+        }
+    }
+
+    /// Checks that the index belongs to this generation of the connector, or makes it so if it is unused.
+    pub(super) async fn claim(
+        &mut self,
+        client: &Client,
+        secrets: &HttpSecrets,
+        initial: &TargetCheckpoint,
+        has_delivered: bool,
+    ) -> Result<()> {
+        self.owner = json!({
+            "connector": initial.connector,
+            "cluster": initial.cluster,
+            "generation": initial.generation,
+        });
+        let mut meta = self.read_meta(client, secrets).await?;
+        if meta.contains_key(OWNER) || has_delivered {
+            return self.confirm_owner(&meta);
+        }
+
+        // Documents of another writer have other versions. Only those that were refreshed are counted.
+        self.call::<Value>(client, secrets, Method::POST, "_refresh", None)
+            .await?;
+        let counted: Value = self
+            .call(client, secrets, Method::GET, "_count", None)
+            .await?;
+        if counted["count"] != 0 {
+            return Err(self.fault("already has documents: name an empty index"));
+        }
+        meta.insert(OWNER.to_owned(), self.owner.clone());
+        let mapping = json!({ "_meta": meta });
+        self.call::<Value>(client, secrets, Method::PUT, "_mapping", Some(mapping))
+            .await?;
+        Ok(())
+    }
+
+    /// Returns the `_meta` of the index, which must exist.
+    pub(super) async fn read_meta(
+        &self,
+        client: &Client,
+        secrets: &HttpSecrets,
+    ) -> Result<Map<String, Value>> {
+        // The fields of a mapping may not fit into a reply. The filter also omits an index without `_meta`.
+        let path = "_mapping?filter_path=*.mappings._meta";
+        let mut indexes: BTreeMap<String, IndexDescription> =
+            self.call(client, secrets, Method::GET, path, None).await?;
+        if indexes.len() > 1 {
+            return Err(self.fault("is an alias of several indexes"));
+        }
+        Ok(indexes
+            .pop_first()
+            .map(|(_, index)| index.mappings.meta)
+            .unwrap_or_default())
+    }
+
+    fn confirm_owner(&self, meta: &Map<String, Value>) -> Result<()> {
+        let problem = match meta.get(OWNER) {
+            Some(owner) if *owner == self.owner => {
+                *self.confirmed_at.lock() = Instant::now();
+                return Ok(());
+            }
+            Some(owner) if owner["connector"] != self.owner["connector"] => {
+                "belongs to another connector"
+            }
+            Some(owner) if owner["cluster"] != self.owner["cluster"] => {
+                "has events from before a restore"
+            }
+            Some(_) => "has events from before the connector was reset or created",
+            None => "is not the one that has the events which the connector has delivered",
+        };
+        Err(self.fault(&format!("{problem}: {START_AGAIN}")))
+    }
+
+    /// Builds the request for an event or for its erasure. Returns `None` if there is nothing to erase.
+    pub(super) async fn request(
+        &self,
+        client: &Client,
+        secrets: &HttpSecrets,
+        outbound: &Outbound,
+    ) -> Result<Option<RequestBuilder>> {
+        let is_erasure = outbound.kind == OutboundKind::Tombstone;
+        let id = outbound.key.as_str();
+        // In a path, dots would address the index itself.
+        if matches!(id, "" | "." | "..") || id.len() > ID_BYTES_MAX {
+            if is_erasure {
+                return Ok(None);
+            }
+            let reason = format!(
+                "the key is not a valid id: it must have 1 to {ID_BYTES_MAX} bytes, and not be . or .."
+            );
+            return Err(ConnectorFault::Rejected(RejectionReason::plain(reason)));
+        }
+
+        let is_confirmed = self.confirmed_at.lock().elapsed() < OWNER_VALID_FOR;
+        if !is_confirmed {
+            self.confirm_owner(&self.read_meta(client, secrets).await?)?;
+        }
+
+        // A blank document replaces that of its own event, but not a later one.
+        let (version_type, body) = if is_erasure {
+            ("external_gte", "{}".into())
+        } else {
+            ("external", outbound.body.clone())
+        };
+        let id = utf8_percent_encode(id, NON_ALPHANUMERIC);
+        let version = outbound.event.position;
+        let url = self.url(
+            secrets,
+            &format!("_doc/{id}?version={version}&version_type={version_type}"),
+        )?;
+        Ok(Some(authorized(client.put(url), secrets).body(body)))
+    }
+
+    /// Sends a request about the whole index, and parses the response.
+    async fn call<T: DeserializeOwned>(
+        &self,
+        client: &Client,
+        secrets: &HttpSecrets,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<T> {
+        let mut request = authorized(client.request(method, self.url(secrets, path)?), secrets);
+        if let Some(body) = body {
+            request = request.body(body.to_string());
+        }
+        let reply = Reply::to(request).await.map_err(|failure| failure.fault)?;
+        if reply.status == 404 {
+            return Err(self.fault("does not exist"));
+        }
+        if !reply.status.is_success() {
+            let reason = RejectionReason::plain(reply.summary(&error_type(&reply)));
+            return Err(HttpFailure::with_blame(Blame::Receiver, &reply, reason).fault);
+        }
+        annals_json::from_str(&reply.body)
+            .map_err(|_| self.fault("has not responded as Elasticsearch does"))
+    }
+
+    /// Returns the URL of a path within the index, which is already encoded and may have a query.
+    fn url(&self, secrets: &HttpSecrets, path: &str) -> Result<Url> {
+        let index = with_path(&secrets.url, [self.name, ""])?;
+        Ok(index.join(path).expect("the path is relative and encoded"))
+    }
+
+    fn fault(&self, problem: &str) -> ConnectorFault {
+        ConnectorFault::Misconfigured(format!("the index {} {problem}", self.name))
+    }
+}
+
+fn authorized(request: RequestBuilder, secrets: &HttpSecrets) -> RequestBuilder {
+    let request = request.header("content-type", "application/json");
+    match &secrets.authorization {
+        Some(authorization) => request.header("authorization", authorization),
+        None => request,
+    }
+}
+
+/// Classifies the response to a write, whose status is not 2xx. `reason` returns the reason for a type of error.
+pub(super) fn outcome(
+    reply: &Reply,
+    reason: impl Fn(&str) -> RejectionReason,
+) -> std::result::Result<(), HttpFailure> {
+    let error_type = error_type(reply);
+    let blame = match (reply.status.as_u16(), error_type.as_str()) {
+        (409, "version_conflict_engine_exception") => return Ok(()),
+        (400, named) if INVALID_DOCUMENT.contains(&named) => Blame::Event,
+        (413, _) => Blame::Event,
+        (400, "index_closed_exception") => Blame::Receiver,
+        // Both too many fields and a missing pipeline are an illegal argument.
+        (400 | 500, _) => Blame::Unknown,
+        // One unavailable shard fails some writes while others succeed, so 503 must not park an event either.
+        _ => Blame::Receiver,
+    };
+    Err(HttpFailure::with_blame(blame, reply, reason(&error_type)))
+}
+
+/// Returns the type of an error, or the empty string if the body has none.
+fn error_type(reply: &Reply) -> String {
+    let error: Option<Value> = annals_json::field(reply.body.as_bytes(), "error");
+    let error = error.unwrap_or_default();
+    error["type"].as_str().unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::targets::http::tests::reply;
+
+    #[test]
+    fn only_a_version_conflict_is_a_delivery_and_only_an_invalid_document_blames_the_event() {
+        for (status, error_type, expected) in [
+            (409, "version_conflict_engine_exception", Ok(())),
+            (409, "", Err(Blame::Receiver)),
+            (400, "mapper_parsing_exception", Err(Blame::Event)),
+            (400, "illegal_argument_exception", Err(Blame::Unknown)),
+            (400, "index_closed_exception", Err(Blame::Receiver)),
+            (403, "cluster_block_exception", Err(Blame::Receiver)),
+            (503, "unavailable_shards_exception", Err(Blame::Receiver)),
+        ] {
+            let reply = reply(
+                status,
+                &json!({ "error": { "type": error_type } }).to_string(),
+            );
+            let found = outcome(&reply, |named| RejectionReason::plain(named));
+            assert_eq!(
+                found.map_err(|failure| failure.blame),
+                expected,
+                "{status} {error_type}"
+            );
+        }
+    }
+}
