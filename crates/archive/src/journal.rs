@@ -47,15 +47,19 @@ impl<'a> Journal<'a> {
             keeps_versions: false,
         };
         let store = log.store().clone();
-        let history = blocking(move || History::read(&store, new)).await?;
+        let mut history = blocking(move || History::read(&store, new)).await?;
 
         // Another location or another cluster has another archive.
         let mut write = Write::after(history.last);
+        let open = history.open.as_ref();
+        let is_continued = open.is_some_and(|open| open.is_same_archive(&history.status));
         if let Some(open) = history.open
-            && !open.is_same_archive(&history.status)
+            && !is_continued
         {
             write.close(log, open).await?;
         }
+        // The folder of a closed archive may have been deleted on purpose. A review writes what is missing.
+        history.status.has_files &= is_continued;
         write.add(archive::OPENED, history.status.clone(), None);
         let writer = write.propose(log).await?;
 

@@ -166,6 +166,11 @@ impl Archive {
         task.run(self.log.watch_status(), lead).await;
     }
 
+    fn note_failure(&self) {
+        self.failures.fetch_add(1, Ordering::Relaxed);
+        *self.failed_at.lock() = Some(Instant::now());
+    }
+
     /// Writes the archive until that fails. Without one, it only records that the previous archive has ended.
     async fn lead(&self) -> Result<(), Error> {
         let deadline = Instant::now() + journal::COMMAND_TIMEOUT;
@@ -219,8 +224,7 @@ impl<'a> Retries<'a> {
                 Ok(Some(value))
             }
             Err(Error::Location(error)) => {
-                self.archive.failures.fetch_add(1, Ordering::Relaxed);
-                *self.archive.failed_at.lock() = Some(Instant::now());
+                self.archive.note_failure();
                 let cause = std::error::Error::source(&error).map(ToString::to_string);
                 tracing::warn!(%error, cause, "cannot write the archive; retrying");
                 tokio::time::sleep(self.delay).await;

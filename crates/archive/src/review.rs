@@ -18,11 +18,15 @@ use annals_segments::place::Entry;
 use annals_segments::segment::SEGMENT_BYTES;
 
 use crate::journal::Journal;
+use crate::states::StateSaver;
 use crate::writer::{End, Files, Pace, Writer};
-use crate::{Error, Retries, states};
+use crate::{Error, Retries};
 
 /// The time between two reviews without an erasure. The archive follows a scavenge within this time.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(60 * 60);
+
+/// The number of upload intervals between two checks of the first file.
+const PROBE_INTERVALS: u32 = 2;
 
 /// The longest time between two checks for work.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -37,6 +41,8 @@ pub(crate) async fn run(writer: &Writer<'_>, journal: Journal<'_>) -> Result<Inf
         journal,
         opened_at: writer.log.store().tail(),
         last_review: None,
+        probed_at: Instant::now(),
+        states: StateSaver::default(),
     };
     let mut retries = Retries::new(writer.archive, writer.interval);
     loop {
@@ -52,12 +58,16 @@ struct Reviewer<'a> {
     opened_at: Position,
     /// The start of the last complete review, and the scrubs that it has seen.
     last_review: Option<(Instant, ScrubProgress)>,
+    /// The time at which the first file was last seen.
+    probed_at: Instant,
+    states: StateSaver,
 }
 
 impl Reviewer<'_> {
     async fn step(&mut self) -> Result<(), Error> {
         self.record_status().await?;
         self.seal_if_due().await?;
+        self.probe_if_due().await?;
 
         // The scrubs are read first: what a node has uploaded before its report is then in the listing.
         let scrubs = self.writer.archive.erasures.scrub_progress().await?;
@@ -66,8 +76,11 @@ impl Reviewer<'_> {
             .is_none_or(|(at, seen)| seen != scrubs || at.elapsed() >= REVIEW_INTERVAL);
         let has_caught_up =
             self.writer.files.lock().end() >= self.opened_at.max(scrubs.requested).get();
-        if !is_due || !has_caught_up {
+        if !has_caught_up {
             return Ok(());
+        }
+        if !is_due {
+            return self.states.save_if_due(self.writer).await;
         }
 
         let started = Instant::now();
@@ -83,6 +96,23 @@ impl Reviewer<'_> {
                 .await?;
         }
         self.last_review = Some((started, scrubs));
+        Ok(())
+    }
+
+    /// Asks for a review if the first file is gone. That is the first to go if the folder is deleted, or if the
+    /// bucket lets old files expire, and it makes the others useless.
+    async fn probe_if_due(&mut self) -> Result<(), Error> {
+        let writer = self.writer;
+        if self.probed_at.elapsed() < writer.interval * PROBE_INTERVALS {
+            return Ok(());
+        }
+        let first = writer.files.lock().all().next().cloned();
+        if let Some(first) = first
+            && writer.place.size(&writer.path(&first.file)).await? != Some(first.file_bytes)
+        {
+            self.last_review = None;
+        }
+        self.probed_at = Instant::now();
         Ok(())
     }
 
@@ -154,6 +184,12 @@ impl Reviewer<'_> {
                     file = file.file,
                     "a file of the archive is missing or has another size"
                 );
+                writer.archive.note_failure();
+                writer
+                    .files
+                    .lock()
+                    .missing
+                    .get_or_insert((file.first, Instant::now()));
                 stale.push(file);
                 continue;
             }
@@ -166,6 +202,11 @@ impl Reviewer<'_> {
             }
         }
 
+        // A restore cannot fold the events that those files will lose, so it needs states from after their removal.
+        if !stale.is_empty() {
+            self.states.save(writer).await?;
+        }
+
         // That may take hours, so new tail files are sealed in between.
         for (index, file) in stale.iter().enumerate() {
             writer.files.lock().stale = (stale.len() - index) as u64;
@@ -173,6 +214,7 @@ impl Reviewer<'_> {
             self.seal_if_due().await?;
         }
         writer.files.lock().stale = 0;
+        writer.files.lock().missing = None;
         if !stale.is_empty() {
             tracing::info!(files = stale.len(), "rewrote files of the archive");
         }
@@ -185,7 +227,7 @@ impl Reviewer<'_> {
             .first_remaining
             .is_none_or(|first| first > scrub.get());
 
-        let are_states_clean = states::review(writer, &entries, scrub).await?;
+        let are_states_clean = self.states.review(writer, &entries, scrub).await?;
         Ok(are_records_clean && are_states_clean)
     }
 
@@ -333,6 +375,7 @@ mod tests {
             tail: vec![file(11, 20, 5)],
             complete_at: Instant::now(),
             stale: 0,
+            missing: None,
         };
         let find = |other: &Segment| {
             let entry = |file: &Segment| Entry {

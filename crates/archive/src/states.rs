@@ -11,6 +11,7 @@ use annals_background::Task;
 use annals_core::{Position, Timestamp};
 use annals_log::Failure;
 use annals_segments::archive::{self, StateCopy, StatePoint};
+use annals_segments::manifest::StateFile;
 use annals_segments::place::{Entry, Place};
 use annals_segments::states::StateWriter;
 use annals_store::{Store, ViewExport};
@@ -19,42 +20,117 @@ use tokio::sync::mpsc;
 use crate::writer::{STEP, Writer, chain_hash};
 use crate::{Error, LocationError};
 
-/// The time between two copies, while events are appended.
-const SAVE_INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
+/// The bounds on the time between two copies, while events are appended. The shorter one is a number of upload
+/// intervals: a minute by default. Between them, that time grows by the shorter one for each [`BYTES_PER_SAVE`].
+const SAVE_INTERVALS_MIN: u32 = 12;
+const SAVE_INTERVAL_MAX: Duration = Duration::from_secs(6 * 60 * 60);
+const BYTES_PER_SAVE: u64 = 1024 * 1024;
 
 /// The time after which a copy is deleted, unless it is the latest.
 const RETENTION: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// Saves a new copy if one is due, and deletes the obsolete ones in a listing of the folder.
+/// The copies that one leader saves.
 ///
-/// Returns true if no copy from before the position `scrub` is left. Those may have been folded from erased events.
-pub(crate) async fn review(
-    writer: &Writer<'_>,
-    entries: &[Entry],
-    scrub: Position,
-) -> Result<bool, Error> {
-    let store = writer.log.store();
-    let copies = archive::state_copies(entries);
-    let now = store.now();
+/// Small states are saved often. So only one copy in [`SAVE_INTERVAL_MAX`] is *lasting*, and each of the others is
+/// deleted once the next one is usable.
+#[derive(Default)]
+pub(crate) struct StateSaver {
+    /// The position of the latest copy, and the time at which the next one is due.
+    latest: Option<(u64, Instant)>,
+    /// The time of the latest lasting copy.
+    lasting_at: Option<Instant>,
+    /// The names of the files of the latest copy, unless that is a lasting one.
+    interim: Vec<String>,
+    /// Those of earlier ones, which are yet to be deleted.
+    superseded: Vec<String>,
+}
 
-    let latest = copies.iter().rfind(|(_, copy)| copy.is_complete);
-    let mut latest = latest.map(|(point, _)| point.clone());
-    let is_due = latest.as_ref().is_none_or(|point| {
-        let is_old = age(point, now) >= SAVE_INTERVAL && point.position < store.tail().get();
-        is_old || point.position < scrub.get()
-    });
-    if is_due && !store.projections().is_untouched() {
-        latest = Some(save(writer).await?);
+impl StateSaver {
+    pub(crate) async fn save_if_due(&mut self, writer: &Writer<'_>) -> Result<(), Error> {
+        let (position, due) = self.latest.unwrap_or((0, Instant::now()));
+
+        // A copy is useless until the archive has the records before it, so the earlier ones must stay that long.
+        if position > writer.files.lock().end() {
+            return Ok(());
+        }
+        writer.delete(self.superseded.clone()).await?;
+        self.superseded.clear();
+
+        if due <= Instant::now() && position < writer.log.store().tail().get() {
+            self.save(writer).await?;
+        }
+        Ok(())
     }
 
-    // A copy is useless until the archive has the records before it, so the earlier ones must stay that long.
-    let end = writer.files.lock().end();
-    if latest.as_ref().is_some_and(|point| point.position > end) {
-        return Ok(false);
+    /// Saves a copy and returns it, unless the cluster has never had a projection.
+    pub(crate) async fn save(&mut self, writer: &Writer<'_>) -> Result<Option<StatePoint>, Error> {
+        if writer.log.store().projections().is_untouched() {
+            return Ok(None);
+        }
+        let (point, files) = save(writer).await?;
+
+        let bytes: u64 = files.iter().map(|file| file.plain_bytes).sum();
+        let factor = u32::try_from(bytes.div_ceil(BYTES_PER_SAVE)).unwrap_or(u32::MAX);
+        let delay = (writer.interval * SAVE_INTERVALS_MIN).saturating_mul(factor);
+        self.latest = Some((
+            point.position,
+            Instant::now() + delay.min(SAVE_INTERVAL_MAX),
+        ));
+
+        self.superseded.append(&mut self.interim);
+        if self
+            .lasting_at
+            .is_some_and(|at| at.elapsed() < SAVE_INTERVAL_MAX)
+        {
+            self.interim = files.into_iter().map(|file| file.file).collect();
+        } else {
+            self.lasting_at = Some(Instant::now());
+        }
+        Ok(Some(point))
     }
-    let obsolete = obsolete(&copies, latest.as_ref(), writer.number, scrub, now);
-    writer.delete(obsolete).await?;
-    Ok(true)
+
+    /// Saves a new copy unless a listing of the folder has one from after the position `scrub`, and deletes the
+    /// obsolete ones.
+    ///
+    /// Returns true if no copy from before that position is left. Those may have been folded from erased events.
+    pub(crate) async fn review(
+        &mut self,
+        writer: &Writer<'_>,
+        entries: &[Entry],
+        scrub: Position,
+    ) -> Result<bool, Error> {
+        let copies = archive::state_copies(entries);
+        let is_usable = |point: &StatePoint, copy: &StateCopy| {
+            copy.is_complete && point.position >= scrub.get()
+        };
+        let mut usable = copies.iter().filter(|(point, copy)| is_usable(point, copy));
+        let latest = match usable.next_back() {
+            Some((point, _)) => Some(point.clone()),
+            None => self.save(writer).await?,
+        };
+        if latest
+            .as_ref()
+            .is_some_and(|point| point.position > writer.files.lock().end())
+        {
+            return Ok(false);
+        }
+
+        // If the lasting copies go, the latest one takes their place.
+        let now = writer.log.store().now();
+        if copies.keys().any(|point| point.position < scrub.get()) {
+            self.interim.clear();
+        }
+        writer
+            .delete(obsolete(
+                &copies,
+                latest.as_ref(),
+                writer.number,
+                scrub,
+                now,
+            ))
+            .await?;
+        Ok(true)
+    }
 }
 
 /// Returns the files that a leader deletes. `latest` is a complete copy from after `scrub`.
@@ -81,7 +157,7 @@ fn age(point: &StatePoint, now: Timestamp) -> Duration {
     now.since(Timestamp::from_ticks(point.saved))
 }
 
-async fn save(writer: &Writer<'_>) -> Result<StatePoint, Error> {
+async fn save(writer: &Writer<'_>) -> Result<(StatePoint, Vec<StateFile>), Error> {
     let read = writer.archive.erasures.begin_content_read();
     let store = writer.log.store().clone();
     let place = Arc::clone(writer.place);
@@ -94,12 +170,12 @@ async fn save(writer: &Writer<'_>) -> Result<StatePoint, Error> {
         let _read = read;
         upload(store, &place, &folder, number, &task).await
     });
-    let point = saving.await.map_err(|_| LocationError::Cancelled)??;
-    tracing::info!(
+    let (point, files) = saving.await.map_err(|_| LocationError::Cancelled)??;
+    tracing::debug!(
         position = point.position,
         "saved the states of projections in the archive"
     );
-    Ok(point)
+    Ok((point, files))
 }
 
 async fn upload(
@@ -108,7 +184,7 @@ async fn upload(
     folder: &str,
     writer: u64,
     task: &Task,
-) -> Result<StatePoint, Error> {
+) -> Result<(StatePoint, Vec<StateFile>), Error> {
     // This thread waits for the location, so it must not be one of those that reads depend on.
     let (sender, mut parts) = mpsc::channel(1);
     let exported = store.clone();
@@ -148,14 +224,11 @@ async fn upload(
     let exported = exporting.await.map_err(|_| LocationError::Cancelled)?;
     exported.map_err(Failure::from)?;
     let (point, files) = copy.expect("an export has a registry");
-    files.finish().await?;
-    Ok(point)
+    Ok((point, files.finish().await?))
 }
 
 #[cfg(test)]
 mod tests {
-    use annals_segments::manifest::StateFile;
-
     use super::*;
 
     #[test]

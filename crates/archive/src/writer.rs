@@ -38,6 +38,8 @@ pub(crate) struct Files {
     pub(crate) complete_at: Instant,
     /// See [`Progress::stale_files`].
     pub(crate) stale: u64,
+    /// The first position of the first of them that was found missing, and the time of that. It is being written again.
+    pub(crate) missing: Option<(u64, Instant)>,
 }
 
 impl Default for Files {
@@ -47,6 +49,7 @@ impl Default for Files {
             tail: Vec::new(),
             complete_at: Instant::now(),
             stale: 0,
+            missing: None,
         }
     }
 }
@@ -69,10 +72,14 @@ impl Files {
     }
 
     pub(crate) fn progress(&self, log_end: Position) -> Progress {
-        let position = self.end();
+        let mut position = self.end();
         let mut lag = Duration::ZERO;
         if position < log_end.get() {
             lag = self.complete_at.elapsed();
+        }
+        if let Some((first, since)) = self.missing {
+            position = first - 1;
+            lag = lag.max(since.elapsed());
         }
         Progress {
             position,
@@ -228,7 +235,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    fn path(&self, name: &str) -> String {
+    pub(crate) fn path(&self, name: &str) -> String {
         format!("{}/{name}", self.folder)
     }
 }

@@ -543,9 +543,14 @@ pub(crate) fn backup_rows(
 fn backup_row(backup: &Completed, recorded_at: Position, now: Timestamp) -> CopyStatus {
     let manual = |action: &str| {
         let detail = format!(
-            "This {} backup up to position {} may contain the content. Restore it only with --erasures-from. \
+            "This {} up to position {} may contain the content. Restore it only with --erasures-from. \
              {action} That closes it in all reports, also in later ones.",
-            backup.kind, backup.through
+            if backup.kind == annals_core::archive::KIND {
+                "archive"
+            } else {
+                "backup"
+            },
+            backup.through
         );
         CopyStatus::new(CopyKind::Backup, name_of(backup), CopyState::Manual, detail)
     };
@@ -561,8 +566,13 @@ fn backup_row(backup: &Completed, recorded_at: Position, now: Timestamp) -> Copy
         None => manual("Delete it when you can, and then confirm this row."),
     };
     let identity = format!("{}@{}", backup.backup, recorded_at.get());
-    row.keyed(&backup.backup)
-        .scoped(CopyScope::Deleted(identity))
+    // The archives of one cluster have the same id in each location.
+    let key = if backup.kind == annals_core::archive::KIND {
+        &identity
+    } else {
+        &backup.backup
+    };
+    row.keyed(key).scoped(CopyScope::Deleted(identity))
 }
 
 fn name_of(backup: &Completed) -> String {

@@ -237,6 +237,11 @@ impl Manifest {
             .iter()
             .filter(|file| file.segment.last > manifest.through);
         contents.resumes_at = later.map(|file| file.segment.first).min();
+        if contents.resumes_at.is_some() {
+            // An older backup must not pass for the latest one.
+            let created = files.iter().map(|file| file.segment.created).max();
+            manifest.ended = rfc3339::exact(Timestamp::from_ticks(created.unwrap_or(0)));
+        }
         for (point, copy) in state_copies(entries) {
             if copy.is_complete {
                 contents.states.push((point, copy.files));
@@ -271,8 +276,7 @@ impl Manifest {
         let resumes_at = self.archive.as_ref()?.resumes_at?;
         let through = self.through;
         Some(format!(
-            "no file starts at position {}, although there is a later one from position {resumes_at}. \
-             To restore the events before the gap, pass --to-position {through}",
+            "no file starts at position {}, although there is a later one from position {resumes_at}",
             through + 1
         ))
     }
@@ -410,6 +414,11 @@ mod tests {
             let manifest = manifest(files);
             assert_eq!(manifest.through, through);
             assert!(manifest.gap().is_some());
+            assert_eq!(
+                manifest.ended_ticks(),
+                9,
+                "it is as recent as its last file"
+            );
         }
     }
 

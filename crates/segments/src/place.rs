@@ -86,8 +86,17 @@ impl Listing {
     /// Returns the error of an unreadable backup that may be newer than the one with this id. Only
     /// its own id is known, which starts with the second in which it began.
     pub fn take_unreadable_since(&mut self, id: &str) -> Option<Error> {
-        let began = id.split_once('-').map_or(id, |(began, _)| began);
-        let (_, error) = self.unreadable.split_off(began).pop_last()?;
+        let mut began = id.split_once('-').map_or(id, |(began, _)| began).to_owned();
+        if let Some(archive) = self
+            .complete
+            .iter()
+            .find(|found| found.id == id && found.kind == Kind::Archive)
+        {
+            began = annals_core::rfc3339::compact(annals_core::Timestamp::from_ticks(
+                archive.ended_ticks(),
+            ));
+        }
+        let (_, error) = self.unreadable.split_off(&began).pop_last()?;
         Some(error)
     }
 }
@@ -273,6 +282,22 @@ impl Place {
         }
     }
 
+    /// Returns the latest backup, if there is one, and all archives.
+    ///
+    /// # Errors
+    /// As [`Place::backup`] without an id.
+    pub async fn latest_of_each(&self) -> Result<Vec<Manifest>, Error> {
+        let mut listing = self.listing().await?;
+        let is_archive = |manifest: &mut Manifest| manifest.kind == Kind::Archive;
+        let mut found = Vec::from_iter(listing.complete.extract_if(.., is_archive));
+        match self.latest(&mut listing) {
+            Ok(backup) => found.insert(0, backup),
+            Err(Error::NotFound(_)) if !found.is_empty() => {}
+            Err(error) => return Err(error),
+        }
+        Ok(found)
+    }
+
     fn named(&self, listing: &mut Listing, id: &str) -> Result<Manifest, Error> {
         if let Some(error) = listing.unreadable.remove(id) {
             return Err(error);
@@ -425,15 +450,17 @@ impl Place {
         }
     }
 
-    /// Returns the location in a form that does not depend on the working directory.
+    /// Returns the location in a form that depends neither on the working directory nor on a final slash.
     pub fn location(&self) -> String {
         match &self.inner {
             Inner::Directory(path) => match std::path::absolute(path) {
-                Ok(absolute) => absolute.display().to_string(),
+                Ok(absolute) => PathBuf::from_iter(absolute.components())
+                    .display()
+                    .to_string(),
                 Err(_) => self.text.clone(),
             },
             #[cfg(feature = "s3")]
-            Inner::Bucket(_) => self.text.clone(),
+            Inner::Bucket(_) => self.name(""),
         }
     }
 

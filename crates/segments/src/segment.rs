@@ -149,15 +149,7 @@ impl Builder {
         self.stubs += u64::from(record.is_reclaimed());
         self.record_bytes += u64::from(length);
         self.reached = reached;
-        match kind_of(record.stream()) {
-            Some(StreamKind::Holds) => self.last_of.hold = position.get(),
-            Some(StreamKind::Redactions | StreamKind::Erasure)
-                if ![names::SCRUBS, names::CONFIRMATIONS].contains(&record.stream()) =>
-            {
-                self.last_of.erasure = position.get();
-            }
-            Some(_) | None => {}
-        }
+        note(&mut self.last_of, record);
         Ok(())
     }
 
@@ -188,6 +180,20 @@ impl Builder {
             last_of: self.last_of,
         };
         Ok(Some((segment, file.into())))
+    }
+}
+
+/// Notes the next record of a file, if it is about an erasure or a legal hold.
+fn note(last_of: &mut LastPositions, record: &Record) {
+    let position = record.position().get();
+    match kind_of(record.stream()) {
+        Some(StreamKind::Holds) => last_of.hold = position,
+        Some(StreamKind::Redactions | StreamKind::Erasure)
+            if ![names::SCRUBS, names::CONFIRMATIONS].contains(&record.stream()) =>
+        {
+            last_of.erasure = position;
+        }
+        Some(_) | None => {}
     }
 }
 
@@ -232,6 +238,7 @@ pub fn read<E: From<Error>>(
         ));
     }
     let mut reached = from;
+    let mut last_of = LastPositions::default();
     for _ in 0..records {
         let mut length = [0; 4];
         decoder.read_exact(&mut length).map_err(unreadable)?;
@@ -245,6 +252,7 @@ pub fn read<E: From<Error>>(
         let record = Record::from_bytes(bytes.into())
             .map_err(|source| Error::Record { position, source })?;
         reached = reached.then(&record, &segment.file)?;
+        note(&mut last_of, &record);
         with(record, reached)?;
     }
     if decoder.read(&mut [0]).map_err(unreadable)? != 0 {
@@ -264,6 +272,12 @@ pub fn read<E: From<Error>>(
             found: reached.hash,
         }
         .into());
+    }
+    // A restore decides by these values which files it need not read.
+    if last_of != segment.last_of || reached.created.ticks() != segment.created {
+        return Err(damaged(
+            "its records differ from its name or its entry in the manifest".into(),
+        ));
     }
     Ok(reached)
 }

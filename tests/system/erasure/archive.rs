@@ -15,6 +15,7 @@ use super::erasures::{self, Erasures};
 use super::until;
 use crate::support::{CommandOutput, run};
 
+const EXIT_USAGE: i32 = 2;
 /// The exit code of a command that has found damage.
 const EXIT_DAMAGED: i32 = 4;
 
@@ -63,7 +64,9 @@ impl Location {
             let entries = fs::read_dir(directory).expect("a directory");
             Vec::from_iter(entries.map(|entry| entry.expect("an entry").path()))
         };
-        let mut files = paths_in(&paths_in(self.0.path())[0]);
+        let mut folders = paths_in(self.0.path());
+        folders.retain(|path| utf8(path).contains("/archive-"));
+        let mut files = paths_in(&folders[0]);
         files.retain(|path| utf8(path).contains("/records-") && utf8(path).ends_with(".zst"));
         files.sort();
         files
@@ -131,7 +134,16 @@ async fn a_lost_cluster_is_restored_from_its_archive_unless_a_file_is_missing() 
         .split_once("--to-position ")
         .expect("it names the remedy");
     let before_gap: String = rest.chars().take_while(char::is_ascii_digit).collect();
-    restore("before the gap", &["--to-position", &before_gap]).exits(0);
+    assert_eq!(location.backup("ls", &[]).json()["state"], "gap");
+
+    // The missing file may have recorded an erasure.
+    let before_gap = ["--to-position", &before_gap];
+    restore("without erasures", &before_gap).exits(EXIT_USAGE);
+    restore(
+        "before the gap",
+        &[&before_gap[..], &["--ignore-later-erasures"]].concat(),
+    )
+    .exits(0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -254,4 +266,89 @@ async fn an_archive_that_is_no_longer_written_is_reported_as_a_backup() {
     next_location
         .backup("verify", &["--search", &marker])
         .exits(0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_leader_saves_recent_states_and_repairs_a_deleted_folder() {
+    let location = Location::new();
+    let cluster = location.start_cluster(1).await;
+    location.wait_until_current(&cluster).await;
+    let copies = Copies::make(&cluster).await;
+    let has_records_and_states = async || {
+        let found = location.backup("verify", &["--search", &copies.marker]);
+        ensure!(
+            found.out.contains("/records-") && found.out.contains("/states-"),
+            "{found:?}"
+        );
+        Ok(())
+    };
+    until("the states are saved", has_records_and_states).await;
+
+    // A rename is atomic, so it does not race with an upload.
+    let folder = location.record_files()[0]
+        .parent()
+        .expect("a folder")
+        .to_owned();
+    let elsewhere = tempfile::tempdir().expect("a directory");
+    fs::rename(folder, elsewhere.path().join("deleted")).expect("moved");
+    until("the archive is whole again", has_records_and_states).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_archive_with_a_gap_does_not_let_a_backup_bring_erased_content_back() {
+    let location = Location::new();
+    let mut cluster = location.start_cluster(1).await;
+    let port = cluster.nodes.first();
+    let client = cluster.admin().await;
+    Copies::make(&cluster).await;
+    let unrelated = append(&client, "note-1", event("Noted", &json!({}))).await;
+    let create = [
+        "backup",
+        "create",
+        "--to",
+        utf8(location.0.path()),
+        "-o",
+        "json",
+    ];
+    let backup = cluster.command(port, &create).exits(0).json();
+    let backup = backup["backup"].as_str().expect("an id");
+    let request = erasures::of_event(unrelated);
+    Erasures(client.clone())
+        .start(&request)
+        .await
+        .expect("started");
+    Erasures(client).wait(&request.id).await;
+    until("the archive has the end of the job", async || {
+        let tail = cluster.admin().await.cluster().status().await?.tail;
+        let listed = location.backup("ls", &[]).lines();
+        ensure!(
+            listed
+                .iter()
+                .any(|line| line["through"].as_u64() >= Some(tail))
+        );
+        Ok(())
+    })
+    .await;
+    cluster.kill_all();
+
+    let target = tempfile::tempdir().expect("a directory");
+    let restore = |name: &str, more: &[&str]| {
+        let data = target.path().join(name);
+        location.backup("restore", &[&["--data", utf8(&data)], more].concat())
+    };
+    let verified = location.backup("verify", &[]).exits(0).lines();
+    assert_eq!(verified[0]["backup"], backup);
+    let archive = verified[1]["backup"].as_str().expect("an id");
+    let with_erasures = ["--backup", backup, "--erasures-from", archive];
+    let restored = restore("intact", &with_erasures).exits(0).json();
+    assert_eq!(
+        restored["recomputed"],
+        json!([]),
+        "no projection has read the event"
+    );
+
+    fs::remove_file(&location.record_files()[0]).expect("removed");
+    restore("latest", &[]).exits(EXIT_DAMAGED);
+    restore("backup", &["--backup", backup]).exits(EXIT_USAGE);
+    restore("with erasures", &with_erasures).exits(EXIT_DAMAGED);
 }

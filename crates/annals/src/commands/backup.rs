@@ -88,7 +88,7 @@ Examples:
         /// Directory or URL of the bucket that contains the backup.
         #[arg(long, value_name = "LOCATION")]
         from: String,
-        /// Id of the backup or archive. Default: the latest complete one.
+        /// Id of the backup or archive. Default: the latest complete backup, and all archives.
         #[arg(long, value_name = "ID")]
         backup: Option<String>,
         /// List the files that contain this string, in any case and also with JSON escapes.
@@ -116,7 +116,7 @@ Examples:
         /// Directory or URL of the bucket that contains the backup.
         #[arg(long, value_name = "LOCATION")]
         from: String,
-        /// Id of the backup or archive. Default: the latest complete one.
+        /// Id of the backup or archive. Default: the most recent one. Required if the location has several archives.
         #[arg(long, value_name = "ID")]
         backup: Option<String>,
         /// Data directory to create. It must be empty or not exist.
@@ -157,8 +157,9 @@ pub(crate) enum Listed {
 pub(crate) struct BackupSummary {
     /// Id of the backup.
     backup: String,
-    /// State of the backup. An incomplete backup was interrupted.
-    #[schemars(extend("enum" = ["complete", "incomplete"]))]
+    /// State of the backup. An incomplete backup was interrupted. An archive is never complete: it is
+    /// continuous from the start of the log, or has a gap.
+    #[schemars(extend("enum" = ["complete", "incomplete", "continuous", "gap"]))]
     state: &'static str,
     /// Kind of backup. A full backup never changes. An archive may still grow, and follows erasures.
     #[schemars(extend("enum" = ["full", "archive"]))]
@@ -230,7 +231,7 @@ pub(crate) struct Verified {
     file_bytes: u64,
     /// Number of events that a scavenge or an erasure had removed. Only their positions remain.
     reclaimed: u64,
-    /// Result of --search.
+    /// Result of --search. Only the last object has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     search: Option<BackupSearch>,
 }
@@ -310,6 +311,7 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
             let place = Place::open_existing(&from)?;
 
             let manifest = place.backup(backup.as_deref()).await?;
+            restore::check(&manifest, until)?;
             let later = erasures.choose(&place, &manifest).await?;
             restore_backup(&place, &manifest, data, node_address, until, &later, format).await
         }
@@ -373,6 +375,13 @@ async fn restore_backup(
     )
     .await?;
     warn_about_differences(&report, end);
+    if matches!(until, Until::Time(time) if time.ticks() > manifest.through_created) {
+        eprintln!(
+            "warning: {} ends before the requested time. Any events that the cluster had after {} are missing",
+            manifest.id,
+            rfc3339::exact(report.reached.created)
+        );
+    }
     erasures::warn_about_copies(&report.erasures);
     let undone = LaterChanges::find(place, manifest, later, report.reached.position).await;
     access::warn(&undone);
@@ -546,7 +555,7 @@ async fn list(place: &Place, format: Format) -> Result<(), Failure> {
         return Ok(());
     }
     let rows = found.iter().map(|entry| match &entry.state {
-        BackupState::Complete(manifest) => row(manifest, "complete"),
+        BackupState::Complete(manifest) => row(manifest, state_of(manifest)),
         BackupState::Incomplete(manifest) => row(manifest, "incomplete"),
         BackupState::Unreadable(error) => vec![entry.id.clone(), format!("unreadable: {error}")],
     });
@@ -554,6 +563,15 @@ async fn list(place: &Place, format: Format) -> Result<(), Failure> {
         &["BACKUP", "STATE", "THROUGH", "BYTES", "LAST EVENT"],
         rows.collect(),
     )?)
+}
+
+/// Returns the state of a backup that has a manifest, or of an archive.
+fn state_of(manifest: &Manifest) -> &'static str {
+    match (&manifest.archive, manifest.gap()) {
+        (None, _) => "complete",
+        (Some(_), None) => "continuous",
+        (Some(_), Some(_)) => "gap",
+    }
 }
 
 fn row(manifest: &Manifest, state: &str) -> Vec<String> {
@@ -579,7 +597,7 @@ impl From<&Manifest> for BackupSummary {
     fn from(manifest: &Manifest) -> Self {
         BackupSummary {
             backup: manifest.id.clone(),
-            state: "complete",
+            state: state_of(manifest),
             kind: manifest.kind.as_str(),
             cluster: manifest.cluster.clone(),
             began: Time::of_text(manifest.began.clone()),
@@ -607,51 +625,66 @@ async fn verify_backup(
     text: Option<&str>,
     format: Format,
 ) -> Result<(), Failure> {
-    let manifest = place.backup(backup).await?;
-    let mut progress = Progress::new();
-    let end = manifest.through;
-    let on_progress = move |position| {
-        progress.report(position, Some(end), |seconds| {
-            progress_text("verified", position, end, seconds)
-        })
+    let manifests = match backup {
+        Some(_) => vec![place.backup(backup).await?],
+        None => place.latest_of_each().await?,
     };
-    let verified = verify::verify(place, &manifest, on_progress).await?;
-
-    let mut search = None;
-    if let Some(text) = text {
-        let ids = backup.map(|_| vec![manifest.id.clone()]);
-        let findings = annals_backup::search::search(place, ids, text).await?;
-        search = Some(BackupSearch::from(findings));
-    }
-    let verdict = search.as_ref().map_or(Ok(()), BackupSearch::verdict);
-
-    if format == Format::Json {
-        output::json(&Verified {
+    let mut results = Vec::new();
+    for manifest in manifests {
+        let mut progress = Progress::new();
+        let end = manifest.through;
+        let on_progress = move |position| {
+            progress.report(position, Some(end), |seconds| {
+                progress_text("verified", position, end, seconds)
+            })
+        };
+        let verified = verify::verify(place, &manifest, on_progress).await?;
+        results.push(Verified {
             backup: manifest.id,
             position: verified.reached.position.get(),
             hash: verified.reached.hash.to_string(),
             files: verified.files,
             file_bytes: verified.file_bytes,
             reclaimed: verified.reclaimed,
-            search,
-        })?;
-        return verdict;
+            search: None,
+        });
     }
-    output::line(&format!("backup   {}", manifest.id))?;
-    output::line(&format!(
-        "events   {}, of which {} were reclaimed",
-        verified.reached.position, verified.reclaimed
-    ))?;
-    output::line(&format!(
-        "files    {}, {} bytes",
-        verified.files, verified.file_bytes
-    ))?;
-    output::line(&format!("hash     {}", verified.reached.hash))?;
-    if let Some(search) = &search {
-        search.print()?;
+
+    let mut verdict = Ok(());
+    if let Some(text) = text {
+        let ids = backup.map(|id| vec![id.to_owned()]);
+        let search = BackupSearch::from(annals_backup::search::search(place, ids, text).await?);
+        verdict = search.verdict();
+        results.last_mut().expect("a backup was verified").search = Some(search);
+    }
+
+    for result in &results {
+        match format {
+            Format::Json => output::json(result)?,
+            Format::Table => result.print()?,
+        }
     }
     verdict?;
-    Ok(output::line("no problems found")?)
+    if format == Format::Table {
+        output::line("no problems found")?;
+    }
+    Ok(())
+}
+
+impl Verified {
+    fn print(&self) -> std::io::Result<()> {
+        output::line(&format!("backup   {}", self.backup))?;
+        output::line(&format!(
+            "events   {}, of which {} were scavenged or erased",
+            self.position, self.reclaimed
+        ))?;
+        output::line(&format!(
+            "files    {}, {} bytes",
+            self.files, self.file_bytes
+        ))?;
+        output::line(&format!("hash     {}", self.hash))?;
+        self.search.as_ref().map_or(Ok(()), BackupSearch::print)
+    }
 }
 
 fn progress_text(what: &str, position: u64, end: u64, seconds: f64) -> String {

@@ -75,6 +75,9 @@ impl LaterErasures {
             }
         };
         let manifest = Box::new(place.backup(id).await?);
+        if let Some(gap) = manifest.gap() {
+            return Err(Error::damaged(place.name(&manifest.id), gap));
+        }
         Ok(LaterErasures::OfNewerBackup { place, manifest })
     }
 }
@@ -82,17 +85,18 @@ impl LaterErasures {
 /// Backups with erasures or legal holds that a restore would not apply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unapplied {
-    /// The id of the latest backup of the same cluster, if any has later ones.
+    /// The id of the latest backup of the same log, if any has later ones. That includes a cluster which was
+    /// restored from all of it.
     pub same_cluster: Option<String>,
     /// The id of the latest backup of another cluster that has erasures and was taken later. That
     /// cluster may have been restored or recovered from this one.
     pub other_cluster: Option<String>,
-    /// What is wrong with a backup that may be later and whose manifest cannot be read. It may
-    /// record any erasure.
+    /// What is wrong with a backup that may be later and whose manifest cannot be read, or with an
+    /// archive that has a gap. It may record any erasure.
     pub unreadable: Option<String>,
 }
 
-/// Looks in a location for erasures and legal holds after the end of `newest`. Reads only manifests.
+/// Looks in a location for erasures and legal holds after the end of `newest`.
 ///
 /// # Errors
 /// The location cannot be read.
@@ -108,6 +112,11 @@ pub async fn find_unapplied(place: &Place, newest: &Manifest) -> Result<Unapplie
         unreadable: unreadable.map(|error| error.to_string()),
         ..Unapplied::default()
     };
+    for manifest in &same_cluster {
+        if let Some(gap) = manifest.gap() {
+            unapplied.unreadable = Some(format!("{}: {gap}", place.name(&manifest.id)));
+        }
+    }
     let has_later_records = same_cluster.iter().any(|manifest| {
         let last = manifest.last_of();
         last.erasure.max(last.hold) > newest.through
@@ -116,11 +125,21 @@ pub async fn find_unapplied(place: &Place, newest: &Manifest) -> Result<Unapplie
         let latest = same_cluster.iter().max_by_key(|manifest| manifest.through);
         unapplied.same_cluster = latest.map(|manifest| manifest.id.clone());
     }
-    unapplied.other_cluster = other_clusters
+    let other = other_clusters
         .iter()
-        .filter(|other| other.ended_ticks() > newest.ended_ticks() && other.last_of().erasure > 0)
-        .max_by_key(|other| other.ended_ticks())
-        .map(|other| other.id.clone());
+        .filter(|other| other.ended_ticks() > newest.ended_ticks())
+        .filter(|other| other.last_of().erasure > 0 || other.gap().is_some())
+        .max_by_key(|other| other.ended_ticks());
+    if let Some(other) = other {
+        let is_successor = newest.through > 0
+            && other.last_of().erasure > newest.through
+            && plan::check_same_log(newest, place, other).await.is_ok();
+        if is_successor {
+            unapplied.same_cluster = Some(other.id.clone());
+        } else {
+            unapplied.other_cluster = Some(other.id.clone());
+        }
+    }
     Ok(unapplied)
 }
 

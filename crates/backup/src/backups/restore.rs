@@ -34,7 +34,7 @@ use crate::error::Error;
 use crate::manifest::{Kind, Manifest, Segment};
 use crate::place::{Place, fetch};
 use crate::segment::{self, Reached};
-use annals_segments::states;
+use annals_segments::states::{self, SavedStates};
 
 /// Bytes of records that are ingested at once.
 const CHUNK: usize = 4 * 1024 * 1024;
@@ -189,11 +189,9 @@ pub async fn restore(
 
     // Take the projection states from the latest backup whose chain hash matches the restored log.
     with_states.retain(|manifest| hashes.get(&manifest.through) == Some(&manifest.through_hash));
-    let newest = with_states
-        .iter()
-        .max_by_key(|copy| (copy.through, copy.id == manifest.id, copy.ended_ticks()));
-    let (restoration, discarded) = match newest {
-        Some(manifest) => restore_states(place, manifest, restoration, &plan).await?,
+    with_states.sort_by_key(|copy| (copy.through, copy.id == manifest.id, copy.ended_ticks()));
+    let (restoration, discarded) = match newest_states(place, with_states).await? {
+        Some((copy, first)) => restore_states(place, &copy, first, restoration, &plan).await?,
         None => (restoration, Vec::new()),
     };
     let mut recomputed = Vec::new();
@@ -229,11 +227,27 @@ pub async fn restore(
     })
 }
 
+/// Returns the last of some copies of states that still exists, with the content of its first file.
+async fn newest_states(
+    place: &Place,
+    copies: Vec<Manifest>,
+) -> Result<Option<(Manifest, SavedStates)>, Error> {
+    for copy in copies.into_iter().rev() {
+        match states::read(place, &copy, 0).await {
+            // The leader has deleted this copy since the archive was listed.
+            Err(FileError::Missing { .. }) if copy.kind == Kind::Archive => {}
+            first => return Ok(Some((copy, first?))),
+        }
+    }
+    Ok(None)
+}
+
 /// Restores the states of a backup that does not reach beyond the restored records. Also returns the
 /// projections whose states were left out, because they may have erased content.
 async fn restore_states(
     place: &Place,
     manifest: &Manifest,
+    first: SavedStates,
     mut restoration: Restoration,
     plan: &Plan,
 ) -> Result<(Restoration, Vec<Id>), Error> {
@@ -244,11 +258,11 @@ async fn restore_states(
     );
     let saved_at = Position::new(manifest.through);
     let mut discarded = Vec::new();
+    let mut first = Some(first);
     for index in 0..manifest.states.len() {
-        let saved = match states::read(place, manifest, index).await {
-            // The leader has deleted this copy since the archive was listed. The states are recomputed.
-            Err(FileError::Missing { .. }) if index == 0 && manifest.kind == Kind::Archive => break,
-            read => read?,
+        let saved = match first.take() {
+            Some(saved) => saved,
+            None => states::read(place, manifest, index).await?,
         };
         if let Some(registry) = &saved.registry {
             discarded = plan.tainted_projections(registry, saved_at);
@@ -265,15 +279,25 @@ async fn restore_states(
     Ok((restoration, discarded))
 }
 
-/// Rejects what can be rejected before anything is written.
-fn check(manifest: &Manifest, until: Until) -> Result<(), Error> {
+/// Checks that a backup reaches the requested end. Reads no file.
+///
+/// # Errors
+/// It ends earlier, or has a gap before that.
+pub fn check(manifest: &Manifest, until: Until) -> Result<(), Error> {
     let ends_before_gap = match until {
         Until::End => false,
         Until::Position(wanted) => wanted.get() <= manifest.through,
         Until::Time(wanted) => wanted.ticks() < manifest.through_created,
     };
     if !ends_before_gap && let Some(gap) = manifest.gap() {
-        return Err(Error::damaged(&manifest.id, gap));
+        let mut why = gap;
+        if manifest.through > 0 {
+            why += &format!(
+                ". To restore the events before the gap, pass --to-position {}",
+                manifest.through
+            );
+        }
+        return Err(Error::damaged(&manifest.id, why));
     }
     match until {
         Until::Position(wanted) if wanted.get() > manifest.through => {

@@ -44,7 +44,7 @@ pub struct Status {
     pub since: u64,
     /// The position of a request for a scrub, or 0. No current file has content that was removed before it.
     pub cleaned_through: u64,
-    /// True once a file was written.
+    /// True once a file was written, since it was last closed.
     pub has_files: bool,
     /// True if the bucket has ever shown that it keeps deleted files as old versions.
     pub keeps_versions: bool,

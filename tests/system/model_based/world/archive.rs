@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use annals_backup::Place;
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 use super::{World, text};
 use crate::model_based::node::{Node, eventually};
@@ -11,6 +11,7 @@ use crate::model_based::node::{Node, eventually};
 impl World {
     pub(super) async fn restore_from_archive(&mut self) -> Result<()> {
         let location = self.new_path("archive");
+        let tail = self.node.admin.cluster().status().await?.tail;
         let option = format!("archive={}", text(&location));
         self.follower = None;
         self.node.stop("TERM").await?;
@@ -20,8 +21,15 @@ impl World {
         self.node =
             Node::start_with(data, *port, *caller, &[&option, "archive_interval_ms=10"]).await?;
 
-        let end = self.wait_until_archived(&location).await?;
+        eventually("the archive is current", async || {
+            self.restorable_end(&location, tail).await
+        })
+        .await?;
         self.node.stop("KILL").await?;
+
+        // The node may have replaced the states meanwhile.
+        let end = self.restorable_end(&location, tail).await?;
+        let end = end.context("the archive has lost its states")?;
         let (ran, data, port) = self.run_restore_from(&location, Some(end))?;
         ensure!(
             ran.code == 0,
@@ -42,21 +50,18 @@ impl World {
         self.wait_for_erasures().await
     }
 
-    /// Waits until the archive has the whole log and the states of all projections. Returns the position of those.
-    async fn wait_until_archived(&self, location: &Path) -> Result<u64> {
+    /// Returns the latest position from `tail` on for which the archive has the records and the states of all projections.
+    async fn restorable_end(&self, location: &Path, tail: u64) -> Result<Option<u64>> {
         let place = Place::open(text(location))?;
-        let tail = self.node.admin.cluster().status().await?.tail;
-        eventually("the archive is current", async || {
-            let Some(archive) = place.listing().await?.complete.pop() else {
-                return Ok(None);
-            };
-            let end = match archive.state_copies().pop() {
-                Some(states) => states.through,
-                None if self.model.projections.is_empty() => archive.through,
-                None => return Ok(None),
-            };
-            Ok((archive.through >= end.max(tail)).then_some(end))
-        })
-        .await
+        let Some(archive) = place.listing().await?.complete.pop() else {
+            return Ok(None);
+        };
+        let mut ends = Vec::from_iter(archive.state_copies().iter().map(|states| states.through));
+        if self.model.projections.is_empty() {
+            ends.push(archive.through);
+        }
+        Ok(ends
+            .into_iter()
+            .rfind(|end| (tail..=archive.through).contains(end)))
     }
 }

@@ -93,7 +93,7 @@ impl ErasureFlags {
         }
         if let Some(problem) = unapplied.unreadable {
             return Err(Failure::usage(format!(
-                "an unreadable backup may record erasures or legal holds that came after backup {}: name a \
+                "an unreadable backup or archive may record erasures or legal holds that came after backup {}: name a \
                  later backup with --erasures-from, or pass --ignore-later-erasures and repeat them in the \
                  restored cluster. {problem}",
                 newest.id
@@ -167,8 +167,8 @@ pub(super) fn warn_about_copies(applied: &Applied) {
     }
     if applied.may_miss_scavenged_copies {
         eprintln!(
-            "warning: the old cluster ran a scavenge after the backup, so its erasures may not list every copy \
-             that the backup has, such as old parked events. The node removes those when it starts: run `annals \
+            "warning: the old cluster may have run a scavenge since these files were written, so its erasures may \
+             not list every copy that they have, such as old parked events. The node removes those when it starts: run `annals \
              erasure show ID --wait` for each erasure before you admit clients"
         );
     }

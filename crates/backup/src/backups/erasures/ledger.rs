@@ -53,6 +53,8 @@ pub(super) struct Erasure {
     pub(super) finished_at: Option<u64>,
     /// [`Progress::clean_after`] of its last report, if the job is finished.
     pub(super) clean_after: Option<u64>,
+    /// [`Progress::scrub`] of its last report. The job has examined all projections before that position.
+    pub(super) scrub: Option<u64>,
     /// The projections whose states the job has ever reported on.
     pub(super) projections: BTreeSet<String>,
     /// True if its last report leaves the states of unnamed projections open.
@@ -193,6 +195,7 @@ impl Ledger {
             requested_by: record.created_by().map(str::to_owned),
             finished_at: None,
             clean_after: None,
+            scrub: None,
             projections: BTreeSet::new(),
             may_affect_all_projections: false,
         });
@@ -222,6 +225,7 @@ impl Ledger {
             erasure.finished_at = None;
             erasure.clean_after = None;
         }
+        erasure.scrub = progress.scrub;
         erasure.may_affect_all_projections = false;
         for copy in progress.copies {
             if copy.kind != CopyKind::ProjectionStates {

@@ -35,8 +35,9 @@ pub(crate) struct Plan {
     pub(super) erased: Vec<Vec<u64>>,
     /// The backups and clusters that may have copies of the restored events.
     pub(super) backups: inherited::Found,
-    /// The projections at the end of the backup from which the ledger comes.
+    /// The projections in the latest states of the backup from which the ledger comes, and their position.
     newest_projections: Registry,
+    newest_projections_at: u64,
     /// The erasures that list each position, as indexes into the ledger.
     by_position: HashMap<u64, Vec<usize>>,
     /// The erasures that concern each stream, likewise.
@@ -72,8 +73,12 @@ impl Plan {
 
         let ledger = Ledger::read(source_place, newest, through, end).await?;
         let mut newest_projections = Registry::default();
-        if !ledger.erasures.is_empty() && !newest.states.is_empty() {
-            match states::read(source_place, newest, 0).await {
+        let mut newest_projections_at = 0;
+        if !ledger.erasures.is_empty()
+            && let Some(copy) = newest.state_copies().pop()
+        {
+            newest_projections_at = copy.through;
+            match states::read(source_place, &copy, 0).await {
                 Ok(saved) => newest_projections = saved.registry.unwrap_or_default(),
                 // Every projection then counts as changed. A restore that needs these states fails
                 // when it reads them.
@@ -92,6 +97,7 @@ impl Plan {
             was_scavenged_since: newest.archive.is_some() || newest.reclaimed != restored.reclaimed,
             is_from_archive: restored.archive.is_some(),
             newest_projections,
+            newest_projections_at,
             by_position: HashMap::new(),
             by_stream: HashMap::new(),
         };
@@ -198,7 +204,10 @@ impl Plan {
             let newest = self.newest_projections.get(projection.id);
             let is_unchanged = newest.is_some_and(|newest| has_same_builds(projection, newest));
             let is_tainted = late.iter().any(|erasure| {
+                // The states of an archive may be older than the job, and then say nothing about what it has seen.
+                let examined_at = erasure.scrub.or(erasure.finished_at);
                 !is_unchanged
+                    || examined_at.is_none_or(|at| at > self.newest_projections_at)
                     || erasure.finished_at.is_none()
                     || erasure.may_affect_all_projections
                     || erasure.projections.contains(projection.name.as_str())
@@ -321,7 +330,7 @@ async fn end_of(place: &Place, restored: &Manifest, until: Until) -> Result<u64,
 }
 
 /// Checks that the log of a newer backup starts with the whole log of the restored one.
-async fn check_same_log(
+pub(super) async fn check_same_log(
     restored: &Manifest,
     place: &Place,
     newest: &Manifest,
