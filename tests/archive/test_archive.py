@@ -194,7 +194,8 @@ def test_appends_and_restarts_do_not_wait_for_the_bucket(tmp_path, s3, fault):
             time.sleep(1)
         leader = site.cluster.leader()
         assert leader.metric("annals_archive_lag_seconds") > 60
-        assert site.doctor() == ["FAIL"]
+        # A request that hangs has not failed yet.
+        assert site.doctor() == ["FAIL" if fault == "down" else "WARN"]
         assert leader.stop(timeout=15) == 0
         site.cluster.start()
 

@@ -9,7 +9,8 @@ use std::collections::HashSet;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use annals_core::Position;
+use annals_core::system_streams::names;
+use annals_core::{Position, StreamName};
 use annals_erasure::ScrubProgress;
 use annals_log::{Failure, blocking};
 use annals_segments::archive::RecordFile;
@@ -70,7 +71,9 @@ impl Reviewer<'_> {
         self.probe_if_due().await?;
 
         // The scrubs are read first: what a node has uploaded before its report is then in the listing.
-        let scrubs = self.writer.archive.erasures.scrub_progress().await?;
+        let confirmed = last_confirmation(self.writer).await?;
+        let mut scrubs = self.writer.archive.erasures.scrub_progress().await?;
+        scrubs.requested = scrubs.requested.max(confirmed);
         let is_due = self
             .last_review
             .is_none_or(|(at, seen)| seen != scrubs || at.elapsed() >= REVIEW_INTERVAL);
@@ -274,6 +277,20 @@ impl Reviewer<'_> {
             .delete(names_except(vec![file.clone()], &rewritten))
             .await
     }
+}
+
+/// Returns the position of the latest confirmation in the report of an erasure. It counts as a request for a scrub,
+/// because a person may have removed a state by hand which the saved copies still have.
+async fn last_confirmation(writer: &Writer<'_>) -> Result<Position, Failure> {
+    let store = writer.log.store().clone();
+    blocking(move || {
+        let stream = StreamName::new(names::CONFIRMATIONS)?;
+        let Some(last) = store.head(&stream)?.last else {
+            return Ok(Position::START);
+        };
+        Ok(store.position_at(&stream, last)?.unwrap_or_default())
+    })
+    .await
 }
 
 /// Returns how many of the first tail files make the next sealed one, and whether no more can join them.

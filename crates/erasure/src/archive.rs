@@ -31,7 +31,9 @@ pub fn open_archive(store: &Store) -> Result<Option<Status>, Failure> {
 
 /// Returns the row of the open archive for an erasure.
 pub(crate) fn row(archive: &Status, progress: &Progress) -> CopyStatus {
+    // Content that a person has removed was in the saved states until the confirmation.
     let scrub = progress.scrub.filter(|_| progress.is_finished);
+    let scrub = scrub.map(|scrub| scrub.max(progress.clean_after.unwrap_or(0)));
     let (state, detail) = match scrub {
         None => (CopyState::Pending, "Waiting for the job."),
         Some(scrub) if archive.since >= scrub => {

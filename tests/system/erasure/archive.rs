@@ -352,3 +352,65 @@ async fn an_archive_with_a_gap_does_not_let_a_backup_bring_erased_content_back()
     restore("backup", &["--backup", backup]).exits(EXIT_USAGE);
     restore("with erasures", &with_erasures).exits(EXIT_DAMAGED);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_state_that_a_person_has_removed_leaves_the_archive_before_the_report_is_done() {
+    let location = Location::new();
+    let cluster = location.start_cluster(1).await;
+    let port = cluster.nodes.first();
+    let script = tempfile::NamedTempFile::new().expect("a file");
+    let one_state = "fromAll().when({ $init: () => ({ seen: [] }), Noted(s, e) { s.seen.push(e.body.email); } })";
+    fs::write(script.path(), one_state).expect("written");
+    cluster
+        .command(
+            port,
+            &[
+                "projection",
+                "create",
+                "seen",
+                "--file",
+                utf8(script.path()),
+            ],
+        )
+        .exits(0);
+    let client = cluster.admin().await;
+    let marker = new_marker();
+    let position = append(&client, ADA, event("Noted", &json!({ "email": marker }))).await;
+    let at_least = position.to_string();
+    cluster
+        .command(
+            port,
+            &["projection", "state", "seen", "--at-least", &at_least],
+        )
+        .exits(0);
+
+    // The job cannot recompute a state that all events share.
+    let erasures = Erasures(client);
+    let request = erasures::of_event(position);
+    erasures.start(&request).await.expect("started");
+    let report = erasures.wait(&request.id).await;
+    let manual = erasures::in_state(&report, State::Manual);
+    assert_eq!(manual.len(), 1, "{report:#?}");
+    location
+        .backup("verify", &["--search", &marker])
+        .exits(EXIT_FOUND);
+
+    cluster
+        .command(port, &["projection", "delete", "seen", "--yes"])
+        .exits(0);
+    let confirm = [
+        "erasure",
+        "confirm",
+        &request.id,
+        &manual[0].key,
+        "--reason",
+        "deleted",
+        "--yes",
+    ];
+    cluster.command(port, &confirm).exits(0);
+    assert_eq!(
+        state_of_archive(&erasures.wait(&request.id).await),
+        State::Done
+    );
+    location.backup("verify", &["--search", &marker]).exits(0);
+}

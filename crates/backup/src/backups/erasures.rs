@@ -125,19 +125,18 @@ pub async fn find_unapplied(place: &Place, newest: &Manifest) -> Result<Unapplie
         let latest = same_cluster.iter().max_by_key(|manifest| manifest.through);
         unapplied.same_cluster = latest.map(|manifest| manifest.id.clone());
     }
-    let other = other_clusters
-        .iter()
-        .filter(|other| other.ended_ticks() > newest.ended_ticks())
-        .filter(|other| other.last_of().erasure > 0 || other.gap().is_some())
-        .max_by_key(|other| other.ended_ticks());
-    if let Some(other) = other {
-        let is_successor = newest.through > 0
-            && other.last_of().erasure > newest.through
-            && plan::check_same_log(newest, place, other).await.is_ok();
-        if is_successor {
-            unapplied.same_cluster = Some(other.id.clone());
-        } else {
-            unapplied.other_cluster = Some(other.id.clone());
+    for other in other_clusters {
+        if other.ended_ticks() <= newest.ended_ticks() {
+            continue;
+        }
+        let erasure = other.last_of().erasure;
+        let may_be_successor = newest.through > 0 && erasure > newest.through;
+        if let Some(gap) = other.gap() {
+            unapplied.unreadable = Some(format!("{}: {gap}", place.name(&other.id)));
+        } else if may_be_successor && plan::check_same_log(newest, place, &other).await.is_ok() {
+            unapplied.same_cluster = Some(other.id);
+        } else if erasure > 0 {
+            unapplied.other_cluster = Some(other.id);
         }
     }
     Ok(unapplied)

@@ -293,7 +293,7 @@ pub fn check(manifest: &Manifest, until: Until) -> Result<(), Error> {
         let mut why = gap;
         if manifest.through > 0 {
             why += &format!(
-                ". To restore the events before the gap, pass --to-position {}",
+                ". To restore the events before the gap, pass --to-position {}, and either --erasures-from with a later backup or --ignore-later-erasures",
                 manifest.through
             );
         }

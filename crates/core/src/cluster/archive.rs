@@ -42,7 +42,7 @@ pub struct Status {
     pub location: String,
     /// The end of the log before the first file was read from it. No file has content that was redacted earlier.
     pub since: u64,
-    /// The position of a request for a scrub, or 0. No current file has content that was removed before it.
+    /// The position of a request for a scrub or of a confirmation, or 0. No current file has content that was removed before it.
     pub cleaned_through: u64,
     /// True once a file was written, since it was last closed.
     pub has_files: bool,

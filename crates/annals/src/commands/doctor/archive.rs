@@ -59,7 +59,7 @@ fn of_writer(voter: &StatusReply) -> Option<Finding> {
         (true, false) => Finding::warn(
             ARCHIVE,
             found,
-            "wait if it is new: it starts with the whole log",
+            "check that its location responds, or wait if it is new: it starts with the whole log",
         ),
         (true, true) => Finding::fail(ARCHIVE, format!("{found}; requests are failing"), advice),
     })
