@@ -8,7 +8,6 @@
 //   already has its events.
 
 import { randomUUID } from "node:crypto";
-import { isDeepStrictEqual } from "node:util";
 
 import { withCause } from "./causes.js";
 import { Codec } from "./codec.js";
@@ -160,27 +159,21 @@ export function matches(query: Query, event: Pick<NewEvent, "type" | "tags">): b
 /**
  * Throws a `TypeError` if the query of a command would overlook its new events.
  *
- * Unless an item is read-only, these rules hold for the new events whose types it accepts:
- *
- * 1. An event whose type the item lists has tags with all of the item's keys.
- * 2. The item matches one of them, or is an alternative that was not chosen, such as another seat. Then an item
- *    with the same keys matches, and the query finds each event by every tag that it has under those keys.
+ * An item that accepts the type of a new event must match one. Items that differ only in the values of their tags
+ * count together, because a command may choose among several seats. So that those hide no typo, an item must not
+ * have a tag that is spelled almost like one of such an event.
  */
 export function checkTags(name: string, query: Query, events: readonly Pick<NewEvent, "type" | "tags">[]): void {
-  const matched = query.filter((item) => events.some((event) => itemMatches(item, event)));
+  const matched = new Set(query.filter((item) => events.some((event) => itemMatches(item, event))).map(keysOf));
   for (const item of query) {
     if (item.readOnly) continue;
-    const keys = keysOf(item.tags);
-    const isAlternative = matched.some((other) => isDeepStrictEqual(keysOf(other.tags), keys));
-
+    const alternatives = query.filter((other) => keysOf(other) === keysOf(item)).flatMap((other) => other.tags ?? []);
     for (const event of events) {
       if (!itemMatches({ types: item.types }, event)) continue;
       const tags = (event.tags ?? []).filter((tag) => !tag.startsWith(COMMAND_TAG_PREFIX));
-      const foundBy = matched.filter((other) => itemMatches(other, event)).flatMap((other) => other.tags ?? []);
-      const hasUnqueriedValue = tags.some((tag) => keys.has(keyOf(tag)) && !foundBy.includes(tag));
-      const lacksKey = Boolean(item.types?.length) && [...keys].some((key) => !keysOf(tags).has(key));
-      const isUnexplained = !matched.includes(item) && (hasUnqueriedValue || !isAlternative);
-      if (lacksKey || isUnexplained) {
+      const lacking = (item.tags ?? []).filter((tag) => !tags.includes(tag)).map(normalized);
+      const hasTypo = tags.some((tag) => !alternatives.includes(tag) && lacking.includes(normalized(tag)));
+      if (hasTypo || !matched.has(keysOf(item))) {
         throw new TypeError(
           `the query of ${name} looks for ${event.type} with the tags ${JSON.stringify(item.tags)}, but the new ` +
             `event has ${JSON.stringify(tags)}; spell them alike, or set readOnly if the command only reads that item`,
@@ -190,13 +183,15 @@ export function checkTags(name: string, query: Query, events: readonly Pick<NewE
   }
 }
 
-function keysOf(tags: readonly string[] = []): Set<string> {
-  return new Set(tags.map(keyOf));
+/** Returns the tags of an item without their values, which follow the first colon. */
+function keysOf({ tags = [] }: QueryItem): string {
+  return JSON.stringify([...new Set(tags.map((tag) => tag.split(":")[0]))].toSorted());
 }
 
-/** Returns a tag without its value, which follows the first colon. */
-function keyOf(tag: string): string {
-  return tag.replace(/:.*/s, "");
+/** Returns only the letters and digits of a tag, in lower case and without an s that ends its key. */
+function normalized(tag: string): string {
+  const [key = "", ...value] = tag.toLowerCase().split(":");
+  return (key.replace(/s$/, "") + value.join("")).replace(/[^\p{L}\p{N}]/gu, "");
 }
 
 function itemMatches({ types = [], tags = [] }: QueryItem, event: Pick<NewEvent, "type" | "tags">): boolean {

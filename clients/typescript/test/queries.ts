@@ -149,8 +149,14 @@ test("one matching event does not hide a misspelled tag", () => {
   assert.throws(() => execute(["seat:A", "seat:b"], [["seat:A"], ["seat:B"]]), /spell them alike/);
   assert.throws(() => execute(["seat:A", "seat:b"], [["seat:A", "seat:B"]]), /spell them alike/);
   assert.throws(() => execute(["seat:A"], [["seat:A"], ["seats:A"]]), /spell them alike/);
+  assert.throws(() => execute(["seat:A"], [["seat:A"], ["seat:a"]]), /spell them alike/);
+  assert.throws(() => execute(["seat:A", "seat:B"], [["seat:A"], ["seat-B"]]), /spell them alike/);
+  assert.throws(() => execute(["seat:A", "seat:12B"], [["seat:A"], ["seat:12-B"]]), /spell them alike/);
+  execute(["blood:A+", "blood:A-"], [["blood:A-"]]);
 
-  // A choice, and a transfer that checks only its source.
+  // A move to one of two seats, an optional tag, a choice, and a transfer that checks only its source.
+  execute(["seat:A", "seat:B"], [["seat:X"], ["seat:A"]]);
+  execute(["voucher:V"], [["voucher:V"], ["order:1"]]);
   execute(["seat:A", "seat:B"], [["seat:B", "guest:1"]]);
   execute(["account:1"], [["account:1"], ["account:2"]]);
 });

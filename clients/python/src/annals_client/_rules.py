@@ -1,6 +1,7 @@
 """Calls `evolve` and `decide` of an application, and reports the mistakes that Python would let pass or obscure."""
 
 import inspect
+import re
 from collections.abc import Callable, Iterable, Sequence
 from copy import deepcopy
 from typing import TypeVar
@@ -49,27 +50,21 @@ def decide(
 def check_tags(name: str, query: Query, events: Sequence[tuple[str, Sequence[str]]]) -> None:
     """Raises `ValueError` if the query of a command would overlook its new events, given as types and tags.
 
-    Unless an item is read-only, these rules hold for the new events whose types it accepts:
-
-    1. An event whose type the item lists has tags with all of the item's keys.
-    2. The item matches one of them, or is an alternative that was not chosen, such as another seat. Then an item
-       with the same keys matches, and the query finds each event by every tag that it has under those keys.
+    An item that accepts the type of a new event must match one. Items that differ only in the values of their tags
+    count together, because a command may choose among several seats. So that those hide no typo, an item must not
+    have a tag that is spelled almost like one of such an event.
     """
-    matched = [item for item in query.items if any(item.matches(*event) for event in events)]
+    matched = {_keys(item.tags) for item in query.items if any(item.matches(*event) for event in events)}
     for item in query.items:
         if item.read_only:
             continue
-        keys = _keys(item.tags)
-        is_alternative = any(_keys(other.tags) == keys for other in matched)
-
+        alternatives = {tag for other in query.items if _keys(other.tags) == _keys(item.tags) for tag in other.tags}
         for event_type, tags in events:
             if item.types and event_type not in item.types:
                 continue
-            found_by = {tag for other in matched if other.matches(event_type, tags) for tag in other.tags}
-            has_unqueried_value = not keys.isdisjoint(_keys(set(tags) - found_by))
-            lacks_key = bool(item.types) and not keys <= _keys(tags)
-            is_unexplained = item not in matched and (has_unqueried_value or not is_alternative)
-            if lacks_key or is_unexplained:
+            lacking = {_normalized(tag) for tag in item.tags if tag not in tags}
+            has_typo = any(_normalized(tag) in lacking for tag in tags if tag not in alternatives)
+            if has_typo or _keys(item.tags) not in matched:
                 raise ValueError(
                     f"the query of {name} looks for {event_type} with the tags {list(item.tags)}, but the new event "
                     f"has {list(tags)}; spell them alike, or pass read_only=True if the command only reads that item"
@@ -79,6 +74,12 @@ def check_tags(name: str, query: Query, events: Sequence[tuple[str, Sequence[str
 def _keys(tags: Iterable[str]) -> frozenset[str]:
     """Returns tags without their values, which follow the first colon."""
     return frozenset(tag.partition(":")[0] for tag in tags)
+
+
+def _normalized(tag: str) -> str:
+    """Returns only the letters and digits of a tag, in lower case and without an s that ends its key."""
+    key, _, value = tag.lower().partition(":")
+    return re.sub(r"[\W_]", "", key.removesuffix("s") + value)
 
 
 def _call(what: str, function: Callable[[], T]) -> T:
