@@ -12,6 +12,7 @@ import pytest
 from annals_client import Annals, AnnalsError, AsyncAnnals, Codec, Delivery, Handler, RequestError
 from annals_client.testing import TemporaryServer
 from kurrentdbclient import NewRecord
+from kurrentdbclient.exceptions import KurrentDBClientError
 from support import Booked, account
 
 
@@ -177,16 +178,19 @@ def test_a_script_replaces_only_a_lower_version_and_only_if_it_works(annals: Ann
             deploy(1, "e.data.missing.field")
 
     # Old instances start beside the new ones, and after them.
-    for versions, live in [([2, 2, 2], 2), ([2, 3, 2, 3], 3), ([2], 3)]:
+    for versions, live in [([2, 2, 2], 2), ([2, 3, 2, 3], 3), ([2], 3), ([4, 5, 6, 7], 7)]:
         with ThreadPoolExecutor() as instances:
             list(instances.map(lambda version: deploy(version, str(version)), versions))
         assert annals.select(name).rows[0].state == {"amount": live}
 
-    with pytest.raises(AnnalsError, match="pass version=4"):
-        deploy(3, "0")
+    with pytest.raises(AnnalsError, match="pass version=8"):
+        deploy(7, "0")
     with pytest.raises(AnnalsError, match="the old one keeps running"):
-        deploy(4, "e.data.missing.field")
-    deploy(3, "3")
-    assert annals.select(name).rows[0].state == {"amount": 3}
-    deploy(4, "4")
-    assert annals.select(name).rows[0].state == {"amount": 4}
+        deploy(9, "e.data.missing.field")
+    for version in (7, 8, 9):
+        deploy(version, str(version))
+        assert annals.select(name).rows[0].state == {"amount": version}
+
+    # The rule also holds for a client that knows nothing of versions.
+    with pytest.raises(KurrentDBClientError, match="has version 9"):
+        annals.official.update_projection(name, query=f'fromCategory("{name}").when({{}})')

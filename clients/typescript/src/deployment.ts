@@ -1,7 +1,7 @@
 // Deploys a projection: creates it, or rebuilds it with a changed script.
 //
 // Instances of an application start in any order, so a script replaces only one of a lower version. The version is stored
-// in a comment on the last line of the script, as the Python package does it. A script without one has version 1.
+// in a comment on the last line of the script, and the server enforces that rule. A script without one has version 1.
 
 import assert from "node:assert";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -35,9 +35,13 @@ export async function deployProjection(
     throw new TypeError(`the version of a projection is an integer from 1 on: ${version}`);
   }
   if (versionOf(source) !== 1) {
-    throw new TypeError(`remove the last line from the script of ${name}, and pass that version as an option`);
+    throw new TypeError(
+      `remove the comment with a version from the script of ${name}, and pass that version as an option`,
+    );
   }
-  const script = version === 1 ? source : `${source.trimEnd()}\n${VERSION_COMMENT}${version}`;
+  // The same file may have been checked out on Windows.
+  const text = source.replace(/^\uFEFF/, "").replaceAll("\r\n", "\n");
+  const script = version === 1 ? text : `${text.trimEnd()}\n${VERSION_COMMENT}${version}`;
 
   try {
     await createIfMissing(connection, name, script);
@@ -90,8 +94,8 @@ async function exists(connection: Connection, name: string): Promise<boolean> {
 }
 
 function versionOf(script: string): number {
-  const found = new RegExp(`(?:^|\n)${VERSION_COMMENT}([0-9]+)$`).exec(script.trimEnd());
-  return Number(found?.[1] ?? 1);
+  const found = [...script.matchAll(new RegExp(`^${VERSION_COMMENT}([0-9]+)\\s*$`, "gm"))];
+  return Number(found.at(-1)?.[1] ?? 1);
 }
 
 async function rebuildIfOlder(
@@ -103,6 +107,7 @@ async function rebuildIfOlder(
   const version = versionOf(script);
   // Set once this call has requested a rebuild: the error if none with this script is running afterwards.
   let failure: unknown;
+  let scriptsAtRequest: string | undefined;
   let position: bigint | undefined;
   let advancedAt = performance.now();
   for (;;) {
@@ -127,9 +132,13 @@ async function rebuildIfOlder(
     }
 
     // Start a rebuild, unless another process already runs one with this script or a later one.
-    const isWanted = latest.trim() === script.trim() || versionOf(latest) > version;
+    const isWanted = latest.trim() === script.trim() || (versionOf(latest) > version && !rebuild?.fault);
     if (rebuild === undefined || !isWanted) {
-      if (failure !== undefined) throw failure;
+      // Try again only if an earlier version has got in the way.
+      const scripts = JSON.stringify([live, latest]);
+      const isOvertaken = versionOf(latest) < version && scripts !== scriptsAtRequest;
+      if (failure !== undefined && !isOvertaken) throw failure;
+      scriptsAtRequest = scripts;
       try {
         await connection.unary("write", Projections.method.rebuild, { name, script });
         failure = new AnnalsError(`the rebuild of the projection ${name} was cancelled or replaced`);

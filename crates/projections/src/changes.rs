@@ -151,11 +151,33 @@ pub(crate) fn check_length(definition: &Definition) -> Result<(), Failure> {
 /// The sender never becomes the owner. Clients and the console send back a script that the owner wrote, and no
 /// string comparison can distinguish that from a script of the sender's own. Keeping the owner gives nobody more
 /// permissions, because only the owner, its delegates and administrators may send a script.
-pub fn with_script(definition: Definition, script: String) -> Definition {
-    Definition {
-        query: script,
-        ..definition
+///
+/// # Errors
+/// The version of the script is not later than that of the projection, which has this live definition.
+pub async fn with_script(
+    projections: &Projections,
+    projection: &Projection,
+    live: Definition,
+    script: String,
+) -> Result<Definition, Failure> {
+    let mut rebuilding = None;
+    if let Some(rebuild) = &projection.rebuild
+        && rebuild.fault.is_none()
+    {
+        let store = projections.log.store().clone();
+        let name = projection.name.clone();
+        let revision = rebuild.definition;
+        rebuilding = Some(
+            blocking(move || Definition::load(&store, &name, revision))
+                .await?
+                .query,
+        );
     }
+    crate::script_version::check(&live.query, rebuilding.as_deref(), &script)?;
+    Ok(Definition {
+        query: script,
+        ..live
+    })
 }
 
 /// Returns a projection and its definition. The read is linearizable.

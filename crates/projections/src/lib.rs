@@ -42,6 +42,7 @@ pub mod query;
 pub mod recreated;
 mod results;
 mod runner;
+mod script_version;
 pub mod select;
 mod settings;
 mod source;

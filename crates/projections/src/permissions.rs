@@ -96,11 +96,22 @@ pub enum NameUsage {
 /// Proof that a caller may make a change.
 #[derive(Clone, Copy, Debug)]
 pub struct ChangePermit {
-    /// The projection and its latest definition, if the permission depends on who owns it.
+    /// The projection and its latest definition, if the change depends on that.
     owned: Option<(Id, Revision)>,
 }
 
 impl ChangePermit {
+    /// Makes the change of a script with a version fail if the projection gets another script first. Its version was
+    /// compared with those that the projection has now.
+    pub fn for_script(self, projection: &Projection, script: &str) -> ChangePermit {
+        if self.owned.is_some() || crate::script_version::of(script) == 1 {
+            return self;
+        }
+        ChangePermit {
+            owned: Some((projection.id, projection.newest_definition())),
+        }
+    }
+
     /// Returns the change in the form in which it is proposed.
     pub fn guard(self, change: Change) -> Change {
         match self.owned {

@@ -258,7 +258,8 @@ async fn update_as(
         None => return Err(Failure::invalid("emit_option", "emit_option is missing")),
     };
     let (before, definition) = changes::current(&context.projections, name.as_str()).await?;
-    let mut definition = changes::with_script(definition, query);
+    let mut definition =
+        changes::with_script(&context.projections, &before, definition, query).await?;
     definition.properties = properties_json(options.properties)?;
     if let Some(account) = run_as
         && definition.run_as.as_ref() != Some(&account)

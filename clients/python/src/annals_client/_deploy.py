@@ -1,7 +1,7 @@
 """The operation that deploys a projection.
 
 Instances of an application start in any order, so a script replaces only one of a lower version. The version is stored
-in a comment on the last line of the script, as the TypeScript package does it. A script without one has version 1.
+in a comment on the last line of the script, and the server enforces that rule. A script without one has version 1.
 """
 
 import logging
@@ -29,7 +29,11 @@ def deploy_projection(name: str, script: str, version: int) -> Operation[None]:
     if type(version) is not int or version < 1:
         raise ValueError(f"the version of a projection is an integer from 1 on: {version!r}")
     if _version_of(script) != 1:
-        raise ValueError(f"remove the last line from the script of {name}, and pass that version as an argument")
+        raise ValueError(
+            f"remove the comment with a version from the script of {name}, and pass that version as an argument"
+        )
+    # The same file may have been checked out on Windows.
+    script = script.removeprefix("\ufeff").replace("\r\n", "\n")
     if version > 1:
         script = f"{script.rstrip()}\n{_VERSION_COMMENT}{version}"
 
@@ -45,14 +49,15 @@ def deploy_projection(name: str, script: str, version: int) -> Operation[None]:
 
 
 def _version_of(script: str) -> int:
-    found = re.search(f"^{_VERSION_COMMENT}([0-9]+)$", script.rstrip().rpartition("\n")[2])
-    return int(found[1]) if found else 1
+    found = re.findall(rf"(?m)^{_VERSION_COMMENT}([0-9]+)\s*$", script)
+    return int(found[-1]) if found else 1
 
 
 def _rebuild_if_older(name: str, script: str) -> Operation[None]:
     version = _version_of(script)
     # Set once this call has requested a rebuild: the error if none with this script is running afterwards.
     failure: AnnalsError | None = None
+    scripts_at_request = None
     position = None
     advanced_at = time.monotonic()
     while True:
@@ -80,10 +85,14 @@ def _rebuild_if_older(name: str, script: str) -> Operation[None]:
             )
 
         # Start a rebuild, unless another process already runs one with this script or a later one.
-        is_wanted = latest.strip() == script.strip() or _version_of(latest) > version
+        is_later = _version_of(latest) > version and not described.rebuild.fault
+        is_wanted = latest.strip() == script.strip() or is_later
         if not (described.HasField("rebuild") and is_wanted):
-            if failure is not None:
+            # Try again only if an earlier version has got in the way.
+            is_overtaken = _version_of(latest) < version and (live, latest) != scripts_at_request
+            if failure is not None and not is_overtaken:
                 raise failure
+            scripts_at_request = (live, latest)
             request = pb.RebuildRequest(name=name, script=script)
             try:
                 yield from send(Call(f"{_SERVICE}/Rebuild", request, pb.RebuildReply))

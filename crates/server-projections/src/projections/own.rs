@@ -403,9 +403,10 @@ async fn rebuild(
         )));
     }
     let definition = match script {
-        Some(script) => changes::with_script(old, script),
+        Some(script) => changes::with_script(&context.projections, &before, old, script).await?,
         None => old,
     };
+    let permit = permit.for_script(&before, &definition.query);
     let definition = Definition {
         rebuild_rate: NonZero::new(events_per_second),
         ..definition

@@ -1,0 +1,66 @@
+//! The version that an application gives a script, in a comment on a line of its own.
+//!
+//! Instances of an application start in any order, and each deploys its own script. So a script with a version is
+//! replaced only by a later one, whoever sends it. A script without such a comment has version 1.
+
+use annals_log::Failure;
+
+/// The start of the comment. The packages for TypeScript and Python write it.
+const COMMENT: &str = "// Deployed as version ";
+
+/// Returns the version of a script.
+pub(crate) fn of(script: &str) -> u64 {
+    let number = script
+        .lines()
+        .rev()
+        .find_map(|line| line.strip_prefix(COMMENT));
+    number
+        .and_then(|number| number.trim().parse().ok())
+        .unwrap_or(1)
+}
+
+/// Checks that a new script may replace the live one, and that of a rebuild which may still switch.
+pub(crate) fn check(live: &str, rebuilding: Option<&str>, new: &str) -> Result<(), Failure> {
+    let version = of(new);
+    let live_version = of(live);
+    let latest_version = live_version.max(rebuilding.map_or(1, of));
+
+    // An unfinished rebuild can be corrected under its own version.
+    let is_changed_in_place = version == live_version && version > 1 && new.trim() != live.trim();
+    if version < latest_version || is_changed_in_place {
+        return Err(Failure::ProjectionRejected(format!(
+            "The projection has version {latest_version}, so another script needs a later one. Deploy it from the \
+             application, or end it with the line: {COMMENT}{}",
+            latest_version.saturating_add(1)
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_with_a_version_is_replaced_only_by_a_later_one() {
+        let script = |body: &str, version: u64| format!("{body}\n{COMMENT}{version}\n");
+        for (live, rebuilding, new, is_accepted) in [
+            ("a".to_owned(), None, "b".to_owned(), true),
+            ("a".to_owned(), None, script("b", 2), true),
+            (script("a", 2), None, script("a", 2), true),
+            (script("a", 2), None, script("b", 3), true),
+            (script("a", 2), None, script("b", 2), false),
+            (script("a", 2), None, "a".to_owned(), false),
+            (script("a", 3), None, script("b", 2), false),
+            ("a".to_owned(), Some(script("c", 3)), script("b", 2), false),
+            ("a".to_owned(), Some(script("c", 3)), script("d", 3), true),
+        ] {
+            let checked = check(&live, rebuilding.as_deref(), &new);
+            assert_eq!(
+                checked.is_ok(),
+                is_accepted,
+                "{live:?}, {rebuilding:?}, {new:?}"
+            );
+        }
+    }
+}
