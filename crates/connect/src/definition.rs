@@ -364,6 +364,9 @@ impl ConnectorRoute {
                 return Err(InvalidConnector(rule.to_owned()));
             }
         };
+        if let ConnectorRoute::Sink(source, TargetSettings::Http(_, shape)) = &route {
+            on_erase::check_blank(source, shape)?;
+        }
         let kind = source_kind
             .or(target_kind)
             .expect("one section has a valid kind");

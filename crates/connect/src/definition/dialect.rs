@@ -14,7 +14,7 @@ pub(crate) enum Dialect {
     Sqs(Arn),
     Sns(Arn),
     ServiceBus(ServiceBusSettings),
-    /// Elasticsearch or OpenSearch, with the name of an index or of its alias.
+    /// Elasticsearch or OpenSearch, with the name of an index.
     Elasticsearch(String),
 }
 
@@ -225,6 +225,18 @@ mod tests {
         ] {
             assert!(problem(&format!("{search}{rest}")).is_some(), "{rest}");
         }
+        let filtered = |key: &str| {
+            let source = "name = 'test'\n[source]\nfrom = 'start'\nwhere = '.data.public'";
+            format!(
+                "{source}\n[target]\n{search}index = 'orders'\non_erase = 'blank'\nkey = '{key}'"
+            )
+        };
+        assert!(filtered(".stream").parse::<ConnectorDefinition>().is_err());
+        assert!(
+            filtered(".position | tostring")
+                .parse::<ConnectorDefinition>()
+                .is_ok()
+        );
         assert!(problem("kind = 'http'").is_some());
         assert!(
             problem("kind = 'http'\nurl = 'https://example.com'\non_erase = 'blank'").is_some()

@@ -5,7 +5,7 @@
 
 use serde::Deserialize;
 
-use super::{InvalidConnector, MessageShape, SqlRule, require, section};
+use super::{InvalidConnector, LogSource, MessageShape, SqlRule, require, section};
 use crate::expression::JqExpression;
 
 const STUB_ONLY: &str = "may read only .stream, .revision, .position, .id and .type, because the rest of an erased \
@@ -117,6 +117,24 @@ pub(super) fn parse_message(
         }
         _ => Err(usage(kind, key_name)),
     }
+}
+
+/// Rejects a blank document that could replace one of another event. Whether `where` has selected an erased event is
+/// no longer known, so that event must have a document of its own.
+pub(super) fn check_blank(
+    source: &LogSource,
+    shape: &MessageShape,
+) -> Result<(), InvalidConnector> {
+    let is_blank = matches!(shape.on_erase, Some(EraseMessage::Tombstone));
+    let is_of_one_event = |key: &JqExpression| {
+        ["position", "id", "revision"]
+            .iter()
+            .any(|field| key.may_read(field))
+    };
+    require(
+        !is_blank || source.r#where.is_none() || shape.key.as_ref().is_some_and(is_of_one_event),
+        r#"with `where`, on_erase = "blank" needs a document for each event: set key = ".position | tostring", or filter by `types`"#,
+    )
 }
 
 fn usage(kind: &str, key_name: &str) -> InvalidConnector {

@@ -51,6 +51,8 @@ pub(crate) struct HttpTarget<'a> {
     client: Client,
     secrets: Mutex<Arc<HttpSecrets>>,
     receiver: Receiver<'a>,
+    /// The connector and its generation, from the takeover on.
+    sender: String,
 }
 
 /// A [`Dialect`], with the state that it needs.
@@ -128,6 +130,7 @@ pub(super) async fn connect<'a>(
         client: client.build().map_err(misconfigured)?,
         secrets: Mutex::new(Arc::new(secrets)),
         receiver,
+        sender: String::new(),
     })
 }
 
@@ -146,6 +149,7 @@ impl SinkTarget for HttpTarget<'_> {
         _truncate: bool,
         progress: &ConnectorProgress,
     ) -> Result<Option<ConnectorMark>> {
+        self.sender = format!("{}/{}", initial.connector, initial.generation);
         let secrets = self.secrets()?;
         if let Receiver::Search(index) = &mut self.receiver {
             let report = progress.snapshot();
@@ -204,10 +208,23 @@ impl HttpTarget<'_> {
         let secrets = self.secrets()?;
         let request = match &self.receiver {
             Receiver::Webhook => self.webhook_request(outbound, &secrets),
-            Receiver::Aws(queue) => queue.request(&self.client, &secrets.url, outbound).await?,
-            Receiver::ServiceBus(bus) => {
-                service_bus::request(&self.client, bus, &secrets, outbound)?
+            Receiver::Aws(queue) => {
+                queue
+                    .request(
+                        &self.client,
+                        &secrets.url,
+                        outbound,
+                        &self.deduplication_id(outbound),
+                    )
+                    .await?
             }
+            Receiver::ServiceBus(bus) => service_bus::request(
+                &self.client,
+                bus,
+                &secrets,
+                outbound,
+                &self.deduplication_id(outbound),
+            )?,
             Receiver::Search(index) => match index.request(&self.client, &secrets, outbound).await?
             {
                 Some(request) => request,
@@ -215,9 +232,6 @@ impl HttpTarget<'_> {
             },
         };
         let reply = Reply::to(request).await?;
-        if reply.status.is_success() {
-            return Ok(());
-        }
 
         // A receiver can echo a secret in any encoding, and an error that is stored in the log cannot be removed.
         let knows_secret = self.settings.url.is_none() || !self.settings.secret_places().is_empty();
@@ -230,13 +244,21 @@ impl HttpTarget<'_> {
         };
 
         Err(match &self.receiver {
+            Receiver::Search(_) => return elasticsearch::outcome(&reply, reason),
+            _ if reply.status.is_success() => return Ok(()),
             Receiver::Webhook => HttpFailure::of_reply(&reply, reason("")),
             Receiver::Aws(_) => aws::failure(&reply, reason),
             Receiver::ServiceBus(_) => {
                 HttpFailure::with_blame(service_bus::blame(&reply), &reply, reason(""))
             }
-            Receiver::Search(_) => return elasticsearch::outcome(&reply, reason),
         })
+    }
+
+    /// Returns the id by which a queue drops a repeated attempt. The message of another connector for the same event, or
+    /// one after a reset, must not be dropped.
+    fn deduplication_id(&self, outbound: &Outbound) -> String {
+        let name = format!("{}/{}", self.sender, outbound.delivery_id());
+        uuid::Uuid::new_v5(&uuid::Uuid::NAMESPACE_URL, name.as_bytes()).to_string()
     }
 
     /// Builds and signs the request of a webhook.

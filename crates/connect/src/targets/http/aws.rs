@@ -41,8 +41,9 @@ pub(super) struct AwsQueue<'a> {
 /// Returns the address of a service. Only the worker's environment can change it, as for the tools of AWS.
 pub(super) fn endpoint(arn: &Arn) -> Result<Url> {
     let variable = format!("AWS_ENDPOINT_URL_{}", arn.service.to_uppercase());
+    let configured = std::env::var(&variable).or_else(|_| std::env::var("AWS_ENDPOINT_URL"));
     let default = || format!("https://{}.{}.{}", arn.service, arn.region, arn.domain);
-    let url = Url::parse(&std::env::var(&variable).unwrap_or_else(|_| default()));
+    let url = Url::parse(&configured.unwrap_or_else(|_| default()));
     url.ok()
         .filter(|url| matches!(url.scheme(), "http" | "https"))
         .ok_or_else(|| ConnectorFault::Misconfigured(format!("{variable} is not a valid URL")))
@@ -70,12 +71,22 @@ impl<'a> AwsQueue<'a> {
         client: &Client,
         url: &Url,
         outbound: &Outbound,
+        deduplication_id: &str,
     ) -> Result<RequestBuilder> {
-        let text = std::str::from_utf8(&outbound.body).unwrap_or_default();
+        let mut text = std::str::from_utf8(&outbound.body).unwrap_or_default();
         if text.is_empty() {
             let reason =
                 r#"a message must be text and not empty: set format = "event" to send any event"#;
             return Err(ConnectorFault::Rejected(RejectionReason::plain(reason)));
+        }
+
+        // AWS rejects these two characters, which a stream's name can bring into the notice of an erasure.
+        let escaped;
+        if outbound.content_type.ends_with("json") && text.contains(['\u{fffe}', '\u{ffff}']) {
+            escaped = text
+                .replace('\u{fffe}', "\\ufffe")
+                .replace('\u{ffff}', "\\uffff");
+            text = &escaped;
         }
 
         // A message has at most ten attributes. These are all of them.
@@ -85,7 +96,10 @@ impl<'a> AwsQueue<'a> {
         let mut fields = Vec::new();
         if self.arn.is_fifo() {
             fields.push(("MessageGroupId".to_owned(), group_id(&outbound.key)));
-            fields.push(("MessageDeduplicationId".to_owned(), id.clone()));
+            fields.push((
+                "MessageDeduplicationId".to_owned(),
+                deduplication_id.to_owned(),
+            ));
         }
 
         let mut request = http::Request::post(url.as_str());

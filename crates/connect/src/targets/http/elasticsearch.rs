@@ -30,6 +30,10 @@ const OWNER: &str = "annals";
 /// A write creates a missing index. So the owner is checked before a write, unless that has happened within this time.
 const OWNER_VALID_FOR: Duration = Duration::from_secs(1);
 
+/// The time for which a write waits for an unavailable shard. With the default of a minute, the request would time
+/// out first, and the event might be parked.
+const SHARD_TIMEOUT: &str = "500ms";
+
 const ID_BYTES_MAX: usize = 512;
 
 /// The types of errors for a document that is not a JSON object, or does not fit the mapping.
@@ -104,7 +108,10 @@ impl<'a> SearchIndex<'a> {
         let mapping = json!({ "_meta": meta });
         self.call::<Value>(client, secrets, Method::PUT, "_mapping", Some(mapping))
             .await?;
-        Ok(())
+
+        // Another connector may have found the index unused at the same time. The later one has it.
+        tokio::time::sleep(OWNER_VALID_FOR).await;
+        self.confirm_owner(&self.read_meta(client, secrets).await?)
     }
 
     /// Returns the `_meta` of the index, which must exist.
@@ -113,17 +120,16 @@ impl<'a> SearchIndex<'a> {
         client: &Client,
         secrets: &HttpSecrets,
     ) -> Result<Map<String, Value>> {
-        // The fields of a mapping may not fit into a reply. The filter also omits an index without `_meta`.
-        let path = "_mapping?filter_path=*.mappings._meta";
+        // The fields of a mapping may not fit into a reply. Without a setting, an index with no `_meta` would be omitted.
+        let path = "?filter_path=*.mappings._meta,*.settings.index.uuid";
         let mut indexes: BTreeMap<String, IndexDescription> =
             self.call(client, secrets, Method::GET, path, None).await?;
-        if indexes.len() > 1 {
-            return Err(self.fault("is an alias of several indexes"));
+
+        // An alias can move to another index, and no erasure would reach the earlier one.
+        match indexes.remove(self.name) {
+            Some(index) => Ok(index.mappings.meta),
+            None => Err(self.fault("is an alias or a data stream: name the index itself")),
         }
-        Ok(indexes
-            .pop_first()
-            .map(|(_, index)| index.mappings.meta)
-            .unwrap_or_default())
     }
 
     fn confirm_owner(&self, meta: &Map<String, Value>) -> Result<()> {
@@ -179,7 +185,9 @@ impl<'a> SearchIndex<'a> {
         let version = outbound.event.position;
         let url = self.url(
             secrets,
-            &format!("_doc/{id}?version={version}&version_type={version_type}"),
+            &format!(
+                "_doc/{id}?version={version}&version_type={version_type}&timeout={SHARD_TIMEOUT}"
+            ),
         )?;
         Ok(Some(authorized(client.put(url), secrets).body(body)))
     }
@@ -211,8 +219,14 @@ impl<'a> SearchIndex<'a> {
 
     /// Returns the URL of a path within the index, which is already encoded and may have a query.
     fn url(&self, secrets: &HttpSecrets, path: &str) -> Result<Url> {
-        let index = with_path(&secrets.url, [self.name, ""])?;
-        Ok(index.join(path).expect("the path is relative and encoded"))
+        let mut url = with_path(&secrets.url, [self.name])?;
+        let (path, query) = path.split_once('?').unwrap_or((path, ""));
+        if !path.is_empty() {
+            url.set_path(&format!("{}/{path}", url.path()));
+        }
+        let queries = [secrets.url.query().unwrap_or_default(), query];
+        url.set_query(Some(queries.join("&").trim_matches('&')));
+        Ok(url)
     }
 
     fn fault(&self, problem: &str) -> ConnectorFault {
@@ -228,12 +242,23 @@ fn authorized(request: RequestBuilder, secrets: &HttpSecrets) -> RequestBuilder 
     }
 }
 
-/// Classifies the response to a write, whose status is not 2xx. `reason` returns the reason for a type of error.
+/// Classifies the response to a write. `reason` returns the reason for a type of error.
 pub(super) fn outcome(
     reply: &Reply,
     reason: impl Fn(&str) -> RejectionReason,
 ) -> std::result::Result<(), HttpFailure> {
     let error_type = error_type(reply);
+    if reply.status.is_success() {
+        let result: Option<String> = annals_json::field(reply.body.as_bytes(), "result");
+        if matches!(result.as_deref(), Some("created" | "updated")) {
+            return Ok(());
+        }
+        let reason = RejectionReason::plain(
+            "the index has not stored the document: an ingest pipeline may have dropped it",
+        );
+        return Err(HttpFailure::with_blame(Blame::Unknown, reply, reason));
+    }
+
     let blame = match (reply.status.as_u16(), error_type.as_str()) {
         (409, "version_conflict_engine_exception") => return Ok(()),
         (400, named) if INVALID_DOCUMENT.contains(&named) => Blame::Event,
@@ -250,8 +275,16 @@ pub(super) fn outcome(
 /// Returns the type of an error, or the empty string if the body has none.
 fn error_type(reply: &Reply) -> String {
     let error: Option<Value> = annals_json::field(reply.body.as_bytes(), "error");
-    let error = error.unwrap_or_default();
-    error["type"].as_str().unwrap_or_default().to_owned()
+    if let Some(error) = error {
+        return error["type"].as_str().unwrap_or_default().to_owned();
+    }
+
+    // The error quotes a long value, and was cut off. Its root cause comes first.
+    let first_type = reply
+        .body
+        .strip_prefix(r#"{"error":{"root_cause":[{"type":""#);
+    let first_type = first_type.and_then(|rest| rest.split('"').next());
+    first_type.unwrap_or_default().to_owned()
 }
 
 #[cfg(test)]
@@ -263,6 +296,7 @@ mod tests {
     fn only_a_version_conflict_is_a_delivery_and_only_an_invalid_document_blames_the_event() {
         for (status, error_type, expected) in [
             (409, "version_conflict_engine_exception", Ok(())),
+            (200, "", Err(Blame::Unknown)),
             (409, "", Err(Blame::Receiver)),
             (400, "mapper_parsing_exception", Err(Blame::Event)),
             (400, "illegal_argument_exception", Err(Blame::Unknown)),

@@ -31,6 +31,7 @@ pub(super) fn request(
     settings: &ServiceBusSettings,
     secrets: &HttpSecrets,
     outbound: &Outbound,
+    deduplication_id: &str,
 ) -> Result<RequestBuilder> {
     let queue = with_path(&secrets.url, settings.queue.split('/'))?;
     let key = secrets
@@ -38,8 +39,7 @@ pub(super) fn request(
         .as_deref()
         .expect("it is read for this dialect");
     let expiry = millis(SystemTime::now() + SIGNATURE_LIFETIME) / 1_000;
-    let properties =
-        json!({ "MessageId": outbound.delivery_id(), "SessionId": group_id(&outbound.key) });
+    let properties = json!({ "MessageId": deduplication_id, "SessionId": group_id(&outbound.key) });
 
     let mut request = client
         .post(with_path(&queue, ["messages"])?)
