@@ -1,0 +1,80 @@
+"""The pages of docs/connectors, with only their addresses replaced."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import duckdb
+import pytest
+import servers
+import services  # noqa: F401
+from harness import until
+from pyiceberg.catalog import load_catalog
+from support import Connector, Sink, Worker, load, system
+from test_erasure import append, redact, wait_for_row
+
+ROOT = Path(__file__).parents[2]
+
+
+def blocks(page, language):
+    return re.findall(rf"(?s)```{language}\n(.*?)```", (ROOT / f"docs/connectors/{page}.md").read_text())
+
+
+def connect(definition, category, **replaced):
+    """Applies a definition from a page, for a category of its own."""
+    replaced |= {"categories": f"['{category}']"}
+    for key, value in replaced.items():
+        definition = re.sub(rf"(?m)^{key} *= .*", f"{key} = {value}", definition)
+    return Connector(definition)
+
+
+@pytest.mark.parametrize(
+    ("page", "index", "kind"),
+    [("aws", 0, "sqs"), ("aws", 1, "sns"), ("service-bus", 0, "servicebus"), ("elasticsearch", 0, "opensearch")],
+)
+def test_the_definition_on_a_page(page, index, kind):
+    service = system(kind)
+    service.target("orders")
+    os.environ["CONNECTOR_SEARCH_AUTHORIZATION"] = "ApiKey unchecked"
+    replaced = {} if page == "aws" else {"url": f"'{service.url}'\nallow_private = true"}
+    load([{"stream": f"{kind}-1", "type": "OrderPlaced", "data": {"customer": "ada", "cents": 1200}}])
+    connect(blocks(page, "toml")[index], kind, **replaced)
+    Worker()
+    until("it has arrived", lambda: any(data["cents"] == 1200 for data in service.read("orders")))
+
+
+def test_the_iceberg_table_follows_new_files_and_erasures():
+    sink = Sink("parquet", "on_erase = 'rewrite'\ncolumns.n = { value = '.data.n', type = 'integer' }\n")
+    files = sink.system.directory / sink.name
+    warehouse = servers.directory()
+    settings = {"uri": f"sqlite:///{warehouse}/catalog.db", "warehouse": f"file://{warehouse}"}
+    variables = {f"PYICEBERG_CATALOG__DEFAULT__{name.upper()}": value for name, value in settings.items()}
+
+    def register():
+        """Returns the number of rows in the table, and the sum of `n`."""
+        sink.wait(lambda status: status["position"] >= sink.last, state="running")
+        script = ROOT / "examples/iceberg/register.py"
+        subprocess.run([sys.executable, script, files, "lake.orders"], env=os.environ | variables, check=True)
+        rows = load_catalog("default", **settings).load_table("lake.orders").scan().to_arrow().to_pylist()
+        found = (len(rows), sum(row["n"] or 0 for row in rows))
+        assert duckdb.sql(f"select count(*), sum(n) from '{files}/*/*.parquet'").fetchall() == [found]
+        return found
+
+    Worker()
+    position = append(sink, 7, email="marker-7f3a")
+    append(sink, 1)
+    assert register() == (2, 8)
+    append(sink, 2)
+    assert register() == (3, 10)
+    assert register() == (3, 10)
+
+    wait_for_row(redact(position), sink, "done", "on_erase has run")
+    assert register() == (3, 3)
+    table = load_catalog("default", **settings).load_table("lake.orders")
+    for snapshot in table.snapshots():
+        for manifest in snapshot.manifests(table.io):
+            for entry in manifest.fetch_manifest_entry(table.io, discard_deleted=False):
+                bounded = {table.schema().find_column_name(field) for field in entry.data_file.lower_bounds}
+                assert bounded <= {"position", "created"}
