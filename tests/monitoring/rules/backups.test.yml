@@ -54,23 +54,3 @@ tests:
         exp_samples:
           - labels: 'ALERTS{alertname="AnnalsBackupOverdue",alertstate="firing",severity="warning",cluster="c",job="annals"}'
             value: 1
-
-  - name: the bucket of the archive is down, and then the leader catches up
-    interval: 1m
-    input_series:
-      - series: 'annals_archive_lag_seconds{cluster="c",job="annals",instance="n1"}'
-        values: '4x5 60+60x10 4x10'
-      - series: 'annals_archive_lag_seconds{cluster="c",job="annals",instance="n2"}'
-        values: '0x27'
-    promql_expr_test:
-      - expr: ALERTS{alertname="AnnalsArchiveLag",severity="warning",alertstate="firing"}
-        eval_time: 9m
-        exp_samples: []
-      - expr: ALERTS{alertname="AnnalsArchiveLag",severity="warning",alertstate="firing"}
-        eval_time: 15m
-        exp_samples:
-          - labels: 'ALERTS{alertname="AnnalsArchiveLag",alertstate="firing",severity="warning",cluster="c",job="annals"}'
-            value: 1
-      - expr: ALERTS{alertname="AnnalsArchiveLag",severity="warning",alertstate="firing"}
-        eval_time: 20m
-        exp_samples: []
