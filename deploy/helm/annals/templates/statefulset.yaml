@@ -4,6 +4,10 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "annals.metadata" (list . "" "voter") | nindent 2 }}
+  {{- if and .Values.archive.location .Values.archive.existingSecret }}
+  annotations:
+    checkov.io/skip1: CKV_K8S_35=the clients of object stores take their keys from the environment
+  {{- end }}
 spec:
   # A voter must be removed from the cluster before this is lowered, except to 0: see "Scale up or
   # down" in docs/guides/kubernetes.md.
