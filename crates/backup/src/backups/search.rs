@@ -4,6 +4,9 @@
 //! backup's folder, whether or not a manifest lists it: an interrupted or resumed backup leaves files
 //! that none does. [`Needle`] decides what counts as a match.
 
+use std::collections::HashSet;
+use std::path::Path;
+
 use annals_json::Needle;
 
 use crate::error::Error;
@@ -59,8 +62,7 @@ pub async fn search(
     let needle = Needle::new(text);
     let mut findings = Findings::default();
     for folder in folders {
-        let entries = place.entries(&folder).await?;
-        let files = Vec::from_iter(entries.into_iter().map(|entry| entry.name));
+        let mut files = names_in(place, &folder).await?;
         if !files
             .iter()
             .any(|file| is_compressed(file) || is_plain(file))
@@ -68,16 +70,31 @@ pub async fn search(
             // The folder is not a backup.
             continue;
         }
-        for file in files {
-            let name = format!("{folder}/{file}");
-            findings.files += 1;
-            match search_file(place, &name, &file, &needle).await? {
-                Finding::Absent => {}
-                Finding::Present => findings.matches.push(place.name(&name)),
-                Finding::Undecoded(why) => findings.undecoded.push(Undecoded {
-                    file: place.name(&name),
-                    why,
-                }),
+
+        // The leader replaces the files of an archive all the time. The content of one that is gone may be in a new one.
+        let mut searched = HashSet::new();
+        while !files.is_empty() {
+            let mut has_changed = false;
+            for file in std::mem::take(&mut files) {
+                let name = format!("{folder}/{file}");
+                match search_file(place, &name, &file, &needle).await? {
+                    Finding::Absent => {}
+                    Finding::Present => findings.matches.push(place.name(&name)),
+                    Finding::Undecoded(why) => findings.undecoded.push(Undecoded {
+                        file: place.name(&name),
+                        why,
+                    }),
+                    Finding::Changed => {
+                        has_changed = true;
+                        continue;
+                    }
+                }
+                findings.files += 1;
+                searched.insert(file);
+            }
+            if has_changed {
+                files = names_in(place, &folder).await?;
+                files.retain(|file| !searched.contains(file));
             }
         }
         findings.backups.push(folder);
@@ -85,11 +102,18 @@ pub async fn search(
     Ok(findings)
 }
 
+async fn names_in(place: &Place, folder: &str) -> Result<Vec<String>, Error> {
+    let entries = place.entries(folder).await?;
+    Ok(entries.into_iter().map(|entry| entry.name).collect())
+}
+
 /// The result for one file.
 enum Finding {
     Absent,
     Present,
     Undecoded(String),
+    /// It was removed, or was still being written.
+    Changed,
 }
 
 /// Searches one file. `name` is its name in the location, and `file` that in its folder.
@@ -109,10 +133,18 @@ async fn search_file(
         )));
     }
     let Some(bytes) = place.get(name).await? else {
-        return Ok(Finding::Undecoded(
-            "it was removed during the search".into(),
-        ));
+        // A listing may show what cannot be read, such as a subfolder in a bucket.
+        let (folder, _) = name.split_once('/').expect("a file is in a folder");
+        if names_in(place, folder)
+            .await?
+            .iter()
+            .any(|listed| listed == file)
+        {
+            return Ok(Finding::Undecoded("it cannot be read".into()));
+        }
+        return Ok(Finding::Changed);
     };
+    let size = bytes.len() as u64;
 
     let needle = needle.clone();
     let searching = tokio::task::spawn_blocking(move || {
@@ -125,6 +157,11 @@ async fn search_file(
     Ok(match searching.await.map_err(|_| Error::Cancelled)? {
         Ok(true) => Finding::Present,
         Ok(false) => Finding::Absent,
+        // Writing it has only begun, or was interrupted then.
+        Err(_) if size == 0 && Path::new(file).extension() == Some("tmp".as_ref()) => {
+            Finding::Absent
+        }
+        Err(_) if place.size(name).await? != Some(size) => Finding::Changed,
         Err(error) => Finding::Undecoded(error.to_string()),
     })
 }
