@@ -167,12 +167,14 @@ export function checkTags(name: string, query: Query, events: readonly Pick<NewE
   const matched = new Set(query.filter((item) => events.some((event) => itemMatches(item, event))).map(keysOf));
   for (const item of query) {
     if (item.readOnly) continue;
-    const alternatives = query.filter((other) => keysOf(other) === keysOf(item)).flatMap((other) => other.tags ?? []);
+    const alternatives = query.filter((other) => keysOf(other) === keysOf(item));
     for (const event of events) {
       if (!itemMatches({ types: item.types }, event)) continue;
       const tags = (event.tags ?? []).filter((tag) => !tag.startsWith(COMMAND_TAG_PREFIX));
-      const lacking = (item.tags ?? []).filter((tag) => !tags.includes(tag)).map(normalized);
-      const hasTypo = tags.some((tag) => !alternatives.includes(tag) && lacking.includes(normalized(tag)));
+      const foundBy = alternatives.filter((other) => itemMatches(other, event)).flatMap((other) => other.tags ?? []);
+      const lacking = (item.tags ?? []).filter((tag) => !tags.includes(tag)).flatMap(spellings);
+      const unqueried = tags.filter((tag) => !foundBy.includes(tag)).flatMap(spellings);
+      const hasTypo = unqueried.some((spelling) => lacking.includes(spelling));
       if (hasTypo || !matched.has(keysOf(item))) {
         throw new TypeError(
           `the query of ${name} looks for ${event.type} with the tags ${JSON.stringify(item.tags)}, but the new ` +
@@ -188,10 +190,10 @@ function keysOf({ tags = [] }: QueryItem): string {
   return JSON.stringify([...new Set(tags.map((tag) => tag.split(":")[0]))].toSorted());
 }
 
-/** Returns only the letters and digits of a tag, in lower case and without an s that ends its key. */
-function normalized(tag: string): string {
+/** Returns only the letters and digits of a tag, in lower case: as they are, and without an s that ends its key. */
+function spellings(tag: string): string[] {
   const [key = "", ...value] = tag.toLowerCase().split(":");
-  return (key.replace(/s$/, "") + value.join("")).replace(/[^\p{L}\p{N}]/gu, "");
+  return [key, key.replace(/s$/, "")].map((spelled) => (spelled + value.join("")).replace(/[^\p{L}\p{N}]/gu, ""));
 }
 
 function itemMatches({ types = [], tags = [] }: QueryItem, event: Pick<NewEvent, "type" | "tags">): boolean {

@@ -152,6 +152,7 @@ test("one matching event does not hide a misspelled tag", () => {
   assert.throws(() => execute(["seat:A"], [["seat:A"], ["seat:a"]]), /spell them alike/);
   assert.throws(() => execute(["seat:A", "seat:B"], [["seat:A"], ["seat-B"]]), /spell them alike/);
   assert.throws(() => execute(["seat:A", "seat:12B"], [["seat:A"], ["seat:12-B"]]), /spell them alike/);
+  assert.throws(() => execute(["status:A", "status:B"], [["status:A"], ["status_B"]]), /spell them alike/);
   execute(["blood:A+", "blood:A-"], [["blood:A-"]]);
 
   // A move to one of two seats, an optional tag, a choice, and a transfer that checks only its source.

@@ -58,12 +58,12 @@ def check_tags(name: str, query: Query, events: Sequence[tuple[str, Sequence[str
     for item in query.items:
         if item.read_only:
             continue
-        alternatives = {tag for other in query.items if _keys(other.tags) == _keys(item.tags) for tag in other.tags}
         for event_type, tags in events:
             if item.types and event_type not in item.types:
                 continue
-            lacking = {_normalized(tag) for tag in item.tags if tag not in tags}
-            has_typo = any(_normalized(tag) in lacking for tag in tags if tag not in alternatives)
+            alternatives = [other for other in query.items if _keys(other.tags) == _keys(item.tags)]
+            found_by = {tag for other in alternatives if other.matches(event_type, tags) for tag in other.tags}
+            has_typo = not _spellings(set(item.tags) - set(tags)).isdisjoint(_spellings(set(tags) - found_by))
             if has_typo or _keys(item.tags) not in matched:
                 raise ValueError(
                     f"the query of {name} looks for {event_type} with the tags {list(item.tags)}, but the new event "
@@ -76,10 +76,14 @@ def _keys(tags: Iterable[str]) -> frozenset[str]:
     return frozenset(tag.partition(":")[0] for tag in tags)
 
 
-def _normalized(tag: str) -> str:
-    """Returns only the letters and digits of a tag, in lower case and without an s that ends its key."""
-    key, _, value = tag.lower().partition(":")
-    return re.sub(r"[\W_]", "", key.removesuffix("s") + value)
+def _spellings(tags: Iterable[str]) -> set[str]:
+    """Returns only the letters and digits of each tag, in lower case: as they are, and without an s that ends its key."""
+    spellings = set()
+    for tag in tags:
+        key, _, value = tag.lower().partition(":")
+        for spelled_key in (key, key.removesuffix("s")):
+            spellings.add(re.sub(r"[\W_]", "", spelled_key + value))
+    return spellings
 
 
 def _call(what: str, function: Callable[[], T]) -> T:
