@@ -231,7 +231,9 @@ mod tests {
                 "{source}\n[target]\n{search}index = 'orders'\non_erase = 'blank'\nkey = '{key}'"
             )
         };
-        assert!(filtered(".stream").parse::<ConnectorDefinition>().is_err());
+        for shared in [".stream", ".revision | tostring"] {
+            assert!(filtered(shared).parse::<ConnectorDefinition>().is_err());
+        }
         assert!(
             filtered(".position | tostring")
                 .parse::<ConnectorDefinition>()

@@ -127,9 +127,8 @@ pub(super) fn check_blank(
 ) -> Result<(), InvalidConnector> {
     let is_blank = matches!(shape.on_erase, Some(EraseMessage::Tombstone));
     let is_of_one_event = |key: &JqExpression| {
-        ["position", "id", "revision"]
-            .iter()
-            .any(|field| key.may_read(field))
+        let has_origin = key.may_read("stream") && key.may_read("revision");
+        has_origin || key.may_read("position") || key.may_read("id")
     };
     require(
         !is_blank || source.r#where.is_none() || shape.key.as_ref().is_some_and(is_of_one_event),
