@@ -3,7 +3,7 @@
 use annals_core::Position;
 use annals_store::{ChainHash, Corruption};
 
-use crate::manifest::FORMAT;
+use crate::FORMAT;
 
 /// An error of a file or of its location.
 #[derive(Debug, thiserror::Error)]

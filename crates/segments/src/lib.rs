@@ -22,3 +22,6 @@ pub use error::Error;
 /// The permissions of a new file that has events, before the umask applies. The group can read it, so that a
 /// separate account can copy backups to another site.
 pub const FILE_MODE: u32 = 0o640;
+
+/// The version of manifests and of the records in segments. No other one is read.
+pub const FORMAT: u32 = 2;

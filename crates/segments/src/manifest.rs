@@ -9,12 +9,10 @@ use annals_store::ChainHash;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
+use crate::FORMAT;
 use crate::error::Error;
 use crate::place::Place;
 use crate::segment::{Reached, sha256};
-
-/// The version of manifests and of the records in segments. No other one is read.
-pub const FORMAT: u32 = 2;
 
 /// The file that makes a backup complete.
 pub const FILE: &str = "manifest.json";

@@ -642,14 +642,14 @@ mod tests {
             matches!(found, Err(Error::Format { .. }))
         };
 
-        put("a", crate::manifest::FORMAT - 1).await;
+        put("a", crate::FORMAT - 1).await;
         assert!(is_rejected(None).await);
 
-        put("b", crate::manifest::FORMAT).await;
+        put("b", crate::FORMAT).await;
         assert!(is_rejected(Some("a")).await);
         assert_eq!(place.backup(None).await.expect("readable").id, "b");
 
-        put("c", crate::manifest::FORMAT + 1).await;
+        put("c", crate::FORMAT + 1).await;
         assert!(is_rejected(None).await);
         assert!(place.backup(Some("b")).await.is_ok());
     }
