@@ -85,6 +85,7 @@ mod tests {
             .collect();
         let expected = [
             "$conventions",
+            "$archive",
             "$clusterVersion",
             "$redactions",
             "$erasures",
