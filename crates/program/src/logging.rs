@@ -49,6 +49,7 @@ const TRANSPORT_CRATES: [&str; 12] = [
 /// Our crates that log, without the prefix `annals_`, which a directive may omit.
 const OWN_CRATES: &[&str] = &[
     "access",
+    "archive",
     "connect",
     "erasure",
     "groups",
