@@ -94,7 +94,7 @@ async function exists(connection: Connection, name: string): Promise<boolean> {
 }
 
 function versionOf(script: string): number {
-  const found = [...script.matchAll(new RegExp(`^${VERSION_COMMENT}([0-9]+)\\s*$`, "gm"))];
+  const found = [...script.matchAll(new RegExp(`^\\s*${VERSION_COMMENT}([0-9]+)`, "gm"))];
   return Number(found.at(-1)?.[1] ?? 1);
 }
 

@@ -10,13 +10,12 @@ const COMMENT: &str = "// Deployed as version ";
 
 /// Returns the version of a script.
 pub(crate) fn of(script: &str) -> u64 {
-    let number = script
-        .lines()
-        .rev()
-        .find_map(|line| line.strip_prefix(COMMENT));
-    number
-        .and_then(|number| number.trim().parse().ok())
-        .unwrap_or(1)
+    let version_in = |line: &str| -> Option<u64> {
+        let rest = line.trim_start().strip_prefix(COMMENT)?;
+        let mut numbers = rest.split(|next: char| !next.is_ascii_digit());
+        numbers.next()?.parse().ok()
+    };
+    script.lines().rev().find_map(version_in).unwrap_or(1)
 }
 
 /// Checks that a new script may replace the live one, and that of a rebuild which may still switch.
@@ -40,6 +39,15 @@ pub(crate) fn check(live: &str, rebuilding: Option<&str>, new: &str) -> Result<(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_comment_that_a_person_has_edited_still_counts() {
+        assert_eq!(
+            of("a\n  // Deployed as version 5, a hotfix\r\n// More\n"),
+            5
+        );
+        assert_eq!(of("a"), 1);
+    }
 
     #[test]
     fn a_script_with_a_version_is_replaced_only_by_a_later_one() {

@@ -49,7 +49,7 @@ def deploy_projection(name: str, script: str, version: int) -> Operation[None]:
 
 
 def _version_of(script: str) -> int:
-    found = re.findall(rf"(?m)^{_VERSION_COMMENT}([0-9]+)\s*$", script)
+    found = re.findall(rf"(?m)^\s*{_VERSION_COMMENT}([0-9]+)", script)
     return int(found[-1]) if found else 1
 
 
