@@ -190,10 +190,11 @@ function keysOf({ tags = [] }: QueryItem): string {
   return JSON.stringify([...new Set(tags.map((tag) => tag.split(":")[0]))].toSorted());
 }
 
-/** Returns only the letters and digits of a tag, in lower case: as they are, and without an s that ends its key. */
+/** Returns only the letters and digits of a tag, in lower case: as they are, and with its key in the singular. */
 function spellings(tag: string): string[] {
   const [key = "", ...value] = tag.toLowerCase().split(":");
-  return [key, key.replace(/s$/, "")].map((spelled) => (spelled + value.join("")).replace(/[^\p{L}\p{N}]/gu, ""));
+  const keys = [key, key.replace(/s$/, ""), key.replace(/es$/, ""), key.replace(/ies$/, "y")];
+  return keys.map((spelled) => (spelled + value.join("")).replace(/[^\p{L}\p{N}]/gu, ""));
 }
 
 function itemMatches({ types = [], tags = [] }: QueryItem, event: Pick<NewEvent, "type" | "tags">): boolean {

@@ -77,11 +77,11 @@ def _keys(tags: Iterable[str]) -> frozenset[str]:
 
 
 def _spellings(tags: Iterable[str]) -> set[str]:
-    """Returns only the letters and digits of each tag, in lower case: as they are, and without an s that ends its key."""
+    """Returns only the letters and digits of each tag, in lower case: as they are, and with its key in the singular."""
     spellings = set()
     for tag in tags:
         key, _, value = tag.lower().partition(":")
-        for spelled_key in (key, key.removesuffix("s")):
+        for spelled_key in (key, key.removesuffix("s"), key.removesuffix("es"), re.sub("ies$", "y", key)):
             spellings.add(re.sub(r"[\W_]", "", spelled_key + value))
     return spellings
 
