@@ -213,6 +213,19 @@ async fn an_erasure_rewrites_files_in_which_only_a_scavenge_has_removed_somethin
     append(&client, ADA, event("Noted", &json!({ "email": marker }))).await;
     append(&client, ADA, event("Noted", &json!({}))).await;
     erase_new_event().await;
+
+    // The record of its completion causes one more review, which would remove what the scavenge leaves.
+    let last_of = |stream: &str| {
+        let read = cluster.command(port, &["stream", "read", stream, "-o", "json"]);
+        read.lines().pop().unwrap_or_default()
+    };
+    until("the reviews have ended", async || {
+        let completed = last_of("$erasure-confirmations")["position"].as_u64();
+        let cleaned = last_of("$archive")["data"]["status"]["cleanedThrough"].as_u64();
+        ensure!(completed.is_some() && cleaned >= completed, "{cleaned:?}");
+        Ok(())
+    })
+    .await;
     cluster
         .command(
             port,
