@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver as _;
 use uuid::Uuid;
 
 use super::Node;
+use super::running::Running;
 use crate::status::{Contact, Member, Phase, Role, Status};
-use crate::types::index_of;
+use crate::types::{Metrics, index_of};
 
 /// A peer that has responded within this time counts as reachable.
 const REACHABLE: Duration = Duration::from_secs(3);
@@ -36,7 +38,7 @@ impl Node {
         let Some(running) = inner.running.get() else {
             return status;
         };
-        let metrics = running.metrics();
+        let metrics = newest_metrics(running);
         let participates = !matches!(phase, Phase::Removed | Phase::Outdated | Phase::Stopped);
         let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
 
@@ -133,6 +135,20 @@ impl Node {
         }
         status
     }
+}
+
+/// Returns the metrics of the consensus library, with the latest role, leader and membership.
+///
+/// The library publishes those a moment before the rest. Requests are routed by them, and their change wakes the task
+/// that publishes the status, so the status must not be older than they are.
+fn newest_metrics(running: &Running) -> Metrics {
+    let mut metrics = running.metrics();
+    let server = running.raft.server_metrics().borrow_watched().clone();
+    metrics.current_term = metrics.current_term.max(server.vote.leader_id.term);
+    metrics.state = server.state;
+    metrics.current_leader = server.current_leader;
+    metrics.membership_config = server.membership_config;
+    metrics
 }
 
 pub(crate) fn no_status(incarnation: Uuid) -> Status {
