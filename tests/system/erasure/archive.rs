@@ -45,6 +45,16 @@ impl Location {
         run(&[&from, more].concat())
     }
 
+    /// Replaces the data of a cluster's only node, which must be down, with a restore from this location.
+    fn replace_disk(&self, cluster: &Fixture, more: &[&str]) {
+        let port = cluster.nodes.first();
+        let data = cluster.nodes.data(port);
+        fs::remove_dir_all(&data).expect("removed");
+        let address = format!("127.0.0.1:{port}");
+        let target = ["--data", utf8(&data), "--node-address", &address];
+        self.backup("restore", &[&target, more].concat()).exits(0);
+    }
+
     /// Waits until the archive has all that the cluster has now. Returns that position.
     async fn wait_until_current(&self, cluster: &Fixture) -> u64 {
         let status = cluster.admin().await.cluster().status().await;
@@ -426,4 +436,36 @@ async fn a_state_that_a_person_has_removed_leaves_the_archive_before_the_report_
         State::Done
     );
     location.backup("verify", &["--search", &marker]).exits(0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_old_archive_does_not_bring_back_what_a_successor_from_an_earlier_point_has_erased() {
+    let location = Location::new();
+    let mut cluster = location.start_cluster(1).await;
+    let client = cluster.admin().await;
+    let shared = append(&client, ADA, event("Noted", &json!({}))).await;
+    append(&client, "note-1", event("Noted", &json!({}))).await;
+    location.wait_until_current(&cluster).await;
+    cluster.kill_all();
+    let old = location.backup("ls", &[]).json();
+    let old = old["backup"].as_str().expect("an id");
+
+    let port = cluster.nodes.first();
+    location.replace_disk(&cluster, &["--to-position", &shared.to_string()]);
+    cluster.spawn(port);
+    cluster.wait_until_current().await;
+    let client = cluster.admin().await;
+    let target = tempfile::tempdir().expect("a directory");
+    let erase_and_restore_old = async |position: u64| {
+        let request = erasures::of_event(position);
+        let erasures = Erasures(client.clone());
+        erasures.start(&request).await.expect("started");
+        erasures.wait(&request.id).await;
+        let data = target.path().join(position.to_string());
+        location.backup("restore", &["--data", utf8(&data), "--backup", old])
+    };
+
+    let unshared = append(&client, "note-2", event("Noted", &json!({}))).await;
+    erase_and_restore_old(unshared).await.exits(0);
+    erase_and_restore_old(shared).await.exits(EXIT_USAGE);
 }

@@ -28,6 +28,7 @@ mod record;
 
 use uuid::Uuid;
 
+use self::ledger::Ledger;
 pub(crate) use self::plan::Plan;
 use crate::error::Error;
 use crate::manifest::Manifest;
@@ -88,19 +89,23 @@ pub struct Unapplied {
     /// The id of the latest backup of the same log, if any has later ones. That includes a cluster which was
     /// restored from all of it.
     pub same_cluster: Option<String>,
-    /// The id of the latest backup of another cluster that has erasures and was taken later. That
-    /// cluster may have been restored or recovered from this one.
-    pub other_cluster: Option<String>,
+    /// The id of a later backup of a cluster that has only the first part of the same log, and has erased an event
+    /// of that part. Its positions name other events afterwards, so a restore cannot apply its erasures.
+    pub diverged_cluster: Option<String>,
     /// What is wrong with a backup that may be later and whose manifest cannot be read, or with an
     /// archive that has a gap. It may record any erasure.
     pub unreadable: Option<String>,
 }
 
-/// Looks in a location for erasures and legal holds after the end of `newest`.
+/// Looks in a location for erasures and legal holds after the end of `newest`, which is in `newest_place`.
 ///
 /// # Errors
 /// The location cannot be read.
-pub async fn find_unapplied(place: &Place, newest: &Manifest) -> Result<Unapplied, Error> {
+pub async fn find_unapplied(
+    place: &Place,
+    newest_place: &Place,
+    newest: &Manifest,
+) -> Result<Unapplied, Error> {
     let mut listing = place.listing().await?;
     let unreadable = listing.take_unreadable_since(&newest.id);
     let (same_cluster, other_clusters): (Vec<_>, Vec<_>) = listing
@@ -136,10 +141,32 @@ pub async fn find_unapplied(place: &Place, newest: &Manifest) -> Result<Unapplie
         } else if may_be_successor && plan::check_same_log(newest, place, &other).await.is_ok() {
             unapplied.same_cluster = Some(other.id);
         } else if erasure > 0 {
-            unapplied.other_cluster = Some(other.id);
+            match erases_shared_event(place, &other, newest_place, newest).await {
+                Ok(true) => unapplied.diverged_cluster = Some(other.id),
+                Ok(false) => {}
+                Err(error) => unapplied.unreadable = Some(error.to_string()),
+            }
         }
     }
     Ok(unapplied)
+}
+
+/// True if `other` has erased an event that is also in the log of `own`, and that `own` has not erased.
+async fn erases_shared_event(
+    other_place: &Place,
+    other: &Manifest,
+    own_place: &Place,
+    own: &Manifest,
+) -> Result<bool, Error> {
+    let own_ledger = Ledger::read(own_place, own, own.through, own.through).await?;
+    let other_ledger = Ledger::read(other_place, other, other.through, other.through).await?;
+    let Some(position) = other_ledger.first_erased_beyond(&own_ledger) else {
+        return Ok(false);
+    };
+
+    // Two logs that differ at one position differ at all later ones.
+    let own_hash = plan::hash_at(own_place, own, position).await?;
+    Ok(own_hash.is_some() && own_hash == plan::hash_at(other_place, other, position).await?)
 }
 
 /// What a restore has done about erasures and legal holds.

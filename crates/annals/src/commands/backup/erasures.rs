@@ -79,11 +79,11 @@ impl ErasureFlags {
             return Ok(later);
         }
 
-        let newest = match &later {
-            LaterErasures::OfNewerBackup { manifest, .. } => manifest,
-            LaterErasures::OfSameBackup | LaterErasures::Ignored => restored,
+        let (newest_place, newest) = match &later {
+            LaterErasures::OfNewerBackup { place, manifest } => (place, &**manifest),
+            LaterErasures::OfSameBackup | LaterErasures::Ignored => (place, restored),
         };
-        let unapplied = erasures::find_unapplied(place, newest).await?;
+        let unapplied = erasures::find_unapplied(place, newest_place, newest).await?;
         if let Some(id) = unapplied.same_cluster {
             return Err(Failure::usage(format!(
                 "backup {id} records erasures or legal holds that came after backup {}: apply them with \
@@ -99,11 +99,13 @@ impl ErasureFlags {
                 newest.id
             )));
         }
-        if let Some(id) = unapplied.other_cluster {
-            eprintln!(
-                "warning: the later backup {id} of another cluster records erasures. If that cluster was restored or \
-                 recovered from this one, restore with --erasures-from {id}"
-            );
+        if let Some(id) = unapplied.diverged_cluster {
+            return Err(Failure::usage(format!(
+                "backup {id} is of a cluster that continued from an earlier point of the same log, and has erased events \
+                 that backup {} still has. Restore {id} instead, or pass --ignore-later-erasures and repeat its erasures \
+                 in the restored cluster",
+                restored.id
+            )));
         }
         Ok(later)
     }

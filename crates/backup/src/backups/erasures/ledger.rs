@@ -120,6 +120,21 @@ impl Ledger {
         Ok(ledger)
     }
 
+    /// Returns the lowest position that is redacted here, but not in another ledger. Erasures that both have do not
+    /// count, because their job finds the same copies in either log.
+    pub(super) fn first_erased_beyond(&self, other: &Ledger) -> Option<u64> {
+        let mut known = BTreeSet::new();
+        for erasure in &other.erasures {
+            known.extend(erasure.redactions.events.keys().copied());
+        }
+        let erasures = self.erasures.iter();
+        erasures
+            .filter(|erasure| !other.indexes.contains_key(&erasure.started.id))
+            .flat_map(|erasure| erasure.redactions.events.keys().copied())
+            .filter(|position| !known.contains(position))
+            .min()
+    }
+
     fn add(&mut self, record: Record, restored_end: u64) -> Result<(), Error> {
         let position = record.position();
         let request = self.request.take();

@@ -6,7 +6,7 @@ use annals_core::Position;
 use annals_core::erasure::has_server_state;
 use annals_core::projection::{Id, Projection, Registry};
 use annals_core::system_streams::{StreamKind, kind_of};
-use annals_store::{Author, Record};
+use annals_store::{Author, ChainHash, Record};
 
 use super::ledger::{Erasure, Ledger};
 use super::{LaterErasures, inherited};
@@ -347,11 +347,7 @@ pub(super) async fn check_same_log(
     if position == 0 {
         return Ok(());
     }
-    let index = newest.segments.partition_point(|file| file.last < position);
-    let pick = move |_, reached: segment::Reached| {
-        (reached.position.get() == position).then_some(reached.hash)
-    };
-    let hash = segment::pick_from(place, newest, index, pick).await?.pop();
+    let hash = hash_at(place, newest, position).await?;
     if hash.is_some_and(|hash| hash.to_string() == restored.through_hash) {
         return Ok(());
     }
@@ -359,4 +355,24 @@ pub(super) async fn check_same_log(
         "backup {} is of another log than backup {}: their chain hashes differ at position {position}",
         newest.id, restored.id
     )))
+}
+
+/// Returns the chain hash of a backup at a position, if it has an event there.
+pub(super) async fn hash_at(
+    place: &Place,
+    manifest: &Manifest,
+    position: u64,
+) -> Result<Option<ChainHash>, Error> {
+    let index = manifest
+        .segments
+        .partition_point(|file| file.last < position);
+    if index == manifest.segments.len() {
+        return Ok(None);
+    }
+    let pick = move |_, reached: segment::Reached| {
+        (reached.position.get() == position).then_some(reached.hash)
+    };
+    Ok(segment::pick_from(place, manifest, index, pick)
+        .await?
+        .pop())
 }
