@@ -18,6 +18,7 @@ from annals_client import (
     Upcast,
     tags_of,
 )
+from annals_client._rules import check_tags
 from annals_client.testing import TemporaryServer, given
 from kurrentdbclient import NewRecord, StreamState
 from support import Account, Booked, Overdrawn, interrupted, redact, tagged_account
@@ -167,6 +168,14 @@ def test_a_query_that_would_overlook_its_own_events_is_rejected(annals: Annals, 
         pytest.param(["blood:A+", "blood:A-"], [["blood:A-"]], True, id="a choice among similar values"),
         pytest.param(["status:A", "status:B"], [["status:A"], ["status_B"]], False, id="a key that ends in s"),
         pytest.param(["class:A"], [["class:A"], ["classes:A"]], False, id="a plural"),
+        pytest.param(["seat:A", "seat:7"], [["seat:A"], ["seat:07"]], False, id="a leading zero"),
+        pytest.param(["day:A", "day:2027-01-03"], [["day:A"], ["day:20270103"]], False, id="a zero after punctuation"),
+        pytest.param(["isbn:A", "isbn:978-3-16"], [["isbn:A"], ["isbn:978-316"]], False, id="only some punctuation"),
+        pytest.param(["seat:1-12"], [["seat:11-2"], ["seat:1-12"]], True, id="other numbers with the same digits"),
+        pytest.param(["seat:A", "seat:10"], [["seat:A"], ["seat:1"]], True, id="a trailing zero"),
+        pytest.param(["seat:A", "seat:\u00e9"], [["seat:A"], ["seat:e\u0301"]], False, id="a decomposed accent"),
+        pytest.param(["name:रमा"], [["name:रमा"], ["name:राम"]], True, id="vowels that are marks"),
+        pytest.param(["voucher:1"], [["voucher:1"], ["guest:1"]], True, id="an optional tag, and an equal number"),
         pytest.param(["voucher:V"], [["voucher:V"], []], True, id="an optional tag"),
         pytest.param(["seat:A", "seat:B"], [["seat:B", "guest:1"]], True, id="a choice"),
         pytest.param(["account:1"], [["account:1"], ["account:2"]], True, id="a transfer checks only its source"),
@@ -183,6 +192,14 @@ def test_one_matching_event_does_not_hide_a_misspelled_tag(
     )
     with nullcontext() if is_accepted else pytest.raises(ValueError, match="spell them alike"):
         given(decider, []).when(1)
+
+
+def test_one_matching_type_does_not_hide_another_key_for_the_same_value() -> None:
+    query = Query(QueryItem(types=["Sold", "Blocked"], tags=["seat:A"]))
+    check_tags("seats", query, [("Sold", ["seat:A"]), ("Blocked", ["place:B"])])
+    check_tags("seats", Query(QueryItem(tags=["seat:5"])), [("Sold", ["seat:5"]), ("Points", ["guest:5"])])
+    with pytest.raises(ValueError, match="spell them alike"):
+        check_tags("seats", query, [("Sold", ["seat:A"]), ("Blocked", ["place:A"])])
 
 
 def test_given_shows_a_decider_only_the_events_of_its_query() -> None:

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import type { QueryDecider } from "../src/index.js";
+import { checkTags } from "../src/query-repository.js";
 import { given } from "../src/testing.js";
 import { Rejection, connect, countAccepted, unique } from "./support.js";
 
@@ -153,11 +154,30 @@ test("one matching event does not hide a misspelled tag", () => {
   assert.throws(() => execute(["seat:A", "seat:B"], [["seat:A"], ["seat-B"]]), /spell them alike/);
   assert.throws(() => execute(["seat:A", "seat:12B"], [["seat:A"], ["seat:12-B"]]), /spell them alike/);
   assert.throws(() => execute(["status:A", "status:B"], [["status:A"], ["status_B"]]), /spell them alike/);
+  assert.throws(() => execute(["seat:A", "seat:7"], [["seat:A"], ["seat:07"]]), /spell them alike/);
+  assert.throws(() => execute(["seat:A", "seat:\u00e9"], [["seat:A"], ["seat:e\u0301"]]), /spell them alike/);
   execute(["blood:A+", "blood:A-"], [["blood:A-"]]);
+  assert.throws(() => execute(["day:A", "day:2027-01-03"], [["day:A"], ["day:20270103"]]), /spell them alike/);
+  assert.throws(() => execute(["isbn:A", "isbn:978-3-16"], [["isbn:A"], ["isbn:978-316"]]), /spell them alike/);
+  execute(["seat:1-12"], [["seat:11-2"], ["seat:1-12"]]);
+  execute(["name:रमा"], [["name:रमा"], ["name:राम"]]);
+  execute(["voucher:1"], [["voucher:1"], ["guest:1"]]);
 
   // A move to one of two seats, an optional tag, a choice, and a transfer that checks only its source.
   execute(["seat:A", "seat:B"], [["seat:X"], ["seat:A"]]);
   execute(["voucher:V"], [["voucher:V"], ["order:1"]]);
   execute(["seat:A", "seat:B"], [["seat:B", "guest:1"]]);
   execute(["account:1"], [["account:1"], ["account:2"]]);
+});
+
+test("one matching type does not hide another key for the same value", () => {
+  const check = (tag: string) => {
+    const events = [
+      { type: "Sold", tags: ["seat:A"] },
+      { type: "Blocked", tags: [tag] },
+    ];
+    checkTags("seats", [{ types: ["Sold", "Blocked"], tags: ["seat:A"] }], events);
+  };
+  check("place:B");
+  assert.throws(() => check("place:A"), /spell them alike/);
 });
