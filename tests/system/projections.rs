@@ -558,6 +558,52 @@ fn applying_a_script_rebuilds_only_if_it_has_changed() {
 }
 
 #[test]
+fn an_earlier_version_does_not_cancel_the_rebuild_of_a_later_one() {
+    let counting = Counting::begin();
+    let node = &counting.node;
+    let version =
+        |number: u32| counting.script(&format!("{COUNT}\n// Deployed as version {number}"));
+
+    // Without its first event, a rebuild waits for a confirmation.
+    counting.append(1);
+    counting.counts(2);
+    node.run(&["stream", "meta", "set", "s", r#"{"$tb":1}"#, "--yes"])
+        .exits(0);
+    node.run(&["projection", "apply", "count", "--file", &version(3)]);
+
+    node.run(&[
+        "projection",
+        "apply",
+        "count",
+        "--file",
+        &version(2),
+        "--accept-incomplete",
+    ])
+    .exits(4);
+    let other = counting.script("fromStream('s').when({})\n// Deployed as version 3");
+    node.run(&[
+        "projection",
+        "apply",
+        "count",
+        "--file",
+        &other,
+        "--accept-incomplete",
+    ])
+    .exits(4);
+    node.run(&["projection", "rebuild", "count", "--accept-incomplete"])
+        .exits(4);
+    node.run(&[
+        "projection",
+        "apply",
+        "count",
+        "--file",
+        &version(3),
+        "--accept-incomplete",
+    ])
+    .exits(0);
+}
+
+#[test]
 fn the_parked_commands_report_whatever_is_blocked() {
     let counting = Counting::begin();
     let node = &counting.node;

@@ -194,3 +194,14 @@ def test_a_script_replaces_only_a_lower_version_and_only_if_it_works(annals: Ann
     # The rule also holds for a client that knows nothing of versions.
     with pytest.raises(KurrentDBClientError, match="has version 9"):
         annals.official.update_projection(name, query=f'fromCategory("{name}").when({{}})')
+
+
+def test_a_deployment_rebuilds_the_states_that_an_update_has_kept(annals: Annals, name: str) -> None:
+    def script(amount: int) -> str:
+        return f'fromCategory("{name}").foreachStream().when({{ Booked: () => ({{ amount: {amount} }}) }})'
+
+    book(annals, f"{name}-1", 5)
+    annals.deploy_projection(name, script(1))
+    annals.official.update_projection(name, query=script(2))
+    annals.deploy_projection(name, script(2))
+    assert annals.select(name).rows[0].state == {"amount": 2}

@@ -94,8 +94,8 @@ async function exists(connection: Connection, name: string): Promise<boolean> {
 }
 
 function versionOf(script: string): number {
-  const found = [...script.matchAll(new RegExp(`^\\s*${VERSION_COMMENT}([0-9]+)`, "gm"))];
-  return Number(found.at(-1)?.[1] ?? 1);
+  const found = [...script.matchAll(new RegExp(`${VERSION_COMMENT}([0-9]+)`, "g"))];
+  return found.length === 0 ? 1 : Math.max(...found.map(([, digits]) => Number(digits)));
 }
 
 async function rebuildIfOlder(
@@ -114,17 +114,19 @@ async function rebuildIfOlder(
     // The scripts are read after the rebuild, so they show one that has switched in between.
     const { rebuild } = await connection.unary("read", Projections.method.describe, { name });
     const { versions: saved } = await connection.unary("read", Projections.method.versions, { name });
-    const live = saved.find((entry) => entry.current)?.script;
+    const current = saved.find((entry) => entry.current);
+    const live = current?.script;
     const latest = saved[0]?.script;
     assert(live !== undefined && latest !== undefined, "the server always lists the live script");
 
     // A live script of the same or a later version stays, and so does any rebuild beside it.
-    if (live.trim() === script.trim()) return;
+    const isLive = live.trim() === script.trim();
+    if (isLive && !current?.hasEarlierStates) return;
     if (versionOf(live) > version) {
       warn(new AnnalsError(`the projection ${name} keeps version ${versionOf(live)}, which is later than ${version}`));
       return;
     }
-    if (versionOf(live) === version) {
+    if (versionOf(live) === version && !isLive) {
       throw new AnnalsError(
         `version ${version} of the projection ${name} is deployed with another script; ` +
           `to replace it, pass { version: ${version + 1} }`,

@@ -76,6 +76,21 @@ test("instances can deploy a script at the same time, and an older or a failing 
   await assert.rejects(annals.deployProjection(unique(), "not a script("), { code: "ANN-2013" });
 });
 
+test("a deployment rebuilds the states that an update has kept", async () => {
+  const name = unique();
+  const other = unique();
+  await set(name, "a", { total: 1 });
+  await set(other, "a", { total: 2 });
+  await annals.deployProjection(name, scriptFor(name));
+  await annals.official.updateProjection(name, scriptFor(other));
+  await annals.deployProjection(name, scriptFor(other));
+  const { rows } = await annals.select(name);
+  assert.deepEqual(
+    rows.map((row) => row.partition),
+    [`${other}-a`],
+  );
+});
+
 test("a projection that has missed events is selected only on request", async () => {
   const name = unique();
   await set(name, "a", { total: 1 });

@@ -9,8 +9,9 @@ use annals_core::projection::{
     Answer, Change, Ending, FailedPartition, Inline, Mode, PROJECTIONS_MAX, Partition, Projection,
     Reason, Step, inline,
 };
+use annals_core::system_streams::script_version;
 use annals_core::{Command, Expected, Housekeeping, Outcome, Position, Revision, Timestamp};
-use annals_log::{Author, Caller, Component, Deadline, Failure, blocking};
+use annals_log::{Author, Caller, Component, Deadline, Failure, blocking, impatiently};
 use annals_projector::messages::{Define, OnError, Source};
 use annals_raft::{Route, WaitLimits};
 use bytes::Bytes;
@@ -173,8 +174,10 @@ pub async fn with_script(
                 .query,
         );
     }
-    crate::script_version::check(&live.query, rebuilding.as_deref(), &script)?;
+    let checked = script_version::check(&live.query, rebuilding.as_deref(), &script);
+    checked.map_err(Failure::ProjectionRejected)?;
     Ok(Definition {
+        has_earlier_states: live.has_earlier_states || script.trim() != live.query.trim(),
         query: script,
         ..live
     })
@@ -312,9 +315,9 @@ pub async fn checkpoint(
     }
     let handle = projections.clone();
     let empty = step::empty(&projection, &projection.live);
-    let through =
-        blocking(move || progress::done_through(&handle, &projection, handle.log.store().tail()))
-            .await?;
+    let tail = projections.log.store().tail();
+    let scan = move || progress::done_through(&handle, &projection, tail);
+    let through = blocking(move || impatiently(scan)).await?;
     if through > empty.after {
         let command = Command::Project(Box::new(Step { through, ..empty }));
         // The step writes nothing, so it needs no permissions.

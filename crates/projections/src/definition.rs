@@ -57,6 +57,9 @@ pub struct Definition {
     /// administrator when it was saved.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub charged: bool,
+    /// True if an update has changed the script and kept the states, and no rebuild has followed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_earlier_states: bool,
     /// The rate limit of a rebuild with this definition, in events per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rebuild_rate: Option<NonZero<u32>>,

@@ -42,7 +42,6 @@ pub mod query;
 pub mod recreated;
 mod results;
 mod runner;
-mod script_version;
 pub mod select;
 mod settings;
 mod source;

@@ -104,7 +104,7 @@ impl ChangePermit {
     /// Makes the change of a script with a version fail if the projection gets another script first. Its version was
     /// compared with those that the projection has now.
     pub fn for_script(self, projection: &Projection, script: &str) -> ChangePermit {
-        if self.owned.is_some() || crate::script_version::of(script) == 1 {
+        if self.owned.is_some() || annals_core::system_streams::script_version::of(script) == 1 {
             return self;
         }
         ChangePermit {

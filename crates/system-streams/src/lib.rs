@@ -27,6 +27,7 @@ pub mod group_streams;
 pub mod metadata_keys;
 pub mod names;
 mod retention;
+pub mod script_version;
 pub mod timers;
 
 pub use retention::{Retention, is_permanent};

@@ -49,8 +49,7 @@ def deploy_projection(name: str, script: str, version: int) -> Operation[None]:
 
 
 def _version_of(script: str) -> int:
-    found = re.findall(rf"(?m)^\s*{_VERSION_COMMENT}([0-9]+)", script)
-    return int(found[-1]) if found else 1
+    return max(map(int, re.findall(f"{_VERSION_COMMENT}([0-9]+)", script)), default=1)
 
 
 def _rebuild_if_older(name: str, script: str) -> Operation[None]:
@@ -67,18 +66,20 @@ def _rebuild_if_older(name: str, script: str) -> Operation[None]:
             Call(f"{_SERVICE}/Versions", pb.ProjectionRequest(name=name), pb.VersionsReply, consistency(None))
         )
         saved = reply.messages[0].versions
-        live = next(entry.script for entry in saved if entry.current)
+        current = next(entry for entry in saved if entry.current)
+        live = current.script
         latest = saved[0].script
 
         # A live script of the same or a later version stays, and so does any rebuild beside it.
-        if live.strip() == script.strip():
+        is_live = live.strip() == script.strip()
+        if is_live and not current.has_earlier_states:
             return
         if _version_of(live) > version:
             logger.warning(
                 "the projection %s keeps version %d, which is later than %d", name, _version_of(live), version
             )
             return
-        if _version_of(live) == version:
+        if _version_of(live) == version and not is_live:
             raise AnnalsError(
                 f"version {version} of the projection {name} is deployed with another script; "
                 f"to replace it, pass version={version + 1}"

@@ -7,7 +7,6 @@ mod find;
 mod flags;
 mod folding;
 mod gaps;
-mod origin;
 mod problem;
 mod readers;
 mod rebuild;

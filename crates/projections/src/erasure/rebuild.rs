@@ -146,6 +146,7 @@ pub(super) async fn replace(
             Some(_) | None => {
                 let definition = Definition {
                     rebuild_rate: None,
+                    has_earlier_states: false,
                     ..live_definition(projections, &entry).await?
                 };
                 let definition = definition.encode();

@@ -402,13 +402,12 @@ async fn rebuild(
             "Projection '{name}' cannot be rebuilt: it must be continuous and enabled."
         )));
     }
-    let definition = match script {
-        Some(script) => changes::with_script(&context.projections, &before, old, script).await?,
-        None => old,
-    };
+    let script = script.unwrap_or_else(|| old.query.clone());
+    let definition = changes::with_script(&context.projections, &before, old, script).await?;
     let permit = permit.for_script(&before, &definition.query);
     let definition = Definition {
         rebuild_rate: NonZero::new(events_per_second),
+        has_earlier_states: false,
         ..definition
     };
     let definition = changes::check(&context.projections, &name, definition, before.emits).await?;
@@ -576,6 +575,7 @@ async fn read_versions(context: &Shared, name: &str) -> Result<VersionsReply, Fa
                 revision: record.revision().get(),
                 created: definition.saved_at.unwrap_or(record.created().ticks()),
                 user: definition.run_as.unwrap_or_default(),
+                has_earlier_states: definition.has_earlier_states,
                 script: definition.query,
                 current: record.revision() == projection.definition,
             })

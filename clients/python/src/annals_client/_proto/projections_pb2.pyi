@@ -443,18 +443,20 @@ class RetryReply(_message.Message):
 class VersionsReply(_message.Message):
     __slots__ = ("versions",)
     class Version(_message.Message):
-        __slots__ = ("revision", "created", "user", "script", "current")
+        __slots__ = ("revision", "created", "user", "script", "current", "has_earlier_states")
         REVISION_FIELD_NUMBER: _ClassVar[int]
         CREATED_FIELD_NUMBER: _ClassVar[int]
         USER_FIELD_NUMBER: _ClassVar[int]
         SCRIPT_FIELD_NUMBER: _ClassVar[int]
         CURRENT_FIELD_NUMBER: _ClassVar[int]
+        HAS_EARLIER_STATES_FIELD_NUMBER: _ClassVar[int]
         revision: int
         created: int
         user: str
         script: str
         current: bool
-        def __init__(self, revision: _Optional[int] = ..., created: _Optional[int] = ..., user: _Optional[str] = ..., script: _Optional[str] = ..., current: bool = ...) -> None: ...
+        has_earlier_states: bool
+        def __init__(self, revision: _Optional[int] = ..., created: _Optional[int] = ..., user: _Optional[str] = ..., script: _Optional[str] = ..., current: bool = ..., has_earlier_states: bool = ...) -> None: ...
     VERSIONS_FIELD_NUMBER: _ClassVar[int]
     versions: _containers.RepeatedCompositeFieldContainer[VersionsReply.Version]
     def __init__(self, versions: _Optional[_Iterable[_Union[VersionsReply.Version, _Mapping]]] = ...) -> None: ...

@@ -5,11 +5,11 @@
 
 use std::path::PathBuf;
 
-use annals_client::system_streams::names;
+use annals_client::system_streams::{names, script_version};
 use annals_client::{Client, Cursor, Error, Kind, Lifetime, Projections};
 use annals_proto::annals::v1::versions_reply::Version;
 
-use super::{create, origin, print_started, problem, read, rebuild, settle};
+use super::{create, print_started, problem, read, rebuild, settle};
 use crate::commands::event_at;
 use crate::failure::{Code, Failure};
 use crate::output::Format;
@@ -72,6 +72,19 @@ pub(super) async fn run(client: &Client, flags: Flags, format: Format) -> Result
     let is_latest = versions
         .first()
         .is_some_and(|latest| latest.script == script);
+
+    // The server checks the version too, but only after the cancellation and the change of the settings.
+    let may_switch = running
+        .as_ref()
+        .is_some_and(|rebuild| rebuild.fault.is_empty());
+    let rebuilding = versions.first().filter(|_| may_switch);
+    script_version::check(
+        &current.script,
+        rebuilding.map(|version| &*version.script),
+        &script,
+    )
+    .map_err(|why| Failure::new(Code::Conflict, anyhow::anyhow!(why)))?;
+
     let has_new_settings = differs_in_settings(&client, &flags, &current).await?;
     let must_cancel = running.is_some() && (!is_latest || has_new_settings);
     if must_cancel {
@@ -84,7 +97,11 @@ pub(super) async fn run(client: &Client, flags: Flags, format: Format) -> Result
     if has_new_settings {
         update_settings(&projections, &flags, &current).await?;
     }
-    if current.script == script && has_own_states(&client, name, &current).await? {
+    if current.script == script && current.has_earlier_states {
+        eprintln!(
+            "note: {name} already has this script, but an earlier one may have computed its states"
+        );
+    } else if current.script == script {
         let is_changed = has_new_settings || must_cancel;
         return report(if is_changed {
             "was updated"
@@ -114,28 +131,6 @@ pub(super) async fn run(client: &Client, flags: Flags, format: Format) -> Result
         format,
     )
     .await
-}
-
-/// Returns false if the states need a rebuild although the script is the current one.
-async fn has_own_states(client: &Client, name: &str, current: &Version) -> Result<bool, Error> {
-    match origin::is_only_script(client, name, current).await {
-        Ok(true) => Ok(true),
-        Ok(false) => {
-            eprintln!(
-                "note: {name} already has this script, but an earlier one may have computed its states"
-            );
-            Ok(false)
-        }
-        // A rebuild would not change this, so every repetition would rebuild.
-        Err(Error::AccessDenied(_)) => {
-            eprintln!(
-                "warning: you may not read the history of {name}, so it is unknown whether this script \
-                 computed its states; after an update, run: annals projection rebuild {name}"
-            );
-            Ok(true)
-        }
-        Err(error) => Err(error),
-    }
 }
 
 fn current_of(versions: &[Version]) -> Result<Version, Error> {

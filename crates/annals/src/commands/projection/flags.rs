@@ -24,8 +24,9 @@ Examples:
     #[command(after_help = "\
 Repeating the command has no further effect. A changed script takes over as with `rebuild`, and
 the command waits for that. So does a script that `update` has installed over the states of another.
-A rebuild with any other script is cancelled. Exits with code 1 if the script has an error or the
-projection has failed, even if nothing was changed.
+A rebuild with any other script is cancelled, unless it has the same or a later version: then the
+command fails. Exits with code 1 if the script has an error or the projection has failed, even if
+nothing was changed.
 
 Examples:
   annals projection apply totals --file totals.js

@@ -1,37 +1,43 @@
-//! The version that an application gives a script, in a comment on a line of its own.
+//! The version that an application gives the script of a projection, in a comment.
 //!
 //! Instances of an application start in any order, and each deploys its own script. So a script with a version is
-//! replaced only by a later one, whoever sends it. A script without such a comment has version 1.
-
-use annals_log::Failure;
+//! replaced only by a later one, whoever sends it.
 
 /// The start of the comment. The packages for TypeScript and Python write it.
 const COMMENT: &str = "// Deployed as version ";
 
-/// Returns the version of a script.
-pub(crate) fn of(script: &str) -> u64 {
-    let version_in = |line: &str| -> Option<u64> {
-        let rest = line.trim_start().strip_prefix(COMMENT)?;
-        let mut numbers = rest.split(|next: char| !next.is_ascii_digit());
-        numbers.next()?.parse().ok()
+/// Returns the highest version in the comments of a script, or 1 if it has none.
+pub fn of(script: &str) -> u64 {
+    let version_at = |rest: &str| {
+        rest.split(|next: char| !next.is_ascii_digit())
+            .next()?
+            .parse()
+            .ok()
     };
-    script.lines().rev().find_map(version_in).unwrap_or(1)
+    script
+        .split(COMMENT)
+        .skip(1)
+        .filter_map(version_at)
+        .max()
+        .unwrap_or(1)
 }
 
 /// Checks that a new script may replace the live one, and that of a rebuild which may still switch.
-pub(crate) fn check(live: &str, rebuilding: Option<&str>, new: &str) -> Result<(), Failure> {
+///
+/// # Errors
+/// Its version is not later. The error is the message for the sender.
+pub fn check(live: &str, rebuilding: Option<&str>, new: &str) -> Result<(), String> {
     let version = of(new);
-    let live_version = of(live);
-    let latest_version = live_version.max(rebuilding.map_or(1, of));
+    let latest_version = of(live).max(rebuilding.map_or(1, of));
 
-    // An unfinished rebuild can be corrected under its own version.
-    let is_changed_in_place = version == live_version && version > 1 && new.trim() != live.trim();
-    if version < latest_version || is_changed_in_place {
-        return Err(Failure::ProjectionRejected(format!(
+    let differs = |old: &str| of(old) == version && old.trim() != new.trim();
+    let reuses_version = version > 1 && (differs(live) || rebuilding.is_some_and(differs));
+    if version < latest_version || reuses_version {
+        return Err(format!(
             "The projection has version {latest_version}, so another script needs a later one. Deploy it from the \
              application, or end it with the line: {COMMENT}{}",
             latest_version.saturating_add(1)
-        )));
+        ));
     }
     Ok(())
 }
@@ -45,6 +51,10 @@ mod tests {
         assert_eq!(
             of("a\n  // Deployed as version 5, a hotfix\r\n// More\n"),
             5
+        );
+        assert_eq!(
+            of("a; // Deployed as version 9\n// Deployed as version 3"),
+            9
         );
         assert_eq!(of("a"), 1);
     }
@@ -61,7 +71,8 @@ mod tests {
             (script("a", 2), None, "a".to_owned(), false),
             (script("a", 3), None, script("b", 2), false),
             ("a".to_owned(), Some(script("c", 3)), script("b", 2), false),
-            ("a".to_owned(), Some(script("c", 3)), script("d", 3), true),
+            ("a".to_owned(), Some(script("c", 3)), script("d", 3), false),
+            ("a".to_owned(), Some(script("c", 3)), script("c", 3), true),
         ] {
             let checked = check(&live, rebuilding.as_deref(), &new);
             assert_eq!(
