@@ -11,6 +11,7 @@
 
 pub mod archive;
 mod error;
+pub mod frames;
 pub mod manifest;
 pub mod place;
 mod replaced;

@@ -2,9 +2,10 @@
 //!
 //! A segment is a zstd stream of `ANNBAK` 0 1, then for each record its length (u32, little-endian)
 //! and its bytes as stored. It is immutable. The checksum and the chain hash in the manifest
-//! determine whether it is intact.
+//! determine whether it is intact. [`crate::frames`] describes its compression.
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
+use std::ops::Range;
 
 use annals_core::system_streams::{StreamKind, kind_of, names};
 use annals_core::{Position, Timestamp};
@@ -13,6 +14,7 @@ pub use annals_store::Record;
 use bytes::Bytes;
 
 use crate::error::Error;
+use crate::frames::{self, FrameEntry, FrameWriter, RECORD_BYTES_MAX};
 use crate::manifest::{LastPositions, Manifest, Segment};
 use crate::place::{Place, fetch};
 
@@ -21,13 +23,6 @@ const MAGIC: [u8; 8] = *b"ANNBAK\0\x01";
 /// Bytes of records after which a segment ends: large enough that there are few files,
 /// small enough to be held in memory and uploaded at once.
 pub const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
-
-/// Bytes of one record: an event of the largest size with all around it.
-const RECORD_BYTES_MAX: usize = 32 * 1024 * 1024;
-
-/// zstd's own default: a third of the bytes of typical JSON, at some hundreds of MB per
-/// second.
-pub(crate) const LEVEL: i32 = 3;
 
 /// The end of a range of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +72,7 @@ pub struct Builder {
     stubs: u64,
     record_bytes: u64,
     last_of: LastPositions,
-    encoder: zstd::Encoder<'static, Vec<u8>>,
+    encoder: FrameWriter,
 }
 
 impl Builder {
@@ -86,13 +81,8 @@ impl Builder {
     /// # Errors
     /// zstd cannot be set up.
     pub fn new(reached: Reached) -> Result<Builder, Error> {
-        let begin = || {
-            let mut encoder = zstd::Encoder::new(Vec::new(), LEVEL)?;
-            encoder.include_checksum(true)?;
-            encoder.write_all(&MAGIC)?;
-            Ok::<_, io::Error>(encoder)
-        };
-        let encoder = begin().map_err(|error| Error::place("compress", "a segment", error))?;
+        let encoder = FrameWriter::new(&MAGIC)
+            .map_err(|error| Error::place("compress", "a segment", error))?;
         Ok(Builder {
             first: reached.position.next(),
             reached,
@@ -141,10 +131,7 @@ impl Builder {
                 format!("record {position} is too large"),
             )
         })?;
-        let written = self
-            .encoder
-            .write_all(&length.to_le_bytes())
-            .and_then(|()| self.encoder.write_all(encoded));
+        let written = self.encoder.add(encoded);
         written.map_err(|error| Error::place("compress", "a segment", error))?;
         self.stubs += u64::from(record.is_reclaimed());
         self.record_bytes += u64::from(length);
@@ -325,6 +312,23 @@ pub fn sha256(bytes: &[u8]) -> String {
         .collect()
 }
 
+/// Returns a range at the end of a file that includes its index of frames.
+pub fn index_range(segment: &Segment) -> Range<u64> {
+    let records = segment.last - segment.first + 1;
+    let index_bytes_max = frames::index_bytes_max(records, segment.record_bytes);
+    segment.file_bytes.saturating_sub(index_bytes_max)..segment.file_bytes
+}
+
+/// Returns the frames of a file in order, given the bytes of its [`index_range`]. Together they have all its positions.
+///
+/// # Errors
+/// [`Error::Damaged`].
+pub fn parse_index(segment: &Segment, end_of_file: &[u8]) -> Result<Vec<FrameEntry>, Error> {
+    let positions = segment.first..=segment.last;
+    frames::parse_index(positions, segment.file_bytes, end_of_file)
+        .ok_or_else(|| Error::damaged(&segment.file, "its index of frames is invalid"))
+}
+
 #[cfg(test)]
 mod tests {
     use annals_core::decide::Placed;
@@ -333,7 +337,13 @@ mod tests {
 
     use super::*;
 
+    use crate::frames::Frame;
+
     fn record(position: u64) -> Bytes {
+        record_of(position, 100)
+    }
+
+    fn record_of(position: u64, data_bytes: usize) -> Bytes {
         let placed = Placed {
             stream: StreamName::new("s".to_owned()).expect("a name"),
             revision: Revision::saturating(position - 1),
@@ -344,7 +354,7 @@ mod tests {
                 Content::Json,
                 Properties::Opaque,
                 Bytes::new(),
-                Bytes::from(vec![b'x'; 100]),
+                Bytes::from(vec![b'x'; data_bytes]),
             ),
         };
         Record::encode(
@@ -375,6 +385,53 @@ mod tests {
         assert_eq!(reached.expect("intact").position, Position::new(50));
         assert_eq!(found, (1..=50).map(record).collect::<Vec<_>>());
         assert!(segment.file_bytes < segment.record_bytes / 2);
+    }
+
+    fn part<'a>(file: &'a [u8], range: &Range<u64>) -> &'a [u8] {
+        &file[range.start as usize..range.end as usize]
+    }
+
+    #[test]
+    fn each_record_can_be_read_from_its_frame_alone() {
+        // These sizes make the most frames: no two adjacent records fit into one.
+        let mut sizes = [10, 262_100].repeat(20);
+        sizes.extend([600_000, 1, 2, 3]);
+        let records = Vec::from_iter((1..).zip(sizes).map(|(at, size)| record_of(at, size)));
+        let mut builder = Builder::new(Reached::START).expect("zstd");
+        for record in &records {
+            builder.add(record.clone()).expect("it follows");
+        }
+        let (segment, file) = builder.finish().expect("zstd").expect("not empty");
+        read::<Error>(&segment, &file, Reached::START, |_, _| Ok(())).expect("intact");
+
+        let index = parse_index(&segment, part(&file, &index_range(&segment))).expect("an index");
+        assert_eq!(index.len(), 42);
+        let mut found = Vec::new();
+        for entry in index {
+            let frame = Frame::decode("file", &entry, part(&file, &entry.bytes)).expect("a frame");
+            for position in entry.positions {
+                let record = frame.record(Position::new(position)).expect("a record");
+                found.push(record.encoded().clone());
+            }
+        }
+        assert!(found == records);
+    }
+
+    #[test]
+    fn a_modified_frame_or_index_never_yields_another_record() {
+        let (segment, file) = segment();
+        let position = Position::new(20);
+        for at in 0..file.len() {
+            let mut changed = file.to_vec();
+            changed[at] ^= 1;
+            let read = || {
+                let index = parse_index(&segment, part(&changed, &index_range(&segment)))?;
+                Frame::decode("file", &index[0], part(&changed, &index[0].bytes))?.record(position)
+            };
+            if let Ok(found) = read() {
+                assert_eq!(*found.encoded(), record(20), "byte {at}");
+            }
+        }
     }
 
     #[test]

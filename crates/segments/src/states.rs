@@ -14,9 +14,10 @@ use bytes::{Buf, Bytes};
 
 use crate::archive::StatePoint;
 use crate::error::Error;
+use crate::frames::LEVEL;
 use crate::manifest::{Manifest, StateFile};
 use crate::place::{Place, fetch_file};
-use crate::segment::{LEVEL, SEGMENT_BYTES, sha256};
+use crate::segment::{SEGMENT_BYTES, sha256};
 
 const MAGIC: [u8; 8] = *b"ANNSTA\0\x01";
 
