@@ -316,6 +316,7 @@ pub(crate) fn rejected(error: RunError) -> Failure {
     let code = match &error {
         RunError::Config(_)
         | RunError::Archive(_)
+        | RunError::Evicted
         | RunError::Tls(_)
         | RunError::AdminPassword { .. }
         | RunError::UsersFile { .. } => Code::Usage,

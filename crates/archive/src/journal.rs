@@ -6,16 +6,16 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use annals_core::archive::{self, Entry, SealedFile, Status};
+use annals_core::archive::{self, Entry, SealedFile, Status, stream};
 use annals_core::backup::{Completed, Inherited};
 use annals_core::system_streams::names;
-use annals_core::{Append, Command, Event, Expected, Revision, Role, StreamName, Target};
+use annals_core::{Append, Command, Event, Expected, Position, Revision, Role, StreamName, Target};
 use annals_log::{Author, Component, Failure, Log, blocking};
 use annals_raft::Route;
 use annals_segments::archive::RecordFile;
 use annals_segments::manifest::Segment;
 use annals_segments::place;
-use annals_store::Store;
+use annals_store::{Record, Store};
 use uuid::Uuid;
 
 use crate::Error;
@@ -44,7 +44,9 @@ impl<'a> Journal<'a> {
             since: log.store().tail().get(),
             cleaned_through: 0,
             has_files: false,
+            is_complete: false,
             keeps_versions: false,
+            evictable_through: log.store().eviction().last.get(),
         };
         let store = log.store().clone();
         let mut history = blocking(move || History::read(&store, new)).await?;
@@ -60,6 +62,7 @@ impl<'a> Journal<'a> {
         }
         // The folder of a closed archive may have been deleted on purpose. A review writes what is missing.
         history.status.has_files &= is_continued;
+        history.status.is_complete &= is_continued;
         write.add(archive::OPENED, history.status.clone(), None);
         let writer = write.propose(log).await?;
 
@@ -115,12 +118,18 @@ impl<'a> Journal<'a> {
 /// Records that the cluster writes no archive any more, if it has written one.
 pub(crate) async fn close(log: &Log) -> Result<(), Error> {
     let store = log.store().clone();
+    let has_evicted = store.eviction().last > Position::START;
     let (last, open) = blocking(move || {
         let last = store.head(&stream())?.last;
         Ok::<_, Failure>((last, annals_erasure::open_archive(&store)?))
     })
     .await?;
     if let Some(open) = open {
+        // The reports of erasures would advise deleting it. A cluster that was restored whole does not need it.
+        let is_own = Some(open.cluster) == log.status().cluster;
+        if has_evicted || (is_own && open.evictable_through > 0) {
+            return Err(Error::StillNeeded);
+        }
         let mut write = Write::after(last);
         write.close(log, open).await?;
         write.propose(log).await?;
@@ -150,11 +159,12 @@ impl History {
             status: new,
             sealed: BTreeMap::new(),
         };
+        let mut evictable_through = history.status.evictable_through;
         for revision in 0..Revision::after(history.last).get() {
-            let record = store.record_at(&stream, Revision::saturating(revision))?;
-            let record = record.expect("the stream is permanent");
-            let entry: Entry = annals_json::from_slice(record.data_slice())
-                .map_err(|error| Failure::broken("reading the record of the archive", &error))?;
+            let (record, entry) = entry_at(store, revision)?;
+            if entry.status.cluster == history.status.cluster {
+                evictable_through = evictable_through.max(entry.status.evictable_through);
+            }
 
             history.open = None;
             if record.event_type() != archive::CLOSED {
@@ -170,8 +180,18 @@ impl History {
                 history.sealed.insert(segment.first, segment);
             }
         }
+        history.status.evictable_through = evictable_through;
         Ok(history)
     }
+}
+
+/// Returns an event that `$archive` has, and its data. Blocking.
+pub(crate) fn entry_at(store: &Store, revision: u64) -> Result<(Record, Entry), Failure> {
+    let record = store.record_at(&stream(), Revision::saturating(revision))?;
+    let record = record.expect("the stream is permanent");
+    let entry = annals_json::from_slice(record.data_slice())
+        .map_err(|error| Failure::broken("reading the record of the archive", &error))?;
+    Ok((record, entry))
 }
 
 /// One atomic append to `$archive`, and perhaps to `$backups`.
@@ -286,10 +306,6 @@ fn needs_no_report(store: &Store, folder: &str) -> Result<bool, Failure> {
         }
     }
     Ok(head.tombstoned)
-}
-
-fn stream() -> StreamName {
-    StreamName::new(names::ARCHIVE).expect("our own names are valid")
 }
 
 fn backups_stream() -> StreamName {

@@ -18,6 +18,7 @@ use annals_segments::manifest::Segment;
 use annals_segments::place::Entry;
 use annals_segments::segment::SEGMENT_BYTES;
 
+use crate::eviction::Horizon;
 use crate::journal::Journal;
 use crate::states::StateSaver;
 use crate::writer::{End, Files, Pace, Writer};
@@ -44,8 +45,9 @@ pub(crate) async fn run(writer: &Writer<'_>, journal: Journal<'_>) -> Result<Inf
         last_review: None,
         probed_at: Instant::now(),
         states: StateSaver::default(),
+        horizon: Horizon::default(),
     };
-    let mut retries = Retries::new(writer.archive, writer.interval);
+    let mut retries = Retries::new(writer.archive, "write", writer.interval);
     loop {
         tokio::time::sleep(writer.interval.min(POLL_INTERVAL_MAX)).await;
         retries.check(reviewer.step().await).await?;
@@ -62,6 +64,7 @@ struct Reviewer<'a> {
     /// The time at which the first file was last seen.
     probed_at: Instant,
     states: StateSaver,
+    horizon: Horizon,
 }
 
 impl Reviewer<'_> {
@@ -83,11 +86,20 @@ impl Reviewer<'_> {
             return Ok(());
         }
         if !is_due {
+            // The latest review has found all files.
+            self.allow_eviction_if_due().await?;
             return self.states.save_if_due(self.writer).await;
         }
 
+        // A new archive inherits the horizon of the previous one.
+        self.seal_through(self.journal.status().evictable_through)
+            .await?;
+
         let started = Instant::now();
         let is_clean = self.review(scrubs.requested).await?;
+        self.journal
+            .update(|status| status.is_complete = true)
+            .await?;
         if !is_clean {
             return Ok(());
         }
@@ -100,6 +112,39 @@ impl Reviewer<'_> {
         }
         self.last_review = Some((started, scrubs));
         Ok(())
+    }
+
+    async fn allow_eviction_if_due(&mut self) -> Result<(), Error> {
+        let current = self.journal.status().evictable_through;
+        let Some(through) = self.horizon.next(self.writer, current).await? else {
+            return Ok(());
+        };
+
+        self.seal_through(through).await?;
+        self.journal
+            .update(|status| status.evictable_through = through)
+            .await?;
+        self.horizon.note_advance();
+        Ok(())
+    }
+
+    /// Seals the tail files that may have evicted events. A new leader uploads the unsealed records again, which must
+    /// not depend on reading the archive.
+    async fn seal_through(&mut self, evictable_through: u64) -> Result<(), Error> {
+        loop {
+            let count = {
+                let files = self.writer.files.lock();
+                if files
+                    .tail
+                    .first()
+                    .is_none_or(|file| file.first > evictable_through)
+                {
+                    return Ok(());
+                }
+                next_seal(&files.tail).0
+            };
+            self.seal(count, count > 1).await?;
+        }
     }
 
     /// Asks for a review if the first file is gone. That is the first to go if the folder is deleted, or if the

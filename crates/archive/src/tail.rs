@@ -8,7 +8,7 @@ use crate::{Error, Retries};
 
 /// Keeps the end of the archive within one interval of the log. An idle cluster uploads nothing.
 pub(crate) async fn run(writer: &Writer<'_>) -> Result<Infallible, Error> {
-    let mut retries = Retries::new(writer.archive, writer.interval);
+    let mut retries = Retries::new(writer.archive, "write", writer.interval);
     let mut pace = Pace::Live;
     loop {
         let started = Instant::now();

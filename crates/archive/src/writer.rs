@@ -116,6 +116,7 @@ pub(crate) struct Writer<'a> {
     pub(crate) log: &'a Log,
     pub(crate) place: &'a Arc<Place>,
     pub(crate) interval: Duration,
+    pub(crate) local_age: Option<Duration>,
     pub(crate) folder: String,
     /// The number of this leader in the names of its files.
     pub(crate) number: u64,
@@ -134,6 +135,7 @@ impl<'a> Writer<'a> {
             log: &archive.log,
             place: &settings.place,
             interval: settings.interval,
+            local_age: settings.local_age,
             folder: journal.status().folder(),
             number: journal.writer(),
             files,

@@ -44,4 +44,4 @@ mod throughput;
 pub use budget::{Budget, ClusterWideGuard, Kind, KindUsage, Usage, WAIT_MAX};
 pub use ceiling::Ceiling;
 pub use controller::{Settings, Signal};
-pub use task::{Permit, Progress, StepSize, Task};
+pub use task::{Permit, Progress, StepSize, Task, uncharged};

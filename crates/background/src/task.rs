@@ -4,6 +4,7 @@
 //! would never catch up if the budget allowed less than that. So it earns *credit* for each new
 //! entry, and reads that many entries without the budget. Only reducing its lag is charged.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -141,6 +142,19 @@ fn signed(entries: u64) -> i64 {
     i64::try_from(entries).unwrap_or(i64::MAX)
 }
 
+thread_local! {
+    /// The time that this thread has spent in [`uncharged`].
+    static UNCHARGED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Runs a wait for another machine within [`Permit::run`]. It takes nothing from this node, so it is not charged.
+pub fn uncharged<T>(wait: impl FnOnce() -> T) -> T {
+    let started = Instant::now();
+    let result = wait();
+    UNCHARGED.set(UNCHARGED.get() + started.elapsed());
+    result
+}
+
 /// The permission for one step. If it is dropped unused, the step costs nothing.
 #[must_use = "a step is charged only if it runs through its permit"]
 pub struct Permit {
@@ -189,8 +203,10 @@ impl Permit {
             return step();
         }
         let started = Instant::now();
+        let uncharged_before = UNCHARGED.get();
         let result = step();
-        self.finish(started.elapsed());
+        let uncharged = UNCHARGED.get() - uncharged_before;
+        self.finish(started.elapsed().saturating_sub(uncharged));
         result
     }
 

@@ -3,10 +3,8 @@
 //! The leader rewrites the archive after each scrub, and records that in `$archive` ([`annals_core::archive`]). An
 //! archive that is no longer written is listed as a backup.
 
-use annals_core::StreamName;
 use annals_core::archive::{self, Entry, Status};
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus, Progress};
-use annals_core::system_streams::names;
 use annals_log::Failure;
 use annals_store::Store;
 
@@ -15,7 +13,7 @@ use annals_store::Store;
 /// # Errors
 /// The store cannot be read.
 pub fn open_archive(store: &Store) -> Result<Option<Status>, Failure> {
-    let stream = StreamName::new(names::ARCHIVE)?;
+    let stream = archive::stream();
     let Some(last) = store.head(&stream)?.last else {
         return Ok(None);
     };
@@ -77,7 +75,9 @@ mod tests {
                 since,
                 cleaned_through,
                 has_files: true,
+                is_complete: false,
                 keeps_versions,
+                evictable_through: 0,
             };
             let progress = Progress {
                 scrub: Some(50),

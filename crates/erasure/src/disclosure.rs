@@ -109,7 +109,7 @@ pub(crate) fn filter_report(
     let request = &mut report.request;
     let mut readable = Vec::new();
     for &position in &request.positions {
-        let stub = store.stored_record(Position::new(position))?;
+        let stub = store.local_record(Position::new(position))?;
         if stub.is_some_and(|stub| reader.stream(&stub.stream_name())) {
             readable.push(position);
         }
@@ -199,7 +199,7 @@ fn reads_kept_events(reader: &Reader<'_>, positions: Option<&[u64]>) -> Result<b
         return Ok(false);
     };
     for &position in positions {
-        let record = reader.store.stored_record(Position::new(position))?;
+        let record = reader.store.local_record(Position::new(position))?;
         let record = record.ok_or(Failure::NotReady)?;
         if !derived::announces_partition(&record) && !reader.stream(&record.stream_name()) {
             return Ok(false);

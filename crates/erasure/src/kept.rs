@@ -291,7 +291,7 @@ impl Reader {
 }
 
 fn existing(store: &Store, position: Position) -> Result<Record, Failure> {
-    store.stored_record(position)?.ok_or(Failure::NotReady)
+    store.local_record(position)?.ok_or(Failure::NotReady)
 }
 
 #[cfg(test)]

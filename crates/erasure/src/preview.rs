@@ -337,7 +337,7 @@ fn examine(
     let mut events = Vec::new();
     let mut remaining_streams = BTreeSet::new();
     for position in positions {
-        let record: Record = store.stored_record(position)?.ok_or(Rejection::NoEvent {
+        let record: Record = store.local_record(position)?.ok_or(Rejection::NoEvent {
             position: position.get(),
         })?;
         let stream = record.stream_name();

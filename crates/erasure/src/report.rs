@@ -519,7 +519,17 @@ pub(crate) fn backup_rows(
         {
             continue;
         }
-        rows.push(backup_row(&report, record.position(), now));
+        let mut row = backup_row(&report, record.position(), now);
+        let is_needed = open_archive
+            .as_ref()
+            .is_some_and(|open| open.needs_earlier_archive());
+        if is_needed && report.kind == annals_core::archive::KIND {
+            row.state = CopyState::Pending;
+            row.detail = "Do not delete it yet: it may have the only copy of evicted events. Waiting for the \
+                          leader to copy them to the current archive."
+                .to_owned();
+        }
+        rows.push(row);
     }
 
     let summary = |state, detail: String| CopyStatus::new(CopyKind::Backup, "", state, detail);

@@ -207,7 +207,7 @@ impl Scan {
             }
             ControlFlow::<()>::Continue(())
         };
-        permit.run(|| store.scan_all(after.next(), limit, visit))?;
+        permit.run(|| store.scan_all_local(after.next(), limit, visit))?;
         assert!(self.through > after, "a page before the tail is not empty");
         Ok(Page {
             copies,
@@ -256,7 +256,7 @@ pub(crate) fn describe_at(
 ) -> Result<Vec<(RedactedEvent, CopyKind)>, Failure> {
     let mut events = Vec::with_capacity(positions.len());
     for &position in positions {
-        let record = store.stored_record(position)?.ok_or(Failure::NotReady)?;
+        let record = store.local_record(position)?.ok_or(Failure::NotReady)?;
         let event = derived::describe(&record);
         let kind = derived::kind_of(&event);
         events.push((event, kind));

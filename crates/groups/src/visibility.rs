@@ -84,7 +84,11 @@ impl<'a> Visibility<'a> {
         if matches!(original, RecordedEvent::Entry(entry) if entry.deleted.is_some()) {
             return Ok(false);
         }
-        Ok(stored_at != self.removals && self.store.record(original.position())?.is_none())
+        if stored_at == self.removals {
+            return Ok(false);
+        }
+        let stored = self.store.local_record(original.position())?;
+        Ok(stored.is_none_or(|record| record.is_reclaimed()))
     }
 
     /// Returns a message as it may be sent, if at all. Blocking.
@@ -99,7 +103,7 @@ impl<'a> Visibility<'a> {
         // A link is discarded with a redacted target, and outlives a hidden or scavenged one.
         let mut is_scavenged = false;
         if delivery.read_at != self.removals
-            && let Some(stored) = self.store.stored_record(record.position())?
+            && let Some(stored) = self.store.local_record(record.position())?
         {
             if stored.is_redacted() {
                 return Ok(None);

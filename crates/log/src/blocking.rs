@@ -3,10 +3,12 @@
 //! Such work must not wait for other work of this kind, because that could deadlock.
 
 use std::any::Any;
+use std::cell::Cell;
 use std::num::NonZero;
 use std::sync::{Arc, LazyLock};
 
-use tokio::sync::Semaphore;
+use annals_quota::{Guard, Key, Pool};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinError;
 
 /// Limits concurrent reads. Each needs a thread, which holds memory for as long as it lives, and
@@ -16,28 +18,120 @@ static PERMITS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| {
     Arc::new(Semaphore::new((4 * processors).max(16)))
 });
 
+thread_local! {
+    /// What the work on this thread holds.
+    static HELD: Cell<Option<Held>> = const { Cell::new(None) };
+    /// True within [`impatiently`].
+    static IS_IMPATIENT: Cell<bool> = const { Cell::new(false) };
+}
+
+/// A pool of which some work holds one unit, and the key of its share.
+type Turn = (Pool, Key);
+
+/// The right to work on a blocking thread.
+struct Held {
+    turn: Option<Turn>,
+    _unit: Option<Guard>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Held {
+    async fn acquire(turn: Option<Turn>) -> Held {
+        let mut unit = None;
+        if let Some((pool, key)) = &turn {
+            unit = Some(pool.take(key, 1).await);
+        }
+        let permit = PERMITS.clone().acquire_owned().await;
+        Held {
+            turn,
+            _unit: unit,
+            _permit: permit.expect("the semaphore is never closed"),
+        }
+    }
+}
+
+/// Releases what this thread holds, also after a panic.
+struct Release;
+
+impl Drop for Release {
+    fn drop(&mut self) {
+        HELD.set(None);
+        IS_IMPATIENT.set(false);
+    }
+}
+
 /// Runs `work` on a blocking thread, waiting first if the concurrency limit is reached. `work` may
-/// wait for the disk, but for nothing else. A panic in `work` is propagated.
+/// wait for the disk, and for anything else only through [`wait_for_network`]. A panic in `work` is propagated.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     // Erase both types. Otherwise tokio's task machinery is compiled again for each caller.
-    let result = run(Box::new(move || Box::new(work()))).await;
+    let result = run(None, Box::new(move || Box::new(work()))).await;
     *result.downcast().expect("the work returned this type")
+}
+
+/// As [`blocking`], but the work also holds one unit of a key's share in a pool.
+pub async fn blocking_in_turn<T: Send + 'static>(
+    pool: &Pool,
+    key: &Key,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    let turn = Some((pool.clone(), key.clone()));
+    let result = run(turn, Box::new(move || Box::new(work()))).await;
+    *result.downcast().expect("the work returned this type")
+}
+
+/// Waits for a future from within [`blocking`] work, without delaying other such work. Meanwhile the thread gives up
+/// its permit and its turn, and holds `amount` of a pool instead. The wait is not charged to the background budget.
+///
+/// Returns `None` if the pool is exhausted. Work without a turn shares the key `$server`.
+pub fn wait_for_network<T>(pool: &Pool, amount: usize, wait: impl Future<Output = T>) -> Option<T> {
+    let held = HELD.take();
+    let turn = held.as_ref().map(|held| held.turn.clone());
+    let key = match &turn {
+        Some(Some((_, key))) => key.clone(),
+        Some(None) | None => Key::account("$server"),
+    };
+    let Ok(_guard) = pool.try_take(&key, amount) else {
+        HELD.set(held);
+        return None;
+    };
+    drop(held);
+
+    let wait_and_resume = async {
+        let result = wait.await;
+        if let Some(turn) = turn {
+            HELD.set(Some(Held::acquire(turn).await));
+        }
+        result
+    };
+    Some(annals_background::uncharged(|| {
+        futures::executor::block_on(wait_and_resume)
+    }))
+}
+
+/// Runs a part of [`blocking`] work that can do without evicted events, and should not wait long for them.
+pub fn impatiently<T>(work: impl FnOnce() -> T) -> T {
+    let before = IS_IMPATIENT.replace(true);
+    let result = work();
+    IS_IMPATIENT.set(before);
+    result
+}
+
+/// True within [`impatiently`].
+pub fn is_impatient() -> bool {
+    IS_IMPATIENT.get()
 }
 
 type AnyResult = Box<dyn Any + Send>;
 
-async fn run(work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
-    let permit = PERMITS
-        .clone()
-        .acquire_owned()
-        .await
-        .expect("the semaphore is never closed");
+async fn run(turn: Option<Turn>, work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
+    let held = Held::acquire(turn).await;
     // If the process ends during the read, the work that started it is to blame.
     let step = crate::resumable::current_step();
     let task = tokio::task::spawn_blocking(move || {
+        HELD.set(Some(held));
+        let _release = Release;
         let result = work();
         drop(step);
-        drop(permit);
         result
     });
     match task.await.map_err(JoinError::try_into_panic) {
@@ -45,5 +139,47 @@ async fn run(work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // The runtime is shutting down, and so is the caller.
         Err(Err(_)) => std::future::pending().await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_quota::{Size, table};
+    use futures::channel::oneshot;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn work_that_waits_for_the_network_holds_no_turn_and_only_its_own_share() {
+        let size = Size { node: 2, share: 1 };
+        let turns = Pool::with_size(&table::PAGE_READS, size);
+        let waits = Pool::with_size(&table::ARCHIVE_READS, size);
+        let ann = Key::account("ann");
+
+        let (has_started, started) = oneshot::channel();
+        let (respond, response) = oneshot::channel();
+        let waiting = {
+            let (turns, waits) = (turns.clone(), waits.clone());
+            move || {
+                let result = wait_for_network(&waits, 1, async {
+                    has_started.send(()).expect("the test waits");
+                    response.await
+                });
+                (result, turns.usage().used)
+            }
+        };
+        let others = async {
+            started.await.expect("it starts");
+            for (key, expected) in [(&ann, None), (&Key::account("bob"), Some(()))] {
+                let waits = waits.clone();
+                let work = move || wait_for_network(&waits, 1, async {});
+                assert_eq!(blocking_in_turn(&turns, key, work).await, expected);
+            }
+            respond.send(7).expect("it waits");
+        };
+
+        let (resumed, ()) = tokio::join!(blocking_in_turn(&turns, &ann, waiting), others);
+        assert_eq!(resumed, (Some(Ok(7)), 1));
+        assert_eq!((turns.usage().used, waits.usage().used), (0, 0));
     }
 }

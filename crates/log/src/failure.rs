@@ -111,6 +111,8 @@ pub enum Failure {
     Unauthenticated,
     /// The credentials cannot be checked, because the identity provider of this name is unreachable.
     ProviderUnavailable(String),
+    /// An event is evicted, and the archive cannot be read. The cause is in this node's log.
+    ArchiveUnavailable,
     /// There is no identity provider of this name.
     ProviderNotFound(String),
     /// There is no account of this name.
@@ -324,6 +326,7 @@ impl Failure {
             | Failure::AccessDenied { .. }
             | Failure::Unauthenticated
             | Failure::ProviderUnavailable(_)
+            | Failure::ArchiveUnavailable
             | Failure::ProviderNotFound(_)
             | Failure::UserNotFound(_)
             | Failure::KeyNotFound(_)
@@ -399,7 +402,9 @@ impl Failure {
             Failure::KeyNotFound(_) => "not_found",
             Failure::KeyNotAllowed => "access_denied",
             Failure::NotLeader { .. } => "not_leader",
-            Failure::NotReady | Failure::ProviderUnavailable(_) => "not_ready",
+            Failure::NotReady | Failure::ProviderUnavailable(_) | Failure::ArchiveUnavailable => {
+                "not_ready"
+            }
             Failure::ShuttingDown => "shutting_down",
             Failure::DiskFull { .. } => "disk_full",
             Failure::TimedOut(_) => "timed_out",
@@ -486,6 +491,10 @@ impl Failure {
                 format!(
                     "The identity provider '{name}' is unavailable, so the credentials cannot be checked."
                 )
+            }
+            Failure::ArchiveUnavailable => {
+                "An event is stored only in the archive, which this node cannot read now."
+                    .to_owned()
             }
             Failure::ProviderNotFound(name) => format!("Identity provider '{name}' is not found."),
             Failure::UserNotFound(login) => format!("User '{login}' is not found."),
@@ -756,8 +765,12 @@ impl From<annals_reading::Error> for Failure {
     }
 }
 
-/// Logs a read error of the store, and returns [`Failure::Broken`].
+/// Logs a read error of the store, and returns [`Failure::Broken`]. An error of the archive is no defect of the node,
+/// and its reader logs it.
 pub fn broken(error: &annals_store::Error) -> Failure {
+    if let annals_store::Error::Archive { .. } = error {
+        return Failure::ArchiveUnavailable;
+    }
     Failure::broken("reading", error)
 }
 

@@ -34,7 +34,7 @@ pub use admission::{
     Author, Component, Eraser, SchemaViolations, actor_of, check_erasure_request, is_closed_to_all,
 };
 pub use authorization::Principals;
-pub use blocking::blocking;
+pub use blocking::{blocking, blocking_in_turn, impatiently, is_impatient, wait_for_network};
 pub use caller::{Caller, ExternalIdentity, Identity, IdentityKind, KeyDigest, SessionId};
 pub use deadline::{Deadline, LEADERLESS_MAX};
 pub use failure::{Failure, broken};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use annals_core::projection::{Projection, RunStatus};
 use annals_core::{Position, Timestamp};
-use annals_log::Failure;
+use annals_log::{Failure, impatiently};
 use annals_store::PageLimit;
 
 use crate::definition::Definition;
@@ -39,7 +39,8 @@ pub fn progress(
     projection: &Projection,
     until: Position,
 ) -> Result<ProjectionProgress, Failure> {
-    let through = done_through(projections, projection, until)?;
+    // An operator must be able to see and stop a projection that waits for the archive.
+    let through = impatiently(|| done_through(projections, projection, until))?;
     let is_done = through >= until || projection.status == RunStatus::Completed;
     let next: Option<Timestamp> = if is_done {
         None
@@ -66,6 +67,8 @@ pub(crate) fn done_through(
     match scan_past_checkpoint(projections, projection, until) {
         // The runner meets the same error and faults the projection.
         Err(failure) if owner::fault_reason(&failure).is_some() => Ok(checkpoint),
+        // The runner waits until it can read the archive.
+        Err(Failure::ArchiveUnavailable) => Ok(checkpoint),
         found => found,
     }
 }

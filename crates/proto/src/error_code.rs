@@ -112,6 +112,8 @@ error_codes! {
     ConditionFailed = "ANN-2026",
     /// The naming conventions of the log can no longer be changed.
     ConventionsFixed = "ANN-2027",
+    /// An event is stored only in the archive, which cannot be read.
+    ArchiveUnavailable = "ANN-2028",
     /// `annals doctor` cannot get the server's status.
     DoctorServer = "ANN-3001",
     /// The cluster has no known leader.

@@ -242,6 +242,15 @@ rows! {
         options: &["account_memory_bytes"],
         then: "waits",
     }
+    ARCHIVE_READS {
+        name: "archive_reads",
+        bounds: "memory for reads that wait for evicted events: 2 MiB each, and three times the size of the events",
+        unit: Unit::Bytes,
+        per: "account; consumer groups, projections and backups share one",
+        size: size(192 * MIB, 96 * MIB),
+        options: &[],
+        then: "UNAVAILABLE, with the code ANN-2028",
+    }
     PAGES {
         name: "pages",
         bounds: "memory for buffered pages above 64 KiB",

@@ -62,7 +62,7 @@ pub fn may_have_changed_visibility(store: &Store, since: Position) -> bool {
     if !store.is_recent(since.next()) {
         return true;
     }
-    let Ok(records) = store.read_all(since.next(), Direction::Forward, LIMIT) else {
+    let Ok(records) = store.read_all_local(since.next(), Direction::Forward, LIMIT) else {
         return true;
     };
     let is_complete = records.last().is_some_and(|last| last.position() >= tail);

@@ -941,9 +941,11 @@ fn up_to_failure<T, E: Into<Error>>(
     read: impl Fn(PageLimit) -> Result<T, E>,
 ) -> Result<T, Error> {
     loop {
-        match read(limit) {
+        match read(limit).map_err(Into::into) {
             Ok(records) => return Ok(records),
-            Err(error) if limit.records <= 1 => return Err(error.into()),
+            // The store has already ended the page before such an event, and each attempt may take seconds.
+            Err(error @ Error::Store(annals_store::Error::Archive { .. })) => return Err(error),
+            Err(error) if limit.records <= 1 => return Err(error),
             Err(_) => limit.records /= 2,
         }
     }

@@ -10,7 +10,7 @@ use crate::Error;
 pub struct Remaining {
     /// Their number; at least 1.
     pub count: u64,
-    /// The latest of them.
+    /// The latest of them, which may be [evicted](Record::is_evicted).
     pub last: Record,
 }
 
@@ -25,14 +25,19 @@ pub fn remaining(store: &Store, view: &StreamView) -> Result<Option<Remaining>, 
     let stream = &view.stream;
     let list = ListName::Stream(stream);
 
-    // Find the latest event that is not a stub.
+    let unreclaimed = |revision| -> Result<Option<Record>, Error> {
+        let stored = store.local_record_at(stream, revision)?;
+        Ok(stored.filter(|record| !record.is_reclaimed()))
+    };
+
+    // Find the latest event that is not reclaimed.
     let mut first = store.first_shown(view)?.get();
     let mut revision = last_revision.get();
     let last = loop {
         if revision < first {
             return Ok(None);
         }
-        if let Some(record) = store.record_at(stream, Revision::saturating(revision))? {
+        if let Some(record) = unreclaimed(Revision::saturating(revision))? {
             break record;
         }
         let Some(previous) = revision.checked_sub(1) else {
@@ -48,7 +53,7 @@ pub fn remaining(store: &Store, view: &StreamView) -> Result<Option<Remaining>, 
     }
 
     // Count those before it. No skip map has the first revision.
-    if first == 0 && revision > 0 && store.record_at(stream, Revision::FIRST)?.is_none() {
+    if first == 0 && revision > 0 && unreclaimed(Revision::FIRST)?.is_none() {
         first = 1;
     }
     let earlier = if view.head.has_erasure {

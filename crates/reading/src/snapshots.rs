@@ -121,7 +121,7 @@ fn usable(
 
     // Only a stream with metadata can have events that have expired or were scavenged.
     if stream.head.metadata.present {
-        let last_covered = store.stored_record_at(&stream.stream, through)?;
+        let last_covered = store.local_record_at(&stream.stream, through)?;
         if last_covered.is_none_or(|event| is_scavenged(&event) || hides(stream, &event)) {
             return Ok(None);
         }

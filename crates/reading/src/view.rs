@@ -145,7 +145,7 @@ pub fn is_erased(store: &Store, record: &Record) -> Result<bool, Error> {
     Ok(record.revision().get() < head.erased_before)
 }
 
-/// Returns the record or stub of the first event with one of these revisions that was not erased. After
+/// Returns the local record or stub of the first event with one of these revisions that was not erased. After
 /// [`REDACTED_MAX`] events that were redacted one by one, it returns the next one in any case.
 pub(crate) fn first_unerased(
     store: &Store,
@@ -154,7 +154,7 @@ pub(crate) fn first_unerased(
 ) -> Result<Option<Record>, Error> {
     let first = revisions.start.max(view.head.erased_before);
     for (passed, revision) in (first..revisions.end).enumerate() {
-        let stored = store.stored_record_at(&view.stream, Revision::saturating(revision))?;
+        let stored = store.local_record_at(&view.stream, Revision::saturating(revision))?;
         if passed == REDACTED_MAX || !stored.as_ref().is_some_and(Record::is_redacted) {
             return Ok(stored);
         }
@@ -183,7 +183,7 @@ pub(crate) fn first_imported_stub(
     let mut from = revisions.start;
     let mut passed = 0;
     while let Some(revision) = store.first_skipped(&view.stream, from..end)? {
-        if let Some(stub) = store.stored_record_at(&view.stream, Revision::saturating(revision))?
+        if let Some(stub) = store.local_record_at(&view.stream, Revision::saturating(revision))?
             && (is_scavenged(&stub) || passed >= REDACTED_MAX)
         {
             return Ok(Some(stub.position()));

@@ -51,6 +51,11 @@ impl RecordFile {
         RecordFile { writer, segment }
     }
 
+    /// As [`RecordFile::parse`], but only for a file that was written to its end.
+    pub fn parse_written(entry: &Entry) -> Option<RecordFile> {
+        RecordFile::parse(entry).filter(|_| is_written(&entry.name))
+    }
+
     /// Parses the name of a file, which need not be complete. `None` if it is of another kind.
     pub fn parse(entry: &Entry) -> Option<RecordFile> {
         let [
@@ -210,8 +215,7 @@ impl Manifest {
     /// has no records.
     pub fn of_archive(folder: &str, entries: &[Entry]) -> Option<Manifest> {
         let cluster = folder.strip_prefix(FOLDER_PREFIX)?;
-        let written = entries.iter().filter(|entry| is_written(&entry.name));
-        let files = Vec::from_iter(written.filter_map(RecordFile::parse));
+        let files = Vec::from_iter(entries.iter().filter_map(RecordFile::parse_written));
         if files.is_empty() {
             return None;
         }

@@ -7,7 +7,8 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -416,6 +417,23 @@ impl Place {
         }
     }
 
+    /// Returns a part of a file; `None` if there is no such file. The part may be shorter if the file is.
+    ///
+    /// # Errors
+    /// The place cannot be read.
+    pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>, Error> {
+        match &self.inner {
+            Inner::Directory(path) => {
+                let path = path.join(name);
+                let read = tokio::task::spawn_blocking(move || read_range(&path, range)).await;
+                let read = read.map_err(|_| Error::Cancelled)?;
+                if_exists(read).map_err(|error| Error::place("read", self.name(name), error))
+            }
+            #[cfg(feature = "s3")]
+            Inner::Bucket(bucket) => bucket.get_range(name, range).await,
+        }
+    }
+
     /// The size of a file in bytes; `None` if it does not exist.
     ///
     /// # Errors
@@ -529,6 +547,13 @@ fn list_entries(path: &Path) -> io::Result<Vec<Entry>> {
         }
     }
     Ok(entries)
+}
+
+fn read_range(path: &Path, range: Range<u64>) -> io::Result<Bytes> {
+    let length = usize::try_from(range.end - range.start).map_err(io::Error::other)?;
+    let mut bytes = vec![0; length];
+    File::open(path)?.read_exact_at(&mut bytes, range.start)?;
+    Ok(bytes.into())
 }
 
 fn remove_durably(path: &Path) -> io::Result<()> {

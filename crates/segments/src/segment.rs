@@ -46,7 +46,7 @@ impl Reached {
     /// Returns the end of the range after adding this record.
     ///
     /// # Errors
-    /// [`Error::Damaged`] if the record is not at the next position. `file` is used in the message.
+    /// [`Error::Damaged`] if the record is not at the next position, or is evicted. `file` is used in the message.
     pub fn then(self, record: &Record, file: &str) -> Result<Reached, Error> {
         let position = self.position.next();
         if record.position() != position {
@@ -55,6 +55,10 @@ impl Reached {
                 self.position,
                 record.position()
             );
+            return Err(Error::damaged(file, why));
+        }
+        if record.is_evicted() {
+            let why = format!("the event at position {position} lacks its content");
             return Err(Error::damaged(file, why));
         }
         Ok(Reached {

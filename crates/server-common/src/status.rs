@@ -89,6 +89,7 @@ fn error_trailers(failure: &Failure) -> ErrorTrailers {
         Failure::Decided { failure, .. } => return error_trailers(failure),
         Failure::NotReady => return retry(ErrorCode::NoLeader, 5),
         Failure::ProviderUnavailable(_) => return retry(ErrorCode::ProviderUnavailable, 5),
+        Failure::ArchiveUnavailable => return retry(ErrorCode::ArchiveUnavailable, 5),
         Failure::Overloaded => return retry(ErrorCode::Unavailable, 5),
         Failure::DiskFull { .. } => return retry(ErrorCode::DiskFull, 5),
         Failure::TooManySubscriptions { .. } => return retry(ErrorCode::LimitExceeded, 5),

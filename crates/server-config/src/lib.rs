@@ -515,6 +515,10 @@ options! {
     /// The time between two uploads to the archive, in milliseconds; at most 30,000. A lost cluster loses about this much.
     archive_interval_ms: u64 = 5_000,
 
+    /// The age in days after which this node drops the content of archived events from its disk, and reads it from the
+    /// archive on demand. The archive then has the only copy. It needs `archive`. Default: the node keeps everything.
+    archive_local_days: Option<u32> = None,
+
     /// The compression of events on this node's disk: `lz4`, or `zstd`, which makes smaller files and slower reads.
     /// It applies to new files. Nodes may differ, and you can change it at any restart.
     compression: Compression = Compression::Lz4,

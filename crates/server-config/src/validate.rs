@@ -265,6 +265,15 @@ impl Config {
             (1..=30_000).contains(&self.archive_interval_ms),
             "but must be between 1 and 30000: a lag of a minute counts as a failure",
         )?;
+        if let Some(days) = self.archive_local_days {
+            let why = "but `archive` is not set";
+            check(
+                "archive_local_days",
+                days.into(),
+                self.archive.is_some(),
+                why,
+            )?;
+        }
         check(
             "request_timeout_max_ms",
             self.request_timeout_max_ms,

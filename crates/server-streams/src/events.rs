@@ -486,7 +486,7 @@ async fn find_visible_len(
 
 /// Returns true if an import wrote the event at a position, even if it has been reclaimed.
 fn is_imported(store: &Store, position: Position) -> Result<bool, Failure> {
-    let record = store.stored_record(position)?;
+    let record = store.local_record(position)?;
     Ok(record.is_some_and(|record| record.marks().author == Author::Import))
 }
 

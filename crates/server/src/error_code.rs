@@ -14,7 +14,7 @@ impl RunError {
     pub fn code(&self) -> ErrorCode {
         match self {
             RunError::Config(invalid) => invalid.code(),
-            RunError::Archive(_) => ErrorCode::InvalidConfiguration,
+            RunError::Archive(_) | RunError::Evicted => ErrorCode::InvalidConfiguration,
             RunError::Tls(_) => ErrorCode::TlsSetup,
             RunError::Listen { .. } => ErrorCode::CannotListen,
             RunError::AdminPassword { .. } | RunError::UsersFile { .. } => ErrorCode::AdminPassword,

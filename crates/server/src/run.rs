@@ -68,6 +68,12 @@ pub enum RunError {
     /// The location of the archive is invalid.
     #[error("cannot use `archive`")]
     Archive(#[source] annals_archive::LocationError),
+    /// The node needs the archive, but has none.
+    #[error(
+        "this node has evicted events, whose only copy is in the archive: set `archive` again. To do without \
+         one, restore the archive or a backup into a new directory"
+    )]
+    Evicted,
     /// The node cannot listen on the address.
     #[error("cannot listen on {address}")]
     Listen {
@@ -198,7 +204,9 @@ impl Server {
         site: Option<MakeSite>,
     ) -> Result<Server, RunError> {
         let interval = Duration::from_millis(config.archive_interval_ms);
-        let open_archive = |location| annals_archive::Settings::new(location, interval);
+        let local_days = config.archive_local_days.map(u64::from);
+        let local_age = local_days.map(|days| Duration::from_hours(24 * days));
+        let open_archive = |location| annals_archive::Settings::new(location, interval, local_age);
         let archive_settings = config.archive.as_deref().map(open_archive).transpose();
         let archive_settings = archive_settings.map_err(RunError::Archive)?;
 
@@ -235,6 +243,10 @@ impl Server {
         if let Err(rejection) = config.validate_members(&status) {
             node.shutdown().await;
             return Err(rejection.into());
+        }
+        if config.archive.is_none() && node.store().eviction().last.get() > 0 {
+            node.shutdown().await;
+            return Err(RunError::Evicted);
         }
         if let Some(member) = status
             .members

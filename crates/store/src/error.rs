@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use annals_core::Position;
 use annals_core::cluster_version::ClusterVersion;
 
 use crate::format::keys::Key;
@@ -30,6 +31,15 @@ pub enum Error {
         /// The damage.
         #[source]
         source: Corruption,
+    },
+    /// An event is evicted, and the archive cannot be read. That may be temporary.
+    #[error("cannot read the event at position {position} from the archive")]
+    Archive {
+        /// Its position.
+        position: Position,
+        /// The cause.
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
     /// The log uses a cluster version that this release does not support.
     #[error(
@@ -77,7 +87,10 @@ impl Error {
     pub(crate) fn is_out_of_reach(&self) -> bool {
         match self {
             Error::Database { source, .. } => source.kind() == rocksdb::ErrorKind::Incomplete,
-            Error::Corrupt { .. } | Error::ClusterVersion { .. } | Error::Stopped => false,
+            Error::Corrupt { .. }
+            | Error::Archive { .. }
+            | Error::ClusterVersion { .. }
+            | Error::Stopped => false,
         }
     }
 }

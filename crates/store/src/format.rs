@@ -3,6 +3,7 @@
 pub(crate) mod applied_state;
 pub mod chain;
 pub(crate) mod correlation;
+pub(crate) mod eviction;
 pub(crate) mod heads;
 pub(crate) mod keys;
 pub mod record;

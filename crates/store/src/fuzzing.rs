@@ -50,6 +50,10 @@ fn look_at_record(bytes: &[u8]) -> String {
     let header = Header::read(bytes).map(|header| (header.position, header.stream.len()));
     let own = Record::from_slice(bytes).is_ok();
     match Record::from_bytes(Bytes::copy_from_slice(bytes)) {
+        Ok(record) if record.is_evicted() => {
+            assert!(record.to_stub().is_reclaimed());
+            "an evicted event".to_owned()
+        }
         Ok(record) => {
             assert!(own, "who believes a peer believes its own disk");
             assert!(header.is_ok(), "its header is read without the rest");

@@ -12,7 +12,7 @@
 //! | `memory` | buffers and caches |
 //! | `state`, `reads` | one database with its buffers, and lookups in it: [`read`], [`index`], [`views`] |
 //! | `writes` | applying an entry |
-//! | [`store`] | the handle, with its clock and [`catch_up`]; start reading here |
+//! | [`store`] | the handle, with its clock, [`catch_up`] and [`eviction`]; start reading here |
 //! | `maintenance`, `offline` | expiry and scrubs; [`verify`] and [`search`] for a closed directory |
 //!
 //! # Invariants
@@ -44,7 +44,7 @@ pub use disk::options;
 pub use format::{chain, record};
 pub use offline::{search, verify};
 pub use reads::{index, read, reclaim, select, views};
-pub use store::{catch_up, statistics};
+pub use store::{catch_up, eviction, statistics};
 
 pub use disk::options::{Compression, Options};
 pub use disk::pace::{CompactionHook, CompactionStep};
@@ -52,6 +52,7 @@ pub use disk::runs::Direction;
 pub use error::{Error, OpenError};
 pub use format::applied_state::Mark;
 pub use format::chain::ChainHash;
+pub use format::eviction::Eviction;
 pub use format::keys::{Key, ListId, ListKind, TimerKey};
 pub use format::record::{Author, Corruption, Marks, Record, WriteMark};
 pub use format::reserved_keys::{InvalidMetadata, check_reserved_keys};
@@ -72,6 +73,7 @@ pub use store::candidates::Candidates;
 pub use store::catch_up::{CatchUp, CatchUpError};
 pub use store::clock::{ClockReading, ClockSource};
 pub use store::cost::{CostExceeded, CostMeter, EVENT_COST, UNMEASURED_EVENTS_MAX};
+pub use store::eviction::ArchiveReader;
 pub use store::statistics::{ColumnStatistics, Statistics};
 pub use store::{Durable, Store};
 pub use writes::resent::Resent;

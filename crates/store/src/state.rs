@@ -29,6 +29,7 @@ use crate::disk::runs::{self, Direction, Entries, Run, Runs};
 use crate::disk::stored_views;
 use crate::error::{Error, OpenError};
 use crate::format::applied_state::{AppliedState, Mark, Totals};
+use crate::format::eviction::Eviction;
 use crate::format::heads::{
     CACHED_INDEXES_MAX, CACHED_STREAMS_MAX, HeadsCache, IndexHead, StreamHead,
 };
@@ -77,6 +78,8 @@ pub(crate) struct State {
     pub(crate) folding: RwLock<()>,
     /// The log index from which the views are complete; see [`crate::reads::views`].
     pub(crate) views_from: AtomicU64,
+    /// As the database has it.
+    eviction: RwLock<Eviction>,
     /// Operations of inline projections that did nothing, since this state was opened.
     pub(crate) missed: RwLock<BTreeMap<projection::Id, u64>>,
     pub(crate) watches: Arc<ListWatches>,
@@ -148,6 +151,7 @@ impl State {
         }
         let applied = read_applied_state(&database).map_err(unreadable)?;
         let views_from = stored_views::read_views_from(&database).map_err(unreadable)?;
+        let eviction = read_eviction(&database).map_err(unreadable)?;
         let version = applied.totals.registers.cluster_version();
         let known = options.newest_cluster_version;
         if version > known {
@@ -170,6 +174,7 @@ impl State {
             recent_tags: RwLock::new(RecentTags::new(applied.totals.tail)),
             folding: RwLock::new(()),
             views_from: AtomicU64::new(views_from),
+            eviction: RwLock::new(eviction),
             missed: RwLock::default(),
             newest: RwLock::new(Newest {
                 settled_projections: applied.totals.projections.clone(),
@@ -208,6 +213,26 @@ impl State {
 
     pub(crate) fn tail(&self) -> Position {
         self.newest.read().applied.totals.tail
+    }
+
+    pub(crate) fn eviction(&self) -> Eviction {
+        *self.eviction.read()
+    }
+
+    /// Stores the progress of eviction, together with the stubs of a batch. One caller at a time.
+    pub(crate) fn set_eviction(
+        &self,
+        eviction: Eviction,
+        mut batch: WriteBatch,
+    ) -> Result<(), Error> {
+        let meta = self.database.column(Column::Meta);
+        batch.put_cf(meta, Key::Eviction.encode(), eviction.encode());
+        self.database.write(batch)?;
+        *self.eviction.write() = eviction;
+
+        // Readers take a recent event for one that they need not wait for.
+        self.recent.write().drop_through(eviction.last);
+        Ok(())
     }
 
     /// The applied state that a crash now would leave.
@@ -736,6 +761,13 @@ pub(crate) fn decode_applied_state(bytes: Option<&[u8]>) -> Result<AppliedState,
             AppliedState::decode(bytes).map_err(|source| Error::corrupt(Key::AppliedState, source))
         }
     }
+}
+
+fn read_eviction(database: &Database) -> Result<Eviction, Error> {
+    let Some(bytes) = database.get(Column::Meta, &Key::Eviction.encode())? else {
+        return Ok(Eviction::default());
+    };
+    Eviction::decode(&bytes).map_err(|source| Error::corrupt(Key::Eviction, source))
 }
 
 pub(crate) fn read_format(database: &Database) -> Result<Option<u32>, Error> {

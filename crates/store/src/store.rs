@@ -7,6 +7,7 @@ pub(crate) mod candidates;
 pub mod catch_up;
 pub(crate) mod clock;
 pub(crate) mod cost;
+pub mod eviction;
 pub(crate) mod open;
 mod queries;
 mod resent;
@@ -20,7 +21,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use annals_core::cluster_version::ClusterVersions;
 use annals_core::erasure::Holds;
@@ -41,6 +42,7 @@ use crate::writes::apply::Writer;
 
 use self::catch_up::{CatchUp, CatchUpError};
 use self::clock::Clock;
+use self::eviction::ArchiveReader;
 use self::statistics::Statistics;
 use crate::disk::database::Reach;
 use crate::disk::directory::Directory;
@@ -79,8 +81,10 @@ pub(crate) struct Inner {
     pub(crate) registers: watch::Sender<Registers>,
     pub(crate) projections: watch::Sender<Registry>,
     pub(crate) resent: watch::Sender<Option<Resent>>,
-    /// Held while reclaimed events are compacted, and during each step of a scrub.
+    /// Held while reclaimed events are compacted, while events are evicted, and during each step of a scrub.
     pub(crate) compacting: Mutex<()>,
+    /// The source of evicted events.
+    pub(crate) archive: OnceLock<Box<dyn ArchiveReader>>,
     pub(crate) watches: Arc<ListWatches>,
     pub(crate) clock: Clock,
 }
@@ -589,6 +593,14 @@ impl Store {
     /// # Errors
     /// [`Error`].
     pub fn stored_record(&self, at: Position) -> Result<Option<Record>, Error> {
+        self.fetch_if_evicted(self.local_record(at)?)
+    }
+
+    /// As [`Store::stored_record`], but returns the stub of an [evicted](Record::is_evicted) event.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn local_record(&self, at: Position) -> Result<Option<Record>, Error> {
         let state = self.state();
         if at == Position::START || at > state.tail() {
             return Ok(None);
@@ -602,7 +614,7 @@ impl Store {
     /// # Errors
     /// [`Error`].
     pub fn created(&self, at: Position) -> Result<Option<Timestamp>, Error> {
-        Ok(self.stored_record(at)?.map(|record| record.created()))
+        Ok(self.local_record(at)?.map(|record| record.created()))
     }
 
     /// The record at a revision, even if the stream's metadata hides it; `None` once it is
@@ -616,8 +628,7 @@ impl Store {
         revision: Revision,
     ) -> Result<Option<Record>, Error> {
         Ok(self
-            .state()
-            .record_at(stream, revision)?
+            .stored_record_at(stream, revision)?
             .filter(|record| !record.is_reclaimed()))
     }
 
@@ -645,6 +656,18 @@ impl Store {
     /// # Errors
     /// [`Error`].
     pub fn stored_record_at(
+        &self,
+        stream: &StreamName,
+        revision: Revision,
+    ) -> Result<Option<Record>, Error> {
+        self.fetch_if_evicted(self.local_record_at(stream, revision)?)
+    }
+
+    /// As [`Store::stored_record_at`], but returns the stub of an [evicted](Record::is_evicted) event.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn local_record_at(
         &self,
         stream: &StreamName,
         revision: Revision,
@@ -678,6 +701,21 @@ impl Store {
         direction: Direction,
         limit: PageLimit,
     ) -> Result<Vec<Record>, Error> {
+        let mut page = self.read_all_local(from, direction, limit)?;
+        self.fetch_evicted(&mut page, |record| record)?;
+        Ok(page)
+    }
+
+    /// As [`Store::read_all`], but returns the stubs of [evicted](Record::is_evicted) events.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub fn read_all_local(
+        &self,
+        from: Position,
+        direction: Direction,
+        limit: PageLimit,
+    ) -> Result<Vec<Record>, Error> {
         self.state().read_all(from, direction, limit)
     }
 
@@ -695,6 +733,29 @@ impl Store {
     /// # Errors
     /// [`Error`]: a record cannot be read. All records before it have been visited.
     pub fn scan_all<B>(
+        &self,
+        from: Position,
+        limit: PageLimit,
+        mut visit: impl FnMut(&Record) -> ControlFlow<B>,
+    ) -> Result<Option<B>, Error> {
+        // An iterator keeps files from being deleted, so it must not wait for the archive.
+        let stopped = self.scan_all_local(from, limit, |record| {
+            if record.is_evicted() {
+                return ControlFlow::Break(Err(record.position()));
+            }
+            visit(record).map_break(Ok)
+        })?;
+        match stopped.transpose() {
+            Ok(result) => Ok(result),
+            Err(evicted) => self.scan_evicted(from, evicted, limit, &mut visit),
+        }
+    }
+
+    /// As [`Store::scan_all`], but passes the stubs of [evicted](Record::is_evicted) events.
+    ///
+    /// # Errors
+    /// As [`Store::scan_all`].
+    pub fn scan_all_local<B>(
         &self,
         from: Position,
         limit: PageLimit,
@@ -746,7 +807,11 @@ impl Store {
         direction: Direction,
         limit: PageLimit,
     ) -> Result<StreamPage, Error> {
-        self.state().read_stream(view, from, direction, limit)
+        let mut page = self.state().read_stream(view, from, direction, limit)?;
+        if let Some(left_out) = self.fetch_evicted(&mut page.records, |record| record)? {
+            page.next = Some(left_out.revision());
+        }
+        Ok(page)
     }
 
     /// The first revision that a view shows. Unlike [`StreamView::first_visible`], it accounts for
@@ -758,7 +823,7 @@ impl Store {
         self.state().first_shown(view)
     }
 
-    /// As [`Store::read_stream`], but never waits for the disk: `None` if it would have to.
+    /// As [`Store::read_stream`], but never waits for the disk or the archive: `None` if it would have to.
     ///
     /// # Errors
     /// [`Error`].
@@ -800,7 +865,9 @@ impl Store {
         direction: Direction,
         limit: PageLimit,
     ) -> Result<Vec<Link>, Error> {
-        self.state().read_index(index, from, direction, limit)
+        let mut page = self.state().read_index(index, from, direction, limit)?;
+        self.fetch_evicted(&mut page, |link| &mut link.record)?;
+        Ok(page)
     }
 
     /// Streams that were ever written, or given metadata, in byte order of their names: those that

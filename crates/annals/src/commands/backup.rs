@@ -11,7 +11,7 @@ use annals_backup::access::LaterChanges;
 use annals_backup::create::{self, BackupOptions};
 use annals_backup::erasures::LaterErasures;
 use annals_backup::place::{BackupState, check_local};
-use annals_backup::restore::{self, Recomputed, RestoreReport, Until};
+use annals_backup::restore::{self, Recomputed, RestoreReport, Target, Until};
 use annals_backup::{Error, FileError, Manifest, Place, Position, rfc3339, verify};
 use annals_client::when;
 use schemars::JsonSchema;
@@ -132,6 +132,10 @@ Examples:
         /// Address at which clients and peers will reach the node.
         #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:2113")]
         node_address: String,
+        /// Leave the content of events that are older than this many days in the archive, as the option of that name does.
+        /// This restores a log that is larger than the disk.
+        #[arg(long, value_name = "DAYS")]
+        archive_local_days: Option<u32>,
         #[command(flatten)]
         erasures: ErasureFlags,
     },
@@ -303,6 +307,7 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
             to_position,
             to_time,
             node_address,
+            archive_local_days,
             erasures,
         } => {
             let until = restore_limit(to_position, to_time.as_deref())?;
@@ -313,7 +318,21 @@ pub(crate) async fn run(command: Command, connection: &Connection) -> Result<(),
             let manifest = place.backup(backup.as_deref()).await?;
             restore::check(&manifest, until)?;
             let later = erasures.choose(&place, &manifest).await?;
-            restore_backup(&place, &manifest, data, node_address, until, &later, format).await
+            let target = Target {
+                data: &data,
+                address: &node_address,
+                evicted_until: archive_local_days.map(days_ago),
+            };
+            restore_backup(
+                &place,
+                &manifest,
+                target,
+                archive_local_days,
+                until,
+                &later,
+                format,
+            )
+            .await
         }
     }
 }
@@ -335,6 +354,11 @@ fn restore_limit(position: Option<u64>, time: Option<&str>) -> Result<Until, Fai
     }
 }
 
+fn days_ago(days: u32) -> annals_backup::Timestamp {
+    let now = annals_backup::Timestamp::from(std::time::SystemTime::now());
+    now.minus_seconds(u64::from(days) * 24 * 60 * 60)
+}
+
 /// Checks that an address ends with a port other than 0.
 fn check_node_address(address: &str) -> Result<(), Failure> {
     let port = address
@@ -346,12 +370,12 @@ fn check_node_address(address: &str) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Restores a backup into `data` and prints the result.
+/// Restores a backup and prints the result.
 async fn restore_backup(
     place: &Place,
     manifest: &Manifest,
-    data: PathBuf,
-    node_address: String,
+    target: Target<'_>,
+    local_days: Option<u32>,
     until: Until,
     later: &LaterErasures,
     format: Format,
@@ -364,16 +388,7 @@ async fn restore_backup(
             progress_text("restored", position, end, seconds)
         })
     };
-    let report = restore::restore(
-        place,
-        manifest,
-        &data,
-        &node_address,
-        until,
-        later,
-        on_progress,
-    )
-    .await?;
+    let report = restore::restore(place, manifest, target, until, later, on_progress).await?;
     warn_about_differences(&report, end);
     if matches!(until, Until::Time(time) if time.ticks() > manifest.through_created) {
         eprintln!(
@@ -383,10 +398,23 @@ async fn restore_backup(
         );
     }
     erasures::warn_about_copies(&report.erasures);
+    if report.last_evicted > Position::START {
+        eprintln!(
+            "warning: the events up to position {} are read from {}. Keep that folder until `annals doctor` passes, \
+             which it does once the archive of the new cluster has them",
+            report.last_evicted,
+            place.name(&manifest.id)
+        );
+    }
     let undone = LaterChanges::find(place, manifest, later, report.reached.position).await;
     access::warn(&undone);
 
     // Print the identity of the new cluster and how to start it.
+    let Target {
+        data,
+        address: node_address,
+        ..
+    } = target;
     let cluster = report.restored.cluster;
     let position = report.restored.position;
     let hash = report.restored.chain_hash.to_string();
@@ -405,8 +433,8 @@ async fn restore_backup(
         output::json(&Restored {
             cluster,
             node: 1,
-            address: node_address,
-            data,
+            address: node_address.to_owned(),
+            data: data.to_owned(),
             position: position.get(),
             hash,
             created,
@@ -426,10 +454,17 @@ async fn restore_backup(
     ))?;
     output::line(&format!("hash     {hash}, matches the backup"))?;
     erasures::print(&report.erasures, later)?;
-    output::line(&format!(
+    let mut start = format!(
         "start    annals serve --data {} --node-address {node_address}",
         data.display()
-    ))?;
+    );
+    if let Some(days) = local_days {
+        start += &format!(
+            " --set archive={} --set archive_local_days={days}",
+            place.location()
+        );
+    }
+    output::line(&start)?;
     Ok(())
 }
 

@@ -37,7 +37,8 @@ With --dump, every intact event is written as one line of JSON, in log order, wi
 position, stream, revision, id, type, created (units of 100 ns since 1970), json (whether the
 data is marked as JSON), data and metadata (base64, as a client reads them), and createdBy if
 it has an author. A scavenged event is written with its remaining fields and
-\"reclaimed\": true. With --dump -, the report goes to standard error.
+\"reclaimed\": true. An evicted one has \"evicted\": true, and neither data nor metadata.
+With --dump -, the report goes to standard error.
 
 With --search, every file of the directory is also searched for a string, to check an erasure.
 Files are decompressed, and the search includes overwritten values, index keys and unused
@@ -195,9 +196,13 @@ impl Audience for VerifyAudience {
             "type": record.event_type(),
             "created": record.created().ticks(),
             "json": record.is_json(),
-            "data": BASE64.encode(record.data()),
-            "metadata": BASE64.encode(verify::metadata_as_read(record)),
         });
+        if record.is_evicted() {
+            line["evicted"] = json!(true);
+        } else {
+            line["data"] = json!(BASE64.encode(record.data()));
+            line["metadata"] = json!(BASE64.encode(verify::metadata_as_read(record)));
+        }
         if let Some(created_by) = record.created_by() {
             line["createdBy"] = json!(created_by);
         }

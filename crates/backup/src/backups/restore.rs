@@ -13,6 +13,9 @@
 //!
 //! Erased content is not restored, even if the files have it ([`crate::erasures`]).
 //!
+//! A restore from an archive can leave old events in that archive ([`Target::evicted_until`]). The new leader then copies
+//! them to its own.
+//!
 //! The chain hash is computed twice from the same bytes: here, to compare it with the manifest,
 //! and by the new state. The file in which the restore ends is read to its end, so that a hash in
 //! the middle of it is verified too.
@@ -21,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use annals_core::projection::Id;
-use annals_core::{Position, Timestamp};
+use annals_core::{Position, Timestamp, archive};
 use annals_raft::restore::{Restoration, Restored};
 use annals_store::TimerSetting;
 use bytes::Bytes;
@@ -60,6 +63,17 @@ impl Until {
     }
 }
 
+/// The node for which a restore creates a data directory.
+#[derive(Clone, Copy, Debug)]
+pub struct Target<'a> {
+    /// The directory, which must be empty.
+    pub data: &'a Path,
+    /// The `host:port` of the node.
+    pub address: &'a str,
+    /// The events up to this time are restored as evicted ones. Only for an archive.
+    pub evicted_until: Option<Timestamp>,
+}
+
 /// The result of a restore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreReport {
@@ -75,6 +89,8 @@ pub struct RestoreReport {
     pub recomputed: Vec<Recomputed>,
     /// The number of restored events that a scavenge had removed before they were backed up.
     pub reclaimed: u64,
+    /// The position of the last event whose content was left in the archive; the start of the log if there is none.
+    pub last_evicted: Position,
     /// The times at which the pending timers are due.
     pub timers: Vec<Timestamp>,
     /// The erasures and legal holds that were applied.
@@ -93,8 +109,7 @@ pub struct Recomputed {
     pub is_for_erasure: bool,
 }
 
-/// Restores a backup into an empty directory, for a node at this `host:port`. `on_progress` is
-/// called periodically with the current position.
+/// Restores a backup. `on_progress` is called periodically with the current position.
 ///
 /// # Errors
 /// [`Error`]. The directory is marked as unfinished, and the next attempt starts from the
@@ -102,14 +117,17 @@ pub struct Recomputed {
 pub async fn restore(
     place: &Place,
     manifest: &Manifest,
-    data: &Path,
-    address: &str,
+    target: Target<'_>,
     until: Until,
     later: &LaterErasures,
     mut on_progress: impl FnMut(u64),
 ) -> Result<RestoreReport, Error> {
     // Validate the requested end before anything is written.
     check(manifest, until)?;
+    let archive = target
+        .evicted_until
+        .map(|_| archive_status(place, manifest));
+    let archive = archive.transpose()?;
     if let Until::Position(wanted) = until
         && let Some(cut) = boundary::cut_at(place, manifest, wanted).await?
     {
@@ -117,7 +135,7 @@ pub async fn restore(
     }
     let plan = Plan::prepare(place, manifest, until, later).await?;
     let what = format!("{} {until:?}", place.name(&manifest.id));
-    let directory = data.to_owned();
+    let directory = target.data.to_owned();
     let begun = tokio::task::spawn_blocking(move || Restoration::start(&directory, &what));
     let restoration = begun.await.map_err(|_| Error::Cancelled)??;
 
@@ -137,8 +155,17 @@ pub async fn restore(
     // Download the next file while the previous one is ingested.
     let (files, waiting) = mpsc::channel::<(Segment, Bytes)>(1);
     let (positions, mut progress) = mpsc::channel(16);
+    let evicted_until = target.evicted_until;
     let working = tokio::task::spawn_blocking(move || {
-        ingest_files(restoration, plan, waiting, until, &backup_ends, &positions)
+        ingest_files(
+            restoration,
+            plan,
+            waiting,
+            until,
+            evicted_until,
+            &backup_ends,
+            &positions,
+        )
     });
     let sending = async {
         for index in 0..manifest.segments.len() {
@@ -206,13 +233,14 @@ pub async fn restore(
     }
 
     // Record the erasures in the new log, and complete the directory.
-    let address = address.to_owned();
+    let address = target.address.to_owned();
     let recording = tokio::task::spawn_blocking(move || {
         let mut state = restoration.into_state(&address)?;
-        let erasures = plan.record(&mut state)?;
+        let erasures = plan.record(&mut state, archive)?;
         Ok::<_, Error>((state, erasures))
     });
     let (state, erasures) = recording.await.map_err(|_| Error::Cancelled)??;
+    let last_evicted = state.store().eviction().last;
     let restored = state.finish().await?;
 
     let may_exceed_time = is_clock_held && matches!(until, Until::Time(_));
@@ -222,8 +250,30 @@ pub async fn restore(
         may_exceed_time,
         recomputed,
         reclaimed,
+        last_evicted,
         timers: timers.into_values().collect(),
         erasures,
+    })
+}
+
+/// Describes an archive for the log that reads evicted events from it.
+fn archive_status(place: &Place, manifest: &Manifest) -> Result<archive::Status, Error> {
+    let cluster = manifest.cluster.parse().ok();
+    let Some(cluster) = cluster.filter(|_| manifest.kind == Kind::Archive) else {
+        return Err(Error::Invalid(format!(
+            "{} is not an archive, so a node cannot read evicted events from it: omit --archive-local-days",
+            manifest.id
+        )));
+    };
+    Ok(archive::Status {
+        cluster,
+        location: place.location(),
+        since: 0,
+        cleaned_through: 0,
+        has_files: true,
+        is_complete: false,
+        keeps_versions: false,
+        evictable_through: 0,
     })
 }
 
@@ -333,6 +383,7 @@ fn ingest_files(
     mut plan: Plan,
     mut files: mpsc::Receiver<(Segment, Bytes)>,
     until: Until,
+    evicted_until: Option<Timestamp>,
     backup_ends: &BTreeSet<u64>,
     positions: &mpsc::Sender<u64>,
 ) -> Result<Taken, Error> {
@@ -354,6 +405,8 @@ fn ingest_files(
             // Erased content is replaced here, so that it never reaches a file of the new node.
             let record = if plan.erases(&record) {
                 record.to_stub()
+            } else if record.is_evictable() && Some(record.created()) <= evicted_until {
+                record.to_evicted_stub()
             } else {
                 reclaimed += u64::from(record.is_reclaimed());
                 record

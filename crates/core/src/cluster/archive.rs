@@ -1,10 +1,12 @@
-//! The events of `$archive`, in which the leader records the state of the archive. No rule reads them.
+//! The events of `$archive`, in which the leader records the state of the archive. No rule reads their data.
 //!
 //! Every event has the whole [`Status`], so the last one says which archive is written and how far it follows
 //! erasures. Only the leader needs the earlier ones, for the list of sealed files.
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
+
+use crate::StreamName;
 
 /// The `kind` of an archive among backups.
 pub const KIND: &str = "archive";
@@ -20,6 +22,11 @@ pub const SEALED: &str = "$archiveSealed";
 pub const UPDATED: &str = "$archiveUpdated";
 /// The cluster no longer writes this archive, which counts as a backup from now on.
 pub const CLOSED: &str = "$archiveClosed";
+
+/// Returns the name `$archive`.
+pub fn stream() -> StreamName {
+    StreamName::new(annals_system_streams::names::ARCHIVE).expect("our own names are valid")
+}
 
 /// The data of each event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,8 +53,14 @@ pub struct Status {
     pub cleaned_through: u64,
     /// True once a file was written, since it was last closed.
     pub has_files: bool,
+    /// True once a review has found the whole log in it, since it was last closed. Until then, an earlier archive
+    /// may have the only copy of an evicted event.
+    pub is_complete: bool,
     /// True if the bucket has ever shown that it keeps deleted files as old versions.
     pub keeps_versions: bool,
+    /// The position up to which nodes may evict events, or 0. It precedes the event that has it, and never decreases
+    /// in a cluster. Once it is set, the archive may have the only copy of an event.
+    pub evictable_through: u64,
 }
 
 /// A file of records.
@@ -68,6 +81,11 @@ impl Status {
     /// True if both describe the same folder.
     pub fn is_same_archive(&self, other: &Status) -> bool {
         self.cluster == other.cluster && self.location == other.location
+    }
+
+    /// True if evicted events may still have to be copied here from an earlier archive.
+    pub fn needs_earlier_archive(&self) -> bool {
+        self.evictable_through > 0 && !self.is_complete
     }
 
     /// Returns a position before which no removed content is in a current file.

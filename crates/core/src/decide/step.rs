@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{Decision, Heads, Placed, Placing, rejection, state_of, violation};
+use crate::archive;
 use crate::event::{Content, Event, EventType, own_id};
 use crate::head::State;
 use crate::projection::step::{PlannedEvent, WrittenStream};
@@ -68,7 +69,7 @@ pub(super) fn decide_step<H: Heads>(heads: &H, step: &Step) -> Result<Decision, 
     // Hand an inline projection over to `apply`, if the runner requests it and is close to the
     // tail.
     let may_attach =
-        step.attach.is_some() && next.rebuild.is_none() && can_attach(heads, step.through);
+        step.attach.is_some() && next.rebuild.is_none() && can_attach(heads, step.through)?;
     next.inline = if may_attach {
         step.attach.clone()
     } else {
@@ -106,17 +107,26 @@ fn accepts(projection: &Projection, step: &Step) -> bool {
     step.through == step.after && step.attach.is_none() && projection.inline.is_none()
 }
 
-/// True if `apply` can fold the events after a checkpoint now: they are few, and none was
+/// True if `apply` can fold the events after a checkpoint now: they are few, no node has evicted one, and none was
 /// reclaimed or redacted. A runner has to pass such an event, so that it is recorded as missing.
 ///
 /// This looks at the registers and not at the events, because a node that catches up has stubs early.
-fn can_attach<H: Heads>(heads: &H, checkpoint: Position) -> bool {
+fn can_attach<H: Heads>(heads: &H, checkpoint: Position) -> Result<bool, H::Error> {
+    // A node evicts an event only after a later event of `$archive` has allowed that.
+    let archive = archive::stream();
+    if let Some(last) = heads.head(&archive)?.last
+        && let Some((_, position)) = heads.event_at(&archive, last)?
+        && position > checkpoint
+    {
+        return Ok(false);
+    }
+
     let registers = heads.registers();
-    heads.projections().inline().len() < inline::PROJECTIONS_MAX
+    Ok(heads.projections().inline().len() < inline::PROJECTIONS_MAX
         && heads.tail().get() - checkpoint.get() <= inline::ATTACH_EVENTS_MAX
         && registers
             .missing_through()
-            .is_none_or(|missing| missing <= checkpoint)
+            .is_none_or(|missing| missing <= checkpoint))
 }
 
 /// Places the events as an append without any expectation would. The error is the rejection: a

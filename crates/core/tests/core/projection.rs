@@ -97,10 +97,12 @@ impl Heads for Log {
     }
     fn event_at(
         &self,
-        _: &StreamName,
-        _: Revision,
+        stream: &StreamName,
+        revision: Revision,
     ) -> Result<Option<(EventId, Position)>, Infallible> {
-        Ok(None)
+        let mut events = self.events.iter();
+        let found = events.find(|placed| placed.stream == *stream && placed.revision == revision);
+        Ok(found.map(|placed| (placed.event.id(), placed.position)))
     }
     fn remembered(
         &self,

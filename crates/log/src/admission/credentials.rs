@@ -118,7 +118,7 @@ async fn check_erasure(
     let streams = blocking(move || {
         let mut streams = Vec::new();
         for at in positions {
-            let Some(record) = store.stored_record(at)? else {
+            let Some(record) = store.local_record(at)? else {
                 return Err(Failure::from(Rejection::NoEvent { position: at.get() }));
             };
             streams.push(record.stream_name());

@@ -263,7 +263,7 @@ fn may_erase_at(
 ) -> Result<bool, Failure> {
     let policies = store.policies()?;
     for &position in positions {
-        let Some(record) = store.stored_record(position)? else {
+        let Some(record) = store.local_record(position)? else {
             return Ok(false);
         };
         if !erase_verdict(policies.as_deref(), principal, record.stream()).is_allowed {

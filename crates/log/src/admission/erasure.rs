@@ -74,7 +74,7 @@ pub fn check_request(store: &Store, request: &Request) -> Result<(), Failure> {
     }
     for &at in events {
         let position = at.get();
-        let Some(record) = store.stored_record(at)? else {
+        let Some(record) = store.local_record(at)? else {
             return Err(Rejection::NoEvent { position }.into());
         };
         if accounts::forbids_redaction(record.stream()) || is_in_use(store, &record)? {

@@ -65,7 +65,8 @@ pub(super) async fn confirm(
     let name = caller.name().to_owned();
     let store = log.store().clone();
     let revisions = appended.revisions.clone();
-    let targets = blocking(move || compare_targets(&store, &name, &append, &revisions)).await?;
+    let compared = blocking(move || compare_targets(&store, &name, &append, &revisions)).await;
+    let targets = compared.map_err(|error| Failure::unfinished(Failure::from(error)))?;
 
     let mut violations = Vec::new();
     for target in targets {

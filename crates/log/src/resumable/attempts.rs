@@ -483,6 +483,7 @@ fn is_about_the_cluster(failure: &Failure) -> bool {
             | Failure::ProjectionBehind { .. }
             | Failure::QuotaExceeded(_)
             | Failure::ProviderUnavailable(_)
+            | Failure::ArchiveUnavailable
             // Another leader has written.
             | Failure::Conflict(_)
     )

@@ -92,7 +92,8 @@ impl EventStore for annals_store::Store {
     }
 
     fn read_forward(&self, from: Position, limit: PageLimit) -> Result<Vec<Record>, Self::Error> {
-        self.read_all(from, Direction::Forward, limit)
+        // An evicted event is sent as its stub, so that a new node does not download the archive.
+        self.read_all_local(from, Direction::Forward, limit)
     }
 
     fn stored_views(&self, after: &[u8], limit: PageLimit) -> Result<StoredViews, Self::Error> {

@@ -1,5 +1,6 @@
 //! A bucket of S3, of Azure Blob Storage or of Google Cloud Storage.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
@@ -108,6 +109,15 @@ impl Bucket {
     pub(super) async fn get(&self, name: &str) -> Result<Option<Bytes>, Error> {
         let got = async { self.store.get(&self.path(name)).await?.bytes().await };
         if_exists(got.await).map_err(|error| self.failed("read", name, error))
+    }
+
+    pub(super) async fn get_range(
+        &self,
+        name: &str,
+        range: Range<u64>,
+    ) -> Result<Option<Bytes>, Error> {
+        let got = self.store.get_range(&self.path(name), range).await;
+        if_exists(got).map_err(|error| self.failed("read", name, error))
     }
 
     pub(super) async fn size(&self, name: &str) -> Result<Option<u64>, Error> {

@@ -68,6 +68,8 @@ fn archive_status(context: &Context) -> Option<annals_proto::annals::v1::status_
         location_digest: archive.location_digest()?,
         lag_ms: archive.progress().map(|progress| millis(progress.lag)),
         since_failure_ms: archive.since_last_failure().map(millis),
+        is_incomplete: archive.is_incomplete(),
+        needs_earlier_archive: archive.needs_earlier_archive(),
     })
 }
 

@@ -168,7 +168,7 @@ async fn conflicts_with_stub(
     context.log.read_barrier(deadline).await?;
     let store = context.log.store().clone();
     blocking(move || {
-        let stored = store.stored_record_at(&stream, revision)?;
+        let stored = store.local_record_at(&stream, revision)?;
         Ok::<_, Failure>(stored.is_some_and(|record| record.fills_gap()))
     })
     .await

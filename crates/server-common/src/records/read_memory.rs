@@ -11,7 +11,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use annals_log::{Caller, Failure, blocking};
+use annals_log::{Caller, Failure, blocking_in_turn};
 use annals_quota::{Guard, Key};
 use bytes::Bytes;
 
@@ -74,13 +74,7 @@ impl ReadMemory {
 
     /// Makes a page on a thread that may block, in a turn of the account.
     pub async fn in_turn<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> T {
-        let turn = self.0.pools.page_reads.take(self.key(), 1).await;
-        blocking(move || {
-            let result = work();
-            drop(turn);
-            result
-        })
-        .await
+        blocking_in_turn(&self.0.pools.page_reads, self.key(), work).await
     }
 
     /// Charges an event of this many bytes, if there is memory now.

@@ -289,7 +289,7 @@ pub fn check_as_of(store: &Store, as_of: Position) -> Result<(), Failure> {
 /// current metadata, so they show all of such an append.
 fn only_undeletes(store: &Store, cut: &Cut) -> Result<bool, Failure> {
     for position in (cut.at.next().get()..=cut.after.get()).map(Position::new) {
-        let Some(record) = store.stored_record(position)? else {
+        let Some(record) = store.local_record(position)? else {
             return Ok(false);
         };
         if !record.stream_name().is_metastream() || record.id() != own_id(record.stream(), position)

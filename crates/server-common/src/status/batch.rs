@@ -89,9 +89,10 @@ pub(super) fn entry(failure: &Failure) -> Option<rpc::Status> {
                 },
             ),
         ),
-        Failure::NotReady | Failure::Overloaded | Failure::ProviderUnavailable(_) => {
-            (Code::Unavailable, failure.message(), empty())
-        }
+        Failure::NotReady
+        | Failure::Overloaded
+        | Failure::ProviderUnavailable(_)
+        | Failure::ArchiveUnavailable => (Code::Unavailable, failure.message(), empty()),
         Failure::TooManySubscriptions { .. }
         | Failure::TooManyCalls { .. }
         | Failure::DiskFull { .. }

@@ -754,6 +754,7 @@ fn every_kind() -> Vec<Failure> {
         Failure::ScanOvertaken,
         Failure::Unauthenticated,
         Failure::ProviderUnavailable(text()),
+        Failure::ArchiveUnavailable,
         Failure::ProviderNotFound(text()),
         Failure::UserNotFound(text()),
         Failure::KeyNotFound(text()),

@@ -82,7 +82,8 @@ pub(super) fn status(failure: &Failure) -> Status {
         Failure::NotReady
         | Failure::Overloaded
         | Failure::ShuttingDown
-        | Failure::ProviderUnavailable(_) => Code::Unavailable,
+        | Failure::ProviderUnavailable(_)
+        | Failure::ArchiveUnavailable => Code::Unavailable,
         Failure::ProviderNotFound(_) | Failure::KeyNotFound(_) => Code::NotFound,
         // Without the trailer `exception`, so that clients show the message.
         Failure::KeyNotAllowed => Code::PermissionDenied,

@@ -152,7 +152,7 @@ pub fn status(failure: &Failure, recipient: Recipient) -> Status {
                 server("NOT_LEADER_NODE", Some(detail)),
             )
         }
-        Failure::NotReady | Failure::ProviderUnavailable(_) => {
+        Failure::NotReady | Failure::ProviderUnavailable(_) | Failure::ArchiveUnavailable => {
             (Code::Unavailable, server("SERVER_NOT_READY", retry(5)))
         }
         Failure::ShuttingDown => (

@@ -13,6 +13,9 @@ pub(super) struct ArchiveMetrics {
     bytes: IntGauge,
     stale_files: IntGauge,
     failures: IntCounter,
+    evicted_position: IntGauge,
+    events_read: IntCounter,
+    read_failures: IntCounter,
 }
 
 impl ArchiveMetrics {
@@ -41,7 +44,19 @@ impl ArchiveMetrics {
             ),
             failures: d.counter(
                 "annals_archive_failures_total",
-                "Uploads, listings and deletions in the archive that have failed. Each is retried.",
+                "Uploads, listings, deletions and checks before an eviction that have failed. Each is retried.",
+            ),
+            evicted_position: d.gauge(
+                "annals_archive_evicted_position",
+                "The position up to which this node has evicted events and freed their disk space.",
+            ),
+            events_read: d.counter(
+                "annals_archive_events_read_total",
+                "Evicted events that this node has read from the archive.",
+            ),
+            read_failures: d.counter(
+                "annals_archive_read_failures_total",
+                "Reads of evicted events that have failed because of the archive.",
             ),
         }
     }
@@ -54,8 +69,14 @@ impl ArchiveMetrics {
         self.lag.set(progress.lag.as_secs_f64());
         self.bytes.set(gauge(progress.bytes));
         self.stale_files.set(gauge(progress.stale_files));
-        let failures = context.archive.failures();
-        self.failures
-            .inc_by(failures.saturating_sub(self.failures.get()));
+        let eviction = context.log.store().eviction();
+        self.evicted_position.set(gauge(eviction.done.get()));
+        for (counter, total) in [
+            (&self.failures, context.archive.failures()),
+            (&self.events_read, context.archive.events_read()),
+            (&self.read_failures, context.archive.read_failures()),
+        ] {
+            counter.inc_by(total.saturating_sub(counter.get()));
+        }
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use annals_background::{Kind, Permit, Task};
 use annals_core::{Position, State, StreamName};
-use annals_log::{Caller, Failure, PagePermit, blocking};
+use annals_log::{Caller, Failure, PagePermit, blocking_in_turn};
 use annals_proto::annals::v1::search_reply::Match;
 use annals_proto::annals::v1::{EventHeader, FindReply, FindRequest, SearchReply, SearchRequest};
 use annals_quota::{Key, Pool};
@@ -91,11 +91,9 @@ impl Searcher {
             self.throttled += started.elapsed();
             permit
         };
-        let turn = self.turns.take(&self.key, 1).await;
         let store = self.store.clone();
         let scope = self.scope.clone();
-        blocking(move || {
-            let _turn = turn;
+        blocking_in_turn(&self.turns, &self.key, move || {
             PagePermit::from(permit).run(|limit| step(&store, &scope, limit))
         })
         .await
@@ -124,7 +122,7 @@ pub(super) async fn find(
                 records: wanted.records.min(step.records),
                 bytes: wanted.bytes.min(step.bytes),
             };
-            let page = store.read_all(Position::new(next), Direction::Backward, limit)?;
+            let page = store.read_all_local(Position::new(next), Direction::Backward, limit)?;
             find_in_page(store, scope, &page, id, position)
         };
         let reply = searcher.run(examine).await?;

@@ -13,7 +13,7 @@ use crate::format::record::Record;
 /// Returns the correlation id in the event's metadata, or what a stub keeps of it. It depends only on
 /// the record.
 pub(crate) fn of(record: &Record) -> Option<String> {
-    if record.is_reclaimed() {
+    if !record.is_whole() {
         return record.stub_correlation().map(str::to_owned);
     }
     let custom_key = record.custom_correlation_key();

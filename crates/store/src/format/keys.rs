@@ -150,6 +150,8 @@ pub enum Key {
     Format,
     /// The position up to which this node has compacted reclaimed events. Differs between nodes.
     Compacted,
+    /// The [`crate::Eviction`] of this node. Differs between nodes.
+    Eviction,
     /// The latest [`crate::Resent`] notice of this node. Differs between nodes.
     Resent,
     /// The register of this name, which is one of [`Registers::NAMES`].
@@ -235,6 +237,7 @@ impl Key {
             | Key::AppliedState
             | Key::Register(_)
             | Key::Compacted
+            | Key::Eviction
             | Key::Resent
             | Key::Projections
             | Key::Projection(_)
@@ -261,6 +264,7 @@ impl Key {
             Key::AppliedState => b"applied".to_vec(),
             Key::Register(name) => name.as_bytes().to_vec(),
             Key::Compacted => b"compacted".to_vec(),
+            Key::Eviction => b"eviction".to_vec(),
             Key::Resent => b"resent".to_vec(),
             Key::Projections => b"projections".to_vec(),
             Key::Projection(id) => [PROJECTION, &id.get().to_be_bytes()].concat(),
@@ -297,6 +301,7 @@ impl Key {
             Column::Meta if bytes == b"format" => Key::Format,
             Column::Meta if bytes == b"applied" => Key::AppliedState,
             Column::Meta if bytes == b"compacted" => Key::Compacted,
+            Column::Meta if bytes == b"eviction" => Key::Eviction,
             Column::Meta if bytes == b"resent" => Key::Resent,
             Column::Meta if bytes == b"projections" => Key::Projections,
             Column::Meta if bytes == b"views from" => Key::ViewsFrom,
@@ -373,6 +378,7 @@ impl fmt::Display for Key {
             Key::AppliedState => f.write_str("the applied state"),
             Key::Register(name) => write!(f, "the register {name:?}"),
             Key::Compacted => f.write_str("the compaction progress marker"),
+            Key::Eviction => f.write_str("the eviction progress marker"),
             Key::Resent => f.write_str("the notice of erased content that was sent again"),
             Key::IdSeed => f.write_str("the seed of the saved ids"),
             Key::Ids(slot) => write!(f, "slot {slot} of the saved ids"),
@@ -557,6 +563,7 @@ mod tests {
         prop_oneof![
             Just(Key::Format),
             Just(Key::Compacted),
+            Just(Key::Eviction),
             Just(Key::Resent),
             prop::sample::select(Registers::NAMES.to_vec()).prop_map(Key::Register),
             Just(Key::AppliedState),

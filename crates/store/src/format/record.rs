@@ -40,6 +40,9 @@
 //! A stub is a function of the record, so that it is the same on every node. A redaction also sets its
 //! flag *redacted*, which tells an erased event from one that retention has removed.
 //!
+//! An *evicted* event is not reclaimed: its content is in the archive ([`crate::eviction`]). It leaves the same stub,
+//! with the optional field `Archived`.
+//!
 //! Versions 3 and 4 are a record and a stub that are followed by optional fields, such as the author
 //! (`record/fields`). The header's checksum covers them.
 //!
@@ -85,6 +88,9 @@ const DATA_LEN_AT: usize = 58;
 const STREAM_AT: usize = 62;
 /// Bytes of `$through` in the stub of a snapshot.
 const THROUGH_LEN: usize = 8;
+
+/// An evicted event must never look like one without content.
+const NOT_FETCHED: &str = "the content of an evicted event is used only after it was fetched";
 
 /// The bits of the flags.
 const LABELS: u8 = 0b0000_0011;
@@ -380,9 +386,59 @@ impl Record {
         self.stub(indexed, self.snapshot_through())
     }
 
+    /// Returns the stub that an eviction leaves of it.
+    ///
+    /// # Panics
+    /// Unless it [is evictable](Record::is_evictable).
+    #[must_use]
+    pub fn to_evicted_stub(&self) -> Record {
+        assert!(self.is_evictable(), "event {} must stay", self.position());
+        let stub = self.to_stub();
+        let mut fields = stub.fields();
+        fields.set(Field::Archived, Some(&[]));
+
+        let mut out = BytesMut::from(&stub.0[..stub.body_len()]);
+        out[0] = STUB_VERSION_WITH_FIELDS;
+        fields.put(&mut out);
+        let crc = header_crc(&out);
+        out[CRC_AT..POSITION_AT].copy_from_slice(&crc.to_le_bytes());
+        Record(out.freeze())
+    }
+
     /// True if this is the stub of an event that was reclaimed. Readers skip it.
     pub fn is_reclaimed(&self) -> bool {
-        is_stub(&self.0)
+        is_reclaimed(&self.0)
+    }
+
+    /// True if it has its content, and a node may evict it. The events of system streams, tombstones and links stay,
+    /// because the server itself needs them.
+    pub fn is_evictable(&self) -> bool {
+        self.is_whole()
+            && !self.stream_slice().starts_with(b"$")
+            && self.revision() != Revision::TOMBSTONE
+            && self.event_type_slice() != annals_core::EventType::LINK.as_bytes()
+    }
+
+    /// True if this is the stub of an event whose content is in the archive. Only the reads of a store that are
+    /// called `local` return one. It has no author, and the accessors of its metadata and data panic.
+    #[inline]
+    pub fn is_evicted(&self) -> bool {
+        is_evicted(&self.0)
+    }
+
+    /// True if it is no stub of any kind.
+    #[inline]
+    pub fn is_whole(&self) -> bool {
+        !is_stub(&self.0)
+    }
+
+    /// The bytes of [`Record::encoded`]. For an evicted event, approximately those that it has in the archive.
+    #[inline]
+    pub fn size(&self) -> usize {
+        if self.is_evicted() {
+            return self.0.len() + self.content_bytes() as usize;
+        }
+        self.0.len()
     }
 
     /// True if this is the stub of an event that was redacted, before or after a scavenge.
@@ -473,7 +529,7 @@ impl Record {
 
     /// The correlation id under which this stub's event is indexed.
     pub(crate) fn stub_correlation(&self) -> Option<&str> {
-        debug_assert!(self.is_reclaimed());
+        debug_assert!(!self.is_whole());
         let correlation = &self.0[self.metadata_at() + 2..self.kept_at()];
         let correlation =
             std::str::from_utf8(correlation).expect("checked when the record was made");
@@ -531,7 +587,7 @@ impl Record {
     }
 
     /// True if the other record is of the same event, reclaimed or not.
-    pub(crate) fn is_same_event(&self, other: &Record) -> bool {
+    pub fn is_same_event(&self, other: &Record) -> bool {
         self.0.len() >= STREAM_AT
             && self.0[POSITION_AT..STREAM_AT] == other.0[POSITION_AT..STREAM_AT]
             && self.stream_slice() == other.stream_slice()
@@ -698,18 +754,19 @@ impl Record {
 
     fn metadata_range(&self) -> std::ops::Range<usize> {
         let from = self.metadata_at();
-        let to = if self.is_reclaimed() {
-            from
-        } else {
-            self.data_at()
-        };
-        from..to
+        if self.is_whole() {
+            return from..self.data_at();
+        }
+        assert!(!self.is_evicted(), "{NOT_FETCHED}");
+        from..from
     }
 
     fn data_at(&self) -> usize {
-        if !self.is_reclaimed() {
+        if self.is_whole() {
             return self.metadata_at() + u32_at(&self.0, METADATA_LEN_AT) as usize;
         }
+        assert!(!self.is_evicted(), "{NOT_FETCHED}");
+
         // The stub of a snapshot stores `$through` in place of data.
         if is_snapshot_stream(self.stream_slice()) {
             return self.body_len();
@@ -747,7 +804,7 @@ impl<'a> Header<'a> {
             id: id_at(bytes).ok_or(Corruption::Invalid("its id is nil"))?,
             stream,
             content_bytes: content_bytes(bytes),
-            is_reclaimed: is_stub(bytes),
+            is_reclaimed: is_reclaimed(bytes),
         })
     }
 }
@@ -879,6 +936,9 @@ fn verify(bytes: &[u8]) -> Result<(), Corruption> {
         return Err(Corruption::Invalid("its revision is out of range"));
     }
     let id = id_at(bytes).ok_or(Corruption::Invalid("its id is nil"))?;
+    if is_evicted(bytes) && (stream.starts_with(b"$") || bytes[1] & REDACTED != 0) {
+        return Err(Corruption::Invalid("it is evicted, but cannot be"));
+    }
     if is_stub(bytes) {
         return verify_index_fields(&fields_of(bytes)?);
     }
@@ -925,6 +985,16 @@ fn verify_index_fields(fields: &Fields<'_>) -> Result<(), Corruption> {
 #[inline]
 fn is_stub(bytes: &[u8]) -> bool {
     matches!(bytes[0], STUB_VERSION | STUB_VERSION_WITH_FIELDS)
+}
+
+#[inline]
+fn is_evicted(bytes: &[u8]) -> bool {
+    bytes[0] == STUB_VERSION_WITH_FIELDS && fields::trailer_has(bytes, Field::Archived)
+}
+
+#[inline]
+fn is_reclaimed(bytes: &[u8]) -> bool {
+    is_stub(bytes) && !is_evicted(bytes)
 }
 
 #[inline]

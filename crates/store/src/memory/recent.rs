@@ -53,6 +53,16 @@ impl RecentRecords {
         self.bytes = 0;
     }
 
+    /// Drops the records up to a position.
+    pub(crate) fn drop_through(&mut self, last: Position) {
+        while let Some(oldest) = self
+            .records
+            .pop_front_if(|oldest| oldest.position() <= last)
+        {
+            self.bytes -= oldest.encoded().len();
+        }
+    }
+
     /// Puts stubs where their records are, if they are here.
     pub(crate) fn replace(&mut self, stubs: impl IntoIterator<Item = Record>) {
         let Some(first) = self.records.front().map(Record::position) else {

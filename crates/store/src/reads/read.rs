@@ -97,7 +97,7 @@ impl<T> Page<T> {
     /// Returns true if this record still fits, and counts it.
     #[inline]
     pub(crate) fn takes(&mut self, record: &Record) -> bool {
-        let bytes = record.encoded().len();
+        let bytes = record.size();
         if !self.fits(bytes) {
             return false;
         }
@@ -121,7 +121,7 @@ impl<T> Page<T> {
     /// A lookup reads all of its records, whether or not they fit. The size of a record is not known before
     /// it is read, so the first one of a page is looked up alone.
     pub(crate) fn next_batch<'r>(&self, latest: impl Iterator<Item = &'r Record>) -> usize {
-        let sizes = latest.map(|record| record.encoded().len());
+        let sizes = latest.map(Record::size);
         let Some(largest) = sizes.max() else {
             return 1;
         };
@@ -161,7 +161,7 @@ fn is_scan_cheaper(first: Position, last: Position, wanted: usize) -> bool {
 }
 
 impl State {
-    /// See [`crate::Store::read_all`].
+    /// See [`crate::Store::read_all_local`].
     pub(crate) fn read_all(
         &self,
         from: Position,
@@ -236,7 +236,7 @@ impl State {
         self.recent.read().get(at).is_some()
     }
 
-    /// See [`crate::Store::scan_all`].
+    /// See [`crate::Store::scan_all_local`].
     pub(crate) fn scan_all<B>(
         &self,
         from: Position,
@@ -309,8 +309,10 @@ impl State {
                 None => records.status().map_err(reading)?,
             }
             let record = record_at(at, value)?;
-            let is_taken = page.takes(&record);
-            assert!(is_taken, "a record has the size of its value");
+            // An evicted event is larger than its value.
+            if !page.takes(&record) {
+                return Ok(());
+            }
             page.items.push(record);
             // Moving the iterator loads the previous record, which can have 16 MiB.
             if at == first || page.is_full() {
@@ -391,6 +393,7 @@ impl State {
         };
         let visible = (view.first_visible, last);
         match self.stream_page(known.list, visible, from, direction, limit, Reach::Memory) {
+            Ok(page) if page.records.iter().any(Record::is_evicted) => Ok(None),
             Ok(page) => Ok(Some(page)),
             Err(error) if error.is_out_of_reach() => Ok(None),
             Err(error) => Err(error),
@@ -568,7 +571,7 @@ impl State {
             .collect())
     }
 
-    /// See [`crate::Store::record_at`].
+    /// See [`crate::Store::local_record_at`].
     pub(crate) fn record_at(
         &self,
         stream: &StreamName,

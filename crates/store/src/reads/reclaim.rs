@@ -334,6 +334,18 @@ impl State {
         from: Position,
         through: Position,
     ) -> Result<(), Error> {
+        self.compact_records(from, through)?;
+        // A scavenge that has started meanwhile needs the whole log compacted again.
+        let last = self.totals().registers.scavenge;
+        if last.is_none_or(|last| last.id != scavenge) {
+            return Ok(());
+        }
+        let mark = Mark { scavenge, through };
+        self.database.put(&Key::Compacted, &mark.encode())
+    }
+
+    /// Frees the disk space of the records in a range that were replaced with stubs. Those must have been flushed.
+    pub(crate) fn compact_records(&self, from: Position, through: Position) -> Result<(), Error> {
         // The compaction keeps the records that a snapshot sees, and this range is not compacted again.
         let sequence = self.database.latest_sequence();
         if self.database.has_snapshot_before(sequence)? {
@@ -344,13 +356,7 @@ impl State {
             &keys::number(from.get()),
             &keys::number(through.get()),
         );
-        // A scavenge that has started meanwhile needs the whole log compacted again.
-        let last = self.totals().registers.scavenge;
-        if last.is_none_or(|last| last.id != scavenge) {
-            return Ok(());
-        }
-        let mark = Mark { scavenge, through };
-        self.database.put(&Key::Compacted, &mark.encode())
+        Ok(())
     }
 
     /// Bytes of the files of records.

@@ -23,6 +23,7 @@ use annals_core::projection::{Id, Registry, RegistryReplay};
 use annals_core::system_streams::Retention;
 use annals_core::{Position, Revision, Scavenge, StreamName};
 use bytes::Bytes;
+use rocksdb::WriteBatch;
 
 use crate::disk::directory::Failed;
 use crate::disk::stored_views;
@@ -210,17 +211,24 @@ impl CatchUp {
     /// After any error, the catch-up must be dropped.
     pub fn ingest(&mut self, records: Vec<Bytes>) -> Result<(), CatchUpError> {
         let mut effects = Effects::new(&self.state);
+        let mut eviction = self.state.eviction();
         for bytes in records {
             let position = effects.tail().next();
             let record = Record::from_bytes(bytes)
                 .map_err(|source| CatchUpError::Record { position, source })?;
             let stream = verify_follows(&mut effects, &record)?;
+            let mut data: &[u8] = &[];
+            if record.is_evicted() {
+                eviction.last = position;
+            } else {
+                data = record.data_slice();
+            }
             self.replay.event(
                 record.stream(),
                 position,
                 record.id(),
                 record.event_type(),
-                record.data_slice(),
+                data,
                 record.marks().author == Author::Projection,
             );
             // System streams expire without a scavenge, so their stubs are no sign of one.
@@ -233,6 +241,9 @@ impl CatchUp {
             effects.add(record, stream)?;
         }
         self.state.commit(effects.seal(), None)?;
+        if eviction != self.state.eviction() {
+            self.state.set_eviction(eviction, WriteBatch::default())?;
+        }
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! Opening a store.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -63,6 +63,7 @@ pub(crate) fn open(data: &Path, options: Options) -> Result<Store, OpenError> {
             projections,
             resent,
             compacting: Mutex::new(()),
+            archive: OnceLock::new(),
             watches,
             clock,
         }),

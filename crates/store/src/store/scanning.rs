@@ -65,7 +65,9 @@ impl Store {
         positions: &[Position],
         limit: PageLimit,
     ) -> Result<Vec<Record>, Error> {
-        self.state().records_at(positions, limit)
+        let mut page = self.state().records_at(positions, limit)?;
+        self.fetch_evicted(&mut page, |record| record)?;
+        Ok(page)
     }
 
     /// Calls `visit` with the name of every application stream that has metadata or a tombstone, and

@@ -179,7 +179,7 @@ impl<'s> Effects<'s> {
             for position in projection.live.checkpoint.position.get() + 1..=self.totals.tail.get() {
                 let record = self.record(Position::new(position))?;
                 // A stub is of a redacted event, or of one that is in the views that a catch-up has brought.
-                if !record.is_reclaimed() && !self.redacted.contains(&record.position()) {
+                if record.is_whole() && !self.redacted.contains(&record.position()) {
                     let categories = self.totals.registers.category_rule();
                     self.views
                         .event(std::slice::from_ref(&projection), &record, categories)?;

@@ -2,6 +2,7 @@
 //! reach the same state whether it applies them, catches up, or recovers from a crash.
 
 mod conventions;
+mod eviction;
 
 use std::io;
 use std::path::Path;
@@ -123,13 +124,14 @@ fn scavenge_command(reference: &Reference) -> Command {
     }))
 }
 
+const ALL: PageLimit = PageLimit {
+    records: usize::MAX,
+    bytes: usize::MAX,
+};
+
 fn records(store: &Store) -> Vec<Record> {
-    let all = PageLimit {
-        records: usize::MAX,
-        bytes: usize::MAX,
-    };
     store
-        .read_all(Position::START, Direction::Forward, all)
+        .read_all(Position::START, Direction::Forward, ALL)
         .expect("readable")
 }
 
@@ -176,7 +178,8 @@ fn catch_up(store: &Store, leader: &Store, point: &Durable) {
     let lacks_stubs = catch_up.lacks_stubs(&point.residue).expect("readable");
     let mut stubs: Vec<Bytes> = Vec::new();
     let mut missing: Vec<Bytes> = Vec::new();
-    for record in records(leader) {
+    let sent = leader.read_all_local(Position::START, Direction::Forward, ALL);
+    for record in sent.expect("readable") {
         if record.position() <= known && record.is_reclaimed() && lacks_stubs {
             stubs.push(record.encoded().clone());
         } else if record.position() > known && record.position() <= point.position {

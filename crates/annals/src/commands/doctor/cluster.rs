@@ -385,9 +385,13 @@ fn reachable(members: &[ProbedMember]) -> Vec<Finding> {
 }
 
 fn check_archive(members: &[ProbedMember]) -> Vec<Finding> {
-    let voters = members.iter().filter(|member| member.node.voter);
-    let responses = Vec::from_iter(voters.filter_map(|member| member.response.as_ref().ok()));
-    archive::check(&responses)
+    let responses = |is_voter: bool| {
+        let selected = members
+            .iter()
+            .filter(|member| member.node.voter == is_voter);
+        Vec::from_iter(selected.filter_map(|member| member.response.as_ref().ok()))
+    };
+    archive::check(&responses(true), &responses(false))
 }
 
 fn versions(members: &[ProbedMember]) -> Option<Finding> {

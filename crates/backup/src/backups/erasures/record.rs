@@ -27,11 +27,15 @@ use crate::error::Error;
 use crate::unrestored::{Unrestored, UnrestoredEvent};
 
 impl Plan {
-    /// Adds to a restored log what the ledger has after its end. Blocks.
+    /// Adds to a restored log what the ledger has after its end, and the archive that has its evicted events. Blocks.
     ///
     /// # Errors
     /// [`Error::Erasures`] if the restored log does not allow an erasure, or the disk fails.
-    pub(crate) fn record(self, state: &mut RestoredState) -> Result<Applied, Error> {
+    pub(crate) fn record(
+        self,
+        state: &mut RestoredState,
+        archive: Option<archive::Status>,
+    ) -> Result<Applied, Error> {
         assert_eq!(
             state.store().tail().get(),
             self.end,
@@ -83,6 +87,11 @@ impl Plan {
         // The reports of erasures must list the copies that the old cluster has left.
         recorder.report_clusters(&self.backups.clusters)?;
         recorder.report_backups(&self.backups.reports)?;
+        if let Some(mut status) = archive {
+            status.evictable_through = recorder.state.store().eviction().last.get();
+            let entry = archive::Entry { status, file: None };
+            recorder.report(names::ARCHIVE, archive::UPDATED, &entry)?;
+        }
 
         // The holds come last, because one that was placed after an erasure did not prevent it.
         if self.ledger.holds_changed_at > self.end || !recorder.applied.lifted_holds.is_empty() {
@@ -123,7 +132,7 @@ impl Recorder<'_> {
         let store = self.state.store().clone();
         let mut holds = store.holds().map_err(unreadable)?.holds;
         for &position in positions {
-            let stub = store.stored_record(position).map_err(unreadable)?;
+            let stub = store.local_record(position).map_err(unreadable)?;
             let stub = stub.expect("the position was ingested");
             assert!(
                 stub.is_reclaimed(),

@@ -132,6 +132,15 @@ fn an_inline_projection_attaches_only_after_the_last_redaction() {
 }
 
 #[test]
+fn an_inline_projection_attaches_only_after_all_that_a_node_may_have_evicted() {
+    let mut both = with_projection();
+    let before = both.log.tail();
+    both.append("$archive", "{}");
+    assert!(!attach(&mut both, before));
+    assert!(attach(&mut both, before.next()));
+}
+
+#[test]
 fn a_fault_reason_is_in_no_event_and_can_be_replaced() {
     let mut both = with_projection();
     fault(&mut both, "ada@example.com");

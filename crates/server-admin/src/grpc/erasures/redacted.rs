@@ -41,7 +41,7 @@ fn stubs_at(store: &Store, positions: Vec<u64>) -> Result<Vec<Stub>, Failure> {
     let mut stubs = Vec::with_capacity(positions.len());
     for position in positions {
         // The permission covers only the events that `$redactions` lists.
-        let record = store.stored_record(Position::new(position))?;
+        let record = store.local_record(Position::new(position))?;
         let Some(stub) = record.filter(Record::is_redacted) else {
             let why = format!("there is no redacted event at position {position}");
             return Err(Failure::invalid("positions", why));

@@ -29,7 +29,7 @@ pub(super) enum Field {
     Salt = 1,
     /// The tags under which the event is indexed ([`annals_core::tag::TagList::encoded`]).
     Tags = 2,
-    /// Reserved for the place of the content in an archive.
+    /// Empty. It marks a stub whose content is in the archive.
     Archived = 3,
     /// Reserved for a cryptographic digest of the content.
     Digest = 4,
