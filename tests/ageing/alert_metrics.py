@@ -28,6 +28,7 @@ CHECKS = []
 # Metrics that are 0 unless a fault is injected. The run checks that none counts anything else.
 FAULTS = [
     "annals_archive_lag_seconds",
+    "annals_archive_read_failures_total",
     "annals_checksum_failures_total",
     "annals_connections_refused_total",
     "annals_drain_waiting_seconds",

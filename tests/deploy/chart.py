@@ -435,24 +435,26 @@ class Objects(unittest.TestCase):
             keys = [item["key"] for source in volume["projected"]["sources"] for item in source["secret"]["items"]]
             self.assertEqual(keys, ["ca.crt", "password"])
 
-    def test_only_voters_get_the_keys_of_the_archive_and_a_restore_prefers_it(self):
+    def test_all_nodes_get_the_keys_of_the_archive_and_a_restore_prefers_it(self):
         def container(objects, kind, name):
             return pod(find(objects, kind, name))["spec"]["containers"][0]
 
         keys = [{"secretRef": {"name": "s3-archive"}}]
         objects = render(values=EVERYTHING)
-        self.assertEqual(environment(find(objects, "StatefulSet", "annals"))["ANNALS_ARCHIVE"], "s3://archive/annals")
-        self.assertEqual(container(objects, "StatefulSet", "annals")["envFrom"], keys)
-        self.assertNotIn("envFrom", container(objects, "StatefulSet", "annals-replica"))
+        for name in "annals", "annals-replica":
+            self.assertEqual(environment(find(objects, "StatefulSet", name))["ANNALS_ARCHIVE"], "s3://archive/annals")
+            self.assertEqual(container(objects, "StatefulSet", name)["envFrom"], keys)
 
-        restore = "restore.enabled=true,bootstrap=false"
+        restore = "restore.enabled=true,bootstrap=false,config.archive_local_days=0"
         job = container(render(restore, values=EVERYTHING), "Job", "annals-restore")
         self.assertIn("s3://archive/annals", job["args"])
+        self.assertIn("--archive-local-days=0", job["args"])
         self.assertEqual(job["envFrom"], keys)
         job = container(
             render(f"{restore},restore.source=s3://backups/annals", values=EVERYTHING), "Job", "annals-restore"
         )
         self.assertEqual(job["envFrom"], [{"secretRef": {"name": "s3"}}])
+        self.assertNotIn("--archive-local-days=0", job["args"])
 
     def test_sql_has_a_certificate_of_its_own_for_the_address_that_nodes_use(self):
         objects = render(release="shop", namespace="prod", values=EVERYTHING)

@@ -28,6 +28,7 @@ CONTINUES = {
 ENDS_WITHIN = {
     "AnnalsAppendErrorBudget": "30m",
     "AnnalsAppendSlow": "5m",
+    "AnnalsArchiveUnreadable": "3m",
     "AnnalsCatchUpFailing": "30m",
     "AnnalsConnectionsRefused": "5m",
     "AnnalsConnectorNotRunning": "1h",

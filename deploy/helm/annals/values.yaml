@@ -237,7 +237,7 @@ networkPolicy:
   # Service's pods, not that of the Service.
   providersEgress:
     - ports: [{ port: 443 }, { port: 6443 }, { port: 8443 }, { port: 389 }, { port: 636 }]
-  # The egress rules from the voters to the bucket of the archive. Default: HTTPS, instance metadata
+  # The egress rules from the nodes to the bucket of the archive. Default: HTTPS, instance metadata
   # and the usual ports of self-hosted stores, at any address.
   archiveEgress:
     - ports: [{ port: 443 }, { port: 80 }, { port: 8333 }, { port: 9000 }]
@@ -308,11 +308,11 @@ readReplicas:
 
 # --- backup and restore --------------------------------------------------------------------------
 
-# The leader continuously copies the log to a bucket.
+# The leader continuously copies the log to a bucket. With config.archive_local_days, older events are only there.
 archive:
   # s3://BUCKET/PREFIX, az://CONTAINER/PREFIX or gs://BUCKET/PREFIX. Default: no archive.
   location: ""
-  # A Secret whose keys become environment variables of the voters, as in backup.existingSecret.
+  # A Secret whose keys become environment variables of the nodes, as in backup.existingSecret.
   existingSecret: ""
 
 backup:

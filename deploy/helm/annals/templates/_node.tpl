@@ -82,7 +82,7 @@ time, and a rollback undoes it. Nothing here may depend on replicaCount.
 - name: ANNALS_INSECURE
   value: "true"
 {{- end }}
-{{- if and $isVoter $values.archive.location }}
+{{- if $values.archive.location }}
 - name: ANNALS_ARCHIVE
   value: {{ quote $values.archive.location }}
 {{- end }}
@@ -125,7 +125,7 @@ time, and a rollback undoes it. Nothing here may depend on replicaCount.
 name: annals
 {{ include "annals.container" $root }}
 args: [serve]
-{{- if and $isVoter $root.Values.archive.location $root.Values.archive.existingSecret }}
+{{- if and $root.Values.archive.location $root.Values.archive.existingSecret }}
 envFrom:
   - secretRef: { name: {{ quote $root.Values.archive.existingSecret }} }
 {{- end }}

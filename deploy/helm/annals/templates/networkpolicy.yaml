@@ -57,15 +57,14 @@ spec:
     - {}
 {{- if and .Values.archive.location .Values.networkPolicy.archiveEgress }}
 ---
-# The leader connects to the bucket of the archive.
+# The leader writes to the bucket of the archive, and every node reads evicted events from it.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   {{- include "annals.metadata" (list . "-to-archive" "") | nindent 2 }}
 spec:
   podSelector:
-    matchLabels:
-      {{- include "annals.selector" (list . "voter") | nindent 6 }}
+    {{- include "annals.votersAndReplicas" . | nindent 4 }}
   policyTypes: [Egress]
   egress:
     {{- toYaml .Values.networkPolicy.archiveEgress | nindent 4 }}

@@ -6,6 +6,10 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   {{- include "annals.metadata" (list . "-replica" "replica") | nindent 2 }}
+  {{- if and .Values.archive.location .Values.archive.existingSecret }}
+  annotations:
+    checkov.io/skip1: CKV_K8S_35=the clients of object stores take their keys from the environment
+  {{- end }}
 spec:
   {{- if include "annals.stopped" . }}
   replicas: 0

@@ -69,6 +69,9 @@ spec:
             - {{ printf "--%s=%s" $flag . | quote }}
             {{- end }}
             {{- end }}
+            {{- if and $archive.location (eq $source $archive.location) (hasKey .Values.config "archive_local_days") }}
+            - --archive-local-days={{ include "annals.text" .Values.config.archive_local_days }}
+            {{- end }}
             {{- if $settings.ignoreLaterErasures }}
             - --ignore-later-erasures
             {{- end }}

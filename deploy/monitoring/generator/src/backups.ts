@@ -87,6 +87,24 @@ export const backups = dashboard(
           width: 12,
           queries: [{ expr: ofArchive(`annals_archive_stale_files{${CLUSTER}}`), legend: "files" }],
         }),
+        series({
+          title: "Evicted events read",
+          description: "Events that each node has read from the archive, because it has evicted them.",
+          unit: "ops",
+          width: 12,
+          queries: [
+            { expr: `rate(annals_archive_events_read_total{${CLUSTER}}[$__rate_interval])`, legend: "{{instance}}" },
+          ],
+        }),
+        series({
+          title: "Failed reads of evicted events",
+          description: "Reads that have failed because of the archive.",
+          unit: "ops",
+          width: 12,
+          queries: [
+            { expr: `rate(annals_archive_read_failures_total{${CLUSTER}}[$__rate_interval])`, legend: "{{instance}}" },
+          ],
+        }),
       ],
     },
     {

@@ -20,6 +20,17 @@ groups:
             A restore from the archive would lose the events of the last {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsArchiveLag.md
 
+      - alert: AnnalsArchiveUnreadable
+        expr: increase(annals_archive_read_failures_total{cluster=~".*"}[3m]) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.instance }} of cluster {{ $labels.cluster }} cannot read the archive"
+          description: >-
+            Reads of evicted events fail on this node. Appends and reads of newer events are not affected.
+          runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsArchiveUnreadable.md
+
       - alert: AnnalsBackupMissing
         expr: max by (cluster, job) (annals_backup_last_success_timestamp_seconds{cluster=~".*"}) == 0
         for: 1h
