@@ -177,9 +177,9 @@ fn run_cases(caller: Account, cases: u32, seed: u64) {
 /// Sequences that failed once, or that few seeds generate. They run whatever the seed generates.
 mod regressions {
     use super::Operation::{
-        Append, AppendIf, Backup, CreateProjection, Delete, EraseStream, ExportImport, Import,
-        LiftHold, Link, PlaceHold, Redact, RedactAndConfirm, Restart, Restore, RestoreIntoAppend,
-        RestoreToStep, Retry, Scavenge, Snapshot, Tombstone, Truncate,
+        Append, AppendIf, Backup, CreateProjection, Delete, EraseStream, Evict, ExportImport,
+        Import, LiftHold, Link, PlaceHold, Redact, RedactAndConfirm, Restart, Restore,
+        RestoreIntoAppend, RestoreToStep, Retry, Scavenge, Snapshot, Tombstone, Truncate,
     };
     use super::queries::{Guard, QUERIES};
     use super::{Account, Expect, Operation, Projection, run_case};
@@ -217,6 +217,39 @@ mod regressions {
             ExportImport,
             Operation::FailDelivery,
         ]);
+    }
+
+    #[test]
+    fn evicted_events_are_folded_erased_scavenged_and_restored_like_any_others() {
+        let mut operations = vec![
+            FOUR_EVENTS,
+            Link {
+                list: "list-a",
+                target: CART,
+                back: 1,
+            },
+            Evict,
+            Retry { back: 1 },
+        ];
+        operations.extend(Projection::ALL.map(CreateProjection));
+        operations.extend([
+            Evict,
+            Redact {
+                stream: CART,
+                back: 1,
+                rebuild: true,
+                emitted: true,
+            },
+            Operation::RestoreFromArchive,
+            Truncate {
+                stream: CART,
+                keep: 3,
+            },
+            Scavenge,
+            Restart { kill: true },
+            Restore,
+        ]);
+        assert_agrees(&operations);
     }
 
     #[track_caller]

@@ -144,7 +144,10 @@ pub(crate) enum Operation {
     RestoreToStep {
         back: usize,
     },
-    /// Restarts the node with an archive, restores from that, and continues with the restored node.
+    /// Restarts the node with an archive, and lets it evict all events. It keeps that archive until it is restored.
+    Evict,
+    /// Restarts the node with an archive, restores from that, and continues with the restored node. If the node has
+    /// evicted events, so does the restore.
     RestoreFromArchive,
     /// Tries to restore to a position inside an append, which must be rejected.
     RestoreIntoAppend {
@@ -315,6 +318,7 @@ pub(crate) fn generators() -> Vec<(&'static str, u32, BoxedStrategy<Operation>)>
         ("place-hold", 2, place_hold.boxed()),
         ("lift-hold", 4, lift_hold.boxed()),
         ("scavenge", 5, Just(Operation::Scavenge).boxed()),
+        ("evict", 6, Just(Operation::Evict).boxed()),
         ("backup", 1, Just(Operation::Backup).boxed()),
         ("restore", 2, Just(Operation::Restore).boxed()),
         (

@@ -258,6 +258,7 @@ impl World {
             Operation::Scavenge => self.scavenge().await?,
             Operation::Backup => drop(self.backup()?),
             Operation::Restore => self.restore().await?,
+            Operation::Evict => self.evict().await?,
             Operation::RestoreFromArchive => self.restore_from_archive().await?,
             Operation::RestoreToStep { back } => self.restore_to_step(back).await?,
             Operation::RestoreIntoAppend { back } => self.restore_into_append(back)?,
@@ -591,16 +592,19 @@ impl World {
     async fn restart(&mut self, kill: bool) -> Result<()> {
         self.follower = None;
         self.node.stop(if kill { "KILL" } else { "TERM" }).await?;
-        self.node = Node::start(&self.node.data, self.node.port, self.node.caller).await?;
+        self.node = self.start_node(&self.node.data, self.node.port).await?;
         Ok(())
     }
 
     /// Continues with another cluster, whose data is in this directory or which is new.
-    async fn move_to(&mut self, data: &Path, port: u16) -> Result<()> {
+    async fn move_to(&mut self, data: &Path, port: u16, archive: Option<PathBuf>) -> Result<()> {
         self.follower = None;
-        self.outside = Outside::default();
-        self.node = Node::start(data, port, self.node.caller).await?;
-        Ok(())
+        self.outside = Outside {
+            archive,
+            ..Outside::default()
+        };
+        self.node = self.start_node(data, port).await?;
+        self.wait_until_former_archive_is_closed().await
     }
 
     /// Takes a backup in a new location, and returns that.
@@ -615,13 +619,14 @@ impl World {
     /// Takes a backup and runs the restore command. Returns its output, and the directory and port for a node.
     fn run_restore(&mut self, to_position: Option<u64>) -> Result<(CommandOutput, PathBuf, u16)> {
         let storage = self.backup()?;
-        self.run_restore_from(&storage, to_position)
+        self.run_restore_from(&storage, to_position, &[])
     }
 
     fn run_restore_from(
         &mut self,
         storage: &Path,
         to_position: Option<u64>,
+        flags: &[&str],
     ) -> Result<(CommandOutput, PathBuf, u16)> {
         let data = self.new_path("restored");
         let port = free_ports(1);
@@ -637,6 +642,7 @@ impl World {
             "json",
         ];
         arguments.extend(["--node-address", &address]);
+        arguments.extend(flags);
         let position = to_position.map(|position| position.to_string());
         if let Some(position) = &position {
             arguments.extend(["--to-position", position]);
@@ -648,7 +654,7 @@ impl World {
     async fn restore(&mut self) -> Result<()> {
         let (ran, data, port) = self.run_restore(None)?;
         ensure!(ran.code == 0, "the restore failed: {ran:#?}");
-        self.move_to(&data, port).await?;
+        self.move_to(&data, port, None).await?;
         self.outside.is_restored = true;
         self.wait_for_erasures().await
     }
@@ -683,7 +689,7 @@ impl World {
                     .insert(projection, projection.recompute(&self.model, folded.factor));
             }
         }
-        self.move_to(&data, port).await?;
+        self.move_to(&data, port, None).await?;
         self.outside.is_restored = true;
         self.wait_for_erasures().await
     }
@@ -704,7 +710,7 @@ impl World {
         let file = self.new_path("export");
         self.node.command(&["log", "export", "--to", text(&file)])?;
         let data = self.new_path("imported");
-        self.move_to(&data, free_ports(1)).await?;
+        self.move_to(&data, free_ports(1), None).await?;
         self.node
             .command(&["log", "import", "--file", text(&file)])?;
         self.model = self.model.exported_and_imported();

@@ -4,6 +4,7 @@
 //! are required, some are allowed, and every other one is an error.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use annals_client::erasures::{CopyStatus, Report, State};
 use anyhow::{Context as _, Result, ensure};
@@ -36,6 +37,8 @@ pub(super) struct Outside {
     pub(super) backups: Vec<usize>,
     /// The keys of the shared rows that were confirmed in this cluster.
     pub(super) confirmed: BTreeSet<String>,
+    /// The location of the archive, if this cluster evicts events.
+    pub(super) archive: Option<PathBuf>,
 }
 
 /// An accepted erasure, with the model before it.
@@ -74,6 +77,12 @@ impl Expectation<'_> {
         for key in ALWAYS_DONE {
             ensure!(state_of(report, key)? == State::Done, "{key} is not done");
         }
+        if self.outside.archive.is_some() {
+            ensure!(
+                state_of(report, "archive")? == State::Done,
+                "the archive is not done"
+            );
+        }
         let keys: BTreeSet<&str> = report.copies.iter().map(|row| row.key.as_str()).collect();
         ensure!(keys.len() == report.copies.len(), "a key is repeated");
 
@@ -81,6 +90,7 @@ impl Expectation<'_> {
         for row in &report.copies {
             let is_expected = match row.kind.as_str() {
                 PROJECTION_STATES | "node-files" | "backup" => true,
+                "archive" => self.outside.archive.is_some(),
                 // The script may have emitted its state for later events.
                 EMITTED_EVENTS if !row.name.is_empty() => {
                     emits && row.name == Projection::Invoices.name() && row.state == State::Manual
