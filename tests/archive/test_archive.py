@@ -10,12 +10,13 @@ import subprocess
 import threading
 import time
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import launcher
 import pytest
 from kurrentdbclient import KurrentDBClient, NewEvent, StreamState
-from kurrentdbclient.exceptions import KurrentDBClientError
+from kurrentdbclient.exceptions import KurrentDBClientError, ServiceUnavailableError
 from stores import Azurite, SeaweedFS, wait_for
 
 # A lost cluster keeps what was acknowledged this long before: two default intervals.
@@ -181,8 +182,7 @@ def test_an_idle_cluster_uploads_nothing(tmp_path, s3):
 def test_appends_and_restarts_do_not_wait_for_the_bucket(tmp_path, s3, fault):
     seconds = int(os.environ.get("OUTAGE_SECONDS", 600)) if fault == "down" else 70
     with Site(tmp_path / "cluster", s3) as site:
-        site.wait_until_archived()
-        assert site.doctor() == ["PASS"]
+        wait_for("the archive is complete", lambda: site.doctor() == ["PASS"])
 
         if fault == "down":
             s3.signal(signal.SIGTERM)
@@ -215,7 +215,100 @@ def test_rejected_credentials_are_reported_and_not_logged(tmp_path, s3):
         site.append("order-1", "{}")
         leader = site.cluster.leader()
         wait_for("a failure", lambda: leader.metric("annals_archive_failures_total") > 0)
-        assert site.doctor() == ["WARN"]
+        assert set(site.doctor()) == {"WARN"}
         log = leader.log.read_text()
         assert "403" in log
         assert "revoked-secret" not in log
+
+
+def evict_history(site, count):
+    """Appends events of 8 KiB to `order-1`, and restarts the nodes so that they evict them. Returns their data."""
+    history = [os.urandom(8192) for _ in range(count)]
+    with KurrentDBClient(site.cluster.app_url) as client:
+        for start in range(0, count, 100):
+            events = [NewEvent("Noted", data) for data in history[start : start + 100]]
+            position = client.append_to_stream("order-1", current_version=StreamState.ANY, events=events)
+    site.cluster.stop()
+    site.cluster.start("--set", "archive_local_days=0")
+    for node in site.cluster.nodes:
+        wait_for("it is evicted", lambda node=node: node.metric("annals_archive_evicted_position") >= position)
+    return history
+
+
+def read_history(url):
+    """Returns the data of the events in `order-1` up to the first error, and that error."""
+    found = []
+    with KurrentDBClient(url) as client:
+        try:
+            for event in client.read_stream("order-1"):
+                found.append(event.data)
+        except KurrentDBClientError as error:
+            return found, error
+    return found, None
+
+
+@pytest.mark.parametrize("kind", [SeaweedFS, Azurite])
+def test_evicted_events_are_served_also_after_a_restore_that_leaves_them_in_the_bucket(tmp_path, kind):
+    with kind(tmp_path / "store") as store, Site(tmp_path / "old", store, ["archive_interval_ms=500"]) as site:
+        old = site.cluster
+        history = evict_history(site, 2000)
+        assert read_history(old.app_url) == (history, None)
+        site.wait_until_archived()
+        [hashed] = site.run("cluster", "hash", "--server", old.url)
+        site.wait_until_archived()
+        old.kill()
+
+        options = {"settings": [f"archive={store.location}"], "environment": store.environment}
+        certs = old.directory / "certs"
+        with launcher.Node.create(old.binary, tmp_path / "new", port=old.nodes[0].port, certs=certs, **options) as new:
+            target = ["--data", new.data, "--node-address", new.address, "--archive-local-days", 0]
+            site.run("backup", "restore", "--from", store.location, *target)
+            assert new.disk_bytes() < sum(map(len, history)) / 3
+            new.start()
+            new.wait_ready()
+            assert read_history(new.url) == (history, None)
+            [restored] = site.run("cluster", "hash", "--position", hashed["position"], "--server", new.url)
+            assert restored["nodes"][0]["hash"] == hashed["nodes"][0]["hash"]
+
+            # The new archive gets all content.
+            tail = new.metric("annals_position")
+            wait_for("the new archive is current", lambda: new.metric("annals_archive_position") >= tail)
+            assert len(site.run("backup", "verify", "--from", store.location)) == 2
+
+
+@pytest.mark.parametrize("fault", ["down", "hangs"])
+def test_a_read_of_evicted_events_fails_without_a_gap_and_delays_nothing_else(tmp_path, s3, fault):
+    with Site(tmp_path / "cluster", s3, ["archive_interval_ms=500"]) as site:
+        url = site.cluster.app_url
+        history = evict_history(site, 2000)
+        if fault == "down":
+            s3.signal(signal.SIGTERM)
+            s3.process.wait()
+        else:
+            s3.signal(signal.SIGSTOP)
+
+        with ThreadPoolExecutor(8) as readers, KurrentDBClient(url) as client:
+            reads = [readers.submit(read_history, url) for _ in range(8)]
+            time.sleep(2)
+            client.append_to_stream("order-2", current_version=StreamState.NO_STREAM, events=[NewEvent("Noted", b"")])
+            assert len(list(client.read_stream("order-2"))) == 1
+            assert fault == "down" or not any(read.done() for read in reads)
+            for read in reads:
+                found, error = read.result()
+                assert isinstance(error, ServiceUnavailableError)
+                assert found == history[: len(found)]
+        assert set(site.doctor()) != {"PASS"}
+
+        # A projection that waits for the bucket can be listed and stopped.
+        with KurrentDBClient(site.cluster.url) as admin:
+            admin.create_projection(name="seen", query="fromCategory('order').when({ Noted: () => ({}) })")
+        site.run("projection", "ls", "--server", site.cluster.url)
+        site.run("projection", "pause", "seen", "--server", site.cluster.url)
+        assert site.cluster.leader().stop(timeout=15) == 0
+        site.cluster.start()
+
+        if fault == "down":
+            s3.start()
+        else:
+            s3.signal(signal.SIGCONT)
+        wait_for("the events can be read", lambda: read_history(url) == (history, None), 120)

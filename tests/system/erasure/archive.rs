@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use annals_client::Lifetime;
 use annals_proto::annals::v1::Erasure;
 use annals_proto::annals::v1::erasure_copy::State;
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -30,6 +31,26 @@ impl Location {
     async fn start_cluster(&self, nodes: u16) -> Fixture {
         let archive = format!("archive={}", utf8(self.0.path()));
         Fixture::start(nodes, &[&archive, "archive_interval_ms=50"]).await
+    }
+
+    /// Starts a cluster whose only event is evicted on all nodes. It is in the stream [`ADA`], and has the marker.
+    async fn start_evicted_cluster(&self, nodes: u16, marker: &str) -> Fixture {
+        let archive = format!("archive={}", utf8(self.0.path()));
+        let options = [&archive, "archive_interval_ms=50", "archive_local_days=0"];
+        let cluster = Fixture::start(nodes, &options).await;
+        let position = append(&cluster.admin().await, ADA, event("Noted", &json!(marker))).await;
+        for port in cluster.nodes.ports() {
+            until("the event is evicted", async || {
+                let metrics = cluster.get(port, "/metrics");
+                let mut lines = metrics.lines();
+                let value =
+                    lines.find_map(|line| line.strip_prefix("annals_archive_evicted_position "));
+                ensure!(value.unwrap_or_default().parse::<u64>()? >= position);
+                Ok(())
+            })
+            .await;
+        }
+        cluster
     }
 
     /// Runs `annals backup COMMAND` on it.
@@ -468,4 +489,105 @@ async fn an_old_archive_does_not_bring_back_what_a_successor_from_an_earlier_poi
     let unshared = append(&client, "note-2", event("Noted", &json!({}))).await;
     erase_and_restore_old(unshared).await.exits(0);
     erase_and_restore_old(shared).await.exits(EXIT_USAGE);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_evicted_event_cannot_be_read_while_its_archive_is_gone_and_moves_to_the_next_one() {
+    let location = Location::new();
+    let marker = new_marker();
+    let mut cluster = location.start_evicted_cluster(1, &marker).await;
+    let port = cluster.nodes.first();
+    let data = cluster.nodes.data(port);
+    cluster.nodes.terminate(port);
+    let dump = run(&["node", "verify", "--dump", "-", "--data", utf8(&data)]).exits(0);
+    assert!(dump.out.contains(r#""evicted":true"#), "{dump:?}");
+
+    // Without the option, the node would close the archive, and reports would advise deleting it.
+    let without_archive = run(&[
+        "serve",
+        "--data",
+        utf8(&data),
+        "--listen",
+        &format!("127.0.0.1:{port}"),
+    ]);
+    assert!(
+        without_archive.err.contains("evicted events"),
+        "{without_archive:?}"
+    );
+
+    let elsewhere = tempfile::tempdir().expect("a directory");
+    let files = location.record_files();
+    let folder = files[0].parent().expect("a folder");
+    fs::rename(folder, elsewhere.path().join("moved")).expect("moved");
+    cluster.spawn(port);
+    cluster.wait_until_current().await;
+    let failed = cluster.command(port, &["stream", "read", ADA]);
+    assert!(
+        failed.code != 0 && failed.err.contains("ANN-2028"),
+        "{failed:?}"
+    );
+    let other = append(&cluster.admin().await, "note-1", event("Noted", &json!({}))).await;
+
+    // A projection waits, and can be managed meanwhile.
+    let lifetime = Lifetime::Continuous {
+        name: "seen".to_owned(),
+        emit: false,
+        track_emitted_streams: false,
+    };
+    let script = "fromCategory('user').foreachStream().when({ Noted: () => ({ seen: true }) })";
+    let created = cluster
+        .admin()
+        .await
+        .projections()
+        .create(&lifetime, script)
+        .await;
+    created.expect("created");
+    cluster.command(port, &["projection", "ls"]).exits(0);
+
+    // A new location cannot be filled, so nothing may suggest deleting the old one.
+    let next_location = Location::new();
+    cluster.nodes.kill(port);
+    cluster.nodes.add_argument(
+        port,
+        &format!("--set=archive={}", utf8(next_location.0.path())),
+    );
+    cluster.spawn(port);
+    cluster.wait_until_current().await;
+    let grades = || {
+        let findings = cluster.command(port, &["doctor", "-o", "json"]).lines();
+        let of_archive = findings
+            .into_iter()
+            .filter(|finding| finding["check"] == "archive");
+        Vec::from_iter(of_archive.map(|finding| finding["grade"].clone()))
+    };
+    assert_eq!(grades()[0], "FAIL");
+    let erasures = Erasures(cluster.admin().await);
+    let request = erasures::of_event(other);
+    erasures.start(&request).await.expect("started");
+    until("the old folder is listed", async || {
+        let report = cluster
+            .command(port, &["erasure", "show", &request.id, "-o", "json"])
+            .json();
+        let mut rows = report["copies"].as_array().into_iter().flatten();
+        let row = rows.find(|row| row["kind"] == "backup" && row["name"] != "");
+        assert_eq!(row.context("no row")?["state"], "pending");
+        Ok(())
+    })
+    .await;
+
+    fs::rename(elsewhere.path().join("moved"), folder).expect("moved back");
+    let report = erasures.wait(&request.id).await;
+    assert_eq!(
+        erasures::in_state(&report, State::Manual).len(),
+        1,
+        "{report:#?}"
+    );
+    fs::remove_dir_all(folder).expect("removed");
+    cluster.nodes.kill(port);
+    cluster.spawn(port);
+    cluster.wait_until_current().await;
+    let read = cluster
+        .command(port, &["stream", "read", ADA, "-o", "json"])
+        .exits(0);
+    assert_eq!(read.lines()[0]["data"], marker);
 }
