@@ -52,6 +52,13 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
                 records.push(search_files(&harness.job.binary, &data, node)?);
             }
             judge(&mut harness, &records)?;
+            if let Some(archive) = harness.job.archive()
+                && let Some(found) = search(&harness.job.binary, ARCHIVE, &archive, ERASED_PREFIX)?
+            {
+                harness.complain(format!(
+                    "P14: files of the archive have erased content: {found}"
+                ));
+            }
         }
         Err(error) => harness.complain(format!("P14: the erasures did not complete: {error:#}")),
     }
@@ -132,25 +139,30 @@ fn has_incomplete_table(directory: &Path) -> Result<bool> {
 fn search_files(binary: &Path, data: &Path, node: NodeNumber) -> Result<Record> {
     Ok(Record::Files {
         node,
-        erased: search(binary, data, ERASED_PREFIX)?,
-        has_kept: search(binary, data, KEPT_PREFIX)?.is_some(),
+        erased: search(binary, NODE, data, ERASED_PREFIX)?,
+        has_kept: search(binary, NODE, data, KEPT_PREFIX)?.is_some(),
     })
 }
 
-/// Decodes the files of a stopped node. Returns the output of the search if one of them has the string.
-fn search(binary: &Path, data: &Path, text: &str) -> Result<Option<String>> {
+/// The commands that decode the files of a stopped node, and those of an archive. A path follows.
+const NODE: [&str; 3] = ["node", "verify", "--data"];
+const ARCHIVE: [&str; 3] = ["backup", "verify", "--from"];
+
+/// Returns the output of a search if one of the files has the string.
+fn search(binary: &Path, command: [&str; 3], path: &Path, text: &str) -> Result<Option<String>> {
     let output = Command::new(binary)
-        .args(["node", "verify", "--search", text, "--data"])
-        .arg(data)
+        .args(command)
+        .arg(path)
+        .args(["--search", text])
         .stdin(Stdio::null())
         .output()
-        .context("annals node verify cannot be started")?;
+        .context("the search cannot be started")?;
     let printed = [output.stdout, output.stderr].concat();
     let printed = String::from_utf8_lossy(&printed).replace('\n', " ");
     match output.status.code() {
         Some(0) => Ok(None),
         Some(EXIT_FOUND) => Ok(Some(printed)),
-        Some(_) | None => bail!("annals node verify --search: {}: {printed}", output.status),
+        Some(_) | None => bail!("annals {command:?} --search: {}: {printed}", output.status),
     }
 }
 

@@ -58,6 +58,26 @@ pub(crate) struct Job {
     pub(crate) seeded_bug: Option<String>,
 }
 
+/// The end of the name of any scenario whose nodes archive the log and evict all that they can.
+const WITH_EVICTION: &str = "+eviction";
+
+impl Job {
+    /// Returns the name of the scenario without [`WITH_EVICTION`].
+    pub(crate) fn base_scenario(&self) -> &str {
+        self.scenario.trim_end_matches(WITH_EVICTION)
+    }
+
+    /// Returns the location of the archive, if the nodes evict events.
+    pub(crate) fn archive(&self) -> Option<PathBuf> {
+        let evicts = self.scenario.ends_with(WITH_EVICTION);
+        evicts.then(|| self.directory().join("archive"))
+    }
+
+    fn directory(&self) -> PathBuf {
+        self.out.join(format!("{}-{}", self.scenario, self.seed))
+    }
+}
+
 /// The scenario-specific settings of a cluster.
 #[derive(Clone, Default)]
 pub(crate) struct Shape {
@@ -128,7 +148,7 @@ impl Report {
 impl Harness {
     /// Prepares a cluster without starting it.
     pub(crate) async fn prepare(job: Job, shape: Shape) -> Result<Harness> {
-        let directory = job.out.join(format!("{}-{}", job.scenario, job.seed));
+        let directory = job.directory();
         if directory.exists() {
             std::fs::remove_dir_all(&directory)?;
         }
@@ -149,6 +169,12 @@ impl Harness {
             .any(|(name, _)| name == "disk_reserve_bytes")
         {
             settings.push(("disk_reserve_bytes".into(), "16777216".into()));
+        }
+        if let Some(archive) = job.archive() {
+            let archive = std::path::absolute(archive)?;
+            settings.push(("archive".into(), archive.display().to_string()));
+            settings.push(("archive_interval_ms".into(), "10".into()));
+            settings.push(("archive_local_days".into(), "0".into()));
         }
         let mut env = shape.env;
         if let Some(bug) = &job.seeded_bug {
@@ -434,15 +460,7 @@ impl Harness {
             ));
         }
         self.testbed.stop_all().await;
-        for node in there.clone() {
-            let data = self.testbed.spec(node).data;
-            match offline::read(&self.job.binary, &data, node, &self.recorder) {
-                Ok(()) => {}
-                Err(error) => self.complain(format!(
-                    "the files of node {node} failed verification: {error:#}"
-                )),
-            }
-        }
+        self.read_files(&there);
         if settings.final_nodes.is_empty() {
             settings.final_nodes = there;
         }
@@ -492,14 +510,7 @@ impl Harness {
             ));
         }
         self.testbed.stop_all().await;
-        for node in self.testbed.nodes() {
-            let data = self.testbed.spec(node).data;
-            if let Err(error) = offline::read(&self.job.binary, &data, node, &self.recorder) {
-                self.complain(format!(
-                    "the files of node {node} failed verification: {error:#}"
-                ));
-            }
-        }
+        self.read_files(&self.testbed.nodes());
         let Harness {
             job,
             directory,
@@ -528,6 +539,38 @@ impl Harness {
             serde_json::to_vec_pretty(&report)?,
         )?;
         Ok(report)
+    }
+
+    /// Verifies and records the files of stopped nodes. The content of evicted events comes from a restore of the archive.
+    fn read_files(&mut self, nodes: &[NodeNumber]) {
+        let mut archived = offline::Archived::default();
+        if let Some(archive) = self.job.archive() {
+            match offline::Archived::restore(
+                &self.job.binary,
+                &archive,
+                &self.directory.join("restored"),
+            ) {
+                Ok(restored) => archived = restored,
+                Err(error) => self.complain(format!("the archive cannot be restored: {error:#}")),
+            }
+        }
+
+        let mut evicted = 0;
+        for &node in nodes {
+            let data = self.testbed.spec(node).data;
+            match offline::read(&self.job.binary, &data, node, &archived, &self.recorder) {
+                Ok(count) => evicted += count,
+                Err(error) => self.complain(format!(
+                    "the files of node {node} failed verification: {error:#}"
+                )),
+            }
+        }
+        if self.job.archive().is_some() {
+            println!("  {evicted} evicted events on all nodes");
+            if evicted == 0 {
+                self.complain("no event is evicted, so the run is not conclusive");
+            }
+        }
     }
 
     /// Returns true if a node's process is running.

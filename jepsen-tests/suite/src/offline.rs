@@ -1,5 +1,6 @@
 //! Adds the content of a stopped node's files to the history, using `annals node verify` to dump it.
 
+use std::collections::HashMap;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -21,20 +22,79 @@ struct Line {
     id: uuid::Uuid,
     r#type: String,
     created: i64,
-    data: String,
-    metadata: String,
+    #[serde(default)]
+    evicted: bool,
+    /// Both are absent from an evicted event.
+    data: Option<String>,
+    metadata: Option<String>,
 }
 
-/// Verifies the files and records every event in them.
+/// The events that a restore of an archive has, by position.
+#[derive(Default)]
+pub(crate) struct Archived(HashMap<u64, Line>);
+
+impl Archived {
+    /// Restores an archive into a new directory.
+    pub(crate) fn restore(binary: &Path, archive: &Path, data: &Path) -> Result<Archived> {
+        let mut restore = Command::new(binary);
+        restore
+            .args(["backup", "restore", "--from"])
+            .arg(archive)
+            .arg("--data")
+            .arg(data);
+        let ended = restore.stdin(Stdio::null()).output()?;
+        ensure!(
+            ended.status.success(),
+            "{}",
+            String::from_utf8_lossy(&ended.stderr).trim()
+        );
+
+        let mut archived = Archived::default();
+        dump(binary, data, |line| {
+            archived.0.insert(line.position, line);
+            Ok(())
+        })?;
+        Ok(archived)
+    }
+}
+
+/// Verifies the files and records every event in them. Returns the number of evicted events.
 ///
 /// # Errors
-/// The files are damaged or cannot be read.
+/// The files are damaged or cannot be read, or the archive lacks an evicted event.
 pub(crate) fn read(
     binary: &Path,
     data: &Path,
     node: NodeNumber,
+    archived: &Archived,
     recorder: &Recorder,
-) -> Result<()> {
+) -> Result<usize> {
+    let mut events = Vec::new();
+    let mut evicted = 0;
+    dump(binary, data, |mut line| {
+        if line.evicted {
+            evicted += 1;
+            let whole = archived
+                .0
+                .get(&line.position)
+                .filter(|whole| whole.id == line.id);
+            let whole =
+                whole.with_context(|| format!("the archive lacks event {}", line.position))?;
+            line.data.clone_from(&whole.data);
+            line.metadata.clone_from(&whole.metadata);
+        }
+        events.push(seen(line)?);
+        if events.len() == PART {
+            recorder.record(part(node, std::mem::take(&mut events), false));
+        }
+        Ok(())
+    })?;
+    recorder.record(part(node, events, true));
+    Ok(evicted)
+}
+
+/// Verifies a data directory, and passes each of its events to `visit`.
+fn dump(binary: &Path, data: &Path, mut visit: impl FnMut(Line) -> Result<()>) -> Result<()> {
     let mut child = Command::new(binary)
         .args(["node", "verify", "--dump", "-", "--data"])
         .arg(data)
@@ -44,14 +104,10 @@ pub(crate) fn read(
         .spawn()
         .context("annals node verify cannot be started")?;
     let output = child.stdout.take().expect("piped");
-    let mut events = Vec::new();
     for line in BufReader::new(output).lines() {
         let line: Line = serde_json::from_str(&line?)
             .context("cannot parse the output of annals node verify")?;
-        events.push(seen(line)?);
-        if events.len() == PART {
-            recorder.record(part(node, std::mem::take(&mut events), false));
-        }
+        visit(line)?;
     }
     let ended = child.wait_with_output()?;
     ensure!(
@@ -60,7 +116,6 @@ pub(crate) fn read(
         ended.status,
         String::from_utf8_lossy(&ended.stderr).trim()
     );
-    recorder.record(part(node, events, true));
     Ok(())
 }
 
@@ -76,8 +131,8 @@ fn part(node: NodeNumber, events: Vec<Seen>, complete: bool) -> Record {
 fn seen(line: Line) -> Result<Seen> {
     let bytes =
         |text: &str| base64::Engine::decode(&base64::engine::general_purpose::STANDARD, text);
-    let data = bytes(&line.data)?;
-    let metadata = bytes(&line.metadata)?;
+    let data = bytes(&line.data.context("an event has no data")?)?;
+    let metadata = bytes(&line.metadata.context("an event has no metadata")?)?;
     Ok(Seen {
         position: line.position,
         stream: line.stream,

@@ -260,7 +260,7 @@ async fn run_to_its_end(job: Job, amount: Amount) -> Result<Report> {
     };
     let Some(scenario) = SCENARIOS
         .iter()
-        .find(|scenario| scenario.name == job.scenario)
+        .find(|scenario| scenario.name == job.base_scenario())
     else {
         bail!(
             "unknown scenario {:?}; see `annals-jepsen list`",
