@@ -4,7 +4,22 @@ import json
 import random
 import time
 
-from harness import HERE, QUICK, App, Kills, annals, check, documented_sql, main, parallel, pick, sql, table, until
+from harness import (
+    HERE,
+    QUICK,
+    App,
+    Kills,
+    annals,
+    check,
+    documented_sql,
+    main,
+    metric,
+    parallel,
+    pick,
+    sql,
+    table,
+    until,
+)
 
 ACCOUNT = "/accounts/ACC-001"
 
@@ -21,6 +36,15 @@ def create(app, id, initial=0):
 
 def live(app, account):
     return app.get(f"{account}/balance?source=event_store").body
+
+
+def archived_years():
+    last = annals("stream", "read", "account-ACC-001")[-1]["position"]
+    until("the old years are evicted", lambda: min(metric("annals_archive_evicted_position")) >= last)
+    before = sum(metric("annals_archive_events_read_total"))
+    rows = table("stream", "read", "account-ACC-001", "--since", "2024-01-01", "--until", "2024-01-31")
+    from_archive = sum(metric("annals_archive_events_read_total")) - before
+    check("the January statement comes from the archive", (len(rows), from_archive >= 3), (3, True))
 
 
 def the_past(app):
@@ -128,6 +152,7 @@ def fraud(app):
 
 def steps():
     app = start()
+    archived_years()
     with Kills():
         the_past(app)
         overdrafts(app)

@@ -72,6 +72,11 @@ def annals(*words, stdin=None, admin=False):
     return [json.loads(line) for line in output_lines([*words, "-o", "json"], stdin, admin)]
 
 
+def metric(name):
+    """Returns the value of a metric on each node."""
+    return [node.metric(name) for node in launcher.Cluster(Path(os.environ["ANNALS_CLUSTER_DIR"])).nodes]
+
+
 def table(*words):
     """Runs the command line with `-o csv`, and returns each row as a dictionary of strings."""
     return list(csv.DictReader(output_lines([*words, "-o", "csv"])))
