@@ -1,9 +1,12 @@
 """The pages of docs/connectors, with only their addresses replaced."""
 
+import json
 import os
 import re
 import subprocess
 import sys
+import textwrap
+import time
 from pathlib import Path
 
 import duckdb
@@ -19,7 +22,8 @@ ROOT = Path(__file__).parents[2]
 
 
 def blocks(page, language):
-    return re.findall(rf"(?s)```{language}\n(.*?)```", (ROOT / f"docs/connectors/{page}.md").read_text())
+    found = re.findall(rf"(?s)```{language}\n(.*?)```", (ROOT / f"docs/connectors/{page}.md").read_text())
+    return [textwrap.dedent(block) for block in found]
 
 
 def connect(definition, category, **replaced):
@@ -78,3 +82,47 @@ def test_the_iceberg_table_follows_new_files_and_erasures():
             for entry in manifest.fetch_manifest_entry(table.io, discard_deleted=False):
                 bounded = {table.schema().find_column_name(field) for field in entry.data_file.lower_bounds}
                 assert bounded <= {"position", "created"}
+
+
+class Bridge(servers.Server):
+    """The core of Benthos. It listens on a port of its own in place of 4195."""
+
+    def __init__(self, configuration):
+        self.configuration = configuration
+        super().__init__()
+
+    def prepare(self):
+        file = self.directory / "bento.yaml"
+        file.write_text(self.configuration.replace(":4195", f":{self.port}"))
+        return [os.environ["BRIDGE"], "-c", file]
+
+
+def test_no_event_is_missing_after_the_bridge_and_its_receiver_were_killed():
+    output = servers.directory() / "received.ndjson"
+    listen = {"http_server": {"address": "127.0.0.1:4195", "path": "/orders"}}
+    receiver = Bridge(
+        json.dumps({"http": {"enabled": False}, "input": listen, "output": {"file": {"path": str(output)}}})
+    )
+    bridge = Bridge(blocks("bento", "yaml")[0].replace(":8080", f":{receiver.port}"))
+    connector = connect(blocks("bento", "toml")[0], "bridged", url=f"'http://127.0.0.1:{bridge.port}/events'")
+    count = 6_000
+    last = load([{"stream": f"bridged-{n % 50}", "data": {"n": n}} for n in range(count)])
+
+    def received():
+        return output.read_text().splitlines() if output.exists() else []
+
+    # Each kill interrupts the flow of events.
+    Worker()
+    for victim in (bridge, receiver):
+        wanted = len(received()) + 200
+        until("events arrive", lambda wanted=wanted: len(received()) >= wanted)
+        victim.stop()
+        assert len(received()) < count, "all events have arrived before the kill"
+        time.sleep(2)
+        victim.start()
+    assert connector.wait(lambda status: status["position"] >= last, state="running")["parked"] == 0
+
+    documents = [json.loads(line) for line in received()]
+    assert {document["data"]["n"] for document in documents} == set(range(count))
+    assert {document["type"] for document in documents} == {"Counted"}
+    assert len({document["_id"] for document in documents}) == count
