@@ -701,6 +701,12 @@ impl Store {
         direction: Direction,
         limit: PageLimit,
     ) -> Result<Vec<Record>, Error> {
+        // Most reads keep up with the log, and need not be searched for evicted events.
+        if direction == Direction::Forward
+            && let Some(page) = self.state().read_recent(from, limit)
+        {
+            return Ok(page);
+        }
         let mut page = self.read_all_local(from, direction, limit)?;
         self.fetch_evicted(&mut page, |record| record)?;
         Ok(page)

@@ -11,7 +11,7 @@ use annals_core::Position;
 
 use crate::format::record::Record;
 
-/// A contiguous range of records that ends at the tail, or nothing.
+/// A contiguous range of records that ends at the tail, or nothing. None is the stub of an evicted event.
 pub(crate) struct RecentRecords {
     records: VecDeque<Record>,
     bytes: usize,
@@ -30,6 +30,11 @@ impl RecentRecords {
     /// Adds the records that follow.
     pub(crate) fn push(&mut self, records: impl IntoIterator<Item = Record>) {
         for record in records {
+            // A catch-up copies such stubs.
+            if record.is_evicted() {
+                self.clear();
+                continue;
+            }
             if let Some(last) = self.records.back() {
                 assert_eq!(
                     record.position(),

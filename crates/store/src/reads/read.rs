@@ -97,7 +97,11 @@ impl<T> Page<T> {
     /// Returns true if this record still fits, and counts it.
     #[inline]
     pub(crate) fn takes(&mut self, record: &Record) -> bool {
-        let bytes = record.size();
+        self.takes_bytes(record.size())
+    }
+
+    #[inline]
+    fn takes_bytes(&mut self, bytes: usize) -> bool {
         if !self.fits(bytes) {
             return false;
         }
@@ -171,11 +175,12 @@ impl State {
         let tail = self.tail();
         match direction {
             Direction::Forward => {
+                if let Some(page) = self.read_recent(from, limit) {
+                    return Ok(page);
+                }
                 let from = from.max(Position::new(1));
                 let mut page = Page::new(limit, (tail.get() + 1).saturating_sub(from.get()));
-                if from <= tail
-                    && !self.take_from_ring(from, &mut page, |at| (at < tail).then(|| at.next()))
-                {
+                if from <= tail {
                     self.scan_all(from, page.left, |record| {
                         if !page.takes(record) {
                             return ControlFlow::Break(());
@@ -207,6 +212,16 @@ impl State {
         }
     }
 
+    /// Reads a page forward from the ring, so none of its events is evicted. Returns `None` unless it starts there.
+    pub(crate) fn read_recent(&self, from: Position, limit: PageLimit) -> Option<Vec<Record>> {
+        let tail = self.tail();
+        let from = from.max(Position::new(1));
+        let mut page = Page::new(limit, (tail.get() + 1).saturating_sub(from.get()));
+        let up = |at: Position| (at < tail).then(|| at.next());
+        let has_taken = from <= tail && self.take_from_ring(from, &mut page, up);
+        has_taken.then_some(page.items)
+    }
+
     /// Takes records from the ring as long as they are there and the page has room. Returns true if
     /// it took any.
     fn take_from_ring(
@@ -220,7 +235,7 @@ impl State {
         while let Some(at) = next
             && let Some(record) = recent.get(at)
         {
-            if !page.takes(record) {
+            if !page.takes_bytes(record.encoded().len()) {
                 // A page that is full by its bytes may have some left.
                 page.left.bytes = 0;
                 break;
