@@ -159,7 +159,8 @@ mod tests {
         let (has_started, started) = oneshot::channel();
         let (respond, response) = oneshot::channel();
         let waiting = {
-            let (turns, waits) = (turns.clone(), waits.clone());
+            let turns = turns.clone();
+            let waits = waits.clone();
             move || {
                 let result = wait_for_network(&waits, 1, async {
                     has_started.send(()).expect("the test waits");

@@ -1,7 +1,7 @@
 //! The version that an application gives the script of a projection, in a comment.
 //!
 //! Instances of an application start in any order, and each deploys its own script. So a script with a version is
-//! replaced only by a later one, whoever sends it.
+//! replaced only by a later one, from any client.
 
 /// The start of the comment. The packages for TypeScript and Python write it.
 const COMMENT: &str = "// Deployed as version ";
