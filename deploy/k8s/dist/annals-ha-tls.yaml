@@ -758,7 +758,7 @@ spec:
     - alert: AnnalsNoLeader
       annotations:
         description: No leader is confirmed by a quorum. Appends and linearizable
-          reads fail. Local reads and subscriptions continue to work.
+          reads fail. Subscriptions end. Local reads continue to work.
         runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsNoLeader.md
         summary: Cluster {{ $labels.cluster }} has no leader
       expr: cluster:annals_leaders:count{cluster="annals/annals"} == 0

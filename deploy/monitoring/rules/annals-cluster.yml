@@ -34,7 +34,7 @@ groups:
         annotations:
           summary: "Cluster {{ $labels.cluster }} has no leader"
           description: >-
-            No leader is confirmed by a quorum. Appends and linearizable reads fail. Local reads and subscriptions continue to work.
+            No leader is confirmed by a quorum. Appends and linearizable reads fail. Subscriptions end. Local reads continue to work.
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsNoLeader.md
 
       - alert: AnnalsQuorumLost

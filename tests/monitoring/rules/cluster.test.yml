@@ -349,7 +349,7 @@ tests:
               summary: Cluster c has no leader
               description: >-
                 No leader is confirmed by a quorum. Appends and linearizable reads fail.
-                Local reads and subscriptions continue to work.
+                Subscriptions end. Local reads continue to work.
               runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsNoLeader.md
 
   - name: all pods are deleted, while another cluster and a connector worker keep running
