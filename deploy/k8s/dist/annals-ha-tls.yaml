@@ -1453,8 +1453,8 @@ spec:
       annotations:
         description: The node has been running with the option pause_work for an hour.
         runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsWorkPaused.md
-        summary: '{{ $labels.instance }} runs no erasures, scavenges, projections
-          or consumer groups'
+        summary: '{{ $labels.instance }} runs no erasures, scavenges, projections,
+          groups or timers'
       expr: annals_work_paused{cluster="annals/annals"} == 1
       for: 1h
       labels:

@@ -151,7 +151,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} runs no erasures, scavenges, projections or consumer groups"
+          summary: "{{ $labels.instance }} runs no erasures, scavenges, projections, groups or timers"
           description: >-
             The node has been running with the option pause_work for an hour.
           runbook_url: https://github.com/annals-db/annals/blob/main/docs/runbooks/AnnalsWorkPaused.md

@@ -14,8 +14,8 @@ use crate::output::{self, Format};
 pub(crate) enum Command {
     /// List the work that is suspended or cancelled.
     #[command(after_help = "\
-The server suspends an erasure, a scavenge, a projection or a consumer group that keeps
-crashing nodes or keeps failing. `annals explain ANN-3025` describes what to do.
+The server suspends an erasure, a scavenge, a projection, a group or timers that keep
+crashing nodes or keep failing. `annals explain ANN-3025` describes what to do.
 
 Examples:
   annals work ls

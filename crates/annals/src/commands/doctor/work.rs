@@ -20,7 +20,7 @@ pub(super) async fn check(client: &Client) -> Result<Vec<Finding>, Error> {
     for node in listed.paused_by {
         findings.push(Finding::warn(
             WORK,
-            format!("node {node} pauses all erasures, scavenges, projections and consumer groups"),
+            format!("node {node} pauses all erasures, scavenges, projections, groups and timers"),
             "restart it without pause_work, or remove it from the cluster if it is lost",
         ));
     }
