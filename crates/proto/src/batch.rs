@@ -2,7 +2,7 @@
 //!
 //! A client asks for them with the header [`HEADER`]. A node may then send any consecutive events as
 //! one [`Response`], which is a `ReadResp` with one more field. Other servers ignore the header, so
-//! one decoder serves both. `docs/reference/protocol.md#batches` has the layout.
+//! one decoder serves both. `docs/internals/protocol.md#batches` has the layout.
 //!
 //! # Invariants
 //! - A batch has whole entries, and at most [`BYTES_MAX`] bytes. A larger event is an ordinary response.
