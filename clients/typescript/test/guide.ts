@@ -83,7 +83,7 @@ async function followTheGuide(annals: Annals) {
   const query = [{ tags: ["seat:12B"] }];
   const { events, asOf } = await annals.read(query);
   if (events.length === 0) {
-    const event = { stream: "guest-90c1", type: "SeatClaimed", data: { seat: "12B", guest: "90c1" } };
+    const event = { stream: "guest-7f3a", type: "SeatClaimed", data: { seat: "12B", guest: "7f3a" } };
     await annals.append([{ ...event, tags: ["seat:12B"] }], { condition: { failIfEventsMatch: query, after: asOf } });
   }
 
