@@ -212,6 +212,7 @@ Examples:
 The projection emits its events again. A stream that contains only its earlier output is truncated
 first. In contrast, `rebuild` emits nothing and serves the old states in the meantime. Events that
 were truncated or deleted are not reprocessed. A stopped projection starts when it is resumed.
+A rebuild that is in progress is cancelled, and its script is not used.
 
 Examples:
   annals projection reset totals
