@@ -490,7 +490,7 @@ def most_tags(number):
 
 
 def unfinished_append(number):
-    return [*appended(f"s-{number}", [proposed(text(1_000_000)) for _ in range(48)]), SILENCE]
+    return [*appended(f"s-{number}", [proposed(text(1_000_000)) for _ in range(32)]), SILENCE]
 
 
 def unfinished_batches(_):
@@ -522,9 +522,9 @@ APPENDS = Scene(
     "appends",
     setup=[inline(number) for number in range(4)],
     rows=[
-        heavy(append("s-1", lambda: [text(LARGE)] * 4), "64 MB in one", 1),
+        heavy(append("s-1", lambda: [text(LARGE)] * 2), "32 MB in one", 1),
         heavy(append("s-{}", lambda: [text(LARGE)]), "16 MB each", 32),
-        heavy(Rpc("Streams/Append", unfinished_append), "48 MB, never finished", 16, unread=True, expect=OPEN),
+        heavy(Rpc("Streams/Append", unfinished_append), "32 MB, never finished", 16, unread=True, expect=OPEN),
         heavy(append("s-{}", lambda: [text(4_000_000)]), "4 MB each", 72, at_once=12, memory_mib=WRITE_CACHES_MIB),
         Row(
             Rpc("Streams/Append", too_many_tags),

@@ -352,7 +352,7 @@ options! {
     first_byte_timeout_ms: u64 = 30_000,
 
     /// The maximum total size of the events in one append, in bytes; at most 256 MiB. An append is
-    /// a single log entry, which every node holds in memory.
+    /// a single log entry, which every node holds in memory, and which later appends wait for.
     append_bytes_max: u64 = limits::APPEND_BYTES_MAX_DEFAULT as u64,
 
     /// The timeout, in milliseconds, of a read-only, non-streaming request for which the client
@@ -526,7 +526,7 @@ options! {
     /// The memory, in bytes, for the node's caches and buffers; at least 35 MiB. The node divides it
     /// among them, and logs the result at startup (`memory budgets`). Memory above the default goes to
     /// the read caches. Allow for large appends (`append_bytes_max`) and connections in addition. In a
-    /// container with less than 1.9 GiB, the defaults of this option and of `append_bytes_max` are lower.
+    /// container with less than 1.5 GiB, the defaults of this option and of `append_bytes_max` are lower.
     memory_bytes: u64 = crate::memory::DEFAULT_BYTES,
 }
 

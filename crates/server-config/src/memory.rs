@@ -207,7 +207,8 @@ impl Config {
         let least = small + APPEND_COPIES * LARGEST;
         let left = may_take.saturating_sub(least);
         config.memory_bytes = small + ((DEFAULT_BYTES - small) * left).div_ceil(planned - least);
-        config.append_bytes_max = Budgets::within(config.memory_bytes).append_queue;
+        let above_largest = (config.append_bytes_max - LARGEST) * left / (planned - least);
+        config.append_bytes_max = LARGEST + above_largest / MIB * MIB;
         config
     }
 

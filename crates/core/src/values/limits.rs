@@ -21,9 +21,9 @@ pub const EVENT_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const MESSAGE_BYTES_MAX: usize = 16 * 1024 * 1024 - 10_000;
 
 /// Bytes of all events of one append by default. The protocol allows 256 MiB;
-/// one append is one Raft entry held in memory on every node, so the default
-/// is lower.
-pub const APPEND_BYTES_MAX_DEFAULT: usize = 64 * 1024 * 1024;
+/// one append is one Raft entry, which every node holds in memory and all later
+/// appends wait for, so the default is lower. It fits two of the largest events.
+pub const APPEND_BYTES_MAX_DEFAULT: usize = 32 * 1024 * 1024;
 
 /// The largest configurable size of one append, in bytes (docs/reference/protocol.md#append).
 pub const APPEND_BYTES_MAX_CEILING: usize = 256 * 1024 * 1024;
