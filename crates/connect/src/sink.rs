@@ -328,7 +328,6 @@ impl<'a> ConnectorSink<'a> {
         timer.observe_duration();
 
         // The events are durable in the target, so the checkpoint can pass them.
-        let is_first_write = progress.snapshot().written == self.initial.mark;
         progress.apply(Transition::TargetAt(targets::last_mark(events)));
         progress.apply(Transition::Running);
         METRICS
@@ -337,15 +336,9 @@ impl<'a> ConnectorSink<'a> {
             .inc_by(events.len() as u64);
         self.warn_of_column_errors(events);
 
-        // Without a checkpoint in the target, a crash repeats everything after the last report. With one, only the
-        // report of the first write tells a new generation from a target that was restored to an earlier one.
+        // Without a checkpoint in the target, a crash repeats everything after the last report.
         self.unreported_events += events.len();
-        let must_report = if target.stores_checkpoint() {
-            is_first_write
-        } else {
-            self.unreported_events >= UNREPORTED_EVENTS_MAX
-        };
-        if must_report {
+        if !target.stores_checkpoint() && self.unreported_events >= UNREPORTED_EVENTS_MAX {
             progress.store().await?;
             self.unreported_events = 0;
         }

@@ -56,6 +56,8 @@ pub(crate) enum Transition {
     /// Events may be waiting, but none has been read. Unless the lag is known, it counts from `now`.
     LagUnknown { now: u64 },
 
+    /// This generation has taken the target over for the first time, and writes the events after this position to it.
+    TargetStartsAfter(u64),
     /// The last event in the target has this mark: after a write, or according to the target's own checkpoint.
     ///
     /// The target is the authority, so this can move the checkpoint backwards. See `checkpoint`.
@@ -138,6 +140,7 @@ impl StateMachine {
             report.error = None;
             report.oldest = None;
             report.ahead = None;
+            report.target_start = None;
         }
 
         // A stopped connector stays stopped when its owner changes. Resuming it creates a new version.
@@ -185,6 +188,7 @@ impl StateMachine {
             Transition::LagUnknown { now } => report.oldest = report.oldest.or(Some(now)),
 
             // Checkpoint.
+            Transition::TargetStartsAfter(position) => report.target_start = Some(position),
             Transition::TargetAt(mark) => {
                 // If the target agrees with the report, `done` stays valid and saves reading those events again.
                 if mark != report.written {
@@ -210,6 +214,10 @@ impl StateMachine {
 
             // Erasure.
             Transition::SystemUsed { system, tail } => {
+                let current = report.history.current();
+                if current.is_none_or(|current| current.name != system.name) {
+                    report.target_start = None;
+                }
                 report.history.record(system, tail);
             }
             Transition::ErasedBefore(revision) => {
@@ -360,6 +368,22 @@ mod tests {
     }
 
     #[test]
+    fn the_start_of_a_target_is_forgotten_only_for_another_system() {
+        let used = |name| Transition::SystemUsed {
+            system: ExternalSystem::unknown(name, annals_client::connectors::Removal::OnErase),
+            tail: 50,
+        };
+        let mut machine = started();
+        machine.apply(used("the directory /a"));
+        machine.apply(Transition::TargetStartsAfter(10));
+        machine.apply(used("the directory /a"));
+        assert_eq!(machine.report().target_start, Some(10));
+
+        machine.apply(used("the directory /b"));
+        assert_eq!(machine.report().target_start, None);
+    }
+
+    #[test]
     fn a_reset_discards_everything_except_the_announced_file() {
         let file = AnnouncedFile {
             directory: "/lake".to_owned(),
@@ -370,6 +394,7 @@ mod tests {
         machine.apply(Transition::TargetAt(ConnectorMark::at(50)));
         machine.apply(window(50, Some(60)));
         machine.apply(Transition::LagUnknown { now: 1_000 });
+        machine.apply(Transition::TargetStartsAfter(10));
         machine.apply(Transition::FileAnnounced(file.clone()));
         machine.apply(failed(ConnectorState::Stopped, "disk full"));
 

@@ -128,6 +128,10 @@ pub struct ConnectorReport {
     /// For files: the file that a worker is about to write, and may still write after it was replaced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<AnnouncedFile>,
+    /// For PostgreSQL and files: the position after which the current target has the events of this generation. It is
+    /// stored before the first write, and is `None` until a worker has taken that target over.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub target_start: Option<u64>,
     /// For HTTP: the events after `done` that were delivered while an earlier one was being retried.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ahead: Option<DeliveredAhead>,

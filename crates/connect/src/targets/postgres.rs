@@ -146,6 +146,12 @@ impl SinkTarget for PostgresTarget<'_> {
             .session
             .transaction(self.claim_checkpoint(initial, truncate, progress))
             .await?;
+
+        // No event is written before the report can tell a reset from a restore to an earlier generation.
+        if progress.snapshot().target_start.is_none() {
+            progress.apply(Transition::TargetStartsAfter(initial.mark.position));
+            progress.store().await?;
+        }
         Ok(Some(self.stored.mark))
     }
 
@@ -299,8 +305,7 @@ impl PostgresTarget<'_> {
 
         // Whatever was done to the tables for the reset, such as emptying them, has been undone.
         let is_new_generation = stored.generation != initial.generation;
-        let has_written = progress.snapshot().written != initial.mark;
-        if is_new_generation && has_written {
+        if is_new_generation && progress.snapshot().target_start.is_some() {
             let erased_before = stored.erased_before.unwrap_or(0);
             progress.apply(Transition::ErasedAtMostBefore(erased_before));
             let reason = "the database was restored to a time before the connector's last reset: rebuild its tables";
