@@ -242,7 +242,7 @@ def test_files_are_rewritten_although_the_worker_is_killed(kind):
     def rows():
         return [str(columns) for columns in lake.system.select(lake.name, "columns(*)::varchar")]
 
-    # The rewrite starts with the latest file, so a damaged first one holds it halfway.
+    # A damaged file holds up the erasure.
     first = min(directory.glob("*/*"))
     content = first.read_bytes()
     first.write_bytes(content[:-1])
@@ -258,6 +258,31 @@ def test_files_are_rewritten_although_the_worker_is_killed(kind):
     assert [(marker in text, "kept" in text) for text in rows()] == [(False, False), (False, False), (False, True)]
     files = list(directory.glob("*/*"))
     assert len(files) == 3 and not any(marker.encode() in file.read_bytes() for file in files)
+
+    # A copy from before the erasure is rewritten again. Until that succeeds, the erasure is open.
+    worker.kill()
+    first.write_bytes(content[:-1])
+    worker.start()
+    wait_for_row(erasure["id"], lake, "manual", "is damaged")
+    first.write_bytes(content)
+    wait_for_row(erasure["id"], lake, "done", "on_erase has run")
+    assert marker not in rows()[0]
+
+    # A restore of the whole directory stops a running worker before it leaves a gap.
+    first.write_bytes(content)
+    max(files).unlink()
+    append(lake, 3, email="kept")
+    assert "are missing" in lake.wait(state="stopped")["error"]
+    wait_for_row(erasure["id"], lake, "manual")
+    lake("resume")
+    wait_for_row(erasure["id"], lake, "done", "on_erase has run")
+    until("the lost event is back", lambda: len(rows()) == 4)
+    assert [(marker in text, "kept" in text) for text in rows()] == [(False, False)] * 2 + [(False, True)] * 2
+
+    # It also notices the restore of one file.
+    first.write_bytes(content)
+    until("the file is rewritten", lambda: first.read_bytes() != content or time.sleep(0.3))
+    assert marker not in rows()[0]
 
 
 def test_an_event_that_is_being_retried_is_never_sent_again():

@@ -156,24 +156,26 @@ impl<'a> ConnectorSink<'a> {
         // Ownership is confirmed after the takeover. A worker that was replaced earlier, and has just taken the
         // target from its successor, then stops before it writes an event that the successor may park.
         let taking_over = target.take_over(&self.initial, self.entry.truncate, progress);
-        let in_target = progress.watchdog.watch(taking_over).await?;
+        let in_target = progress.watchdog.watch(taking_over).await;
+        let in_target = in_target.inspect_err(|fault| self.doubt_files(target, fault))?;
         progress.confirm_ownership().await?;
 
         // The checkpoint may move backwards, so first finish the cleanup that the report calls for.
         self.remove_replayed().await?;
 
+        // A restore of the target may have brought erased events back.
+        let reported = progress.snapshot().written;
+        let is_behind = in_target.is_some_and(|in_target| in_target < reported);
+        match target.erased_before() {
+            Some(revision) => progress.apply(Transition::ErasedAtMostBefore(revision)),
+            None if is_behind => progress.apply(Transition::ErasedAtMostBefore(0)),
+            None => {}
+        }
+
         // If the target has no checkpoint, the one in the report applies.
         let Some(in_target) = in_target else {
             return Ok(());
         };
-        let reported = progress.snapshot().written;
-
-        // A restore of the target may have brought erased events back.
-        match target.erased_before() {
-            Some(revision) => progress.apply(Transition::ErasedAtMostBefore(revision)),
-            None if in_target < reported => progress.apply(Transition::ErasedAtMostBefore(0)),
-            None => {}
-        }
         progress.apply(Transition::TargetAt(in_target));
         checkpoint::check_replays_kept(reported, in_target)
     }
@@ -238,6 +240,7 @@ impl<'a> ConnectorSink<'a> {
                         () = stop.cancelled() => return Ok(()),
                         () = tokio::time::sleep_until(target_check_at) => {
                             self.confirm_unchanged(target).await?;
+                            self.erase_in_restored_files(target, redactions).await?;
                             target_check_at = Instant::now() + TARGET_CHECK_INTERVAL;
                         }
                         next = &mut next_batch => break next,

@@ -10,7 +10,7 @@ mod rabbitmq;
 use annals_client::connectors::ConnectorMark;
 use async_trait::async_trait;
 
-pub(crate) use self::files::FilesTarget;
+pub(crate) use self::files::{EventFile, FilesTarget};
 pub(crate) use self::http::{HttpFailure, HttpTarget};
 pub(crate) use self::postgres::JsonbFit;
 use crate::access::ConnectorAccess;

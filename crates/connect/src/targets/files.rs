@@ -9,7 +9,11 @@
 //! or the first event was scavenged, the successor first blocks the announced name with a file that has no rows.
 //!
 //! Only an erasure changes a file afterwards (`rewrite`).
+//!
+//! If the files end before the last one that was written, the connector stops. A restore of a directory is not atomic,
+//! so anything that the worker wrote meanwhile could be overwritten, or duplicate a file that is still to come.
 
+mod checked;
 mod ndjson;
 mod parquet;
 mod rewrite;
@@ -26,8 +30,12 @@ use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{Error, ListResult, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::task::{block_in_place, spawn_blocking};
 
+pub(crate) use self::checked::EventFile;
+use self::checked::{CheckState, version};
 use self::staging::StagedFile;
 use super::SinkTarget;
 use crate::access::ConnectorAccess;
@@ -55,6 +63,17 @@ pub(crate) struct FilesTarget<'a> {
     access: &'a ConnectorAccess,
     store: Box<dyn ObjectStore>,
     prefix: Path,
+    /// The latest file with rows that this worker has found or written.
+    latest: Mutex<Option<LatestFile>>,
+    check: Mutex<CheckState>,
+}
+
+/// The file that is the checkpoint.
+#[derive(Clone)]
+struct LatestFile {
+    meta: ObjectMeta,
+    /// The position of its last event.
+    last: u64,
 }
 
 /// The claim of a worker on its connector.
@@ -79,7 +98,8 @@ impl Ownership for ConnectorProgress {
 }
 
 /// How far a file reaches.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 enum FileEnd {
     /// The position of its last event.
     At(u64),
@@ -103,12 +123,9 @@ pub(super) async fn connect<'a>(
             (Box::new(store), settings.path.as_str())
         }
     };
-    let target = FilesTarget {
-        settings,
-        access,
-        store,
-        prefix: Path::parse(prefix).map_err(misconfigured)?,
-    };
+    let prefix = Path::parse(prefix).map_err(misconfigured)?;
+    let target = FilesTarget::new(settings, access, store, prefix);
+
     // Check the credentials and the bucket.
     target.list(&target.prefix).await?;
     Ok(target)
@@ -148,22 +165,27 @@ impl SinkTarget for FilesTarget<'_> {
             }
         }
 
+        if self.settings.rewrites {
+            self.load_checked().await?;
+        }
+
         // Each generation writes a marker before its first file. Without it, the files are from an earlier generation.
-        let last = self.last_position().await?.map(ConnectorMark::at);
+        let latest = self.latest_file().await?;
         let marker = format!("{OWNER}-{}", initial.generation);
-        if let Some(last) = last.filter(|last| *last > initial.mark) {
-            if self.exists(&marker).await? {
-                return Ok(Some(last));
-            }
+        let latest = latest.filter(|latest| latest.last > initial.mark.position);
+        if let Some(latest) = &latest
+            && !self.exists(&marker).await?
+        {
             return Err(ConnectorFault::Misconfigured(format!(
                 "older files reach position {}: remove them, use a different path, or reset to a later position",
-                last.position
+                latest.last
             )));
         }
         self.create(&marker, Bytes::new()).await?;
 
-        // An empty directory has no checkpoint: its files may have been moved away, so the report applies.
-        Ok(last.map(|_| initial.mark))
+        let last = latest.as_ref().map(|latest| latest.last);
+        *self.latest.get_mut() = latest;
+        resume_mark(last, initial, progress).await.map(Some)
     }
 
     async fn write(
@@ -172,6 +194,7 @@ impl SinkTarget for FilesTarget<'_> {
         initial: &TargetCheckpoint,
         progress: &ConnectorProgress,
     ) -> Result<()> {
+        self.confirm_latest().await?;
         let bytes = self.encode(events, self.settings.format)?;
         let taken =
             |name: &str| ConnectorFault::Unreachable(format!("another worker has written {name}"));
@@ -202,7 +225,8 @@ impl SinkTarget for FilesTarget<'_> {
                 .await?;
             progress.apply(Transition::FileSettled);
             if is_written {
-                return Ok(());
+                let last = super::last_mark(events).position;
+                return self.note_written(&name, last).await;
             }
 
             // If the name was only blocked, try it with a suffix. If the file has rows, the checkpoint has moved.
@@ -211,6 +235,28 @@ impl SinkTarget for FilesTarget<'_> {
             }
             blocked_names += 1;
         }
+    }
+
+    async fn confirm_unchanged(&self) -> Result<()> {
+        self.confirm_latest().await?;
+        self.confirm_checked().await
+    }
+
+    fn erased_before(&self) -> Option<u64> {
+        let erased_before = self.check.lock().files.erased_before;
+        self.settings.rewrites.then_some(erased_before)
+    }
+
+    async fn erase(
+        &mut self,
+        erasures: &[Outbound],
+        erased_before: u64,
+        _: &TargetCheckpoint,
+        _: &ConnectorProgress,
+    ) -> Result<()> {
+        assert!(erasures.is_empty(), "files are rewritten instead");
+        self.check.get_mut().files.erased_before = erased_before;
+        self.store_checked().await
     }
 
     fn as_files(&self) -> Option<&FilesTarget<'_>> {
@@ -228,26 +274,65 @@ impl SinkTarget for FilesTarget<'_> {
     }
 }
 
-impl FilesTarget<'_> {
-    /// Returns the last position in the latest file that has rows.
-    async fn last_position(&self) -> Result<Option<u64>> {
+impl<'a> FilesTarget<'a> {
+    fn new(
+        settings: &'a FilesSettings,
+        access: &'a ConnectorAccess,
+        store: Box<dyn ObjectStore>,
+        prefix: Path,
+    ) -> Self {
+        FilesTarget {
+            settings,
+            access,
+            store,
+            prefix,
+            latest: Mutex::default(),
+            check: Mutex::default(),
+        }
+    }
+
+    /// Remembers the file that this worker has just written.
+    async fn note_written(&mut self, name: &str, last: u64) -> Result<()> {
+        let meta = self.store.head(&self.path(name)?).await.map_err(fault)?;
+        if self.settings.rewrites {
+            self.check.get_mut().add(&meta, FileEnd::At(last));
+        }
+        *self.latest.get_mut() = Some(LatestFile { meta, last });
+        Ok(())
+    }
+
+    /// Fails if the latest file is gone or has other events, because the next one could leave a gap.
+    async fn confirm_latest(&self) -> Result<()> {
+        let Some(LatestFile { meta, last }) = self.latest.lock().clone() else {
+            return Ok(());
+        };
+        let path = &meta.location;
+        if let Some(current) = self.find(path).await? {
+            // An erasure changes the version too.
+            if version(&current) == version(&meta) || self.end(path).await? == FileEnd::At(last) {
+                *self.latest.lock() = Some(LatestFile {
+                    meta: current,
+                    last,
+                });
+                return Ok(());
+            }
+        }
+        let reason = format!("{path} was removed or replaced");
+        Err(ConnectorFault::Unreachable(reason))
+    }
+
+    /// Returns the latest file that has rows.
+    async fn latest_file(&self) -> Result<Option<LatestFile>> {
         let mut days = self.list(&self.prefix).await?.common_prefixes;
         days.retain(is_day);
         days.sort();
         while let Some(day) = days.pop() {
-            let files = self
-                .list(&day)
-                .await?
-                .objects
-                .into_iter()
-                .map(|object| object.location);
-            let mut files: Vec<_> = files
-                .filter(|file| first_position(file).is_some())
-                .collect();
-            files.sort();
-            while let Some(latest) = files.pop() {
-                if let FileEnd::At(position) = self.end(&latest).await? {
-                    return Ok(Some(position));
+            let mut files = self.list(&day).await?.objects;
+            files.retain(|file| first_position(&file.location).is_some());
+            files.sort_by(|left, right| left.location.cmp(&right.location));
+            while let Some(meta) = files.pop() {
+                if let FileEnd::At(last) = self.end(&meta.location).await? {
+                    return Ok(Some(LatestFile { meta, last }));
                 }
             }
         }
@@ -257,10 +342,7 @@ impl FilesTarget<'_> {
     /// Reads a file to find its last position.
     async fn end(&self, file: &Path) -> Result<FileEnd> {
         let (_, bytes) = self.get(file, FILE_BYTES_MAX).await?;
-        let end = block_in_place(|| match format_of(file.as_ref()) {
-            FileFormat::Ndjson => ndjson::end(&bytes),
-            FileFormat::Parquet => parquet::end(bytes),
-        });
+        let end = end_of(file, bytes);
         end.ok_or_else(|| ConnectorFault::Misconfigured(format!("{file} is damaged")))
     }
 
@@ -303,9 +385,13 @@ impl FilesTarget<'_> {
     }
 
     async fn exists(&self, name: &str) -> Result<bool> {
-        match self.store.head(&self.path(name)?).await {
-            Ok(_) => Ok(true),
-            Err(Error::NotFound { .. }) => Ok(false),
+        Ok(self.find(&self.path(name)?).await?.is_some())
+    }
+
+    async fn find(&self, path: &Path) -> Result<Option<ObjectMeta>> {
+        match self.store.head(path).await {
+            Ok(meta) => Ok(Some(meta)),
+            Err(Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(fault(error)),
         }
     }
@@ -386,6 +472,42 @@ impl FilesTarget<'_> {
     }
 }
 
+/// Returns the mark after which to write, given the last position in this generation's files.
+///
+/// # Errors
+/// `Stop` if files that were written are missing. The checkpoint is then at the end of the remaining ones.
+async fn resume_mark(
+    last: Option<u64>,
+    initial: &TargetCheckpoint,
+    progress: &ConnectorProgress,
+) -> Result<ConnectorMark> {
+    let report = progress.snapshot();
+    let written = report.written.position;
+
+    // An empty new path continues where the former one has ended.
+    let start = match (report.target_start, last) {
+        (Some(start), _) => start,
+        (None, Some(_)) => initial.mark.position,
+        (None, None) => written,
+    };
+    if report.target_start.is_none() {
+        progress.apply(Transition::TargetStartsAfter(start));
+        progress.store().await?;
+    }
+
+    // A report follows the files that it covers, so some must have been lost if it reaches further.
+    let end = last.unwrap_or(start).max(start);
+    if end >= written {
+        return Ok(ConnectorMark::at(end));
+    }
+    progress.apply(Transition::TargetAt(ConnectorMark::at(end)));
+    Err(ConnectorFault::Stop(format!(
+        "the files with the events after position {end} are missing. If you are restoring them, finish that. \
+         Then resume the connector to write what is still missing, or reset it to {} to skip that",
+        written + 1
+    )))
+}
+
 /// Runs a blocking operation on a path in a directory.
 async fn on_disk<T: Send + 'static>(
     path: &Path,
@@ -396,6 +518,14 @@ async fn on_disk<T: Send + 'static>(
     result
         .map_err(unreachable)?
         .map_err(|error| ConnectorFault::Unreachable(format!("cannot write /{path}: {error}")))
+}
+
+/// Returns how far a file reaches, or `None` if it is damaged.
+fn end_of(file: &Path, bytes: Bytes) -> Option<FileEnd> {
+    block_in_place(|| match format_of(file.as_ref()) {
+        FileFormat::Ndjson => ndjson::end(&bytes),
+        FileFormat::Parquet => parquet::end(bytes),
+    })
 }
 
 fn local_path(path: &Path) -> PathBuf {

@@ -89,9 +89,7 @@ pub(super) fn erase(file: &[u8], first: u64, erased: &BTreeSet<u64>) -> Option<E
         out.write_all(&line).ok()?;
     }
 
-    if previous.is_none() {
-        Some(ErasedFile::Empty)
-    } else if is_changed {
+    if is_changed {
         out.finish().ok().map(ErasedFile::Changed)
     } else {
         Some(ErasedFile::Unchanged)

@@ -190,7 +190,7 @@ pub(super) fn erase(file: Bytes, first: u64, erased: &BTreeSet<u64>) -> Option<E
         return None;
     }
     if reader.num_row_groups() == 0 {
-        return Some(ErasedFile::Empty);
+        return Some(ErasedFile::Unchanged);
     }
     let source = reader.get_row_group(0).ok()?;
     let rows = usize::try_from(source.metadata().num_rows()).ok()?;

@@ -2,25 +2,27 @@
 //! stays, because the last row is the checkpoint.
 //!
 //! # Invariants
-//! - The files of all generations cover disjoint ranges of positions, and later days have later positions. So an event
-//!   can only be in the last file with rows whose name does not exceed its position.
 //! - A rewrite only removes content, so it can be repeated after a crash.
 //! - A worker that was replaced cannot undo it. The takeover has blocked the file that it has announced. Its own
 //!   rewrite fails: in a bucket on the ETag, and in a directory as `staging` describes.
 //! - One file is in memory at a time, in its old and its new form.
+//! - A file is skipped only if the record (`checked`) shows that this version has none of the positions.
 //!
 //! # Limitation
 //! A file that was moved out of the directory cannot be told from one that was deleted.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use object_store::path::Path;
-use object_store::{Error, ObjectMeta, PutMode, UpdateVersion};
+use object_store::{Error, ObjectMeta, ObjectStoreExt as _, PutMode, UpdateVersion};
 use tokio::task::block_in_place;
+use tokio::time::Instant;
 
+use super::checked::{EventFile, version};
 use super::{
-    FILE_BYTES_MAX, FilesTarget, Ownership, fault, first_position, format_of, is_day, ndjson,
-    on_disk, parquet, staging,
+    FILE_BYTES_MAX, FilesTarget, Ownership, end_of, fault, first_position, format_of, is_day,
+    ndjson, on_disk, parquet, staging,
 };
 use crate::definition::FileFormat;
 use crate::fault::{ConnectorFault, Result};
@@ -30,21 +32,21 @@ pub(super) const KEPT_COLUMNS: [&str; 7] = [
     "position", "stream", "revision", "type", "id", "created", "json",
 ];
 
+/// Each day takes one request to list, so the interval between two listings grows by this much for each.
+const LISTING_INTERVAL_PER_DAY: Duration = Duration::from_secs(10);
+
 /// A file after the erasure of some positions.
 pub(super) enum ErasedFile {
-    /// It has no rows, and only blocks its name.
-    Empty,
     /// It has no content at these positions.
     Unchanged,
     /// These bytes must replace it.
     Changed(Vec<u8>),
 }
 
-/// The state of one pass over the files, from the latest to the earliest.
+/// The state of one pass over the files.
 struct RewritePass<'a> {
     target: &'a FilesTarget<'a>,
     ownership: &'a dyn Ownership,
-    /// The positions that may be in the files that the pass has not reached.
     positions: BTreeSet<u64>,
     /// A file of which the bucket may keep earlier versions.
     versioned: Option<Path>,
@@ -63,107 +65,181 @@ impl FilesTarget<'_> {
         if positions.is_empty() {
             return Ok(());
         }
-        let mut pass = RewritePass {
-            target: self,
-            ownership,
-            positions,
-            versioned: None,
-        };
 
-        // Other directories may belong to other connectors, or to a table format.
+        // Staged files may have content. Once they are gone, no other worker can change a day.
+        let days = self.days().await?;
+        if self.is_directory() {
+            for day in &days {
+                self.check_access(day)?;
+                on_disk(day, staging::sweep).await?;
+                ownership.keep_alive();
+            }
+        }
+
+        let mut pass = RewritePass::new(self, positions, ownership);
+        for mut file in self.event_files(&days, ownership).await? {
+            if !file.may_have(&pass.positions) {
+                continue;
+            }
+
+            // A file that was not recorded may still have the content of earlier erasures.
+            let was_recorded = file.end.is_some();
+            pass.rewrite_file(&mut file).await?;
+            if was_recorded {
+                self.record(&file);
+            }
+        }
+        pass.finish()
+    }
+
+    /// Returns the files that may have content of earlier erasures, because they were added or replaced since. Returns
+    /// none if the last listing is recent.
+    ///
+    /// # Errors
+    /// `Misconfigured` if the directory has a file of another program.
+    pub(crate) async fn unchecked_files(
+        &self,
+        ownership: &dyn Ownership,
+    ) -> Result<Vec<EventFile>> {
+        let started = Instant::now();
+        let next_listing = self.check.lock().next_listing;
+        if !self.settings.rewrites || next_listing.is_some_and(|next| started < next) {
+            return Ok(Vec::new());
+        }
+        let days = self.days().await?;
+        let mut files = self.event_files(&days, ownership).await?;
+        files.retain(|file| file.end.is_none());
+
+        // This is often enough for the files that this worker has written. Its successor reads the others.
+        if self.check.lock().is_changed {
+            self.store_checked().await?;
+        }
+        let day_count = u32::try_from(days.len()).unwrap_or(u32::MAX);
+        self.check.lock().next_listing = Some(started + LISTING_INTERVAL_PER_DAY * day_count);
+        Ok(files)
+    }
+
+    /// Like [`Self::rewrite`], but reads each of these files and no other.
+    pub(crate) async fn rewrite_unchecked(
+        &self,
+        files: &mut [EventFile],
+        positions: BTreeSet<u64>,
+        ownership: &dyn Ownership,
+    ) -> Result<()> {
+        let mut pass = RewritePass::new(self, positions, ownership);
+        for file in files {
+            pass.rewrite_file(file).await?;
+        }
+        pass.finish()
+    }
+
+    /// Records that [`Self::rewrite_unchecked`] has removed all erased positions from these files.
+    pub(crate) async fn record_checked(&self, files: &[EventFile]) -> Result<()> {
+        for file in files {
+            self.record(file);
+        }
+        self.store_checked().await
+    }
+
+    /// Returns two recorded files whose positions overlap, so that they probably have the same events.
+    pub(crate) fn overlapping_files(&self) -> Option<(String, String)> {
+        self.check.lock().files.overlap()
+    }
+
+    fn record(&self, file: &EventFile) {
+        let end = file.end.expect("the file was read");
+        self.check.lock().add(&file.meta, end);
+    }
+
+    /// Returns the directories of the days. Others may belong to other connectors, or to a table format.
+    async fn days(&self) -> Result<Vec<Path>> {
         let root = self.list(&self.prefix).await?;
         for object in &root.objects {
             check_harmless(object)?;
         }
         let mut days = root.common_prefixes;
         days.retain(is_day);
-        days.sort();
+        Ok(days)
+    }
 
-        while !pass.positions.is_empty()
-            && let Some(day) = days.pop()
-        {
-            pass.rewrite_day(&day).await?;
+    /// Returns the files of all days. Those that the record has come with their `end`.
+    async fn event_files(
+        &self,
+        days: &[Path],
+        ownership: &dyn Ownership,
+    ) -> Result<Vec<EventFile>> {
+        let mut files = Vec::new();
+        for day in days {
+            let listing = self.list(day).await?;
+            ownership.keep_alive();
+            for directory in &listing.common_prefixes {
+                check_hidden(directory)?;
+            }
+            for meta in listing.objects {
+                match first_position(&meta.location) {
+                    Some(first) => files.push(EventFile {
+                        first,
+                        meta,
+                        end: None,
+                    }),
+                    None => check_harmless(&meta)?,
+                }
+            }
         }
-
-        match pass.versioned {
-            None => Ok(()),
-            Some(file) => Err(ConnectorFault::Misconfigured(format!(
-                "the bucket keeps earlier versions of files such as {file}: \
-                 remove `on_erase` from the definition, and delete those versions"
-            ))),
-        }
+        self.check.lock().compare(&mut files);
+        Ok(files)
     }
 }
 
-impl RewritePass<'_> {
-    async fn rewrite_day(&mut self, day: &Path) -> Result<()> {
-        let target = self.target;
-
-        // Staged files may have content. Once they are gone, no other worker can change this day.
-        if target.is_directory() {
-            target.check_access(day)?;
-            on_disk(day, staging::sweep).await?;
+impl<'a> RewritePass<'a> {
+    fn new(
+        target: &'a FilesTarget<'a>,
+        positions: BTreeSet<u64>,
+        ownership: &'a dyn Ownership,
+    ) -> Self {
+        RewritePass {
+            target,
+            ownership,
+            positions,
+            versioned: None,
         }
+    }
 
-        let listing = target.list(day).await?;
+    /// Rewrites a file if it has content at any of the positions. Afterwards, `file` has its current version and end.
+    async fn rewrite_file(&mut self, file: &mut EventFile) -> Result<()> {
+        let path = file.meta.location.clone();
+        let (read, bytes) = self.target.get(&path, FILE_BYTES_MAX).await?;
+        if version(&read) != version(&file.meta) {
+            return Err(changed_during_rewrite(&path));
+        }
+        let erased = block_in_place(|| match format_of(path.as_ref()) {
+            FileFormat::Ndjson => ndjson::erase(&bytes, file.first, &self.positions),
+            FileFormat::Parquet => parquet::erase(bytes.clone(), file.first, &self.positions),
+        });
+        file.end = end_of(&path, bytes);
         self.ownership.keep_alive();
-        for directory in &listing.common_prefixes {
-            check_hidden(directory)?;
-        }
-        let mut files = Vec::new();
-        for object in listing.objects {
-            match first_position(&object.location) {
-                Some(first) => files.push((first, object.location)),
-                None => check_harmless(&object)?,
-            }
-        }
-        files.sort();
 
-        // Several files have the same position in their names if names were blocked.
-        while let Some((first, file)) = files.pop() {
-            if self.positions.last().is_none_or(|last| *last < first) {
-                continue;
-            }
-            let mut has_rows = self.rewrite_file(&file, first).await?;
-            while let Some((_, twin)) = files.pop_if(|(position, _)| *position == first) {
-                has_rows |= self.rewrite_file(&twin, first).await?;
-            }
-            if has_rows {
-                self.positions.retain(|position| *position < first);
-            }
+        // The error of the decoder is not reported, because it may quote the content.
+        let (Some(erased), Some(_)) = (erased, file.end) else {
+            return Err(ConnectorFault::Misconfigured(format!(
+                "{path} is damaged, or another program has rewritten it: restore or remove it"
+            )));
+        };
+        if file.may_have(&self.positions) {
+            self.note_version(&path, read.version.as_deref());
+        }
+        if let ErasedFile::Changed(bytes) = erased {
+            file.meta = self.replace(&read, bytes).await?;
         }
         Ok(())
     }
 
-    /// Rewrites a file if it has content at any of the positions. Returns true if it has rows.
-    async fn rewrite_file(&mut self, file: &Path, first: u64) -> Result<bool> {
-        let (meta, bytes) = self.target.get(file, FILE_BYTES_MAX).await?;
-        let erased = block_in_place(|| match format_of(file.as_ref()) {
-            FileFormat::Ndjson => ndjson::erase(&bytes, first, &self.positions),
-            FileFormat::Parquet => parquet::erase(bytes.clone(), first, &self.positions),
-        });
-        drop(bytes);
-        self.ownership.keep_alive();
-
-        // The error of the decoder is not reported, because it may quote the content.
-        let Some(erased) = erased else {
-            return Err(ConnectorFault::Misconfigured(format!(
-                "{file} is damaged, or another program has rewritten it: restore or remove it"
-            )));
-        };
-        match erased {
-            ErasedFile::Empty => return Ok(false),
-            ErasedFile::Unchanged => {}
-            ErasedFile::Changed(bytes) => self.replace(&meta, bytes).await?,
-        }
-        self.note_version(file, meta.version.as_deref());
-        Ok(true)
-    }
-
-    /// Replaces a file atomically, unless another worker may have done so since it was read.
-    async fn replace(&mut self, read: &ObjectMeta, bytes: Vec<u8>) -> Result<()> {
+    /// Replaces a file atomically, unless another worker may have done so since it was read. Returns the new version.
+    async fn replace(&mut self, read: &ObjectMeta, bytes: Vec<u8>) -> Result<ObjectMeta> {
         let target = self.target;
         let file = &read.location;
+        let size = bytes.len() as u64;
+        let mut written_tag = None;
         if target.is_directory() {
             let staged = target.stage(file, self.ownership).await?;
             on_disk(file, move |_| staged.replace(&bytes)).await?;
@@ -178,18 +254,25 @@ impl RewritePass<'_> {
                 .put_opts(file, bytes.into(), unchanged.into())
                 .await;
             match written {
-                Ok(written) => self.note_version(file, written.version.as_deref()),
-                Err(Error::Precondition { .. }) => {
-                    return Err(ConnectorFault::Unreachable(format!(
-                        "{file} has changed during its rewrite"
-                    )));
+                Ok(written) => {
+                    self.note_version(file, written.version.as_deref());
+                    written_tag = written.e_tag;
                 }
+                Err(Error::Precondition { .. }) => return Err(changed_during_rewrite(file)),
                 Err(error) => return Err(fault(error)),
             }
         }
         self.ownership.keep_alive();
         tracing::info!(%file, "rewrote a file without its erased events");
-        Ok(())
+
+        // The new version will count as clean, so it must be the one that was just written.
+        let current = target.store.head(file).await.map_err(fault)?;
+        if current.size != size
+            || written_tag.is_some_and(|tag| tag.trim_matches('"') != version(&current))
+        {
+            return Err(changed_during_rewrite(file));
+        }
+        Ok(current)
     }
 
     /// Without versioning, S3 returns no version id, or the id `null`.
@@ -198,6 +281,21 @@ impl RewritePass<'_> {
             self.versioned = Some(file.clone());
         }
     }
+
+    /// Fails if the content remains in earlier versions.
+    fn finish(self) -> Result<()> {
+        match self.versioned {
+            None => Ok(()),
+            Some(file) => Err(ConnectorFault::Misconfigured(format!(
+                "the bucket keeps earlier versions of files such as {file}: \
+                 remove `on_erase` from the definition, and delete those versions"
+            ))),
+        }
+    }
+}
+
+fn changed_during_rewrite(file: &Path) -> ConnectorFault {
+    ConnectorFault::Unreachable(format!("{file} has changed during its rewrite"))
 }
 
 /// Like [`check_hidden`], but accepts an empty object, such as the marker of a folder in a bucket.

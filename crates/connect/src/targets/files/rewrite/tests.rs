@@ -5,13 +5,13 @@ use std::time::Duration;
 use ::parquet::file::reader::{FileReader as _, SerializedFileReader};
 use async_trait::async_trait;
 use bytes::Bytes;
-use object_store::ObjectStoreExt as _;
 use object_store::memory::InMemory;
 use tempfile::TempDir;
 
 use super::*;
 use crate::access::ConnectorAccess;
 use crate::definition::{ConnectorDefinition, ConnectorRoute, TargetSettings};
+use crate::targets::SinkTarget as _;
 use crate::targets::files::{FileEnd, connect};
 use crate::testing::{event, map};
 
@@ -77,12 +77,10 @@ impl Lake {
         let access = &self.definition.access;
         match settings.bucket_and_prefix() {
             None => connect(settings, access).await.expect("it connects"),
-            Some((_, prefix)) => FilesTarget {
-                settings,
-                access,
-                store: Box::new(InMemory::new()),
-                prefix: Path::from(prefix),
-            },
+            Some((_, prefix)) => {
+                let store = Box::new(InMemory::new());
+                FilesTarget::new(settings, access, store, Path::from(prefix))
+            }
         }
     }
 
@@ -106,6 +104,11 @@ impl Lake {
             .create_with_rows(&name, bytes, &Owner::default())
             .await;
         assert!(is_written.expect("it is written"));
+
+        let path = target.path(&name).expect("it is allowed");
+        let meta = target.store.head(&path).await.expect("it exists");
+        let last = *positions.last().expect("it has rows");
+        target.check.lock().add(&meta, FileEnd::At(last));
         name
     }
 }
@@ -256,4 +259,105 @@ async fn a_damaged_or_foreign_file_fails_the_erasure() {
             fs::remove_file(file).expect("it is removed");
         }
     }
+}
+
+/// Returns the files that a worker would read again after a restart.
+async fn unchecked(target: &FilesTarget<'_>) -> Vec<EventFile> {
+    target.store_checked().await.expect("it is stored");
+    *target.check.lock() = Default::default();
+    target.load_checked().await.expect("it is read");
+    let files = target.unchecked_files(&Owner::default()).await;
+    files.expect("they are listed")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_file_is_found_and_rewritten() {
+    for format in FORMATS {
+        for bucket in [None, Some("s3://lake/orders")] {
+            let lake = Lake::new(format, bucket);
+            let target = lake.target().await;
+            lake.write(&target, &[1, 2]).await;
+            let name = lake.write(&target, &[101, 102]).await;
+            let path = target.path(&name).expect("it is allowed");
+            let (_, copy) = target.get(&path, FILE_BYTES_MAX).await.expect("it exists");
+
+            // Neither the erasure nor a later file is a reason to read anything again.
+            erase(&target, &[102]).await.expect("it succeeds");
+            lake.write(&target, &[103]).await;
+            assert!(unchecked(&target).await.is_empty());
+
+            // Another erasure in the restored file must not hide that it lacks the first.
+            let restoring = target.store.put(&path, copy.into());
+            restoring.await.expect("it is restored");
+            erase(&target, &[101]).await.expect("it succeeds");
+            let mut files = unchecked(&target).await;
+            assert_eq!(files.len(), 1);
+
+            let positions = BTreeSet::from([101, 102]);
+            let replaced = target
+                .rewrite_unchecked(&mut files, positions, &Owner::default())
+                .await;
+            replaced.expect("it succeeds");
+            assert_eq!(contents(&target, &name).await, [false, false]);
+            target.record_checked(&files).await.expect("it is stored");
+            assert!(unchecked(&target).await.is_empty());
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_was_away_during_an_erasure_is_found_when_it_returns() {
+    let lake = Lake::new("parquet", None);
+    let target = lake.target().await;
+    let file = lake
+        .directory
+        .path()
+        .join(lake.write(&target, &[1, 2]).await);
+    let away = lake.directory.path().join("_away");
+    erase(&target, &[2]).await.expect("it succeeds");
+
+    // A rename keeps the version that the record had.
+    fs::rename(&file, &away).expect("it is moved");
+    erase(&target, &[1]).await.expect("it succeeds");
+    fs::rename(&away, &file).expect("it is moved");
+    assert_eq!(unchecked(&target).await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_of_the_record_or_the_loss_of_the_latest_file_ends_the_attempt() {
+    let lake = Lake::new("parquet", None);
+    let mut target = lake.target().await;
+    let directory = lake.directory.path();
+    let name = lake.write(&target, &[1]).await;
+    let shorter = fs::read(directory.join(&name)).expect("it exists");
+    fs::remove_file(directory.join(&name)).expect("it is removed");
+    lake.write(&target, &[1, 2]).await;
+    target.note_written(&name, 2).await.expect("it exists");
+    erase(&target, &[1]).await.expect("it succeeds");
+    target.store_checked().await.expect("it is stored");
+    assert!(target.confirm_unchanged().await.is_ok());
+
+    fs::write(directory.join(&name), shorter).expect("it is restored");
+    assert!(target.confirm_unchanged().await.is_err());
+    fs::remove_file(directory.join(&name)).expect("it is removed");
+    assert!(target.confirm_unchanged().await.is_err());
+
+    *target.latest.lock() = None;
+    assert!(target.confirm_unchanged().await.is_ok());
+    fs::write(directory.join("_annals-erased"), "{}").expect("it is written");
+    assert!(target.confirm_unchanged().await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_event_is_erased_from_each_of_two_files_that_overlap() {
+    let lake = Lake::new("parquet", None);
+    let target = lake.target().await;
+    let earlier = lake.write(&target, &[1, 2, 3]).await;
+    lake.write(&target, &[4]).await;
+    assert_eq!(target.overlapping_files(), None);
+
+    lake.write(&target, &[3]).await;
+    assert!(target.overlapping_files().is_some());
+    assert_eq!(erase(&target, &[3]).await.expect("it succeeds"), 2);
+    assert_eq!(contents(&target, &earlier).await, [true, true, false]);
 }
