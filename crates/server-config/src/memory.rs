@@ -18,8 +18,9 @@ const KIB: u64 = 1024;
 const MIB: u64 = 1024 * KIB;
 
 /// The share of the limit that budgets may take, in percent. The rest is for the process itself,
-/// its connections, memory that no budget covers, and the kernel's file cache.
-const BUDGETS_PERCENT: u64 = 60;
+/// its connections, memory that no budget covers, and the kernel's file cache. With the memtables
+/// that wait for their flush, the budgets then take at most 70 %.
+const BUDGETS_PERCENT: u64 = 57;
 
 /// The smallest useful value of `projections_memory_bytes`. It is not one of the node's own
 /// budgets.

@@ -272,12 +272,12 @@ mod tests {
         let take = |held: &mut Held, bytes| held.take(&pools, &config, bytes).now_or_never();
         let mut first = ann(&pools);
         let mut second = ann(&pools);
-        assert_eq!(take(&mut first, 40 * MIB), Some(Ok(())));
+        assert_eq!(take(&mut first, 30 * MIB), Some(Ok(())));
 
         // Another call has to wait for the overdraft, but the same call does not.
-        assert_eq!(take(&mut second, 40 * MIB), None);
+        assert_eq!(take(&mut second, 30 * MIB), None);
         second.set_siblings([&first].into_iter());
-        assert_eq!(take(&mut second, 40 * MIB), Some(Ok(())));
-        assert_eq!(take(&mut second, 40 * MIB), Some(Err(Failure::Overloaded)));
+        assert_eq!(take(&mut second, 30 * MIB), Some(Ok(())));
+        assert_eq!(take(&mut second, 30 * MIB), Some(Err(Failure::Overloaded)));
     }
 }
