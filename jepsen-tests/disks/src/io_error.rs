@@ -78,13 +78,14 @@ pub fn slow_sync(by: Duration, trace: &Path) -> Vec<String> {
 
 /// Kills the process at its `number`-th call of this kind, before the call is executed.
 pub fn kill_at(call: &str, number: u64, trace: &Path) -> Vec<String> {
+    inject(call, &kill(number), trace)
+}
+
+/// The fault of [`kill_at`], for use with [`inject_on`].
+pub fn kill(number: u64) -> String {
     // Without an error the call would still happen in some kernels: the signal
     // is delivered on the way out of the stop before it.
-    inject(
-        call,
-        &format!("error=EINTR:signal=KILL:when={number}"),
-        trace,
-    )
+    format!("error=EINTR:signal=KILL:when={number}")
 }
 
 /// Counts the calls in a trace that were tampered with.

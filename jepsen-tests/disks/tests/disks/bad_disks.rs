@@ -161,11 +161,18 @@ fn a_record_that_a_power_cut_tore_before_its_sync_does_not_keep_a_node_from_star
     let directory = tempfile::tempdir().expect("a directory");
     let options = options(directory.path());
     let trace = directory.path().join("trace");
-    let mut node = ready(
-        &options
-            .clone()
-            .wrapped(io_error::kill_at("fdatasync", 60, &trace)),
-    );
+    let mut ledger = Ledger::default();
+
+    // Create the segment, whose name is random.
+    let mut node = ready(&options);
+    assert_eq!(append(&node, &mut ledger, 1, 500), None);
+    node.terminate(PATIENCE).expect("asked").expect("stopped");
+
+    // Only syncs of the segment count. The same thread also syncs the witness, after the record: a
+    // kill there leaves a durable record, and a node that has lost one is right not to start.
+    let segment = [log(&options.data)];
+    let wrapper = inject_on(&segment, "fdatasync", &io_error::kill(30), &trace);
+    let mut node = ready(&options.clone().wrapped(wrapper));
     let used = || {
         let bytes = fs::read(log(&options.data)).expect("readable");
         bytes
@@ -173,7 +180,6 @@ fn a_record_that_a_power_cut_tore_before_its_sync_does_not_keep_a_node_from_star
             .rposition(|byte| *byte != 0)
             .map_or(0, |last| last as u64 + 1)
     };
-    let mut ledger = Ledger::default();
     let mut synced = used();
     while append(&node, &mut ledger, 1, 12_000).is_none() {
         synced = used();
