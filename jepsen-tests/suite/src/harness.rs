@@ -83,6 +83,7 @@ impl Job {
 pub(crate) struct Shape {
     pub(crate) settings: Vec<(String, String)>,
     pub(crate) fake_clock: bool,
+    pub(crate) tls: bool,
     /// Environment variables of the nodes.
     pub(crate) env: Vec<(String, String)>,
 }
@@ -188,6 +189,7 @@ impl Harness {
             env,
             clock: recorder.clock(),
             fake_clock: shape.fake_clock,
+            tls: shape.tls,
         })
         .await?;
         let endpoints = Endpoints::new(

@@ -90,6 +90,7 @@ async fn run() -> Result<()> {
         env: Vec::new(),
         clock: clock.clone(),
         fake_clock,
+        tls: false,
     };
     let testbed = Testbed::prepare(options).await?;
     for node in testbed.nodes() {

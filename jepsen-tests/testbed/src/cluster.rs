@@ -4,7 +4,8 @@
 //! partitioned or dead.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::future::poll_fn;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use annals_checker::history::NodeNumber;
@@ -14,10 +15,10 @@ use annals_proto::annals::v1::{
     StatusRequest, TransferLeaderRequest,
 };
 use anyhow::{Context as _, Result, bail};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 use tonic::Code;
+use tonic::body::Body;
+use tonic::codegen::{Service as _, http};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::namespaces::CONTROL_ADDRESS;
@@ -63,9 +64,8 @@ impl Testbed {
     /// # Errors
     /// The request timed out.
     pub async fn status(&self, node: NodeNumber) -> Result<StatusReply> {
-        let address = self.address(node);
         let asked = async {
-            let mut client = ClusterClient::new(connect(&address, ANSWER).await?);
+            let mut client = ClusterClient::new(self.connect(node, ANSWER).await?);
             Ok(client.status(StatusRequest {}).await?.into_inner())
         };
         tokio::time::timeout(ANSWER, asked)
@@ -93,7 +93,7 @@ impl Testbed {
     /// No node responds, or the leader rejects the request.
     pub async fn raise_cluster_version(&self) -> Result<u32> {
         let node = self.leader().await.context("there is no leader")?;
-        let mut client = ClusterClient::new(connect(&self.address(node), CHANGE).await?);
+        let mut client = ClusterClient::new(self.connect(node, CHANGE).await?);
         Ok(client
             .raise_cluster_version(RaiseClusterVersionRequest {})
             .await?
@@ -106,8 +106,7 @@ impl Testbed {
     /// # Errors
     /// The node did not respond, or has not reached the position.
     pub async fn hash(&self, node: NodeNumber, position: u64) -> Result<HashReply> {
-        let mut client =
-            ClusterClient::new(connect(&self.address(node), Duration::from_secs(10)).await?);
+        let mut client = ClusterClient::new(self.connect(node, Duration::from_secs(10)).await?);
         Ok(client
             .hash(HashRequest {
                 position,
@@ -265,7 +264,7 @@ impl Testbed {
         else {
             return Change::Rejected("no node answers".into());
         };
-        let client = match connect(&self.address(node), CHANGE).await {
+        let client = match self.connect(node, CHANGE).await {
             Ok(channel) => ClusterClient::new(channel),
             Err(error) => return Change::Rejected(format!("{error:#}")),
         };
@@ -283,19 +282,33 @@ impl Testbed {
 
     /// True if a node's HTTP page returns 200.
     pub(crate) async fn page_is_ok(&self, node: NodeNumber, page: &str) -> bool {
-        let address = self.address(node);
         let asked = async {
-            let socket = TcpSocket::new_v4()?;
-            socket.bind(SocketAddr::new(control()?, 0))?;
-            let mut stream = socket.connect(address.parse()?).await?;
-            let request =
-                format!("GET {page} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
-            stream.write_all(request.as_bytes()).await?;
-            let mut head = [0; 12];
-            stream.read_exact(&mut head).await?;
-            anyhow::Ok(&head == b"HTTP/1.1 200")
+            let mut channel = self.connect(node, ANSWER).await?;
+            let request = http::Request::get(page).body(Body::empty())?;
+            poll_fn(|context| channel.poll_ready(context)).await?;
+            let response = channel.call(request).await?;
+            anyhow::Ok(response.status() == http::StatusCode::OK)
         };
         matches!(tokio::time::timeout(ANSWER, asked).await, Ok(Ok(true)))
+    }
+
+    /// Opens a connection on which each request has this time limit.
+    async fn connect(&self, node: NodeNumber, timeout: Duration) -> Result<Channel> {
+        let address = self.address(node);
+        let endpoint = match self.client_tls()? {
+            Some(tls) => Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls)?,
+            None => Endpoint::from_shared(format!("http://{address}"))?,
+        };
+        let endpoint = endpoint
+            .local_address(Some(control()?))
+            .connect_timeout(CONNECT)
+            .timeout(timeout);
+
+        // The endpoint's limit does not cover the handshake, which a paused node never completes.
+        let connected = tokio::time::timeout(CONNECT + ANSWER, endpoint.connect()).await;
+        connected
+            .with_context(|| format!("could not connect to {address} in time"))?
+            .with_context(|| format!("could not connect to {address}"))
     }
 }
 
@@ -339,14 +352,4 @@ fn control() -> Result<IpAddr> {
     CONTROL_ADDRESS
         .parse()
         .context("the address of the test bed")
-}
-
-async fn connect(address: &str, timeout: Duration) -> Result<Channel> {
-    Endpoint::from_shared(format!("http://{address}"))?
-        .local_address(Some(control()?))
-        .connect_timeout(CONNECT)
-        .timeout(timeout)
-        .connect()
-        .await
-        .with_context(|| format!("could not connect to {address}"))
 }

@@ -32,6 +32,7 @@ mod delay;
 pub mod nemesis;
 pub mod process;
 pub mod testbed;
+mod tls;
 
 use std::sync::Arc;
 

@@ -47,6 +47,8 @@ pub struct Options {
     pub clock: Clock,
     /// True if wall clocks can be moved. It costs: every look at the clock is a system call.
     pub fake_clock: bool,
+    /// True if the nodes accept only TLS, and require accounts.
+    pub tls: bool,
 }
 
 /// The settings of one node. Changes count from its next start.
@@ -266,11 +268,8 @@ impl Testbed {
         }
         env.extend(spec.env.iter().cloned());
         let binary = spec.binary.as_ref().unwrap_or(&options.binary);
-        let mut program = vec![
-            binary.display().to_string(),
-            "serve".into(),
-            "--insecure".into(),
-        ];
+        let mut program = vec![binary.display().to_string(), "serve".into()];
+        program.extend(self.security_arguments(node));
         for (flag, value) in [
             ("--listen", address(node)),
             ("--node-address", address(node)),
@@ -462,6 +461,9 @@ impl Testbed {
             .with_context(|| format!("could not make {}", data.display()))?;
         if self.inner.options.fake_clock {
             clock::set(&self.clock_file(node), 0)?;
+        }
+        if self.inner.options.tls {
+            self.create_certificate(node)?;
         }
         namespaces::add_node(node)?;
         self.inner.network.add(node)?;
