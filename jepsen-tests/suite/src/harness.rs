@@ -199,6 +199,7 @@ impl Harness {
                 .map(|node| (node, testbed.address(node)))
                 .collect(),
         );
+        let endpoints = endpoints.with_authority(testbed.authority()?);
         Ok(Harness {
             job,
             directory,

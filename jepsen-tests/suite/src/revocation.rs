@@ -34,8 +34,9 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     configure(&harness)?;
     harness.start_all().await?;
     let load = start_revocations(harness.endpoints.clone(), harness.job.seed).await?;
-    let enrolments = start_enrolments(harness.endpoints.clone(), harness.job.seed);
-    let timers = start_timers(harness.endpoints.clone(), harness.job.seed, TIMER_BATCH);
+    let logged_in = harness.endpoints.with_account(ADMIN);
+    let enrolments = start_enrolments(logged_in.clone(), harness.job.seed);
+    let timers = start_timers(logged_in, harness.job.seed, TIMER_BATCH);
 
     let mut rng = StdRng::seed_from_u64(harness.job.seed);
     let begin = tokio::time::Instant::now();

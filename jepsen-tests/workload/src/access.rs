@@ -25,8 +25,6 @@ use annals_proto::event_store::client::streams::{AppendReq, ReadReq, read_req, r
 use annals_proto::event_store::client::users::{CreateReq, DisableReq, EnableReq, UpdateReq};
 use annals_proto::event_store::client::users::{create_req, disable_req, enable_req, update_req};
 use anyhow::{Context as _, Result, bail};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -37,12 +35,12 @@ use tokio::task::JoinSet;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Request, Status};
 
-use crate::Endpoints;
 use crate::calls::{as_of, identifier};
-use crate::wire::Wire;
+use crate::wire::{Wire, authorization};
+use crate::{Account, Endpoints};
 
 /// The login and password of the administrator, as the nodes were given them.
-pub const ADMIN: (&str, &str) = ("admin", "an-administrator");
+pub const ADMIN: Account = ("admin", "an-administrator");
 
 const USERS: [(&str, &str); 2] = [("ann", "anns"), ("bob", "bobs")];
 const STREAMS: usize = 6;
@@ -72,12 +70,17 @@ fn stream(number: usize) -> String {
     format!("permissions-{number}")
 }
 
-pub(crate) fn request<T>(message: T, (login, password): (&str, &str)) -> Request<T> {
-    let mut request = Request::new(message);
-    let basic = format!("Basic {}", STANDARD.encode(format!("{login}:{password}")));
+/// Returns a request of this account, with a time limit.
+pub(crate) fn request<T>(message: T, account: (&str, &str)) -> Request<T> {
+    let mut request = timed(message);
+    let headers = request.metadata_mut();
+    headers.insert("authorization", authorization(account));
     request
-        .metadata_mut()
-        .insert("authorization", basic.parse().expect("base64 is ASCII"));
+}
+
+/// Returns a request of the connection's account, with a time limit.
+pub(crate) fn timed<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
     request.set_timeout(CALL);
     request
 }

@@ -1,4 +1,4 @@
-//! The addresses of the nodes, and which of them recently failed to respond.
+//! The addresses of the nodes, how clients log in, and which nodes recently failed to respond.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,6 +7,10 @@ use std::time::{Duration, Instant};
 use annals_checker::history::NodeNumber;
 use parking_lot::{Mutex, RwLock};
 use rand::Rng;
+use tonic::transport::Certificate;
+
+/// A login and its password.
+pub type Account = (&'static str, &'static str);
 
 /// The time for which a node that did not answer is mostly avoided. If a third of the calls waited
 /// for a stopped node, nothing would be written any more.
@@ -23,6 +27,10 @@ pub struct Endpoints {
     nodes: Arc<RwLock<Vec<(NodeNumber, String)>>>,
     avoided: Arc<Mutex<HashMap<NodeNumber, Instant>>>,
     leader: Arc<Mutex<Option<NodeNumber>>>,
+    /// The CA of the nodes, if they use TLS.
+    pub(crate) authority: Option<Certificate>,
+    /// The account of all requests that name no other.
+    pub(crate) account: Option<Account>,
 }
 
 impl Endpoints {
@@ -31,6 +39,24 @@ impl Endpoints {
         let endpoints = Endpoints::default();
         *endpoints.nodes.write() = nodes;
         endpoints
+    }
+
+    /// Returns the same list for clients that trust this CA. With `None`, they do not use TLS.
+    #[must_use]
+    pub fn with_authority(&self, authority: Option<Certificate>) -> Endpoints {
+        Endpoints {
+            authority,
+            ..self.clone()
+        }
+    }
+
+    /// Returns the same list for clients that log in with this account.
+    #[must_use]
+    pub fn with_account(&self, account: Account) -> Endpoints {
+        Endpoints {
+            account: Some(account),
+            ..self.clone()
+        }
     }
 
     /// Adds a node, or changes its address.

@@ -25,7 +25,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use crate::Endpoints;
-use crate::access::{ADMIN, CONNECT, is_broken, read_whole_log, request};
+use crate::access::{CONNECT, is_broken, read_whole_log, timed};
 use crate::wire::Wire;
 
 const EVENT_TYPE: &str = "StudentEnrolled";
@@ -149,7 +149,7 @@ async fn read(wire: &Wire, query: Query) -> Result<(u64, Vec<(u64, Decision)>), 
         query: Some(query),
         ..EventsRequest::default()
     };
-    let response = wire.events().read(request(message, ADMIN)).await?;
+    let response = wire.events().read(timed(message)).await?;
     let as_of = position_in(response.metadata(), "annals-as-of");
 
     let mut messages = response.into_inner();
@@ -185,7 +185,7 @@ async fn append(wire: &Wire, query: Query, decision: &Decision) -> Result<Outcom
         }),
     };
 
-    match wire.events().append(request(message, ADMIN)).await {
+    match wire.events().append(timed(message)).await {
         Ok(reply) => Ok(Outcome::Written(reply.into_inner().position)),
         Err(status) if status.code() == Code::InvalidArgument => Ok(Outcome::Invalid),
         Err(status) => match position_in(status.metadata(), "annals-conflict-position") {

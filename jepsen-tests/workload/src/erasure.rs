@@ -374,22 +374,25 @@ impl Eraser {
         let id = request.id.clone();
         let invoke = self.caller.recorder.now();
         let start = |wire| calls::start(wire, request.clone());
-        let mut report = self.caller.persist("an erasure", start).await?;
+        let started = self.caller.persist("an erasure", start).await?;
         self.caller.note(Record::Erasure(Erasure {
             id: id.clone(),
             contents,
-            position: report.position,
+            position: started.position,
             invoke,
             complete: self.caller.recorder.now(),
         }));
 
         let deadline = Instant::now() + PATIENCE;
-        while !report.job_finished {
+        let report = loop {
+            let get = |wire| calls::report(wire, id.clone());
+            let report = self.caller.persist("a report", get).await?;
+            if report.job_finished {
+                break report;
+            }
             ensure!(Instant::now() < deadline, "a job has stalled: {report:?}");
             tokio::time::sleep(RETRY_PAUSE).await;
-            let get = |wire| calls::report(wire, id.clone());
-            report = self.caller.persist("a report", get).await?;
-        }
+        };
 
         // The checker reports a confirmation that is lost, because the erasure is then never done.
         let rows = manual_rows(&report)?;

@@ -59,7 +59,7 @@ pub(crate) async fn run(shared: Arc<Shared>, every: Duration, mut stop: watch::R
 /// # Errors
 /// The node did not respond in time.
 pub(crate) async fn status(wire: &Wire) -> Result<StatusReply> {
-    let mut client = wire.cluster();
+    let mut client = wire.administrator().cluster();
     let answer = tokio::time::timeout(TIMEOUT, client.status(StatusRequest {})).await;
     let node = wire.node;
     Ok(answer
@@ -73,7 +73,7 @@ pub(crate) async fn status(wire: &Wire) -> Result<StatusReply> {
 /// The node did not respond in time.
 pub(crate) async fn record(wire: &Wire, recorder: &Recorder, position: u64) -> Result<()> {
     let node: NodeNumber = wire.node;
-    let mut client = wire.cluster();
+    let mut client = wire.administrator().cluster();
     let answer = tokio::time::timeout(
         TIMEOUT,
         client.hash(HashRequest {

@@ -40,7 +40,7 @@ mod workload;
 mod writes;
 
 pub use access::{ADMIN, AccessLoad, AccessSeen, start_access};
-pub use endpoints::Endpoints;
+pub use endpoints::{Account, Endpoints};
 pub use enrolment::{EnrolmentLoad, start_enrolments};
 pub use erasure::{ERASED_PREFIX, ErasureLoad, KEPT_PREFIX, start_erasures};
 pub use final_phase::{FinalOptions, FinalState, final_phase};

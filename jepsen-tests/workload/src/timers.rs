@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::Endpoints;
-use crate::access::{ADMIN, CONNECT, is_broken, read_whole_log_as, request, stream_of};
+use crate::access::{CONNECT, is_broken, read_whole_log_as, stream_of, timed};
 use crate::wire::Wire;
 
 /// The range of the pause between two appends of a client, and of the time until a timer is due, in milliseconds.
@@ -95,7 +95,7 @@ async fn run_client(endpoints: Endpoints, node: NodeNumber, batch: usize, mut rn
                 events,
                 ..AppendRequest::default()
             };
-            let result = wire.events().append(request(message, ADMIN)).await;
+            let result = wire.events().append(timed(message)).await;
             if result.is_err_and(|status| is_broken(&status)) {
                 break;
             }

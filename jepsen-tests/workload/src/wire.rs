@@ -20,9 +20,15 @@ use annals_proto::event_store::client::streams::streams_client::StreamsClient;
 use annals_proto::event_store::client::users::users_client::UsersClient;
 use annals_proto::kurrentdb::protocol::v2::streams::streams_service_client::StreamsServiceClient;
 use anyhow::{Context as _, Result};
-use tonic::transport::{Channel, Endpoint};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
+use tonic::{Request, Status};
 
-use crate::Endpoints;
+use crate::{ADMIN, Account, Endpoints};
 
 /// The maximum size of a response. The product's own limit is 17 MiB.
 const MESSAGE_BYTES_MAX: usize = 20 * 1024 * 1024;
@@ -33,12 +39,38 @@ const SILENCE_MAX: u32 = 2;
 const PING_EVERY: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// A channel whose requests have the credentials of a [`Wire`].
+pub type Transport = InterceptedService<Channel, Login>;
+
+/// Adds the credentials of an account to each request that has none.
+#[derive(Clone, Copy)]
+pub struct Login(Option<Account>);
+
+impl Interceptor for Login {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        let headers = request.metadata_mut();
+        if let Some(account) = self.0
+            && !headers.contains_key("authorization")
+        {
+            headers.insert("authorization", authorization(account));
+        }
+        Ok(request)
+    }
+}
+
+/// Returns the value of the header `authorization` for a login and its password.
+pub(crate) fn authorization((login, password): (&str, &str)) -> AsciiMetadataValue {
+    let basic = format!("Basic {}", STANDARD.encode(format!("{login}:{password}")));
+    basic.parse().expect("base64 is ASCII")
+}
+
 /// A connection to a node. Clones share it.
 #[derive(Clone)]
 pub struct Wire {
     /// The node.
     pub node: NodeNumber,
     channel: Channel,
+    account: Option<Account>,
 }
 
 impl Wire {
@@ -56,10 +88,15 @@ impl Wire {
         let address = endpoints
             .address(node)
             .with_context(|| format!("node {node} has no address"))?;
-        let mut endpoint = Endpoint::from_shared(format!("http://{address}"))
+        let authority = endpoints.authority.clone();
+        let scheme = if authority.is_some() { "https" } else { "http" };
+        let mut endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))
             .with_context(|| format!("{address} is no address"))?
             .connect_timeout(timeout)
             .tcp_nodelay(true);
+        if let Some(authority) = authority {
+            endpoint = endpoint.tls_config(ClientTlsConfig::new().ca_certificate(authority))?;
+        }
         if let Some(window) = following {
             // Only pings show a lost peer to a client that just listens.
             endpoint = endpoint
@@ -72,68 +109,85 @@ impl Wire {
         let channel = connected
             .with_context(|| format!("cannot connect to {address} in time"))?
             .with_context(|| format!("cannot connect to {address}"))?;
-        Ok(Wire { node, channel })
+        Ok(Wire {
+            node,
+            channel,
+            account: endpoints.account,
+        })
+    }
+
+    /// Returns the same connection for calls that an application may not make. It logs in as the
+    /// administrator if this one logs in at all.
+    pub(crate) fn administrator(&self) -> Wire {
+        Wire {
+            account: self.account.and(Some(ADMIN)),
+            ..self.clone()
+        }
+    }
+
+    fn transport(&self) -> Transport {
+        InterceptedService::new(self.channel.clone(), Login(self.account))
     }
 
     /// The first generation of calls.
-    pub fn streams(&self) -> StreamsClient<Channel> {
-        StreamsClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    pub fn streams(&self) -> StreamsClient<Transport> {
+        StreamsClient::new(self.transport()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// The second generation of calls.
-    pub fn streams_v2(&self) -> StreamsServiceClient<Channel> {
-        StreamsServiceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    pub fn streams_v2(&self) -> StreamsServiceClient<Transport> {
+        StreamsServiceClient::new(self.transport()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// Queries and conditional appends.
-    pub fn events(&self) -> EventsClient<Channel> {
-        EventsClient::new(self.channel.clone())
+    pub fn events(&self) -> EventsClient<Transport> {
+        EventsClient::new(self.transport())
     }
 
     /// Accounts.
-    pub fn users(&self) -> UsersClient<Channel> {
-        UsersClient::new(self.channel.clone())
+    pub fn users(&self) -> UsersClient<Transport> {
+        UsersClient::new(self.transport())
     }
 
     /// Identity providers and revocations.
-    pub fn identities(&self) -> IdentitiesClient<Channel> {
-        IdentitiesClient::new(self.channel.clone())
+    pub fn identities(&self) -> IdentitiesClient<Transport> {
+        IdentitiesClient::new(self.transport())
     }
 
     /// Service accounts and API keys.
-    pub fn keys(&self) -> KeysClient<Channel> {
-        KeysClient::new(self.channel.clone())
+    pub fn keys(&self) -> KeysClient<Transport> {
+        KeysClient::new(self.transport())
     }
 
     /// Consumer groups.
-    pub fn groups(&self) -> PersistentSubscriptionsClient<Channel> {
-        PersistentSubscriptionsClient::new(self.channel.clone())
+    pub fn groups(&self) -> PersistentSubscriptionsClient<Transport> {
+        PersistentSubscriptionsClient::new(self.transport())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// Projections.
-    pub fn projections(&self) -> ProjectionsClient<Channel> {
-        ProjectionsClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
+    pub fn projections(&self) -> ProjectionsClient<Transport> {
+        ProjectionsClient::new(self.transport()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// The calls about projections that only Annals has.
-    pub fn own_projections(&self) -> OwnProjectionsClient<Channel> {
-        OwnProjectionsClient::new(self.channel.clone())
+    pub fn own_projections(&self) -> OwnProjectionsClient<Transport> {
+        OwnProjectionsClient::new(self.transport())
     }
 
     /// Erasures and legal holds.
-    pub fn erasures(&self) -> ErasuresClient<Channel> {
-        ErasuresClient::new(self.channel.clone())
+    pub fn erasures(&self) -> ErasuresClient<Transport> {
+        ErasuresClient::new(self.transport())
     }
 
     /// The operators' calls.
-    pub fn operations(&self) -> OperationsClient<Channel> {
-        OperationsClient::new(self.channel.clone())
+    pub fn operations(&self) -> OperationsClient<Transport> {
+        OperationsClient::new(self.transport())
     }
 
     /// Administration.
-    pub fn cluster(&self) -> ClusterClient<Channel> {
-        ClusterClient::new(self.channel.clone())
+    pub fn cluster(&self) -> ClusterClient<Transport> {
+        ClusterClient::new(self.transport())
     }
 }
 

@@ -141,9 +141,11 @@ pub(super) fn start(wire: Wire, request: StartErasureRequest) -> Pending<Erasure
     Box::pin(async move { Ok(wire.erasures().start(request).await?.into_inner()) })
 }
 
+/// Returns the whole report, which only an administrator gets.
 pub(super) fn report(wire: Wire, id: String) -> Pending<Erasure> {
     let request = GetErasureRequest { id };
-    Box::pin(async move { Ok(wire.erasures().get(request).await?.into_inner()) })
+    let mut client = wire.administrator().erasures();
+    Box::pin(async move { Ok(client.get(request).await?.into_inner()) })
 }
 
 pub(super) fn confirm(wire: Wire, id: String, rows: Vec<String>) -> Pending<Erasure> {
@@ -152,7 +154,8 @@ pub(super) fn confirm(wire: Wire, id: String, rows: Vec<String>) -> Pending<Eras
         rows,
         reason: "the bookings have no erased content".to_owned(),
     };
-    Box::pin(async move { Ok(wire.erasures().confirm(request).await?.into_inner()) })
+    let mut client = wire.administrator().erasures();
+    Box::pin(async move { Ok(client.confirm(request).await?.into_inner()) })
 }
 
 pub(super) fn read(wire: Wire, source: Source, linearizable: bool) -> Pending<Response> {

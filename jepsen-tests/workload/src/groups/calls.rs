@@ -192,7 +192,8 @@ pub(super) async fn replay(wire: &Wire, group: &Sharing) -> Result<(), Status> {
 
 /// Restarts all groups.
 pub(super) async fn restart(wire: &Wire) -> Result<(), Status> {
-    wire.groups().restart_subsystem(Empty {}).await.map(|_| ())
+    let mut client = wire.administrator().groups();
+    client.restart_subsystem(Empty {}).await.map(|_| ())
 }
 
 /// A leader's response to a read.
