@@ -21,6 +21,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::{Nanos, NodeNumber};
 
+/// The start of the names of the streams that are erased, which is their category.
+pub const STREAM_PREFIX: &str = "person-";
+
+/// The stream to which the projection emits.
+pub const LEDGER: &str = "ledger";
+
 /// One line of a history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "record", rename_all = "snake_case")]

@@ -41,6 +41,7 @@ pub mod timers;
 mod verdict;
 
 pub use load::{load, read};
+pub use rules::comparable;
 pub use settings::{Claim, Settings};
 pub use verdict::{
     ClassCoverage, Counts, Coverage, Finding, Property, TEXTS_KEPT, Unavailability, Validity,

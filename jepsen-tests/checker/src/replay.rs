@@ -514,7 +514,8 @@ impl<'h> Walk<'_, 'h> {
         };
         // Events that projections emit are checked separately.
         let is_emitted = self.index.emitted_to.contains(&*event.stream);
-        if is_emitted || (event.system && rules::is_bookkeeping(&event.stream)) {
+        let is_bookkeeping = event.system && rules::is_bookkeeping(&event.stream);
+        if is_emitted || is_bookkeeping || rules::has_own_check(&event.stream) {
             self.write(event, None);
             return batch;
         }

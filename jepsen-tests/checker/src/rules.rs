@@ -7,23 +7,66 @@
 //! | exists | only if it has metadata | yes | no | no |
 //! | revision n | no | n = m | n = m | no |
 
-use crate::history::{Current, Expected, Reason, Retention};
+use crate::history::{Current, Digest, Expected, Reason, Retention, Seen};
+use crate::{enrolment, erasure, timers};
 
 /// The revision of a tombstone, and the truncation that hides everything.
 pub(crate) const LAST_OF_ALL: u64 = i64::MAX as u64;
 
-/// True if the server itself writes to a stream of this name, for consumer groups, projections,
-/// backups, removed nodes or the cluster version.
+/// The streams in which the server keeps records of its own.
+const BOOKKEEPING: [&str; 12] = [
+    "$archive",
+    "$audit",
+    "$backups",
+    "$clusterVersion",
+    "$erasures",
+    "$persistentSubscriptionConfig",
+    "$policies",
+    "$redactions",
+    "$scrubs",
+    "$system",
+    "$timers",
+    "$users",
+];
+
+/// The starts of the names of more such streams.
+const BOOKKEEPING_PREFIXES: [&str; 4] = [
+    "$erasure-",
+    "$persistentsubscription-",
+    "$projections-",
+    "$user-",
+];
+
+/// True if the server itself writes to a stream of this name, or to its metadata.
 pub(crate) fn is_bookkeeping(stream: &str) -> bool {
     let plain = stream
         .strip_prefix("$$")
         .filter(|plain| plain.starts_with('$'))
         .unwrap_or(stream);
-    matches!(
-        plain,
-        "$persistentSubscriptionConfig" | "$archive" | "$backups" | "$clusterVersion" | "$system"
-    ) || plain.starts_with("$persistentsubscription-")
-        || plain.starts_with("$projections-")
+    let has_prefix = |prefix: &&str| plain.starts_with(prefix);
+    BOOKKEEPING.contains(&plain) || BOOKKEEPING_PREFIXES.iter().any(has_prefix)
+}
+
+/// True if a stream, or the one that its metadata describes, belongs to a load with a history and a
+/// check of its own. That check decides whether its events should be in the log.
+pub(crate) fn has_own_check(stream: &str) -> bool {
+    let plain = stream.strip_prefix("$$").unwrap_or(stream);
+    let names = [enrolment::STREAM, erasure::LEDGER, timers::STREAM];
+    let prefixes = [erasure::STREAM_PREFIX, timers::TIMER_PREFIX];
+    names.contains(&plain) || prefixes.iter().any(|prefix| plain.starts_with(prefix))
+}
+
+/// Removes from an event what may differ between two correct sightings of it: the content and type of
+/// one that may be erased, and the content of an account's, whose password hash only the files have.
+pub fn comparable(mut event: Seen) -> Seen {
+    let is_erasable = event.stream.starts_with(erasure::STREAM_PREFIX);
+    if is_erasable || event.stream.starts_with("$user-") {
+        event.digest = Digest(0);
+    }
+    if is_erasable {
+        event.system = false;
+    }
+    event
 }
 
 /// The state of a stream, as far as writes depend on it.

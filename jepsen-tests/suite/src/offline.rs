@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
+use annals_checker::comparable;
 use annals_checker::history::{EventId, Final, NodeNumber, Record, Seen, Source};
 use annals_workload::Recorder;
 use anyhow::{Context as _, Result, ensure};
@@ -133,7 +134,7 @@ fn seen(line: Line) -> Result<Seen> {
         |text: &str| base64::Engine::decode(&base64::engine::general_purpose::STANDARD, text);
     let data = bytes(&line.data.context("an event has no data")?)?;
     let metadata = bytes(&line.metadata.context("an event has no metadata")?)?;
-    Ok(Seen {
+    Ok(comparable(Seen {
         position: line.position,
         stream: line.stream,
         revision: line.revision,
@@ -141,5 +142,5 @@ fn seen(line: Line) -> Result<Seen> {
         digest: annals_workload::seen_digest(&line.r#type, &data, &metadata),
         created: line.created,
         system: line.r#type.starts_with('$'),
-    })
+    }))
 }

@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use annals_checker::erasure::{Erasure, Read, Record, Source};
+use annals_checker::erasure::{Erasure, LEDGER, Read, Record, STREAM_PREFIX, Source};
 use annals_checker::history::NodeNumber;
 use annals_proto::annals::v1::erasure_copy::State;
 use annals_proto::annals::v1::{self, EventReference, StartErasureRequest};
@@ -37,12 +37,6 @@ use crate::{Endpoints, Recorder};
 pub const ERASED_PREFIX: &str = "content-erased-";
 /// The start of all content that stays.
 pub const KEPT_PREFIX: &str = "content-kept-";
-
-/// The start of the names of the streams, which is their category.
-const STREAM_PREFIX: &str = "person-";
-
-/// The stream to which the projection emits.
-const LEDGER: &str = "ledger";
 
 /// The kind of the rows about emitted events, and the key of the one that lists the booking.
 const EMITTED_EVENTS: &str = "emitted-events";

@@ -23,10 +23,10 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tonic::{Status, Streaming};
+use tonic::{Request, Status, Streaming};
 
 use crate::board;
-use crate::calls::{described, request, seen};
+use crate::calls::{described, request, seen, with_placeholders};
 use crate::wire::Wire;
 use crate::{Endpoints, Plan, Recorder};
 
@@ -305,7 +305,8 @@ impl Follower {
             self.last
         };
         let options = CountOption::Subscription(SubscriptionOptions {});
-        let request = request(&self.target, Direction::Forwards, after, options);
+        let message = request(&self.target, Direction::Forwards, after, options);
+        let request = with_placeholders(Request::new(message));
         let mut client = wire.streams();
         let confirmed = async {
             let mut messages = client.read(request).await?.into_inner();

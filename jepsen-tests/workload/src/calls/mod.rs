@@ -23,6 +23,7 @@ pub use delete::delete;
 pub use interrupted::{Case, ClientFault, Interrupted, Rpc};
 pub(crate) use outcome::{as_of, described};
 pub use pipelined::pipeline;
+pub(crate) use read::with_placeholders;
 pub use read::{Answer, Query, query, request};
 pub(crate) use seen::seen;
 

@@ -12,7 +12,7 @@ use annals_proto::event_store::client::streams::read_req::options::{
 };
 use annals_proto::event_store::client::streams::{ReadReq, read_resp};
 use tonic::metadata::MetadataValue;
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 
 use super::append::identifier;
 use super::outcome;
@@ -122,6 +122,13 @@ pub async fn query(wire: &Wire, query: &Query, terms: &Terms) -> Answer {
     }
 }
 
+/// Asks for the placeholders of erased events, without which the positions of `$all` have gaps.
+pub(crate) fn with_placeholders<T>(mut request: Request<T>) -> Request<T> {
+    let headers = request.metadata_mut();
+    headers.insert("annals-placeholders", MetadataValue::from_static("true"));
+    request
+}
+
 async fn call(wire: &Wire, query: &Query, terms: &Terms) -> Answer {
     let target = match query.mode {
         Mode::AsOf(position) => &stream_as_of(&query.target, position),
@@ -133,7 +140,7 @@ async fn call(wire: &Wire, query: &Query, terms: &Terms) -> Answer {
         query.from,
         CountOption::Count(query.limit),
     );
-    let mut request = terms.request(message);
+    let mut request = with_placeholders(terms.request(message));
     match query.mode {
         // The terms select one of the two mechanisms.
         Mode::Linearizable if terms.requires_leader => {}

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use annals_checker::comparable;
 use annals_checker::history::{EventId, Seen};
 use annals_proto::event_store::client::streams::read_resp::ReadEvent;
 use annals_proto::event_store::client::uuid::Value;
@@ -44,7 +45,7 @@ pub(crate) fn seen(event: ReadEvent) -> Result<Seen, &'static str> {
     let text = |metadata: &HashMap<String, String>, key: &str| metadata.get(key).cloned();
     let kind = text(&event.metadata, "type").ok_or("an event has no type")?;
     let created = text(&event.metadata, "created").and_then(|ticks| ticks.parse().ok());
-    Ok(Seen {
+    Ok(comparable(Seen {
         position: event.commit_position,
         stream,
         revision: event.stream_revision,
@@ -52,5 +53,5 @@ pub(crate) fn seen(event: ReadEvent) -> Result<Seen, &'static str> {
         digest: payload::seen_digest(&kind, &event.data, &event.custom_metadata),
         created: created.ok_or("an event has no time")?,
         system: kind.starts_with('$'),
-    })
+    }))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use annals_checker::erasure::Source;
+use annals_checker::erasure::{LEDGER, STREAM_PREFIX, Source};
 use annals_checker::history::{Direction, EventId, Expected, Outcome, Proposed, Target};
 use annals_proto::annals::v1::{
     ConfirmErasureRequest, Erasure, GetErasureRequest, PartitionsRequest, StartErasureRequest,
@@ -19,7 +19,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
 use uuid::Uuid;
 
-use super::{CALL_TIMEOUT, ERASED_PREFIX, KEPT_PREFIX, LEDGER, STREAM_PREFIX};
+use super::{CALL_TIMEOUT, ERASED_PREFIX, KEPT_PREFIX};
 use crate::Recorder;
 use crate::calls::{self, Draft, How, Terms};
 use crate::payload::{Event, Metadata, seen_digest};
