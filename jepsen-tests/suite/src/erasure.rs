@@ -45,24 +45,33 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     for node in harness.testbed.nodes() {
         kill_between_compactions(&harness, node).await?;
     }
-    match history {
-        Ok(mut records) => {
-            for node in harness.testbed.nodes() {
-                let data = harness.testbed.spec(node).data;
-                records.push(search_files(&harness.job.binary, &data, node)?);
-            }
-            judge(&mut harness, &records)?;
-            if let Some(archive) = harness.job.archive()
-                && let Some(found) = search(&harness.job.binary, ARCHIVE, &archive, ERASED_PREFIX)?
-            {
-                harness.complain(format!(
-                    "P14: files of the archive have erased content: {found}"
-                ));
-            }
-        }
-        Err(error) => harness.complain(format!("P14: the erasures did not complete: {error:#}")),
-    }
+    search_and_judge(&mut harness, history)?;
     harness.conclude().await
+}
+
+/// Searches the files of the nodes, which must be stopped, and of the archive. Reports the violations
+/// in them and in the history of the load.
+pub(crate) fn search_and_judge(harness: &mut Harness, history: Result<Vec<Record>>) -> Result<()> {
+    let mut records = match history {
+        Ok(records) => records,
+        Err(error) => {
+            harness.complain(format!("P14: the erasures did not complete: {error:#}"));
+            return Ok(());
+        }
+    };
+    for node in harness.testbed.nodes() {
+        let data = harness.testbed.spec(node).data;
+        records.push(search_files(&harness.job.binary, &data, node)?);
+    }
+    judge(harness, &records)?;
+    if let Some(archive) = harness.job.archive()
+        && let Some(found) = search(&harness.job.binary, ARCHIVE, &archive, ERASED_PREFIX)?
+    {
+        harness.complain(format!(
+            "P14: files of the archive have erased content: {found}"
+        ));
+    }
+    Ok(())
 }
 
 async fn inject_faults(harness: &mut Harness, load: &ErasureLoad, kills: usize) -> Result<()> {

@@ -407,8 +407,15 @@ impl Harness {
     pub(crate) async fn finish(
         mut self,
         load: Option<Running>,
-        mut settings: Settings,
+        settings: Settings,
     ) -> Result<Report> {
+        let stopped = self.read_and_stop(load).await;
+        self.check(stopped, settings).await
+    }
+
+    /// The first half of [`Harness::finish`]: performs the final reads, and stops the nodes. Returns
+    /// those that were running.
+    pub(crate) async fn read_and_stop(&mut self, load: Option<Running>) -> Vec<NodeNumber> {
         // A node that is not running is a violation, but must not hide other violations.
         let mut there = self.testbed.nodes();
         there.retain(|node| {
@@ -463,9 +470,18 @@ impl Harness {
             ));
         }
         self.testbed.stop_all().await;
-        self.read_files(&there);
+        there
+    }
+
+    /// The second half of [`Harness::finish`]: reads the files of these nodes, and checks the history.
+    pub(crate) async fn check(
+        mut self,
+        stopped: Vec<NodeNumber>,
+        mut settings: Settings,
+    ) -> Result<Report> {
+        self.read_files(&stopped);
         if settings.final_nodes.is_empty() {
-            settings.final_nodes = there;
+            settings.final_nodes = stopped;
         }
         let Harness {
             job,
