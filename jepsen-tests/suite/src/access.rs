@@ -5,7 +5,7 @@ use std::time::Duration;
 use annals_checker::access::{self, Call, Outcome};
 use annals_testbed::nemesis::{Move, Shape as Cutting, Target};
 use annals_testbed::{Cut, nemesis};
-use annals_workload::{ADMIN, AccessSeen, start_access};
+use annals_workload::{AccessSeen, start_access};
 use anyhow::Result;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -20,15 +20,7 @@ const EXTRA_FAULTS_MAX: usize = 10;
 
 pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     let mut harness = Harness::prepare(job, Shape::default()).await?;
-    let file = harness.directory.join("password");
-    std::fs::write(&file, ADMIN.1)?;
-    for node in harness.testbed.nodes() {
-        harness.respec(node, |spec| {
-            spec.settings.push(("authentication".into(), "true".into()));
-            spec.settings
-                .push(("admin_password_file".into(), file.display().to_string()));
-        });
-    }
+    harness.require_accounts()?;
     harness.start_all().await?;
     let load = start_access(harness.endpoints.clone(), harness.job.seed).await?;
     let mut rng = StdRng::seed_from_u64(harness.job.seed);

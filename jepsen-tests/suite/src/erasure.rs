@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use annals_checker::erasure::{self, Record};
 use annals_checker::history::NodeNumber;
 use annals_testbed::nemesis::{self, Move, Target};
-use annals_workload::{ERASED_PREFIX, ErasureLoad, KEPT_PREFIX, start_erasures};
+use annals_workload::{Copies, ERASED_PREFIX, ErasureLoad, KEPT_PREFIX, start_erasures};
 use anyhow::{Context as _, Result, bail};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -32,8 +32,13 @@ const COMPACTION_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
     // With the default settings, only an erasure flushes the state and purges the log.
     let mut harness = Harness::start(job, Shape::default()).await?;
-    let seed = harness.job.seed;
-    let load = start_erasures(harness.endpoints.clone(), harness.recorder.clone(), seed).await?;
+    let load = start_erasures(
+        harness.endpoints.clone(),
+        harness.recorder.clone(),
+        harness.job.seed,
+        Copies::StatesAndResults,
+    )
+    .await?;
 
     if let Err(error) = inject_faults(&mut harness, &load, amount.faults).await {
         harness.complain(format!("the faults did not complete: {error:#}"));

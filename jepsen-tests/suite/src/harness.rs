@@ -6,6 +6,7 @@
 //! - A run is never checked with an incomplete final phase. Anything that prevents that phase
 //!   either makes the verdict unknown or is itself a violation.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,12 +15,12 @@ use annals_checker::{Settings, Validity, Verdict};
 use annals_testbed::cluster::leader_of;
 use annals_testbed::{NodeSpec, Options, ProcessState, Testbed, nemesis};
 use annals_workload::{
-    Endpoints, FinalOptions, GroupPlan, Groups, Plan, ProjectionPlan, Projections, Recorder,
+    ADMIN, Endpoints, FinalOptions, GroupPlan, Groups, Plan, ProjectionPlan, Projections, Recorder,
     Running,
 };
 use anyhow::{Context as _, Result, ensure};
 
-use crate::offline;
+use crate::{offline, production};
 
 /// The time limit for a node to become ready after its process has started.
 pub(crate) const READY: Duration = Duration::from_secs(30);
@@ -67,10 +68,14 @@ impl Job {
         self.scenario.trim_end_matches(WITH_EVICTION)
     }
 
-    /// Returns the location of the archive, if the nodes evict events.
+    /// Returns the location of the archive, if the nodes keep one.
     pub(crate) fn archive(&self) -> Option<PathBuf> {
-        let evicts = self.scenario.ends_with(WITH_EVICTION);
-        evicts.then(|| self.directory().join("archive"))
+        let archives = self.evicts() || self.scenario == production::NAME;
+        archives.then(|| self.directory().join("archive"))
+    }
+
+    fn evicts(&self) -> bool {
+        self.scenario.ends_with(WITH_EVICTION)
     }
 
     fn directory(&self) -> PathBuf {
@@ -174,6 +179,8 @@ impl Harness {
         if let Some(archive) = job.archive() {
             let archive = std::path::absolute(archive)?;
             settings.push(("archive".into(), archive.display().to_string()));
+        }
+        if job.evicts() {
             settings.push(("archive_interval_ms".into(), "10".into()));
             settings.push(("archive_local_days".into(), "0".into()));
         }
@@ -218,6 +225,23 @@ impl Harness {
         let harness = Harness::prepare(job, shape).await?;
         harness.start_all().await?;
         Ok(harness)
+    }
+
+    /// Makes all nodes require accounts from their next start, and gives the administrator a known password.
+    pub(crate) fn require_accounts(&self) -> Result<()> {
+        let file = self.directory.join("password");
+        std::fs::write(&file, ADMIN.1)?;
+        self.set_on_all("authentication", "true");
+        self.set_on_all("admin_password_file", file.display());
+        Ok(())
+    }
+
+    /// Sets an option of all nodes, with effect from their next start.
+    pub(crate) fn set_on_all(&self, name: &str, value: impl Display) {
+        for node in self.testbed.nodes() {
+            let setting = (name.to_owned(), value.to_string());
+            self.respec(node, |spec| spec.settings.push(setting));
+        }
     }
 
     /// Starts all nodes and waits until they are ready.
@@ -584,7 +608,7 @@ impl Harness {
                 )),
             }
         }
-        if self.job.archive().is_some() {
+        if self.job.evicts() {
             println!("  {evicted} evicted events on all nodes");
             if evicted == 0 {
                 self.complain("no event is evicted, so the run is not conclusive");

@@ -25,6 +25,7 @@ mod minority;
 mod mix;
 mod offline;
 mod power_loss;
+mod production;
 mod projections;
 mod revocation;
 mod scavenge;

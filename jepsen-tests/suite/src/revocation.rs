@@ -68,21 +68,11 @@ pub(crate) async fn run(job: Job, amount: Amount) -> Result<Report> {
 
 /// Gives all nodes accounts, and the key that signs the workload's tokens.
 fn configure(harness: &Harness) -> Result<()> {
-    let password_file = harness.directory.join("password");
-    std::fs::write(&password_file, ADMIN.1)?;
+    harness.require_accounts()?;
     let secrets = harness.directory.join("auth-secrets");
     std::fs::create_dir(&secrets)?;
     std::fs::write(secrets.join(SIGNING_KEYS_FILE), signing_keys())?;
-
-    let settings = [
-        ("authentication", "true".to_owned()),
-        ("admin_password_file", password_file.display().to_string()),
-        ("auth_secrets_dir", secrets.display().to_string()),
-    ]
-    .map(|(name, value)| (name.to_owned(), value));
-    for node in harness.testbed.nodes() {
-        harness.respec(node, |spec| spec.settings.extend(settings.clone()));
-    }
+    harness.set_on_all("auth_secrets_dir", secrets.display());
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use anyhow::{Result, bail};
 use crate::harness::{self, Harness, Job, Report, Shape};
 use crate::{
     access, client_faults, corruption, directed, disks, enrolment, erasure, minority, mix,
-    power_loss, projections, revocation, scavenge, timers, upgrade,
+    power_loss, production, projections, revocation, scavenge, timers, upgrade,
 };
 
 /// How much of a scenario to run.
@@ -156,6 +156,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         name: "mix",
         classes: &["F1", "F3"],
         about: "F1 to F5, F8 to F13 concurrently, changing every 30 s; no faults for a quarter of the time",
+    },
+    Scenario {
+        name: production::NAME,
+        classes: &["F1", "F2", "F3", "F4", "F15"],
+        about: "TLS, an ordinary account, the archive, groups, projections, timers, conditions and erasures at once",
     },
     Scenario {
         name: "vote-loss",
@@ -332,6 +337,14 @@ async fn run_to_its_end(job: Job, amount: Amount) -> Result<Report> {
                 ..amount
             };
             mix::with_failing_reads(job, amount, settings).await
+        }
+        // Its main load is an eighth of the default, so fewer appends cover a fault.
+        production::NAME => {
+            let settings = Settings {
+                minimum: settings.minimum / 5,
+                ..settings
+            };
+            production::run(job, scenario.classes, amount, settings).await
         }
         "mix" => mix::at_once(job, settings).await,
         "power-loss" => power_loss::run(job, faults, settings).await,

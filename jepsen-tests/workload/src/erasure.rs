@@ -50,6 +50,15 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The time limit for a request to be acknowledged, and for an erasure to be done.
 const PATIENCE: Duration = Duration::from_secs(90);
 
+/// The places to which the projection copies the content of events.
+#[derive(Clone, Copy, Debug)]
+pub enum Copies {
+    /// Only the state of the event's stream. Every redacted event then leaves a placeholder in `$all`.
+    States,
+    /// Also the result streams. A redacted result leaves a gap in the positions of `$all`.
+    StatesAndResults,
+}
+
 /// The writer and the reader, until they are stopped.
 pub struct ErasureLoad {
     last_caller: Caller,
@@ -68,6 +77,7 @@ pub async fn start_erasures(
     endpoints: Endpoints,
     recorder: Recorder,
     seed: u64,
+    copies: Copies,
 ) -> Result<ErasureLoad> {
     let records = Arc::default();
     let caller = |number: u64| Caller {
@@ -78,8 +88,9 @@ pub async fn start_erasures(
         rng: StdRng::seed_from_u64(seed.wrapping_mul(31).wrapping_add(number)),
     };
     let mut last_caller = caller(0);
+    let create = |wire| calls::create_projection(wire, copies);
     last_caller
-        .persist("creating the projection", calls::create_projection)
+        .persist("creating the projection", create)
         .await?;
 
     let (stop, stopped) = watch::channel(false);

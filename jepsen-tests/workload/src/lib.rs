@@ -16,6 +16,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod application;
 mod board;
 pub mod calls;
 mod endpoints;
@@ -40,9 +41,10 @@ mod workload;
 mod writes;
 
 pub use access::{ADMIN, AccessLoad, AccessSeen, start_access};
+pub use application::create_application;
 pub use endpoints::{Account, Endpoints};
 pub use enrolment::{EnrolmentLoad, start_enrolments};
-pub use erasure::{ERASED_PREFIX, ErasureLoad, KEPT_PREFIX, start_erasures};
+pub use erasure::{Copies, ERASED_PREFIX, ErasureLoad, KEPT_PREFIX, start_erasures};
 pub use final_phase::{FinalOptions, FinalState, final_phase};
 pub use groups::{GroupPlan, Groups};
 pub use payload::seen_digest;

@@ -19,7 +19,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
 use uuid::Uuid;
 
-use super::{CALL_TIMEOUT, ERASED_PREFIX, KEPT_PREFIX};
+use super::{CALL_TIMEOUT, Copies, ERASED_PREFIX, KEPT_PREFIX};
 use crate::Recorder;
 use crate::calls::{self, Draft, How, Terms};
 use crate::payload::{Event, Metadata, seen_digest};
@@ -49,9 +49,13 @@ pub(super) fn is_broken_connection(error: &anyhow::Error) -> bool {
     status.is_none_or(|status| std::error::Error::source(status).is_some())
 }
 
-/// Returns a script that copies the content of each event into the state of its stream, and so into the result
-/// streams. It emits a booking for the second event of each stream, which is always erased.
-fn script() -> String {
+/// Returns a script that copies the content of each event. It emits a booking for the second event of each
+/// stream, which is always erased.
+fn script(copies: Copies) -> String {
+    let output = match copies {
+        Copies::States => "",
+        Copies::StatesAndResults => ".outputState()",
+    };
     format!(
         "fromCategory('person').foreachStream().when({{
            $init: () => ({{ contents: [] }}),
@@ -59,11 +63,11 @@ fn script() -> String {
              s.contents.push(e.data.content);
              if (e.sequenceNumber == 1) emit('{LEDGER}', 'Booked', {{ content: '{KEPT_PREFIX}' + e.streamId }});
            }},
-         }}).outputState()"
+         }}){output}"
     )
 }
 
-pub(super) fn create_projection(wire: Wire) -> Pending<()> {
+pub(super) fn create_projection(wire: Wire, copies: Copies) -> Pending<()> {
     let continuous = Continuous {
         name: PROJECTION.to_owned(),
         emit_enabled: true,
@@ -71,7 +75,7 @@ pub(super) fn create_projection(wire: Wire) -> Pending<()> {
     };
     let options = Some(create_req::Options {
         mode: Some(Mode::Continuous(continuous)),
-        query: script(),
+        query: script(copies),
         ..create_req::Options::default()
     });
     Box::pin(async move {
