@@ -44,6 +44,9 @@ const ROUND: &[(&str, u32, usize)] = &[
     ("minority", 5, 3),
 ];
 
+/// The most faults in a run of a scenario that is asked for by name.
+const FAULTS_OF_NAMED: usize = 20;
+
 /// Faults are shortened by this factor, because these runs aim for as many faults as possible.
 const HURRY: f64 = 3.0;
 
@@ -75,14 +78,23 @@ struct Line {
     result: String,
 }
 
-/// Runs rounds until the time is over.
+/// Runs rounds until the time is over. If `only` names scenarios, a round has one run of each, on three nodes.
 pub(crate) async fn run(
     binary: &Path,
     out: &Path,
     hours: f64,
     first: u64,
+    only: &[String],
     clients: &[String],
 ) -> Result<bool> {
+    let mut round = Vec::new();
+    for scenario in only {
+        round.push((scenario.as_str(), 3, FAULTS_OF_NAMED));
+    }
+    if only.is_empty() {
+        round.extend(ROUND);
+    }
+
     let binary = harness::require_binary(binary)?;
     let begin = Instant::now();
     let end = begin + Duration::from_secs_f64(hours * 3_600.0);
@@ -90,7 +102,7 @@ pub(crate) async fn run(
     let mut bad = Vec::new();
     let mut seed = first;
     'rounds: loop {
-        for (scenario, nodes, faults) in ROUND {
+        for (scenario, nodes, faults) in &round {
             if Instant::now() >= end {
                 break 'rounds;
             }

@@ -58,7 +58,8 @@ use crate::scenario::Amount;
   annals-jepsen run kill --seed 7 --faults 15
   annals-jepsen smoke
   annals-jepsen bugs S2 S19 --binary target/debug/annals
-  annals-jepsen long --hours 2"
+  annals-jepsen long --hours 2
+  annals-jepsen long --hours 1 production production+eviction"
 )]
 struct Cli {
     #[command(subcommand)]
@@ -144,6 +145,8 @@ enum Command {
         /// The seed of the first run. It increases by one with each run.
         #[arg(long, default_value_t = 1_000)]
         seed: u64,
+        /// Run only these scenarios.
+        only: Vec<String>,
     },
     /// Check that the suite catches the seeded bugs. Needs a build from jepsen-tests/seeded-bugs.
     /// Exits with code 0 if every bug was caught.
@@ -166,15 +169,16 @@ impl Command {
             Command::Run {
                 scenario, common, ..
             } if is_minority(scenario) => &common.clients,
-            Command::Smoke { common, only, .. }
+            Command::Smoke { common, only, .. } | Command::Long { common, only, .. }
                 if only.is_empty() || only.iter().any(is_minority) =>
             {
                 &common.clients
             }
-            Command::Long { common, .. } => &common.clients,
-            Command::List | Command::Run { .. } | Command::Smoke { .. } | Command::Bugs { .. } => {
-                &[]
-            }
+            Command::List
+            | Command::Run { .. }
+            | Command::Smoke { .. }
+            | Command::Long { .. }
+            | Command::Bugs { .. } => &[],
         }
     }
 }
@@ -270,7 +274,18 @@ fn main() -> Result<ExitCode> {
                 common,
                 hours,
                 seed,
-            } => long::run(&common.binary, &common.out, hours, seed, &common.clients).await,
+                only,
+            } => {
+                long::run(
+                    &common.binary,
+                    &common.out,
+                    hours,
+                    seed,
+                    &only,
+                    &common.clients,
+                )
+                .await
+            }
             Command::Bugs { common, bugs, seed } => {
                 bugs::run(&common.binary, &common.out, &bugs, seed).await
             }
