@@ -476,6 +476,7 @@ class Objects(unittest.TestCase):
         [sources] = [volume["projected"]["sources"] for volume in volumes if volume["name"] == "tls"]
         keys = [(source["secret"]["name"], item["key"]) for source in sources for item in source["secret"]["items"]]
         own = certificate["secretName"]
+        self.assertNotEqual(own, "shop-annals-node")
         self.assertEqual(keys, [("shop-annals-node", "ca.crt"), (own, "tls.crt"), (own, "tls.key")])
 
     def test_sql_is_a_proxy_if_the_chart_issues_the_certificates(self):
