@@ -1,6 +1,7 @@
 """Everything that the checks of the examples share: programs, requests, kills, and the tally."""
 
 import atexit
+import contextlib
 import csv
 import http.client
 import json
@@ -28,6 +29,7 @@ PATIENCE = 180  # seconds; only a failure uses them up
 
 Answer = namedtuple("Answer", "status body headers token")
 _verdicts, _programs = [], []
+_killing = threading.Lock()  # Held from the kill of a leader until its restart.
 
 
 def check(what, found, expected=True):
@@ -56,11 +58,13 @@ def parallel(work, items, threads=8):
 
 def output_lines(words, stdin=None, admin=False):
     """Runs the command line and returns its output. It is repeated if a kill has cut it off."""
-    for _ in range(20 if CLUSTER else 1):
+    for attempt in range(20 if CLUSTER else 1):
         command = [os.environ["SERVER"], *map(str, words)]
         if admin:
             command += ["--server", os.environ["ADMIN_URL"]]
-        done = subprocess.run(command, input=stdin, capture_output=True, text=True)
+        # A command that takes longer than the time between two kills would never finish.
+        with _killing if attempt else contextlib.nullcontext():
+            done = subprocess.run(command, input=stdin, capture_output=True, text=True)
         if done.returncode == 0:
             return done.stdout.splitlines()
         time.sleep(0.5)
@@ -185,8 +189,9 @@ class Kills:
         kills = 0
         while CLUSTER and not (kills and self.stop.is_set()):
             began = time.monotonic()
-            for command in "ANNALS_KILL_LEADER_CMD", "ANNALS_RESTART_CMD":
-                subprocess.run(os.environ[command], shell=True, check=True, stderr=subprocess.DEVNULL)
+            with _killing:
+                for command in "ANNALS_KILL_LEADER_CMD", "ANNALS_RESTART_CMD":
+                    subprocess.run(os.environ[command], shell=True, check=True, stderr=subprocess.DEVNULL)
             kills += 1
             # On a slow machine the cluster still gets time to work.
             self.stop.wait(max(2, 5 - (time.monotonic() - began)))
