@@ -8,6 +8,7 @@
 //! | `harness` | the lifecycle of one run |
 //! | `scenario` | the list of scenarios, by name |
 //! | `mix`, `directed`, `projections`, `power_loss`, `corruption`, `disks`, `client_faults`, `minority` | the scenarios |
+//! | `production` | the scenario with TLS, accounts and all loads at once |
 //! | `smoke`, `long`, `bugs` | series of runs: to test a change, for the track record, to test the suite |
 #![forbid(unsafe_code)]
 
