@@ -270,6 +270,22 @@ mod regressions {
     }
 
     #[test]
+    fn an_imported_stream_keeps_its_place_although_all_its_events_were_scavenged() {
+        let append = |stream| Append {
+            stream,
+            events: 1,
+            expect: Expect::Any,
+        };
+        assert_agrees(&[
+            append("notes"),
+            append("list-b"),
+            Delete { stream: "notes" },
+            Scavenge,
+            ExportImport,
+        ]);
+    }
+
+    #[test]
     fn a_read_may_end_at_any_event_that_an_account_has_imported() {
         assert_agrees(&[Import { stream: CART }, ExportImport]);
     }

@@ -387,14 +387,23 @@ impl Model {
     /// The result of an export and an import into an empty node. Projections, erasures, holds and schemas
     /// stay behind. Redacted events become placeholders, and scavenged ones become stubs of an unknown type.
     pub(crate) fn exported_and_imported(&self) -> Model {
-        let is_exported = |event: &&Event| {
-            !event.is_reclaimed || (event.is_redacted && !event.stream.starts_with('$'))
-        };
         let mut imported = Model {
             timers: self.timers.clone(),
             ..Model::default()
         };
-        for event in self.log.iter().filter(is_exported) {
+        for event in &self.log {
+            let is_of_application = !event.stream.starts_with('$');
+            let has_placeholder = event.is_redacted && is_of_application;
+            if event.is_reclaimed && !has_placeholder {
+                // In place of a stream's last event, the export has a line with its revision.
+                let len = self.next_revision(&event.stream);
+                let is_last = event.revision + 1 == len && !self.is_tombstoned(&event.stream);
+                if is_of_application && is_last {
+                    imported.fill_with_stubs(&event.stream, len);
+                }
+                continue;
+            }
+
             let mut event = event.clone();
             event.cause = None;
             if event.is_redacted {
@@ -411,14 +420,6 @@ impl Model {
                 imported.fill_with_stubs(&event.stream, event.revision);
             }
             imported.log.push(event);
-        }
-
-        // The export ends with the last revision of each stream that has lost its last event.
-        let names = self.log.iter().map(|event| event.stream.as_str());
-        for stream in BTreeSet::from_iter(names) {
-            if !stream.starts_with('$') && !self.is_tombstoned(stream) {
-                imported.fill_with_stubs(stream, self.next_revision(stream));
-            }
         }
         imported
     }
