@@ -63,6 +63,8 @@ pub(crate) struct Index<'h> {
     pub(crate) projections: BTreeMap<u32, Projecting<'h>>,
     /// The streams to which they emit.
     pub(crate) emitted_to: HashSet<&'h str>,
+    /// See [`crate::Settings::shares_log`].
+    pub(crate) shares_log: bool,
     /// Faults.
     pub(crate) faults: Vec<&'h Fault>,
     /// Final states.
@@ -296,6 +298,7 @@ impl<'h> Index<'h> {
             sharings: BTreeMap::new(),
             projections: BTreeMap::new(),
             emitted_to: HashSet::new(),
+            shares_log: false,
             faults: Vec::new(),
             finals: Vec::new(),
             hashes: Vec::new(),

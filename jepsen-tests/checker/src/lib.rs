@@ -57,7 +57,8 @@ use verdict::Findings;
 /// Judges a history.
 pub fn check(records: &[Record], settings: &Settings) -> Verdict {
     let mut findings = Findings::new();
-    let index = Index::new(records, &mut findings);
+    let mut index = Index::new(records, &mut findings);
+    index.shares_log = settings.shares_log;
     count(&index, &mut findings);
     coverage::judge(&index, settings, &mut findings);
     properties::replicas::judge_hashes(&index.hashes, &mut findings);

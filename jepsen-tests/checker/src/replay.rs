@@ -515,7 +515,8 @@ impl<'h> Walk<'_, 'h> {
         // Events that projections emit are checked separately.
         let is_emitted = self.index.emitted_to.contains(&*event.stream);
         let is_bookkeeping = event.system && rules::is_bookkeeping(&event.stream);
-        if is_emitted || is_bookkeeping || rules::has_own_check(&event.stream) {
+        let is_of_other_load = self.index.shares_log && rules::is_of_other_load(&event.stream);
+        if is_emitted || is_bookkeeping || is_of_other_load {
             self.write(event, None);
             return batch;
         }

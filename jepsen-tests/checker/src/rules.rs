@@ -13,47 +13,47 @@ use crate::{enrolment, erasure, timers};
 /// The revision of a tombstone, and the truncation that hides everything.
 pub(crate) const LAST_OF_ALL: u64 = i64::MAX as u64;
 
-/// The streams in which the server keeps records of its own.
-const BOOKKEEPING: [&str; 12] = [
-    "$archive",
-    "$audit",
-    "$backups",
-    "$clusterVersion",
-    "$erasures",
-    "$persistentSubscriptionConfig",
-    "$policies",
-    "$redactions",
-    "$scrubs",
-    "$system",
-    "$timers",
-    "$users",
-];
-
-/// The starts of the names of more such streams.
-const BOOKKEEPING_PREFIXES: [&str; 4] = [
-    "$erasure-",
-    "$persistentsubscription-",
-    "$projections-",
-    "$user-",
-];
-
-/// True if the server itself writes to a stream of this name, or to its metadata.
+/// True if the server itself writes to a stream of this name, for consumer groups, projections,
+/// backups, removed nodes or the cluster version.
 pub(crate) fn is_bookkeeping(stream: &str) -> bool {
     let plain = stream
         .strip_prefix("$$")
         .filter(|plain| plain.starts_with('$'))
         .unwrap_or(stream);
-    let has_prefix = |prefix: &&str| plain.starts_with(prefix);
-    BOOKKEEPING.contains(&plain) || BOOKKEEPING_PREFIXES.iter().any(has_prefix)
+    matches!(
+        plain,
+        "$persistentSubscriptionConfig" | "$archive" | "$backups" | "$clusterVersion" | "$system"
+    ) || plain.starts_with("$persistentsubscription-")
+        || plain.starts_with("$projections-")
 }
 
-/// True if a stream, or the one that its metadata describes, belongs to a load with a history and a
-/// check of its own. That check decides whether its events should be in the log.
-pub(crate) fn has_own_check(stream: &str) -> bool {
+/// The streams of the loads that have a check of their own, and the server's records for them and for accounts.
+const OTHER_STREAMS: [&str; 10] = [
+    enrolment::STREAM,
+    erasure::LEDGER,
+    timers::STREAM,
+    "$audit",
+    "$erasures",
+    "$policies",
+    "$redactions",
+    "$scrubs",
+    "$timers",
+    "$users",
+];
+
+/// The starts of the names of more such streams.
+const OTHER_PREFIXES: [&str; 4] = [
+    erasure::STREAM_PREFIX,
+    timers::TIMER_PREFIX,
+    "$erasure-",
+    "$user-",
+];
+
+/// True for [`OTHER_STREAMS`], the streams with [`OTHER_PREFIXES`], and their metadata.
+pub(crate) fn is_of_other_load(stream: &str) -> bool {
     let plain = stream.strip_prefix("$$").unwrap_or(stream);
-    let names = [enrolment::STREAM, erasure::LEDGER, timers::STREAM];
-    let prefixes = [erasure::STREAM_PREFIX, timers::TIMER_PREFIX];
-    names.contains(&plain) || prefixes.iter().any(|prefix| plain.starts_with(prefix))
+    let has_prefix = |prefix: &&str| plain.starts_with(prefix);
+    OTHER_STREAMS.contains(&plain) || OTHER_PREFIXES.iter().any(has_prefix)
 }
 
 /// Removes from an event what may differ between two correct sightings of it: the content and type of

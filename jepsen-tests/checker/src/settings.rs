@@ -40,6 +40,9 @@ pub struct Settings {
     /// True if the local reads of one process on one node must be monotonic while that node keeps
     /// running.
     pub local_reads_never_go_back: bool,
+    /// True if the log also has the events of accounts, timers, enrolments and erasures, which are not in
+    /// the history. Otherwise such an event is a phantom.
+    pub shares_log: bool,
 }
 
 impl Default for Settings {
@@ -53,6 +56,7 @@ impl Default for Settings {
             stream_claim: Claim::Exact,
             rejection_claim: Claim::Exact,
             local_reads_never_go_back: true,
+            shares_log: false,
         }
     }
 }

@@ -342,6 +342,7 @@ async fn run_to_its_end(job: Job, amount: Amount) -> Result<Report> {
         production::NAME => {
             let settings = Settings {
                 minimum: settings.minimum / 5,
+                shares_log: true,
                 ..settings
             };
             production::run(job, scenario.classes, amount, settings).await
