@@ -69,12 +69,17 @@ pub(crate) fn search_and_judge(harness: &mut Harness, history: Result<Vec<Record
         records.push(search_files(&harness.job.binary, &data, node)?);
     }
     judge(harness, &records)?;
-    if let Some(archive) = harness.job.archive()
-        && let Some(found) = search(&harness.job.binary, ARCHIVE, &archive, ERASED_PREFIX)?
-    {
+
+    let Some(archive) = harness.job.archive() else {
+        return Ok(());
+    };
+    if let Some(found) = search(&harness.job.binary, ARCHIVE, &archive, ERASED_PREFIX)? {
         harness.complain(format!(
             "P14: files of the archive have erased content: {found}"
         ));
+    }
+    if search(&harness.job.binary, ARCHIVE, &archive, KEPT_PREFIX)?.is_none() {
+        harness.complain("P14: the search finds no content in the archive");
     }
     Ok(())
 }

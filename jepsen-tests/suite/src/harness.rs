@@ -602,7 +602,12 @@ impl Harness {
         for &node in nodes {
             let data = self.testbed.spec(node).data;
             match offline::read(&self.job.binary, &data, node, &archived, &self.recorder) {
-                Ok(count) => evicted += count,
+                Ok(tally) => {
+                    evicted += tally.evicted;
+                    if self.job.base_scenario() == production::NAME {
+                        production::judge_files(self, node, &tally);
+                    }
+                }
                 Err(error) => self.complain(format!(
                     "the files of node {node} failed verification: {error:#}"
                 )),

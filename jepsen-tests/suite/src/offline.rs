@@ -10,6 +10,8 @@ use annals_checker::comparable;
 use annals_checker::history::{EventId, Final, NodeNumber, Record, Seen, Source};
 use annals_workload::Recorder;
 use anyhow::{Context as _, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
 /// The number of events per history record.
@@ -59,7 +61,17 @@ impl Archived {
     }
 }
 
-/// Verifies the files and records every event in them. Returns the number of evicted events.
+/// The numbers of some kinds of events in a node's files.
+#[derive(Default)]
+pub(crate) struct Tally {
+    pub(crate) evicted: usize,
+    /// The events of applications that the archive lacks, or has with another place or content.
+    pub(crate) unarchived: usize,
+    /// The entries of the audit log for denied requests.
+    pub(crate) denials: usize,
+}
+
+/// Verifies the files and records every event in them.
 ///
 /// # Errors
 /// The files are damaged or cannot be read, or the archive lacks an evicted event.
@@ -69,12 +81,12 @@ pub(crate) fn read(
     node: NodeNumber,
     archived: &Archived,
     recorder: &Recorder,
-) -> Result<usize> {
+) -> Result<Tally> {
     let mut events = Vec::new();
-    let mut evicted = 0;
+    let mut tally = Tally::default();
     dump(binary, data, |mut line| {
         if line.evicted {
-            evicted += 1;
+            tally.evicted += 1;
             let whole = archived
                 .0
                 .get(&line.position)
@@ -84,14 +96,20 @@ pub(crate) fn read(
             line.data.clone_from(&whole.data);
             line.metadata.clone_from(&whole.metadata);
         }
-        events.push(seen(line)?);
+        tally.denials += usize::from(is_denial(&line)?);
+        let event = seen(&line)?;
+        if !event.stream.starts_with('$') {
+            let copy = archived.0.get(&event.position).map(seen).transpose()?;
+            tally.unarchived += usize::from(copy.as_ref() != Some(&event));
+        }
+        events.push(event);
         if events.len() == PART {
             recorder.record(part(node, std::mem::take(&mut events), false));
         }
         Ok(())
     })?;
     recorder.record(part(node, events, true));
-    Ok(evicted)
+    Ok(tally)
 }
 
 /// Verifies a data directory, and passes each of its events to `visit`.
@@ -129,14 +147,25 @@ fn part(node: NodeNumber, events: Vec<Seen>, complete: bool) -> Record {
     })
 }
 
-fn seen(line: Line) -> Result<Seen> {
-    let bytes =
-        |text: &str| base64::Engine::decode(&base64::engine::general_purpose::STANDARD, text);
-    let data = bytes(&line.data.context("an event has no data")?)?;
-    let metadata = bytes(&line.metadata.context("an event has no metadata")?)?;
+fn decode(content: Option<&String>) -> Result<Vec<u8>> {
+    let text = content.context("an event has no content")?;
+    Ok(STANDARD.decode(text)?)
+}
+
+fn is_denial(line: &Line) -> Result<bool> {
+    if &*line.stream != "$audit" {
+        return Ok(false);
+    }
+    let entry: serde_json::Value = serde_json::from_slice(&decode(line.data.as_ref())?)?;
+    Ok(entry["decision"] == "denied")
+}
+
+fn seen(line: &Line) -> Result<Seen> {
+    let data = decode(line.data.as_ref())?;
+    let metadata = decode(line.metadata.as_ref())?;
     Ok(comparable(Seen {
         position: line.position,
-        stream: line.stream,
+        stream: line.stream.clone(),
         revision: line.revision,
         id: EventId(line.id.as_u128()),
         digest: annals_workload::seen_digest(&line.r#type, &data, &metadata),

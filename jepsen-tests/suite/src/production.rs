@@ -3,13 +3,15 @@
 //! The nodes use TLS and accounts, and archive the log. An ordinary account appends and reads, and runs
 //! consumer groups, projections, timers, conditional appends and erasures. The other scenarios test each
 //! of these alone. Here every erasure flushes the state, purges the log and rewrites the archive under
-//! all the others, and a node that was briefly down needs a catch-up.
+//! all the others, and a node that was briefly down may need a catch-up.
 //!
-//! The administrator only compares hashes, restarts the groups, and reads and confirms erasure reports.
+//! The administrator only compares hashes, restarts the groups, reads and confirms erasure reports, and
+//! reads the log for the checks of timers and enrolments.
 
 use std::time::Duration;
 
 use annals_checker::Settings;
+use annals_checker::history::NodeNumber;
 use annals_workload::{
     Copies, Plan, ProjectionPlan, Recorder, create_application, start_enrolments, start_erasures,
     start_timers,
@@ -18,6 +20,7 @@ use anyhow::Result;
 
 use crate::harness::{Harness, Job, Report, Shape};
 use crate::mix::{CALM, make_faults};
+use crate::offline::Tally;
 use crate::scenario::Amount;
 use crate::{enrolment, erasure, timers};
 
@@ -30,6 +33,10 @@ const TIMER_BATCH: usize = 2;
 /// The time that background work always gets. Faults keep latencies high, so with the default
 /// an erasure takes a minute, and few of them would meet a fault.
 const BACKGROUND_MS_PER_SECOND: u32 = 250;
+
+/// The minimum number of erasure jobs that finish between the first fault and the last. The first of them
+/// may have started earlier.
+const JOBS_MIN: u64 = 2;
 
 pub(crate) async fn run(
     job: Job,
@@ -79,7 +86,13 @@ pub(crate) async fn run(
     .await?;
 
     tokio::time::sleep(CALM).await;
+    let jobs_before = erasures.jobs_finished();
     make_faults(&mut harness, classes, amount).await;
+    let jobs = erasures.jobs_finished() - jobs_before;
+    println!("  {jobs} erasure jobs finished during the faults");
+    if jobs < JOBS_MIN {
+        harness.complain("too few erasures during the faults for a conclusive run");
+    }
     harness.heal().await;
     harness.release_projections().await;
     tokio::time::sleep(CALM).await;
@@ -92,4 +105,20 @@ pub(crate) async fn run(
     let stopped = harness.read_and_stop(Some(load)).await;
     erasure::search_and_judge(&mut harness, erasure_history)?;
     harness.check(stopped, settings).await
+}
+
+/// Reports what the files of a node must not show at the end of this scenario.
+pub(crate) fn judge_files(harness: &mut Harness, node: NodeNumber, tally: &Tally) {
+    // The loads ended before the final reads, which take longer than the archive may lag.
+    if tally.unarchived > 0 {
+        let count = tally.unarchived;
+        harness.complain(format!(
+            "the archive differs from node {node} in {count} events"
+        ));
+    }
+    // The loads ignore most errors, so one that lacks a permission would silently test nothing.
+    if tally.denials > 0 {
+        let count = tally.denials;
+        harness.complain(format!("the audit log of node {node} has {count} denials"));
+    }
 }

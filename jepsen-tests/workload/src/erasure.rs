@@ -113,6 +113,11 @@ pub async fn start_erasures(
 }
 
 impl ErasureLoad {
+    /// Returns the number of erasures whose job has finished.
+    pub fn jobs_finished(&self) -> u64 {
+        *self.finished.borrow()
+    }
+
     /// Waits until the jobs of this many further erasures have finished.
     ///
     /// # Errors
