@@ -286,6 +286,25 @@ mod regressions {
     }
 
     #[test]
+    fn the_redaction_of_a_timers_event_leaves_those_of_other_timers() {
+        let fire = |stream| Operation::SetTimer {
+            stream,
+            is_due: true,
+        };
+        assert_agrees(&[
+            CreateProjection(Projection::Carts),
+            fire("cart-2"),
+            fire(CART),
+            Redact {
+                stream: CART,
+                back: 0,
+                rebuild: false,
+                emitted: false,
+            },
+        ]);
+    }
+
+    #[test]
     fn a_read_may_end_at_any_event_that_an_account_has_imported() {
         assert_agrees(&[Import { stream: CART }, ExportImport]);
     }

@@ -55,8 +55,9 @@ pub(crate) struct Folded {
     /// The version of the script: it multiplies each amount by this.
     pub(crate) factor: u64,
     pub(crate) states: States,
-    /// For each partition: the ids of the events whose amounts are in its state, and of the links to them.
-    pub(crate) sources: BTreeMap<String, BTreeSet<u64>>,
+    /// For each partition: the indexes in the log of the events whose amounts are in its state, and of the links
+    /// to them. Ids would not do, because all events of timers have the id 0.
+    pub(crate) sources: BTreeMap<String, BTreeSet<usize>>,
     /// The number of events of the log that it has processed.
     processed: usize,
 }
@@ -158,7 +159,9 @@ impl Projection {
                 continue;
             };
             let sources = folded.sources.entry(partition.to_owned()).or_default();
-            sources.extend([event.draft.id, selected.draft.id]);
+            let is_selected = |other: &Event| std::ptr::eq(other, selected);
+            let selected_index = model.log.iter().position(is_selected);
+            sources.extend([index, selected_index.expect("it is in the log")]);
             let state = folded.states.entry(partition.to_owned()).or_default();
             state.count += 1;
             state.sum += folded.factor

@@ -22,8 +22,8 @@ const REASON: &str = "model";
 /// An erasure that has ended.
 pub(super) struct Erased {
     stream: &'static str,
-    /// The ids of the events that it names.
-    ids: BTreeSet<u64>,
+    /// The indexes in the log of the events that it names.
+    named: BTreeSet<usize>,
     /// Its first report that was not pending.
     report: Report,
 }
@@ -70,13 +70,10 @@ impl World {
 
         let report = self.wait_for_erasure(request.id).await?;
         let named = before.named_by(&erasure);
-        let id_at = |index: usize| before.log[index].draft.id;
-        let ids: BTreeSet<u64> = named.iter().copied().map(id_at).collect();
         let expectation = Expectation {
             erasure: &erasure,
             before: &before,
             named: &named,
-            erased_ids: &ids,
             outside: &self.outside,
         };
         expectation
@@ -85,7 +82,7 @@ impl World {
 
         let erased = Erased {
             stream,
-            ids,
+            named: named.into_iter().collect(),
             report,
         };
         self.check_states(&erased).await?;
@@ -157,7 +154,7 @@ impl World {
                 Projection::Lists => true,
                 Projection::Invoices | Projection::Everything => rebuild,
             };
-            self.adopt_states(projection, &erased.ids, may_change)
+            self.adopt_states(projection, &erased.named, may_change)
                 .await?;
         }
         Ok(())
@@ -168,7 +165,7 @@ impl World {
     async fn adopt_states(
         &mut self,
         projection: Projection,
-        erased_ids: &BTreeSet<u64>,
+        erased: &BTreeSet<usize>,
         may_change: impl Fn(&str) -> bool,
     ) -> Result<()> {
         let projections = self.node.admin.projections();
@@ -183,7 +180,7 @@ impl World {
         for partition in before.states.keys().chain(refolded.states.keys()) {
             let state = found.get(partition);
             let sources = before.sources.get(partition);
-            let had_erased = sources.is_some_and(|ids| !ids.is_disjoint(erased_ids));
+            let had_erased = sources.is_some_and(|indexes| !indexes.is_disjoint(erased));
             if !had_erased && state == before.states.get(partition) {
                 continue;
             }

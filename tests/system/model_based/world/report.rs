@@ -47,8 +47,6 @@ pub(super) struct Expectation<'a> {
     pub(super) before: &'a Model,
     /// The indexes in the log of the events that it names, ascending. There is at least one.
     pub(super) named: &'a [usize],
-    /// The ids of those events.
-    pub(super) erased_ids: &'a BTreeSet<u64>,
     pub(super) outside: &'a Outside,
 }
 
@@ -129,7 +127,8 @@ impl Expectation<'_> {
         for (projection, folded) in &self.before.projections {
             let name = projection.name();
             let mut sources = folded.sources.values();
-            let has_erased = sources.any(|ids| !ids.is_disjoint(self.erased_ids));
+            let has_erased =
+                sources.any(|indexes| self.named.iter().any(|index| indexes.contains(index)));
             let is_listed = unexplained.iter().any(|row| row.name == name);
             ensure!(is_listed || !has_erased, "{projection:?} has no row");
             unexplained.retain(|row| row.name != name);
