@@ -32,6 +32,8 @@ class Row:
     remember: tuple = ()
     # The exit codes that count as success.
     codes: tuple = (0,)
+    # Text that the output of a success has. It tells a result from a failure that has the same exit code.
+    prints: str = ""
 
 
 NOT_FOUND = (0, 3)
@@ -100,7 +102,9 @@ CONCURRENT = [
             "erasure create --event {s}-redacted@0 --reason test --yes -o json", creates=True, remember=("erasure", ID)
         ),
         Row("erasure create {s}-erased --reason test --yes"),
-        Row("erasure show {erasure}", codes=(0, 5)),  # 5: it is pending.
+        # The exit code is the state of the report. It is pending (5) while the job runs. Then it is manual (6), if
+        # another list has made its backup by then, or an earlier state has removed its spare node.
+        Row("erasure show {erasure}", codes=(0, 5, 6), prints="Not tracked:"),
         Row("erasure ls"),
         Row("erasure confirm {erasure} backup --reason test --yes"),
         Row("erasure retry {erasure} --yes", tuple(STATES)),  # The erasure may still run.
