@@ -45,9 +45,10 @@ const EMITTED_EVENTS: &str = "emitted-events";
 const PEOPLE_AHEAD: usize = 3;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time after which a caller gives up on a node that may be faulty.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// The time limit for a request to be acknowledged, and for an erasure to be done.
+/// The time limit for a request to be acknowledged, for an erasure to be done, and for a final read.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The places to which the projection copies the content of events.
@@ -83,6 +84,7 @@ pub async fn start_erasures(
     let caller = |number: u64| Caller {
         endpoints: endpoints.clone(),
         connections: Connections::new(endpoints.clone(), CONNECT_TIMEOUT),
+        call_timeout: CALL_TIMEOUT,
         recorder: recorder.clone(),
         records: Arc::clone(&records),
         rng: StdRng::seed_from_u64(seed.wrapping_mul(31).wrapping_add(number)),
@@ -150,7 +152,10 @@ impl ErasureLoad {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
 
+        // No node is faulty now. A read of the log takes a time that grows with the run, because it scans
+        // every event, and fetches the evicted ones from the archive.
         let caller = &mut self.last_caller;
+        caller.call_timeout = PATIENCE;
         let mut sources: Vec<Source> = (0..eraser.people).map(stream_of).collect();
         sources.extend([
             Source::Stream(LEDGER.to_owned()),
@@ -196,6 +201,7 @@ fn manual_rows(report: &v1::Erasure) -> Result<Vec<String>> {
 struct Caller {
     endpoints: Endpoints,
     connections: Connections,
+    call_timeout: Duration,
     recorder: Recorder,
     records: Arc<Mutex<Vec<Record>>>,
     rng: StdRng,
@@ -213,7 +219,7 @@ impl Caller {
         call: impl FnOnce(Wire) -> calls::Pending<T>,
     ) -> Result<T> {
         let wire = self.connections.to(node).await?;
-        let result = tokio::time::timeout(CALL_TIMEOUT, call(wire)).await;
+        let result = tokio::time::timeout(self.call_timeout, call(wire)).await;
         let contact = match &result {
             Err(_elapsed) => Contact::Silent,
             Ok(Err(error)) if calls::is_broken_connection(error) => Contact::Broken,
