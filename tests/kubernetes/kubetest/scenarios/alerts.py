@@ -25,13 +25,19 @@ MONITORED = [
 # Several installations share three machines.
 SMALL = [f"{part}resources.requests.cpu=50m" for part in ("", "backup.", "restore.", "connectors.")]
 
-CONNECTORS = ["connectors.enabled=true", "connectors.replicaCount=1", "connectors.extraArgs={--files-dir=/tmp}"]
-CONNECTOR = """name = "orders"
+CONNECTORS = [
+    "connectors.enabled=true",
+    "connectors.replicaCount=1",
+    f"connectors.s3Buckets={{{s3.BUCKET}}}",
+    "connectors.envSecret=s3",
+]
+# The files must outlive the worker's pod, because a connector stops if they disappear.
+CONNECTOR = f"""name = "orders"
 [source]
 from = "start"
 [target]
 kind = "files"
-path = "/tmp/orders"
+path = "s3://{s3.BUCKET}/orders"
 format = "ndjson"
 cut_seconds = 5
 """
@@ -218,7 +224,7 @@ def _back_up(installation):
 
 def _add_connector(installation):
     installation.annals("stream", "meta", "set", "$all", '{"$acl": {"$r": "$connectors"}}')
-    apply = ["annals", "connector", "apply", "--no-check", "--files-dir=/tmp", "/dev/stdin"]
+    apply = ["annals", "connector", "apply", "--no-check", "/dev/stdin"]
     installation.kubectl("exec", "-i", "annals-0", "--", *apply, stdin=CONNECTOR)
 
 
