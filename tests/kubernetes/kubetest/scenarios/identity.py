@@ -42,6 +42,7 @@ def company_login():
     key = installation.secret("annals-user-billing", "key").decode()
     append("billing", key, "invoice-1")
     require_rejection("access denied", "billing", key, "order-1")
+    require_rejection("access denied", "billing", key, "other-1")
 
     token = _token("api", "annals")
     append("%24token", token)
@@ -63,6 +64,19 @@ def company_login():
     installation.helm()
     require_rejection("invalid credentials", "%24token", token)
     append("billing", key, "invoice-1")
+
+    _add_provider_for_people(installation)
+
+
+def _add_provider_for_people(installation):
+    """The provider's host does not exist, so this shows only that the node has the definition and its files."""
+    (guide.directory() / "people.yaml").write_text(guide.text("people-values"))
+    (guide.directory() / "corp-secret").write_text("a client secret")
+    (guide.directory() / "corp-ca.pem").write_bytes(installation.access("admin").ca)
+    guide.run("apply-people")
+    provider = json.loads(installation.annals("auth", "provider", "ls", "--output=json"))
+    require(provider["name"] == "corp", f"the provider is not defined: {provider}")
+    require("corp-" not in provider["problem"], f"the node cannot read a file of the provider: {provider}")
 
 
 def _token(account, audience):
