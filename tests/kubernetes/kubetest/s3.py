@@ -26,8 +26,9 @@ def start():
     bucket_directory().mkdir(parents=True)
     key = f"{ENVIRONMENT['AWS_ACCESS_KEY_ID']},{ENVIRONMENT['AWS_SECRET_ACCESS_KEY']}"
 
-    # Without a cache of directories, rclone sees at once when the harness empties the bucket.
-    options = [f"--addr={ADDRESS}", f"--auth-key={key}", "--dir-cache-time=0s"]
+    # With a short cache of directories, rclone soon sees that the harness has emptied the bucket. The time must not
+    # be zero, because it is also the period of a timer for each directory, which would then use all cores.
+    options = [f"--addr={ADDRESS}", f"--auth-key={key}", "--dir-cache-time=1s"]
     start_daemon("s3", "rclone", "serve", "s3", bucket_directory().parent, *options)
 
 
