@@ -185,7 +185,8 @@ def run(root, annals, kubectl, placeholders):
         done = program(arguments, SCRIPT if redirect else "")
         count += 1
         if done.returncode != expected:
-            output = (done.stdout + done.stderr).strip()[-1000:]
+            lines = (done.stdout + done.stderr).strip().splitlines()
+            output = "\n".join(line for line in lines if not line.startswith("PASS"))[-1000:]
             problems.append(f"{command.page}: exit code {done.returncode}, not {expected}: {command.text}\n{output}")
 
     if problems:

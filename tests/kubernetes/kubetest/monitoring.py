@@ -10,7 +10,7 @@ import time
 import uuid
 
 from .layout import REPOSITORY
-from .waiting import Failure, require, say, wait_for
+from .waiting import Failure, require, say, succeeds, wait_for
 
 sys.path.append(str(REPOSITORY / "tests/monitoring"))
 import runbooks
@@ -219,6 +219,10 @@ def check_runbooks(installation, connector=None):
     }
     if connector:
         placeholders["CONNECTOR"] = connector
+
+    # `annals doctor` looks up each member by name. For 30 s, the DNS cache remembers that a new pod did not exist.
+    wait_for("doctor to reach all members", lambda: succeeds(lambda: installation.annals("doctor")), 60, interval=5)
+
     try:
         count = runbooks.run(REPOSITORY, in_pod(installation), _kubectl, placeholders)
     except runbooks.Broken as broken:
