@@ -21,6 +21,9 @@ PASSED = "passed"
 # A change to these outdates every entry, besides the paths in each run's `covers`.
 COVERED_BY_ALL = ["crates", "proto", "Cargo.toml", "Cargo.lock", ".config", "tests/rust", "tests/support"]
 
+# The results of long runs are written here afterwards, which must not outdate them.
+TRACK_RECORD = "jepsen-tests/TRACK_RECORD.md"
+
 # Variables with these prefixes select tests or change their size. The exceptions only concern the build.
 ALTERING_PREFIXES = ("ANNALS_", "PYTEST_", "NEXTEST_", "PROPTEST_")
 HARMLESS_VARIABLES = {"ANNALS_CACHE", "ANNALS_COMMIT", "ANNALS_ROCKSDB"}
@@ -83,7 +86,7 @@ class Ledger:
         if tomllib.loads(definitions.stdout).get(step.name, {}).get("run") != step.run:
             return f"outdated: its script in {STEPS_PATH} has changed"
 
-        paths = [*COVERED_BY_ALL, *step.covers]
+        paths = [*COVERED_BY_ALL, *step.covers, f":(exclude){TRACK_RECORD}"]
         changed = git(self.repository, "diff", "--name-only", entry.commit, "--", *paths)
         untracked = git(self.repository, "ls-files", "--others", "--exclude-standard", "--", *paths)
         changed.check_returncode()

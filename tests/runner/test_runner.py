@@ -132,6 +132,15 @@ class Ledger(WithDirectory):
         self.commit("code", "2")
         self.assertIn("outdated", self.ledger.objection(self.long_run))
 
+    def test_the_track_record_outdates_no_entry(self):
+        suite = dataclasses.replace(self.long_run, covers=["jepsen-tests"])
+        self.ledger.record("long", self.ledger.tested_commit(), 1, ledger.PASSED)
+        (self.directory / "jepsen-tests").mkdir()
+        self.commit(ledger.TRACK_RECORD, "figures")
+        self.assertIsNone(self.ledger.objection(suite))
+        self.commit("jepsen-tests/code", "1")
+        self.assertIn("outdated", self.ledger.objection(suite))
+
     def test_a_changed_script_or_a_new_file_outdates_an_entry(self):
         self.ledger.record("long", self.ledger.tested_commit(), 1, ledger.PASSED)
         self.assertIn("outdated", self.ledger.objection(dataclasses.replace(self.long_run, run="false")))
