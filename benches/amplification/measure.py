@@ -25,8 +25,6 @@ MIB = 1024 * 1024
 WAIT_SECONDS_MAX = 1.0
 # The time for which responses are left unread.
 STALL_SECONDS = 8
-# The number of unread responses that are examined afterwards.
-EXAMINED = 8
 # After a row that took more, the node is restarted. The next row would reuse that memory, and seem cheaper.
 REUSED_MIB_MAX = 32
 # The CPU time per second that the node needs for itself and for the second account.
@@ -164,11 +162,11 @@ def examine(calls, row):
         seen = Seen(row.shows)
         results.put((call.state(seen) if row.expect == OPEN else call.outcome(seen, False), seen))
 
-    for call in calls[:EXAMINED]:
+    for call in calls[: row.examined]:
         threading.Thread(target=read, args=[call], daemon=True).start()
     outcomes = []
     with contextlib.suppress(queue.Empty):
-        for _ in calls[:EXAMINED]:
+        for _ in calls[: row.examined]:
             is_served = any(outcome == row.expect for outcome, _ in outcomes)
             outcomes.append(results.get(timeout=0.2 if is_served else PATIENCE_SECONDS))
     return outcomes

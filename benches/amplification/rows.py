@@ -632,7 +632,8 @@ LARGE_EVENTS = Scene(
         heavy(Rpc("Events/Find", {"id": ABSENT_ID}), "among 16 MB events", 32, cpu_seconds=REREADING),
         heavy(Rpc("Events/Locate", locate_by_time), "among 16 MB events", 32),
         heavy(Rpc("Events/Search", {"prefix": "team-", "limit": 9}), "a last event of 16 MB", 32, shows="team-1"),
-        stalled(consume("team-1", "large"), "16 MB events", 32, "flow"),
+        # The group may choose any consumers, and the others wait until those read.
+        stalled(consume("team-1", "large"), "16 MB events", 32, "flow", examined=32),
         stalled(
             Http("GET /api/subscribe?stream=binary-1&from=start"), "16 MB events", 32, "binary-1", cpu_seconds=REREADING
         ),
