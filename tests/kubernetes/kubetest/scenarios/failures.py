@@ -43,11 +43,19 @@ def killed_pods(installation):
 
 def _kill(pods):
     """Kills pods whose addresses are in the DNS cache. Returns the time of the first signal."""
-    for pod in pods:
-        socket.gethostbyname(f"{pod['metadata']['name']}.annals-headless.annals.svc.cluster.local.")
+    # If a peer has asked for a pod just before it was recreated, the cache denies its name for 30 s.
+    wait_for("the DNS cache to have an address of each pod", lambda: all(map(_resolves, pods)))
     killed = time.time()
     machines.kill_and_delete(pods)
     return killed
+
+
+def _resolves(pod):
+    try:
+        socket.gethostbyname(f"{pod['metadata']['name']}.annals-headless.annals.svc.cluster.local.")
+    except socket.gaierror:
+        return False
+    return True
 
 
 def _wait_for_successors(installation, pods):
