@@ -89,10 +89,6 @@ pub trait Heads {
     fn projections(&self) -> projection::Registry;
     /// The event at a position, which is above the start and not above the tail.
     fn event(&self, at: Position) -> Result<Facts, Self::Error>;
-    /// The creation time of the event at such a position, for a rule that does not reclaim it.
-    fn created(&self, at: Position) -> Result<Timestamp, Self::Error> {
-        Ok(self.event(at)?.created)
-    }
     /// The id and the type of the event at such a position. Its stub has both.
     fn id_and_type(&self, at: Position) -> Result<(EventId, String), Self::Error>;
     /// The legal holds that are in force. An implementation may cache them by the revision of `$holds`.

@@ -2,6 +2,7 @@
 
 pub(crate) mod boundaries;
 pub mod index;
+mod lookup;
 pub(crate) mod moments;
 pub mod read;
 pub mod reclaim;

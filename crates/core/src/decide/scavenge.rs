@@ -198,7 +198,7 @@ fn parent<H: Heads>(
         let mut probe = high.saturating_sub(1);
         while low < high {
             let at = position_of(probe)?.expect("revisions are dense");
-            if heads.created(at)? < now.minus_seconds(seconds) {
+            if heads.event(at)?.created < now.minus_seconds(seconds) {
                 low = probe + 1;
             } else {
                 high = probe;

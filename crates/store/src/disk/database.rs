@@ -79,9 +79,6 @@ const OPEN_FILES_MAX: i32 = 400;
 /// setting does not allocate memory.
 const MEMTABLE_BYTES_NEVER: usize = 16 * 1024 * 1024 * 1024;
 
-/// RocksDB splits a batched lookup into independent ones of this many keys.
-const MULTI_GET_KEYS: usize = 32;
-
 /// The level in which compactions leave the oldest data. RocksDB has seven levels by default.
 pub(crate) const LAST_LEVEL: i32 = 6;
 
@@ -230,33 +227,13 @@ impl Database {
             .map_err(reading)
     }
 
-    /// The values under keys, which are in ascending order.
-    pub(crate) fn get_sorted(
-        &self,
-        column: Column,
-        keys: &[[u8; 8]],
-        reach: Reach,
-    ) -> Result<Vec<Option<DBPinnableSlice<'_>>>, Error> {
-        if reach == Reach::Uncached && keys.len() > MULTI_GET_KEYS {
-            self.cache_file_indexes(column, &keys[0], &keys[keys.len() - 1]);
-        }
-        let options = reach.options();
-        let values =
-            self.rocks
-                .batched_multi_get_cf_opt(self.column(column), keys.iter(), true, &options);
-        values
-            .into_iter()
-            .collect::<Result<_, _>>()
-            .map_err(reading)
-    }
-
-    /// Loads the indexes of the files that hold these two keys into the block cache, but no data.
+    /// Loads the index of the file that holds a key into the block cache, but no data.
     ///
     /// [`Reach::Uncached`] applies to indexes too. Once the index of a file has been evicted, RocksDB would
-    /// read all of it again for every [`MULTI_GET_KEYS`] keys, which doubles the cost of a lookup.
-    fn cache_file_indexes(&self, column: Column, first: &[u8], last: &[u8]) {
+    /// read all of it again for every lookup.
+    pub(crate) fn cache_file_index(&self, column: Column, key: &[u8]) {
         // RocksDB has no call for this, but it estimates sizes from these indexes.
-        self.size_of(column, first, last);
+        self.size_of(column, key, key);
     }
 
     /// Writes a batch, all or nothing. Durable only after a flush.
@@ -664,8 +641,11 @@ mod tests {
         let misses = database.ticker(Ticker::BlockCacheIndexMiss);
         let data_blocks = database.ticker(Ticker::BlockCacheDataAdd);
 
-        let found = database.get_sorted(Column::Records, &written[100..900], Reach::Uncached);
-        assert!(found.expect("readable").iter().all(Option::is_some));
+        database.cache_file_index(Column::Records, &written[100]);
+        for key in &written[100..900] {
+            let found = database.get_within(Column::Records, key, Reach::Uncached);
+            assert!(found.expect("readable").is_some());
+        }
         assert_eq!(database.ticker(Ticker::BlockCacheIndexMiss), misses + 1);
         assert_eq!(database.ticker(Ticker::BlockCacheDataAdd), data_blocks);
     }

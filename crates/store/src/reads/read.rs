@@ -2,8 +2,8 @@
 //!
 //! A page is bounded in records and in bytes, and so is what is read to make it. The latest records
 //! come from the ring. On disk, records with consecutive positions are scanned; others are looked
-//! up together. A reader that is far behind does not collect a page at all: [`State::scan_all`]
-//! passes it one record at a time.
+//! up ([`State::look_up`]). A reader that is far behind does not collect a page at all:
+//! [`State::scan_all`] passes it one record at a time.
 
 use std::ops::ControlFlow;
 
@@ -119,50 +119,16 @@ impl<T> Page<T> {
     pub(crate) fn is_full(&self) -> bool {
         !self.items.is_empty() && (self.left.records == 0 || self.left.bytes == 0)
     }
-
-    /// Returns how many records to look up next, if they are like the `latest` ones on this page.
-    ///
-    /// A lookup reads all of its records, whether or not they fit. The size of a record is not known before
-    /// it is read, so the first one of a page is looked up alone.
-    pub(crate) fn next_batch<'r>(&self, latest: impl Iterator<Item = &'r Record>) -> usize {
-        let sizes = latest.map(Record::size);
-        let Some(largest) = sizes.max() else {
-            return 1;
-        };
-        let grown = (2 * self.items.len()).clamp(LOOKED_UP_MIN, LOOKED_UP_MAX);
-        let fitting = self.left.bytes.div_ceil(largest);
-        grown.min(fitting).min(self.left.records).max(1)
-    }
 }
 
-/// The bounds of the entries that are looked up together, if they fit on their page. The lower one is the
+/// The bounds of the entries of a list that are decoded at once. The number grows with the page. The lower one is the
 /// default page of a consumer group.
-const LOOKED_UP_MIN: usize = 20;
-const LOOKED_UP_MAX: usize = 256;
-
-/// From this many neighbouring records on, a scan is cheaper than lookups.
-const SCAN_MIN: usize = 4;
-
-/// The most records that a scan passes for each one that it returns, on average. Skipping a record costs
-/// about a fifth of looking one up, and both load the same blocks.
-const SCAN_STRIDE_MAX: u64 = 6;
-
-/// The largest single gap within a scan.
-const SCAN_GAP_MAX: u64 = 8;
-
-/// The same without the block cache, where each scan decompresses its first block again. A block has
-/// about this many small records.
-const UNCACHED_SCAN_GAP_MAX: u64 = 64;
+const DECODED_MIN: usize = 20;
+const DECODED_MAX: usize = 256;
 
 /// The largest record for which a scan reuses its buffer, in bytes. A record that the reader keeps
 /// holds the whole buffer, so the buffer must stay small.
 const REUSED_BYTES_MAX: usize = 4 * 1024;
-
-/// True if a scan from `first` through `last` costs less than looking up `wanted` of these records.
-fn is_scan_cheaper(first: Position, last: Position, wanted: usize) -> bool {
-    let passed = last.get() - first.get() + 1;
-    wanted >= SCAN_MIN && passed <= wanted as u64 * SCAN_STRIDE_MAX
-}
 
 impl State {
     /// See [`crate::Store::read_all_local`].
@@ -492,13 +458,11 @@ impl State {
     ) -> Result<Vec<(u64, Record)>, Error> {
         let mut entries = self.entries(list, from, to, direction, reach)?;
         let mut page: Page<(u64, Record)> = Page::new(limit, from.abs_diff(to).saturating_add(1));
-        let mut batch_start = 0;
-        let mut numbers = Vec::with_capacity(LOOKED_UP_MIN);
-        let mut positions = Vec::with_capacity(LOOKED_UP_MIN);
-        while !page.is_full() {
-            let latest = page.items[batch_start..].iter().map(|(_, record)| record);
-            let count = page.next_batch(latest);
-            batch_start = page.items.len();
+        let mut numbers = Vec::with_capacity(DECODED_MIN);
+        let mut positions = Vec::with_capacity(DECODED_MIN);
+        loop {
+            let grown = (2 * page.items.len()).clamp(DECODED_MIN, DECODED_MAX);
+            let count = grown.min(page.left.records).max(1);
             numbers.clear();
             positions.clear();
             for entry in entries.by_ref().take(count) {
@@ -507,83 +471,20 @@ impl State {
                 positions.push(position);
             }
             if numbers.is_empty() {
-                break;
+                return Ok(page.items);
             }
-            let records = self.look_up(&positions, reach)?;
-            for (number, record) in numbers.iter().zip(records) {
+
+            for (number, record) in numbers.iter().zip(self.look_up(&positions, reach)) {
+                let record = record?;
                 if !page.takes(&record) {
                     return Ok(page.items);
                 }
                 page.items.push((*number, record));
-            }
-        }
-        Ok(page.items)
-    }
-
-    /// The records at these positions, which exist and ascend or descend.
-    pub(crate) fn look_up(
-        &self,
-        positions: &[Position],
-        reach: Reach,
-    ) -> Result<Vec<Record>, Error> {
-        // Take what is in the in-memory ring.
-        let mut found: Vec<Option<Record>> = {
-            let recent = self.recent.read();
-            positions
-                .iter()
-                .map(|at| recent.get(*at).cloned())
-                .collect()
-        };
-        let mut missing: Vec<usize> = (0..positions.len())
-            .filter(|index| found[*index].is_none())
-            .collect();
-        missing.sort_unstable_by_key(|index| positions[*index]);
-
-        // Read dense clusters of nearby positions with one scan each.
-        let mut scattered = Vec::new();
-        let gap_max = match reach {
-            Reach::Memory | Reach::Disk => SCAN_GAP_MAX,
-            Reach::Uncached => UNCACHED_SCAN_GAP_MAX,
-        };
-        let is_close = |a: &usize, b: &usize| positions[*b].get() - positions[*a].get() <= gap_max;
-        for stretch in missing.chunk_by(is_close) {
-            let first = positions[stretch[0]];
-            let last = positions[stretch[stretch.len() - 1]];
-            if !is_scan_cheaper(first, last, stretch.len()) {
-                scattered.extend_from_slice(stretch);
-                continue;
-            }
-            let from = keys::number(first.get());
-            let to = keys::number(last.next().get());
-            let mut records = self.database.stretch(Column::Records, &from, &to, reach);
-            records.seek_to_first();
-            for index in stretch {
-                let wanted = keys::number(positions[*index].get());
-                while records.key().is_some_and(|key| key < &wanted[..]) {
-                    records.next();
+                if page.is_full() {
+                    return Ok(page.items);
                 }
-                if records.value().is_none() {
-                    records.status().map_err(reading)?;
-                }
-                found[*index] = Some(record_at(positions[*index], records.value())?);
             }
         }
-
-        // Read the remaining positions with one batched lookup.
-        if !scattered.is_empty() {
-            let keys: Vec<[u8; 8]> = scattered
-                .iter()
-                .map(|index| keys::number(positions[*index].get()))
-                .collect();
-            let values = self.database.get_sorted(Column::Records, &keys, reach)?;
-            for (index, value) in scattered.iter().zip(values) {
-                found[*index] = Some(record_at(positions[*index], value.as_deref())?);
-            }
-        }
-        Ok(found
-            .into_iter()
-            .map(|record| record.expect("each was in the ring, scanned or looked up"))
-            .collect())
     }
 
     /// See [`crate::Store::local_record_at`].

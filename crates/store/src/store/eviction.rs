@@ -141,7 +141,9 @@ impl Store {
             "a reader makes progress"
         );
         let positions = Vec::from_iter(stubs[..count].iter().map(Record::position));
-        let current = self.state().look_up(&positions, Reach::Disk)?;
+        let state = self.state();
+        let current = state.look_up(&positions, Reach::Disk);
+        let current: Vec<Record> = current.collect::<Result<_, _>>()?;
         let mut records = match fetched {
             Ok(records) => records,
             Err(_) if current[0].is_reclaimed() => return Ok(current),
@@ -238,7 +240,8 @@ impl Store {
 
         // An entry may have redacted an event since it was read. To overwrite that stub would bring the event back.
         let positions = Vec::from_iter(stubs.iter().map(Record::position));
-        let current = state.look_up(&positions, Reach::Uncached)?;
+        let current = state.look_up(&positions, Reach::Uncached);
+        let current: Vec<Record> = current.collect::<Result<_, _>>()?;
 
         let records = state.database.column(Column::Records);
         let mut batch = WriteBatch::default();

@@ -124,19 +124,16 @@ impl State {
 
     fn records_at(&self, positions: &[Position], limit: PageLimit) -> Result<Vec<Record>, Error> {
         let mut page: Page<Record> = Page::new(limit, positions.len() as u64);
-        let mut rest = &positions[..positions.len().min(limit.records.max(1))];
-        let mut batch_start = 0;
-        while !rest.is_empty() && !page.is_full() {
-            let count = page.next_batch(page.items[batch_start..].iter());
-            batch_start = page.items.len();
-            let (batch, later) = rest.split_at(count.min(rest.len()));
-            for record in self.look_up(batch, Reach::Uncached)? {
-                if !page.takes(&record) {
-                    return Ok(page.items);
-                }
-                page.items.push(record);
+        let wanted = &positions[..positions.len().min(limit.records.max(1))];
+        for record in self.look_up(wanted, Reach::Uncached) {
+            let record = record?;
+            if !page.takes(&record) {
+                break;
             }
-            rest = later;
+            page.items.push(record);
+            if page.is_full() {
+                break;
+            }
         }
         Ok(page.items)
     }

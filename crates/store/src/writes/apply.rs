@@ -132,13 +132,12 @@ impl Writer {
         }
         let mut effects = Effects::new(state);
         let known = LogHeads {
-            prefetched: Vec::new(),
+            prefetched: Prefetched::default(),
             created: effects.newest_time(),
             effects: RefCell::new(&mut effects),
             remembered: &self.remembered,
             holds: &self.holds,
             policies: &self.policies,
-            examined: RefCell::default(),
         };
         Ok(decide(&known, proposal)?.outcome)
     }
@@ -268,26 +267,24 @@ impl Writer {
         // wrote.
         self.remember(effects.added_after(self.remembered.tail()));
         let known = LogHeads {
-            prefetched: read_ahead(state, command)?,
+            prefetched: Prefetched::read(state, command)?,
             effects: RefCell::new(effects),
             remembered: &self.remembered,
             holds: &self.holds,
             policies: &self.policies,
             created,
-            examined: RefCell::default(),
         };
         let decision = decide(&known, proposal)?;
         resent::notice(&known, command, &decision.outcome, &mut self.resent)?;
-        let examined = known.examined.into_inner();
+        let prefetched = known.prefetched;
         if let Outcome::Node(id) = decision.outcome {
             effects.take_node(id);
         }
         // Reclaim first, because the reclaimed events precede the events that report the
         // scavenge.
-        for record in &examined {
-            if decision.reclaimed.binary_search(&record.position()).is_ok() {
-                effects.reclaim(record);
-            }
+        for position in &decision.reclaimed {
+            let record = prefetched.record(*position, effects)?;
+            effects.reclaim(&record);
         }
 
         // Apply the changes to registers and projections.
@@ -416,25 +413,49 @@ struct LogHeads<'a, 's> {
     policies: &'a PoliciesCache,
     /// The creation time of the entry's events.
     created: Timestamp,
-    /// The events that a step of a scavenge names, in the order of their positions.
-    prefetched: Vec<Record>,
-    /// The events that the decision has read by position.
-    examined: RefCell<Vec<Record>>,
+    prefetched: Prefetched,
 }
 
-/// Reads the events of a scavenge step in one batch. Single reads would take several times as long,
-/// and appends wait meanwhile.
-fn read_ahead(state: &State, command: &Command) -> Result<Vec<Record>, Error> {
-    let mut positions = match command {
-        Command::Housekeeping(Housekeeping::Reclaim(step)) => step.positions.clone(),
-        Command::Housekeeping(Housekeeping::Expire { positions }) => positions.clone(),
-        _ => return Ok(Vec::new()),
-    };
-    let tail = state.tail();
-    positions.retain(|at| *at > Position::START && *at <= tail);
-    positions.sort_unstable();
-    positions.dedup();
-    state.look_up(&positions, Reach::Disk)
+/// The first events that a step of a scavenge names, in the order of their positions. Single reads would take several
+/// times as long, and appends wait meanwhile.
+#[derive(Default)]
+struct Prefetched(Vec<Record>);
+
+impl Prefetched {
+    /// No further record is kept once they have this many bytes.
+    const BYTES_MAX: usize = 16 * 1024 * 1024;
+
+    fn read(state: &State, command: &Command) -> Result<Prefetched, Error> {
+        let mut positions = match command {
+            Command::Housekeeping(Housekeeping::Reclaim(step)) => step.positions.clone(),
+            Command::Housekeeping(Housekeeping::Expire { positions }) => positions.clone(),
+            _ => return Ok(Prefetched::default()),
+        };
+        let tail = state.tail();
+        positions.retain(|at| *at > Position::START && *at <= tail);
+        positions.sort_unstable();
+        positions.dedup();
+
+        let mut records = Vec::with_capacity(positions.len());
+        let mut bytes = 0;
+        for record in state.look_up(&positions, Reach::Disk) {
+            let record = record?;
+            bytes += record.encoded().len();
+            records.push(record);
+            if bytes >= Prefetched::BYTES_MAX {
+                break;
+            }
+        }
+        Ok(Prefetched(records))
+    }
+
+    /// Returns the record at any position. One that was not prefetched is read, and not kept.
+    fn record(&self, at: Position, effects: &Effects<'_>) -> Result<Record, Error> {
+        match self.0.binary_search_by_key(&at, Record::position) {
+            Ok(index) => Ok(self.0[index].clone()),
+            Err(_) => effects.record(at),
+        }
+    }
 }
 
 impl LogHeads<'_, '_> {
@@ -547,18 +568,8 @@ impl Heads for LogHeads<'_, '_> {
     }
 
     fn event(&self, at: Position) -> Result<Facts, Error> {
-        let record = match self.prefetched.binary_search_by_key(&at, Record::position) {
-            Ok(index) => self.prefetched[index].clone(),
-            Err(_) => self.effects.borrow().record(at)?,
-        };
-        let facts = record.facts();
-        self.examined.borrow_mut().push(record);
-        Ok(facts)
-    }
-
-    fn created(&self, at: Position) -> Result<Timestamp, Error> {
-        // Unlike `event`, this does not keep the record until the command is decided.
-        Ok(self.effects.borrow().record(at)?.created())
+        let record = self.prefetched.record(at, &self.effects.borrow())?;
+        Ok(record.facts())
     }
 
     fn tags_of(&self, event: &annals_core::Event) -> TagList {

@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use annals_core::{Position, Revision, StreamName, Timestamp};
-use annals_store::{Corruption, Direction, Error, Key, OpenError, PageLimit, Store};
+use annals_store::{Corruption, Direction, Error, Key, OpenError, PageLimit, Record, Store};
 use rocksdb::{DB, Options, WriteOptions};
 
-use crate::common::{filler, mark, small};
+use crate::common::{filler, mark, one_event, small};
 use crate::history::problems;
 
 /// Changes a value behind the store's back.
@@ -146,6 +146,53 @@ fn a_page_does_not_read_far_beyond_its_bytes() {
 
     let backward = store.read_all(Position::new(9), Direction::Backward, limit);
     assert_eq!(backward.expect("it ends before the damage").len(), 2);
+}
+
+#[test]
+fn small_records_do_not_make_a_page_read_beyond_a_large_one() {
+    // The stream has two small records, a large one, a damaged one, a large one and two small ones again. With other
+    // events between them, they are stepped to, sought, or looked up.
+    const LARGE_BYTES: usize = 100_000;
+    let sizes = [1, 1, LARGE_BYTES, 1, LARGE_BYTES, 1, 1];
+    for stride in [1, 3, 7, 20, 100] {
+        let data = tempfile::tempdir().expect("a temporary directory");
+        let store = Store::open(data.path(), small()).expect("opens");
+        let mut positions = Vec::new();
+        for (number, bytes) in (1..).zip(sizes) {
+            let id = u128::from(number) * 1_000;
+            let entry = one_event("a-1", id, bytes);
+            store
+                .apply(mark(2 * number - 1), Some(entry))
+                .expect("applied");
+            positions.push(store.tail());
+            let others = (stride > 1).then(|| filler("b-1", id + 1, stride - 1));
+            store.apply(mark(2 * number), others).expect("applied");
+        }
+        drop(store);
+        let damaged = positions[3].get().to_be_bytes();
+        change(data.path(), "records", &damaged, flipped(0));
+
+        let store = Store::open(data.path(), small()).expect("opens");
+        let limit = PageLimit {
+            records: 100,
+            bytes: LARGE_BYTES / 2,
+        };
+        let stream = StreamName::new("a-1").expect("a name");
+        let view = store.view(&stream, Timestamp::default()).expect("readable");
+        for (from, direction) in [
+            (Revision::FIRST, Direction::Forward),
+            (Revision::saturating(6), Direction::Backward),
+        ] {
+            let page = store.read_stream(&view, from, direction, limit);
+            let of_stream = page.expect("it ends before the damage").records;
+            let of_scan = store.records_at(&positions, limit);
+            for records in [of_stream, of_scan.expect("it ends before the damage")] {
+                let read: Vec<Position> = records.iter().map(Record::position).collect();
+                assert_eq!(read, positions[..2], "{stride}, {direction:?}");
+            }
+            positions.reverse();
+        }
+    }
 }
 
 /// The key of the first chunk of the saved idempotency window.

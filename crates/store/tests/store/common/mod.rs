@@ -1106,6 +1106,24 @@ pub(crate) fn filler(stream: &str, first_id: u128, events: u64) -> Batch {
     }
 }
 
+/// Returns an entry that appends one event with this many bytes of data.
+pub(crate) fn one_event(stream: &str, id: u128, bytes: usize) -> Batch {
+    let event = Event::new(
+        EventId::new(Uuid::from_u128(id)).expect("not nil"),
+        EventType::new("Filler").expect("a type"),
+        Content::Binary,
+        Properties::Opaque,
+        Bytes::new(),
+        Bytes::from(vec![b'x'; bytes]),
+    );
+    let stream = StreamName::new(stream.to_owned()).expect("a name");
+    let append = Append::single(stream, Expected::Any, vec![event]);
+    Batch {
+        stamped: Timestamp::from_ticks(1_000),
+        proposals: proposals(vec![Command::Append(append)]),
+    }
+}
+
 /// Options that make disk, cache and ring all take part.
 pub(crate) fn small() -> annals_store::Options {
     annals_store::Options {
