@@ -675,8 +675,14 @@ impl Record {
 
     /// The name of its stream, as a name.
     pub fn stream_name(&self) -> StreamName {
-        StreamName::from_utf8(self.0.slice(STREAM_AT..self.type_at()))
-            .expect("only valid names are written")
+        // Names are kept in caches and lists, and a slice keeps its whole record in memory.
+        const SHARED_BYTES_MAX: usize = 4 * 1024;
+        let name = if self.0.len() <= SHARED_BYTES_MAX {
+            self.0.slice(STREAM_AT..self.type_at())
+        } else {
+            Bytes::copy_from_slice(self.stream_slice())
+        };
+        StreamName::from_utf8(name).expect("only valid names are written")
     }
 
     /// Its type.
