@@ -41,6 +41,9 @@ const AUTHOR: Author<'static> = Author::Component(Component::Erasure);
 /// The number of events that one batch takes from the queue. It bounds the memory of a scan.
 const BATCH_EVENTS: usize = 100_000 - EVENTS_MAX;
 
+/// A redaction ends with the event that reaches this size. Every node reads the events, and appends wait meanwhile.
+const COMMAND_EVENT_BYTES: usize = 4 * 1024 * 1024;
+
 /// The maximum number of times that a job finds its queue refilled after it has reached the end. Only
 /// projections that read each other's results in a cycle can get this far.
 const ROUNDS_MAX: usize = 100;
@@ -312,24 +315,33 @@ impl Job<'_> {
                 None => allowed.push(event),
             }
         }
-        if allowed.is_empty() {
-            return Ok(());
-        }
 
-        // If a hold was placed since the check, this fails, and the job starts again and sees it.
+        let mut rest = allowed.as_slice();
+        while !rest.is_empty() {
+            let positions = positions_of(rest);
+            let count = self
+                .read(move |store| count_for_one_command(store, &positions))
+                .await?;
+            let (next, later) = rest.split_at(count);
+            self.propose_redaction(next).await?;
+            rest = later;
+        }
+        Ok(())
+    }
+
+    /// Redacts events with one command. If a hold was placed since they were checked, this fails, and the job starts
+    /// again and sees it.
+    async fn propose_redaction(&mut self, events: &[RedactedEvent]) -> Result<(), Failure> {
         let change = Change::Redact {
             erasure: self.id(),
-            positions: allowed
-                .iter()
-                .map(|event| Position::new(event.position))
-                .collect(),
+            positions: positions_of(events),
         };
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         let log = &self.erasures.log;
         log.propose(AUTHOR, change.into(), Route::LeaderOnly, deadline)
             .await
             .map_err(without_stream_name)?;
-        for event in &allowed {
+        for event in events {
             self.note_redacted(event);
         }
 
@@ -413,4 +425,22 @@ fn without_stream_name(failure: Failure) -> Failure {
         }
         other => other,
     }
+}
+
+fn positions_of(events: &[RedactedEvent]) -> Vec<Position> {
+    let positions = events.iter().map(|event| Position::new(event.position));
+    positions.collect()
+}
+
+/// Returns how many of these events, from the first on, one command redacts. At least one, if there is one. Blocking.
+fn count_for_one_command(store: &Store, positions: &[Position]) -> Result<usize, Failure> {
+    let mut bytes = 0;
+    for (index, position) in positions.iter().enumerate() {
+        let record = store.local_record(*position)?.ok_or(Failure::NotReady)?;
+        bytes += record.encoded().len();
+        if bytes >= COMMAND_EVENT_BYTES {
+            return Ok(index + 1);
+        }
+    }
+    Ok(positions.len())
 }
