@@ -666,6 +666,27 @@ LARGE_EVENTS = Scene(
 )
 
 
+def mixed(request, count=1, **options):
+    return heavy(request, "16 MB events between small ones", count, caller="bystander", **options)
+
+
+SMALL_EVENTS = Row(append("other-1", ["{}"] * 161), caller="bystander")
+LARGE_EVENT = Row(append("other-1", lambda: [text(LARGE)], LARGE_METADATA), caller="bystander")
+
+# The sizes of the first events say nothing about that of the next, in either direction.
+MIXED_SIZES = Scene(
+    "mixed-sizes",
+    setup=[SMALL_EVENTS, *[LARGE_EVENT] * 30, SMALL_EVENTS],
+    rows=[
+        mixed(read("other-1"), shows="flow"),
+        mixed(Rpc("Events/Scan", {"streams": "other-1", "fields": SCAN_ALL_FIELDS}), shows="flow"),
+        mixed(Page("GET /streams/{name=other-1}/events.csv"), shows="other-1", cpu_seconds=REREADING),
+        # The job runs while the response is left unread.
+        mixed(Rpc("Erasures/Start", ERASE | OWN_ERASURE), unread=True, cpu_seconds=REREADING),
+    ],
+)
+
+
 def streams(prefix):
     def message(number):
         return {"records": [record(f"{prefix}-{number}-{n}", "1") for n in range(1_000)]}
@@ -943,6 +964,7 @@ SCENES = [
     SMALL_BUDGET,
     SCHEMAS_AND_TIMERS,
     LARGE_EVENTS,
+    MIXED_SIZES,
     MANY_STREAMS,
     STATES,
     TEAMS,
