@@ -11,6 +11,7 @@ use bytes::Bytes;
 use memchr::memmem::Finder;
 
 use crate::access::{ADMINS, Acl, Permission};
+use crate::limits::STREAM_METADATA_BYTES_MAX;
 use crate::system_streams::{Readers, Retention, SystemStream, Writers, check_source};
 use crate::{Revision, StreamName};
 
@@ -139,6 +140,21 @@ pub enum Ineffective {
          supports $maxCount, $maxAge, $tb and $acl"
     )]
     UnknownKey(String),
+}
+
+/// Checks the size of new metadata.
+///
+/// # Errors
+/// The string names the limit.
+pub fn check_size(json: &[u8]) -> Result<(), String> {
+    if json.len() > STREAM_METADATA_BYTES_MAX {
+        return Err(format!(
+            "the metadata of a stream must not exceed {STREAM_METADATA_BYTES_MAX} bytes, but has {}; put large \
+             values into an event",
+            json.len()
+        ));
+    }
+    Ok(())
 }
 
 /// Checks that every reserved key in new metadata for `stream` has its effect. [`Acl::check_metadata`] checks the

@@ -47,6 +47,11 @@ pub const CONDITION_LOOKUPS_MAX: usize = 100_000;
 /// Limit (appends): INVALID_ARGUMENT.
 pub const APPEND_STREAMS_MAX: usize = 1_000;
 
+/// The maximum size of a stream's metadata, in bytes. An append copies the metadata of each deleted stream that it
+/// recreates, so this and [`APPEND_STREAMS_MAX`] bound the work of a small append.
+/// Limit (appends): INVALID_ARGUMENT; an import keeps larger metadata.
+pub const STREAM_METADATA_BYTES_MAX: usize = 32 * 1024;
+
 /// The maximum size of a timer's type, metadata and data together, in bytes. The leader holds a few hundred timers
 /// in memory while it fires them.
 /// Limit (appends): INVALID_ARGUMENT.

@@ -65,6 +65,7 @@ pub(super) async fn check(
                     Box::pin(schemas::check_document(event)).await?;
                 }
                 if stream.is_metastream() {
+                    check_metadata_size(author, event)?;
                     erasure::check_metadata(stream, event)?;
                     groups::check_retention(stream, event)?;
                     schemas::check_retention(stream, event)?;
@@ -120,6 +121,15 @@ fn check_settings(stream: &StreamName, event: &Event) -> Result<(), Failure> {
     }
     Defaults::check(event.data())
         .map_err(|why| Failure::invalid("data", format!("{SETTINGS}: {why}")))
+}
+
+/// Rejects a caller's metadata if it is too large. Components are exempt, because they add to the metadata that they
+/// find.
+fn check_metadata_size(author: Author<'_>, event: &Event) -> Result<(), Failure> {
+    if !matches!(author, Author::Caller(_)) {
+        return Ok(());
+    }
+    metadata::check_size(event.data()).map_err(|why| Failure::invalid("data", why))
 }
 
 /// Rejects a caller's metadata if a part of it would be ignored. Components are exempt, because they keep

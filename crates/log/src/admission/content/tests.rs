@@ -45,3 +45,14 @@ fn only_a_component_may_write_metadata_that_has_no_effect() {
         assert_eq!(check(Author::Component(Component::Groups)), Ok(()));
     }
 }
+
+#[test]
+fn only_a_component_may_write_large_metadata() {
+    let limit = annals_core::limits::STREAM_METADATA_BYTES_MAX;
+    for (bytes, expected) in [(limit, "accepted"), (limit + 1, "invalid data")] {
+        let event = document(format!("{{}}{}", " ".repeat(bytes - 2)).leak());
+        let check = |author| check_metadata_size(author, &event);
+        assert_eq!(verdict(check(Author::Caller(&Caller::Node))), expected);
+        assert_eq!(check(Author::Component(Component::Groups)), Ok(()));
+    }
+}
