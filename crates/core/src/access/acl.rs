@@ -40,6 +40,10 @@ impl Acl {
     /// Limit (credentials): only administrators can access the stream.
     pub const BYTES_MAX: usize = 16 * 1024;
 
+    /// The maximum number of names in an ACL, in all its lists. Each takes about 50 bytes of memory, however short it is.
+    /// Limit (credentials): INVALID_ARGUMENT; after an import, only administrators can access the stream.
+    pub const NAMES_MAX: usize = 500;
+
     /// Returns an ACL that admits only administrators.
     pub(super) fn closed() -> Self {
         Acl(std::array::from_fn(|_| Some(Vec::new())))
@@ -114,7 +118,20 @@ impl Acl {
                 Names::Other(_) => Vec::new(),
             });
         }
+        if acl.all_names().count() > Self::NAMES_MAX {
+            return Self::closed();
+        }
         acl
+    }
+
+    /// Returns roughly the memory that its names take, in bytes.
+    pub fn memory_bytes(&self) -> usize {
+        let of_name = |name: &String| size_of::<String>() + name.len().next_multiple_of(16);
+        self.all_names().map(of_name).sum()
+    }
+
+    fn all_names(&self) -> impl Iterator<Item = &String> {
+        self.0.iter().flatten().flatten()
     }
 
     /// Rejects JSON that [`Acl::parse`] would not read completely.
@@ -127,6 +144,7 @@ impl Acl {
         }
         let fields: BTreeMap<String, Names> =
             annals_json::from_str(json).map_err(|_| "an ACL must be a JSON object".to_owned())?;
+        let mut name_count = 0;
         for (key, names) in fields {
             if !Permission::ALL
                 .iter()
@@ -136,13 +154,21 @@ impl Acl {
                     "unknown permission `{key}`: valid permissions are $r, $w, $d, $mr and $mw"
                 ));
             }
-            match names {
-                Names::One(name) => check_names(&key, &[name])?,
-                Names::Many(names) => check_names(&key, &names)?,
+            let names = match names {
+                Names::One(name) => vec![name],
+                Names::Many(names) => names,
                 Names::Other(_) => {
                     return Err(format!("`{key}` must be a name or a list of names"));
                 }
-            }
+            };
+            check_names(&key, &names)?;
+            name_count += names.len();
+        }
+        if name_count > Self::NAMES_MAX {
+            return Err(format!(
+                "an ACL must not have more than {} names; name a group instead",
+                Self::NAMES_MAX
+            ));
         }
         Ok(())
     }
@@ -298,6 +324,19 @@ mod tests {
             assert!(check(invalid).is_err(), "{invalid}");
         }
         assert!(Acl::check_metadata(br#"{"\u0024acl":7}"#).is_err());
+    }
+
+    #[test]
+    fn an_acl_with_too_many_names_is_rejected_and_admits_no_account() {
+        let with_readers =
+            |count| serde_json::json!({"$r": vec!["a"; count], "$w": "b"}).to_string();
+        let largest = with_readers(Acl::NAMES_MAX - 1);
+        assert_eq!(Acl::check(&largest), Ok(()));
+        assert_eq!(Acl::parse(&largest).all_names().count(), Acl::NAMES_MAX);
+
+        let too_large = with_readers(Acl::NAMES_MAX);
+        assert!(Acl::check(&too_large).is_err());
+        assert_eq!(Acl::parse(&too_large), Acl::closed());
     }
 
     #[test]

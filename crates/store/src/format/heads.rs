@@ -225,6 +225,32 @@ pub(crate) const CACHED_STREAMS_MAX: usize = 200_000;
 /// correlation ids are not.
 pub(crate) const CACHED_INDEXES_MAX: usize = 50_000;
 
+/// The memory that one entry of a cache stands for, in bytes.
+const ENTRY_BYTES: usize = 200;
+
+/// A value of a [`HeadsCache`].
+pub(crate) trait Cached: Clone {
+    /// Returns the number of entries that it counts as.
+    fn weight(&self) -> usize {
+        1
+    }
+}
+
+impl Cached for Head {
+    fn weight(&self) -> usize {
+        let acl = self.metadata.acl.as_deref();
+        1 + acl.map_or(0, Acl::memory_bytes) / ENTRY_BYTES
+    }
+}
+
+impl Cached for StreamHead {
+    fn weight(&self) -> usize {
+        self.head.weight()
+    }
+}
+
+impl Cached for IndexHead {}
+
 /// A cache of recently used heads, by their encoded keys.
 ///
 /// Only apply inserts heads into the caches that it uses, and only after they are in the database. If
@@ -238,14 +264,17 @@ pub(crate) struct HeadsCache<H>(Mutex<Generations<H>>);
 struct Generations<H> {
     young: HashMap<Box<[u8]>, H>,
     old: HashMap<Box<[u8]>, H>,
+    /// The sum of the weights in `young`, and its limit.
+    young_weight: usize,
     young_max: usize,
 }
 
-impl<H: Clone> HeadsCache<H> {
+impl<H: Cached> HeadsCache<H> {
     pub(crate) fn new(heads_max: usize) -> Self {
         HeadsCache(Mutex::new(Generations {
             young: HashMap::new(),
             old: HashMap::new(),
+            young_weight: 0,
             young_max: heads_max / 2,
         }))
     }
@@ -274,6 +303,7 @@ impl<H: Clone> HeadsCache<H> {
     pub(crate) fn clear(&self) {
         let mut generations = self.0.lock();
         generations.young.clear();
+        generations.young_weight = 0;
         generations.old.clear();
     }
 
@@ -283,12 +313,16 @@ impl<H: Clone> HeadsCache<H> {
     }
 }
 
-impl<H> Generations<H> {
+impl<H: Cached> Generations<H> {
     fn insert(&mut self, key: Box<[u8]>, head: H) {
-        if self.young.len() >= self.young_max {
+        if self.young_weight >= self.young_max {
             self.old = std::mem::take(&mut self.young);
+            self.young_weight = 0;
         }
-        self.young.insert(key, head);
+        self.young_weight += head.weight();
+        if let Some(replaced) = self.young.insert(key, head) {
+            self.young_weight -= replaced.weight();
+        }
     }
 }
 
@@ -335,6 +369,8 @@ mod tests {
         }
     }
 
+    impl Cached for u64 {}
+
     fn put(cache: &HeadsCache<u64>, key: &str, count: u64) {
         cache.insert(std::iter::once((key.as_bytes().into(), count)));
     }
@@ -363,5 +399,19 @@ mod tests {
             assert!(cache.len() <= 11);
         }
         assert_eq!(cache.get(b"0"), None);
+    }
+
+    #[test]
+    fn heads_with_long_acls_take_the_place_of_many() {
+        let names = vec!["a"; Acl::NAMES_MAX];
+        let json = serde_json::json!({"$acl": {"$r": names}}).to_string();
+        let head = Head {
+            metadata: Metadata::parse(json.as_bytes()),
+            ..Head::default()
+        };
+        let cache = HeadsCache::new(1_000);
+        let keys = (0..1_000_u32).map(|number| Box::from(number.to_be_bytes()));
+        cache.insert(keys.map(|key| (key, head.clone())));
+        assert!(cache.len() <= 10, "{} heads", cache.len());
     }
 }

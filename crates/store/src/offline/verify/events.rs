@@ -15,7 +15,7 @@ use crate::disk::runs::{self, Run};
 use crate::error::Error;
 use crate::format::applied_state::Totals;
 use crate::format::chain::ChainHash;
-use crate::format::heads::{HeadsCache, IndexHead, StreamHead};
+use crate::format::heads::{Cached, HeadsCache, IndexHead, StreamHead};
 use crate::format::keys::{self, Column, Key, ListId, ListKind, TimerKey};
 use crate::format::record::{Corruption, Record};
 use crate::reads::index::indexes_of;
@@ -37,6 +37,8 @@ enum ListCursor {
     /// The list is no longer followed, because a problem with it was reported.
     Reported,
 }
+
+impl Cached for ListCursor {}
 
 /// The problem of a list.
 enum ListProblem {
