@@ -20,7 +20,7 @@ use crate::source::{GroupSource, SourceBatch};
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The approximate size limit of one batch.
-const READ_BYTES: usize = 1024 * 1024;
+pub(crate) const READ_BYTES: usize = 1024 * 1024;
 
 /// The source of a group, and how far it is read.
 pub(crate) struct Feed {

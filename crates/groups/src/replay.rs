@@ -15,6 +15,7 @@ use annals_log::{Failure, broken};
 use annals_store::Store;
 
 use crate::definition::{Definition, GroupStreams};
+use crate::feed::READ_BYTES;
 use crate::source::{self, Loaded};
 
 /// A replay in progress. All numbers are revisions in the parked stream.
@@ -123,29 +124,45 @@ impl Replay {
     }
 }
 
-/// Reads the parked messages of `[from, end)`, each with its event. None for those whose event is
-/// gone. Blocking.
+/// The parked messages of one step.
+pub(crate) struct ReplayBatch {
+    /// Each with its revision and its event. Those whose event was deleted or redacted are left out.
+    pub(crate) messages: Vec<(u64, Loaded)>,
+    /// The revision after the last one that was read.
+    pub(crate) end: u64,
+}
+
+/// Reads the parked messages of `[from, end)`, until their events have [`READ_BYTES`]. Blocking.
 pub(crate) fn read(
     store: &Store,
     definition: &Definition,
     from: u64,
     end: u64,
-) -> Result<Vec<(u64, Option<Loaded>)>, Failure> {
-    let Some(GroupStreams { parked, .. }) = definition.streams() else {
-        return Ok(Vec::new());
+) -> Result<ReplayBatch, Failure> {
+    let mut batch = ReplayBatch {
+        messages: Vec::new(),
+        end,
     };
-    let mut messages = Vec::new();
+    let Some(GroupStreams { parked, .. }) = definition.streams() else {
+        return Ok(batch);
+    };
+    let mut bytes = 0;
     for at in from..end {
+        if bytes >= READ_BYTES {
+            batch.end = at;
+            break;
+        }
         let record = store
             .record_at(&parked, Revision::saturating(at))
             .map_err(|error| broken(&error))?;
-        let loaded = match record {
-            Some(record) => source::unpark(store, definition, &record)?,
-            None => None,
-        };
-        messages.push((at, loaded));
+        if let Some(record) = record
+            && let Some(loaded) = source::unpark(store, definition, &record)?
+        {
+            bytes += loaded.bytes;
+            batch.messages.push((at, loaded));
+        }
     }
-    Ok(messages)
+    Ok(batch)
 }
 
 #[cfg(test)]
@@ -217,5 +234,22 @@ mod tests {
         replay.removed_before(5);
         replay.end_step();
         assert!(replay.is_finished());
+    }
+
+    #[test]
+    fn a_batch_ends_when_its_events_are_large_enough() {
+        let large: &str = "x".repeat(READ_BYTES * 2 / 3).leak();
+        let (store, _directory) = source::tests::store_of(&[("order-1", "T", large)]);
+        let definition = source::tests::definition("order-1", true);
+        let parked = definition.streams().expect("it is stored").parked;
+        for _ in 0..5 {
+            source::tests::append(&store, parked.as_str(), "$>", "0@order-1");
+        }
+
+        for (from, revisions, end) in [(0, vec![0, 1], 2), (4, vec![4], 5)] {
+            let batch = read(&store, &definition, from, 5).expect("readable");
+            let found: Vec<u64> = batch.messages.iter().map(|(at, _)| *at).collect();
+            assert_eq!((found, batch.end), (revisions, end));
+        }
     }
 }

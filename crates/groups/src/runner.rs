@@ -54,7 +54,7 @@ use crate::handle::{Deliveries, Handle, Request, Who};
 use crate::journal::{self, Checkpoint, Parking};
 use crate::measured::Rate;
 use crate::redactions::{RedactionBatch, RedactionMark};
-use crate::replay::Replay;
+use crate::replay::{Replay, ReplayBatch};
 use crate::requests::Requests;
 use crate::source::{Loaded, SourceBatch};
 use crate::stats::GroupStats;
@@ -101,12 +101,11 @@ enum Completion {
         park: Park,
         result: Result<Parking, Failure>,
     },
-    /// Parked messages before the revision `end` were read for a replay.
+    /// Parked messages were read for a replay.
     ReplayRead {
-        end: u64,
         /// The mark of the runner when the read started.
         redactions: RedactionMark,
-        result: Result<Vec<(u64, Option<Loaded>)>, Failure>,
+        result: Result<ReplayBatch, Failure>,
     },
     /// The replayed messages before the revision `end` were removed from the parked stream.
     ReplayDrop {
@@ -372,14 +371,17 @@ impl Runner {
 
     /// Returns true if the group can buffer another batch from its source.
     fn has_room(&self) -> bool {
+        self.group.room() >= self.definition.settings.read_batch && self.has_memory()
+    }
+
+    /// True if the size of the loaded events allows another batch, from the source or of a replay.
+    fn has_memory(&self) -> bool {
         let bytes_max = if self.group.withheld() > 0 {
             LOADED_BYTES_WITHHOLDING
         } else {
             LOADED_BYTES
         };
-        self.group.room() >= self.definition.settings.read_batch
-            && self.loaded_bytes < bytes_max
-            && self.buffer.has_room(self.consumers.len() > 0)
+        self.loaded_bytes < bytes_max && self.buffer.has_room(self.consumers.len() > 0)
     }
 
     /// Starts to read the next batch, if there is one and the group can buffer it.
@@ -508,13 +510,9 @@ impl Runner {
             Completion::Checkpoint { at, result } => self.finish_checkpoint(at, result)?,
             Completion::Park { park, result } => self.finish_parking(park, result),
             Completion::Redactions(result) => self.discard_redacted(result),
-            Completion::ReplayRead {
-                end,
-                redactions,
-                result,
-            } => {
+            Completion::ReplayRead { redactions, result } => {
                 self.recheck_redactions_after(redactions);
-                self.finish_replay_read(end, result);
+                self.finish_replay_read(result);
             }
             Completion::ReplayDrop { end, result } => self.finish_replay_round(end, &result),
             Completion::Unreadable {

@@ -7,7 +7,7 @@ use annals_log::{Failure, blocking};
 use super::{Completion, Runner, TICK, delay_on_error};
 use crate::backlog::Backlog;
 use crate::journal::{self, Parking};
-use crate::replay::{self, Replay, ReplayStep};
+use crate::replay::{self, Replay, ReplayBatch, ReplayStep};
 use crate::source::Loaded;
 
 impl Runner {
@@ -77,10 +77,11 @@ impl Runner {
     /// Starts the next step of a replay.
     pub(super) fn advance_replay(&mut self) {
         self.replay.take_if(|replay| replay.is_finished());
+        let has_memory = self.has_memory();
         let Some(replay) = &mut self.replay else {
             return;
         };
-        let room = self.group.room();
+        let room = if has_memory { self.group.room() } else { 0 };
         let batch = self.definition.settings.read_batch;
         let Some(step) = replay.step(room, batch, |before| self.group.has_replayed(before)) else {
             return;
@@ -93,11 +94,7 @@ impl Runner {
                 let store = log.store().clone();
                 let result = blocking(move || replay::read(&store, &definition, from, end)).await;
                 let result = delay_on_error(result).await;
-                Completion::ReplayRead {
-                    end,
-                    redactions,
-                    result,
-                }
+                Completion::ReplayRead { redactions, result }
             }),
             ReplayStep::Drop(end) => self.run_in_background(async move {
                 let result = journal::drop_parked(&log, &definition, end).await;
@@ -107,22 +104,15 @@ impl Runner {
         }
     }
 
-    /// Queues the parked messages before the revision `end`, which were read for a replay.
-    pub(super) fn finish_replay_read(
-        &mut self,
-        end: u64,
-        read: Result<Vec<(u64, Option<Loaded>)>, Failure>,
-    ) {
+    /// Queues the parked messages that were read for a replay.
+    pub(super) fn finish_replay_read(&mut self, read: Result<ReplayBatch, Failure>) {
         match read {
-            Ok(messages) => {
+            Ok(batch) => {
                 if let Some(replay) = &mut self.replay {
-                    replay.read_to(end);
+                    replay.read_to(batch.end);
                 }
-                for (at, loaded) in messages {
-                    // If the event has been deleted or redacted, there is nothing to deliver.
-                    if let Some(loaded) = loaded {
-                        self.enqueue(Origin::Parked(at), loaded);
-                    }
+                for (at, loaded) in batch.messages {
+                    self.enqueue(Origin::Parked(at), loaded);
                 }
             }
             Err(failure) => {
