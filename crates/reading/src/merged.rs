@@ -3,9 +3,14 @@
 //! The number of an entry is its position, so one number locates a cursor here too. The offset in
 //! each part is found from it by binary search. An event that is in several parts is returned once.
 
-use annals_core::{Position, Revision, StreamName, Timestamp};
+use std::cmp::Reverse;
+use std::ops::Range;
+
+use annals_core::{Position, Revision, State, StreamName, Timestamp};
 use annals_store::index::DELETIONS;
-use annals_store::{Direction, IndexName, ListName, ListWatch, PageLimit, Record, Store};
+use annals_store::{
+    Direction, IndexName, ListName, ListWatch, PageLimit, Record, Store, StreamView,
+};
 
 use crate::Error;
 use crate::start::{before, number_from};
@@ -65,20 +70,14 @@ impl Part {
         }
     }
 
-    /// Reads on from a position, inclusive.
-    fn read(
+    /// Finds its first event from a position on, inclusive, without reading it. Also returns [`Stretch::first_hidden`].
+    fn locate(
         &self,
         store: &Store,
         from: Position,
         direction: Direction,
-        limit: PageLimit,
         now: Timestamp,
-    ) -> Result<Stretch, Error> {
-        const NOTHING: Stretch = Stretch {
-            records: Vec::new(),
-            is_last: true,
-            first_hidden: None,
-        };
+    ) -> Result<(Option<Rest<'_>>, Option<Position>), Error> {
         // The number of the first entry that is not before the place where the read starts.
         let begin = match direction {
             Direction::Forward => from,
@@ -87,60 +86,98 @@ impl Part {
         match self {
             Part::Stream(name) => {
                 let view = view(store, name, now)?;
-                let Some(last) = view.head.last else {
-                    return Ok(NOTHING);
-                };
+                let len = Revision::after(view.head.last).get();
+                if len == 0 {
+                    return Ok((None, None));
+                }
                 let next = store.stream_len_at(name, before(begin))?;
-                let first = next.max(view.first_visible.get()).min(last.get() + 1);
-                let Some(first) = beside(first, direction) else {
-                    return Ok(NOTHING);
-                };
-                // The page of a deleted stream is empty.
-                let page =
-                    store.read_stream(&view, Revision::saturating(first), direction, limit)?;
 
-                // A stream hides only its oldest events: those before the page.
+                // A stream hides only its oldest events. A deleted one hides all.
+                let shown = match view.state {
+                    State::Live(_) => store.first_shown(&view)?.get().min(len)..len,
+                    State::Empty | State::SoftDeleted(_) | State::Tombstoned => len..len,
+                };
                 let mut first_hidden = None;
                 if direction == Direction::Forward {
-                    let shown = page.records.first().map(Record::revision);
-                    let shown = shown.map_or(last.get() + 1, Revision::get);
-                    let hidden = first_unerased(store, &view, next..shown)?;
+                    let hidden = first_unerased(store, &view, next..shown.start)?;
                     first_hidden = hidden.as_ref().map(Record::position);
                 }
-                Ok(Stretch {
-                    records: page.records,
-                    is_last: page.next.is_none(),
-                    first_hidden,
-                })
+
+                let Some(first) = first_among(shown, next, direction) else {
+                    return Ok((None, first_hidden));
+                };
+                let rest = Rest {
+                    position: store.stream_positions(name, first..first + 1, direction)?[0],
+                    first,
+                    list: Located::Stream(view),
+                };
+                Ok((Some(rest), first_hidden))
             }
             Part::Index(index) => {
                 let len = store.index_len(index)?;
-                let Some(first) = beside(number_from(store, index, begin)?.min(len), direction)
-                else {
-                    return Ok(NOTHING);
+                let next = number_from(store, index, begin)?;
+                let Some(first) = first_among(0..len, next, direction) else {
+                    return Ok((None, None));
                 };
-                let links = store.read_index(index, first, direction, limit)?;
-                let is_last = match direction {
-                    Direction::Forward => links.last().is_none_or(|link| link.revision + 1 >= len),
-                    Direction::Backward => links.last().is_none_or(|link| link.revision == 0),
+                let rest = Rest {
+                    position: store.index_positions(index, first..first + 1, direction)?[0],
+                    first,
+                    list: Located::Index { index, len },
                 };
-                Ok(Stretch {
-                    records: links.into_iter().map(|link| link.record).collect(),
-                    is_last,
-                    first_hidden: None,
-                })
+                Ok((Some(rest), None))
             }
         }
     }
 }
 
-/// Returns the first entry to read: `number` when reading forwards, and the one before it when
-/// reading backwards.
-fn beside(number: u64, direction: Direction) -> Option<u64> {
-    match direction {
-        Direction::Forward => Some(number),
-        Direction::Backward => number.checked_sub(1),
+/// The entries of a part that a read has not passed. There is at least one.
+struct Rest<'a> {
+    list: Located<'a>,
+    /// The number of the first one, in the direction of the read.
+    first: u64,
+    /// The position of its event.
+    position: Position,
+}
+
+/// A part, as a read has found it.
+enum Located<'a> {
+    Stream(StreamView),
+    Index { index: &'a IndexName, len: u64 },
+}
+
+impl Rest<'_> {
+    /// Reads a page. Also returns true if no entry follows it.
+    fn read(
+        &self,
+        store: &Store,
+        direction: Direction,
+        limit: PageLimit,
+    ) -> Result<(Vec<Record>, bool), Error> {
+        match &self.list {
+            Located::Stream(view) => {
+                let first = Revision::saturating(self.first);
+                let page = store.read_stream(view, first, direction, limit)?;
+                Ok((page.records, page.next.is_none()))
+            }
+            Located::Index { index, len } => {
+                let links = store.read_index(index, self.first, direction, limit)?;
+                let is_last = match direction {
+                    Direction::Forward => links.last().is_none_or(|link| link.revision + 1 >= *len),
+                    Direction::Backward => links.last().is_none_or(|link| link.revision == 0),
+                };
+                Ok((links.into_iter().map(|link| link.record).collect(), is_last))
+            }
+        }
     }
+}
+
+/// Returns the first of these entries to read: forwards from `next` on, and backwards from the one before it.
+fn first_among(entries: Range<u64>, next: u64, direction: Direction) -> Option<u64> {
+    let first = match direction {
+        Direction::Forward => next.max(entries.start),
+        Direction::Backward => next.min(entries.end).checked_sub(1)?,
+    };
+    entries.contains(&first).then_some(first)
 }
 
 /// Reads all parts from a position, inclusive, as far as all of them are known. Nothing after
@@ -154,28 +191,46 @@ pub(crate) fn read(
     limit: PageLimit,
     now: Timestamp,
 ) -> Result<Stretch, Error> {
-    let limit = PageLimit {
+    let mut rests = Vec::new();
+    let mut hidden = Vec::new();
+    for part in parts {
+        let (rest, first_hidden) = part.locate(store, from, direction, now)?;
+        rests.extend(rest);
+        hidden.extend(first_hidden);
+    }
+    match direction {
+        Direction::Forward => rests.sort_by_key(|rest| rest.position),
+        Direction::Backward => rests.sort_by_key(|rest| Reverse(rest.position)),
+    }
+
+    // The first record of each part may exceed its share. So the nearest parts come first, until the page is full.
+    let share = PageLimit {
         bytes: limit.bytes / parts.len().max(1),
         ..limit
     };
     let mut records = Vec::new();
+    let mut bytes = 0;
     let mut ends = Vec::new();
-    let mut hidden = Vec::new();
-    for part in parts {
-        let stretch = part.read(store, from, direction, limit, now)?;
-        hidden.extend(stretch.first_hidden);
-        if !stretch.is_last {
-            // A part that extends beyond the tail has nothing more before it.
-            ends.extend(
-                stretch
-                    .records
-                    .last()
-                    .map(Record::position)
-                    .filter(|at| *at <= tail),
-            );
+    for rest in &rests {
+        if bytes > limit.bytes {
+            // The first event of all was read, even if this part has it too.
+            let nearest = rests[0].position;
+            ends.push(match direction {
+                Direction::Forward => before(rest.position).max(nearest),
+                Direction::Backward => rest.position.next().min(nearest),
+            });
+            break;
         }
-        records.extend(stretch.records);
+        let (page, is_last) = rest.read(store, direction, share)?;
+        if !is_last {
+            ends.extend(page.last().map(Record::position));
+        }
+        bytes += page.iter().map(Record::size).sum::<usize>();
+        records.extend(page);
     }
+
+    // A part that extends beyond the tail has nothing more before it.
+    ends.retain(|end| *end <= tail);
     records.retain(|record| record.position() <= tail);
     // Drop records beyond the earliest end of an unfinished part, which may have events before
     // them.
@@ -188,7 +243,7 @@ pub(crate) fn read(
         Direction::Backward => {
             let end = ends.iter().max();
             records.retain(|record| end.is_none_or(|end| record.position() >= *end));
-            records.sort_unstable_by_key(|record| std::cmp::Reverse(record.position()));
+            records.sort_unstable_by_key(|record| Reverse(record.position()));
         }
     }
     records.dedup_by_key(|record| record.position());

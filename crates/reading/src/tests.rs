@@ -26,7 +26,7 @@ use uuid::Uuid;
 
 use crate::{
     Backlog, Bound, Cursor, Error, Page, ReadOptions, ReadScope, RecordedEvent, ResolvedEvent,
-    SelectedBy, Selection, Sink, Source, Span, Start, Step, failing,
+    SelectedBy, Selection, Sink, Source, Span, Start, Step, failing, merged,
 };
 
 const OPTIONS: ReadOptions = ReadOptions {
@@ -262,6 +262,51 @@ fn a_counted_read_takes_as_many_as_are_wanted_in_either_direction() {
         let mut cursor =
             Cursor::counted(&store, source, Direction::Backward, u64::MAX).expect("begun");
         assert_eq!(read_all(&mut cursor, &store), [6, 4, 3, 1]);
+    }
+}
+
+#[test]
+fn a_page_of_several_lists_ends_with_the_event_that_fills_it() {
+    const SIZES: [usize; 8] = [1, 9_000, 1, 1, 9_000, 9_000, 1, 9_000];
+    let streams = ["a-4", "a-3", "a-2", "a-1", "b-4", "b-3", "a-4", "b-1"];
+    let events = streams.iter().zip(SIZES);
+    let events = events.map(|(stream, bytes)| (*stream, "T", &*"x".repeat(bytes).leak()));
+    let (_directory, store) = store_of(&Vec::from_iter(events));
+    let lists = [
+        "b-1", "b-3", "b-4", "b-4", "a-1", "a-2", "a-3", "$ce-b", "a-4",
+    ];
+    let parts = lists.map(|list| merged::Part::new(name(list)));
+    let limit = PageLimit {
+        records: 100,
+        bytes: 8_000,
+    };
+
+    let tail = store.tail();
+    for direction in [Direction::Forward, Direction::Backward] {
+        let mut expected = Vec::from_iter(1..=8);
+        if direction == Direction::Backward {
+            expected.reverse();
+        }
+        let mut found = Vec::new();
+        while let Some(from) = expected.get(found.len()) {
+            let from = Position::new(*from);
+            let read = merged::read(&parts, &store, from, tail, direction, limit, store.now());
+            let stretch = read.expect("readable");
+            let large = stretch
+                .records
+                .iter()
+                .filter(|record| record.size() > 9_000);
+            assert!(
+                large.count() <= 1 && !stretch.records.is_empty(),
+                "from {from}"
+            );
+            found.extend(stretch.records.iter().map(|record| record.position().get()));
+            assert!(
+                !stretch.is_last || found.len() == expected.len(),
+                "from {from}"
+            );
+        }
+        assert_eq!(found, expected);
     }
 }
 
