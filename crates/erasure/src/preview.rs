@@ -355,7 +355,7 @@ fn examine(
 
         let event = derived::describe(&record);
         if events.len() < EVENTS_MAX {
-            events.push((event.clone(), record.correlation_id()));
+            events.push((event.clone(), record.to_stub().correlation_id()));
         }
         examined.push(event);
     }
