@@ -437,7 +437,7 @@ fn count_for_one_command(store: &Store, positions: &[Position]) -> Result<usize,
     let mut bytes = 0;
     for (index, position) in positions.iter().enumerate() {
         let record = store.local_record(*position)?.ok_or(Failure::NotReady)?;
-        bytes += record.encoded().len();
+        bytes += record.size();
         if bytes >= COMMAND_EVENT_BYTES {
             return Ok(index + 1);
         }

@@ -13,10 +13,9 @@ use annals_store::{Record, Store};
 use super::inputs::{Inputs, target_of};
 use crate::source::SourceFilter;
 
-/// The limits of a page. Links are counted separately, because each can lead to a large event.
+/// The limits of a page. The bytes include those of the events that its links lead to.
 const PAGE_RECORDS: usize = 1_000;
 const PAGE_BYTES: usize = 4 * 1024 * 1024;
-const PAGE_LINKS: usize = 16;
 
 /// A cursor in the events of one partition.
 #[derive(Clone)]
@@ -61,10 +60,9 @@ impl PartitionReader {
     ) -> Result<PartitionPage, Failure> {
         let mut records = Vec::new();
         let mut bytes = 0;
-        let mut links = 0;
         let mut at_end = false;
         for _ in 0..PAGE_RECORDS {
-            if bytes >= PAGE_BYTES || links >= PAGE_LINKS {
+            if bytes >= PAGE_BYTES {
                 break;
             }
             let Some(record) = self.next_record(store, until)? else {
@@ -73,7 +71,17 @@ impl PartitionReader {
             };
 
             let is_link = record.event_type() == EventType::LINK && filter.resolves_links();
-            if is_erased(store, inputs, &record, is_link)? {
+            if inputs.is_erased(store, record.position())? {
+                continue;
+            }
+            let target = if is_link {
+                target_of(store, &record)?
+            } else {
+                None
+            };
+            if let Some(target) = target
+                && inputs.is_erased(store, target)?
+            {
                 continue;
             }
             if record.is_reclaimed() {
@@ -83,7 +91,9 @@ impl PartitionReader {
                 continue;
             }
             bytes += record.encoded().len();
-            links += usize::from(is_link);
+            if let Some(target) = target {
+                bytes += store.local_record(target)?.map_or(0, |event| event.size());
+            }
             records.push(record);
         }
 
@@ -118,20 +128,4 @@ impl PartitionReader {
         let record = store.stored_record(position)?;
         Ok(Some(record.ok_or(Failure::NotReady)?))
     }
-}
-
-/// True if a record is erased, or is a link that the script would follow to an erased event.
-fn is_erased(
-    store: &Store,
-    inputs: &Inputs,
-    record: &Record,
-    is_link: bool,
-) -> Result<bool, Failure> {
-    if inputs.is_erased(store, record.position())? {
-        return Ok(true);
-    }
-    if is_link && let Some(target) = target_of(store, record)? {
-        return inputs.is_erased(store, target);
-    }
-    Ok(false)
 }
