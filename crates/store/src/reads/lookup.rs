@@ -6,8 +6,6 @@
 //! - A record is read when the caller asks for it, and not before. Its size is unknown until then, and any record can
 //!   have 16 MiB. For that reason RocksDB's batched lookup is not used: it holds the blocks of all its keys at once.
 
-use std::cmp::Ordering;
-
 use annals_core::Position;
 
 use crate::disk::database::{RawIterator, Reach, reading};
@@ -118,11 +116,19 @@ impl<'a> Neighbours<'a> {
 
         // Every position has a record, so the distance is the number of steps.
         let distance = at.get().abs_diff(current.get());
-        match at.cmp(current) {
-            Ordering::Equal => {}
-            _ if distance > STEPS_MAX => seek(records),
-            Ordering::Greater => (0..distance).for_each(|_| records.next()),
-            Ordering::Less => (0..distance).for_each(|_| records.prev()),
+        if distance <= STEPS_MAX {
+            for _ in 0..distance {
+                if at > *current {
+                    records.next();
+                } else {
+                    records.prev();
+                }
+            }
+        }
+
+        // Seek a distant record, and one that the steps have passed because another is missing.
+        if records.key() != Some(&key[..]) {
+            seek(records);
         }
         *current = at;
         records
