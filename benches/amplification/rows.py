@@ -687,6 +687,49 @@ MIXED_SIZES = Scene(
 )
 
 
+def with_metadata(prefix, document):
+    """Writes the metadata of 100 streams."""
+
+    def message(number):
+        names = (f"$${prefix}-{number * 100 + n}" for n in range(100))
+        return {"records": [record(name, json.dumps(document), "$metadata") for name in names]}
+
+    return Rpc("StreamsService/AppendRecords", message)
+
+
+WIDE_STREAMS = [f"other-wide-{number}" for number in range(20)]
+WIDE_SCRIPT = f"fromStreams({json.dumps(WIDE_STREAMS)}).when({{$any: () => ({{seen: true}})}})"
+DELETED = {"$tb": 2**63 - 1, "pad": "x" * 32_700}
+RECREATION = {"records": [record(f"deleted-{number}", "1") for number in range(1_000)]}
+
+# A small request meets something large in each of many streams.
+WIDE = Scene(
+    "wide",
+    setup=[
+        Row(append("other-wide-{}", ["{}"], {"$correlationId": "x" * LARGE}), count=20, caller="bystander"),
+        Row(with_metadata("deleted", DELETED), count=10),
+    ],
+    rows=[
+        heavy(
+            Rpc("v1.Projections/Query", {"script": WIDE_SCRIPT}),
+            "20 streams with an event of 16 MB",
+            1,
+            caller="bystander",
+            shows="seen",
+        ),
+        heavy(
+            Rpc("Erasures/Preview", lambda _: ERASE | {"streams": WIDE_STREAMS[: scaled(20)]}),
+            "20 correlation ids of 16 MB",
+            1,
+            caller="bystander",
+            shows="other-wide-0",
+        ),
+        heavy(Rpc("StreamsService/AppendRecords", RECREATION), "recreates 1,000 streams with the largest metadata", 1),
+        heavy(with_metadata("acl", {"$acl": {"$r": ["a"] * 500}}), "20,000 of the longest ACLs", 200, at_once=1),
+    ],
+)
+
+
 def streams(prefix):
     def message(number):
         return {"records": [record(f"{prefix}-{number}-{n}", "1") for n in range(1_000)]}
@@ -965,6 +1008,7 @@ SCENES = [
     SCHEMAS_AND_TIMERS,
     LARGE_EVENTS,
     MIXED_SIZES,
+    WIDE,
     MANY_STREAMS,
     STATES,
     TEAMS,
