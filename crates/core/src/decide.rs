@@ -72,6 +72,10 @@ pub trait Heads {
         stream: &StreamName,
         id: EventId,
     ) -> Result<Option<(Revision, Position)>, Self::Error>;
+    /// True if [`Heads::remembered`] would find this id. An implementation should not read the event for that.
+    fn is_remembered(&self, stream: &StreamName, id: EventId) -> Result<bool, Self::Error> {
+        Ok(self.remembered(stream, id)?.is_some())
+    }
     /// Returns the data of the stream's latest event. Empty if the stream has no events.
     fn newest_data(&self, stream: &StreamName) -> Result<Bytes, Self::Error>;
     /// Returns the data of the event at a revision, or of its stub. The default has none, so the definitions of
@@ -522,15 +526,27 @@ fn remembered<H: Heads>(
     stream: &StreamName,
     ids: &[EventId],
 ) -> Result<Option<TargetCheck>, H::Error> {
-    let mut last = None;
-    for id in ids {
-        match (heads.remembered(stream, *id)?, last) {
-            (Some(place), _) => last = Some(place),
-            (None, None) => return Ok(None),
-            (None, Some(_)) => return Ok(Some(TargetCheck::Conflict)),
+    let Some((first, others)) = ids.split_first() else {
+        return Ok(None);
+    };
+    let Some(mut place) = heads.remembered(stream, *first)? else {
+        return Ok(None);
+    };
+
+    // Only the first and the last event are read. A small append can name the same large event 100,000 times.
+    if let Some((last, middle)) = others.split_last() {
+        for id in middle {
+            if !heads.is_remembered(stream, *id)? {
+                return Ok(Some(TargetCheck::Conflict));
+            }
+        }
+        match heads.remembered(stream, *last)? {
+            Some(of_last) => place = of_last,
+            None => return Ok(Some(TargetCheck::Conflict)),
         }
     }
-    Ok(last.map(|(revision, position)| TargetCheck::Repeated(revision, position)))
+    let (revision, position) = place;
+    Ok(Some(TargetCheck::Repeated(revision, position)))
 }
 
 /// Returns the revision and position of the last event if the stream has exactly these ids,

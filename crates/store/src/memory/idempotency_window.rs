@@ -23,7 +23,7 @@
 //!   one takes the entry of the older: a pair in the window has one entry, in its bucket or in the
 //!   table.
 //!
-//! A hit is only a hint: the caller compares the record itself.
+//! The caller compares the records of the first and the last event of a retry. For the others, a hit suffices.
 //!
 //! The hashes have a random seed in each data directory. Results do not depend on it, as long as no
 //! two pairs in the window share all 128 bits (by chance, once in about 2^88 windows). With a known

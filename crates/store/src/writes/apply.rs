@@ -538,6 +538,10 @@ impl Heads for LogHeads<'_, '_> {
         Ok(same.then(|| (record.revision(), position)))
     }
 
+    fn is_remembered(&self, stream: &StreamName, id: EventId) -> Result<bool, Error> {
+        Ok(self.remembered.find(stream.as_bytes(), id).is_some())
+    }
+
     fn newest_data(&self, stream: &StreamName) -> Result<Bytes, Error> {
         let Some(last) = self.effects.borrow_mut().head(stream)?.last else {
             return Ok(Bytes::new());

@@ -195,6 +195,16 @@ fn small_records_do_not_make_a_page_read_beyond_a_large_one() {
     }
 }
 
+#[test]
+fn a_retry_reads_only_its_first_and_its_last_event() {
+    let data = written();
+    change(data.path(), "records", &7u64.to_be_bytes(), flipped(0));
+    let store = Store::open(data.path(), small()).expect("opens");
+    let retry = store.apply(mark(2), Some(filler("a-1", 1, 20)));
+    retry.expect("it does not read the damaged event");
+    assert_eq!(store.tail(), Position::new(20), "it has written nothing");
+}
+
 /// The key of the first chunk of the saved idempotency window.
 const FIRST_IDS: &[u8] = b"ids\0\0";
 
