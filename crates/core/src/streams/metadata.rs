@@ -13,7 +13,7 @@ use memchr::memmem::Finder;
 use crate::access::{ADMINS, Acl, Permission};
 use crate::limits::STREAM_METADATA_BYTES_MAX;
 use crate::system_streams::{Readers, Retention, SystemStream, Writers, check_source};
-use crate::{Revision, StreamName};
+use crate::{Event, Revision, StreamName};
 
 /// The key for the HTTP caching of KurrentDB's Atom feeds. It is accepted, because the official clients have a
 /// setting for it, but has no effect.
@@ -142,16 +142,16 @@ pub enum Ineffective {
     UnknownKey(String),
 }
 
-/// Checks the size of new metadata.
+/// Checks the size of an event of a metastream. Its own metadata counts too, because `apply` reads the whole event.
 ///
 /// # Errors
 /// The string names the limit.
-pub fn check_size(json: &[u8]) -> Result<(), String> {
-    if json.len() > STREAM_METADATA_BYTES_MAX {
+pub fn check_size(event: &Event) -> Result<(), String> {
+    let bytes = event.data().len() + event.metadata().len();
+    if bytes > STREAM_METADATA_BYTES_MAX {
         return Err(format!(
-            "the metadata of a stream must not exceed {STREAM_METADATA_BYTES_MAX} bytes, but has {}; put large \
-             values into an event",
-            json.len()
+            "the metadata of a stream must not exceed {STREAM_METADATA_BYTES_MAX} bytes, but has {bytes}; put large \
+             values into an event"
         ));
     }
     Ok(())

@@ -129,7 +129,7 @@ fn check_metadata_size(author: Author<'_>, event: &Event) -> Result<(), Failure>
     if !matches!(author, Author::Caller(_)) {
         return Ok(());
     }
-    metadata::check_size(event.data()).map_err(|why| Failure::invalid("data", why))
+    metadata::check_size(event).map_err(|why| Failure::invalid("data", why))
 }
 
 /// Rejects a caller's metadata if a part of it would be ignored. Components are exempt, because they keep

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::admission::Component;
-use crate::admission::tests::{document, stream, verdict};
+use crate::admission::tests::{document, event, stream, verdict};
 use crate::caller::Caller;
 
 #[test]
@@ -50,9 +50,11 @@ fn only_a_component_may_write_metadata_that_has_no_effect() {
 fn only_a_component_may_write_large_metadata() {
     let limit = annals_core::limits::STREAM_METADATA_BYTES_MAX;
     for (bytes, expected) in [(limit, "accepted"), (limit + 1, "invalid data")] {
-        let event = document(format!("{{}}{}", " ".repeat(bytes - 2)).leak());
-        let check = |author| check_metadata_size(author, &event);
-        assert_eq!(verdict(check(Author::Caller(&Caller::Node))), expected);
-        assert_eq!(check(Author::Component(Component::Groups)), Ok(()));
+        let padded: &str = format!("{{}}{}", " ".repeat(bytes - 4)).leak();
+        for event in [event(1, "T", "{}", padded), event(1, "T", padded, "{}")] {
+            let check = |author| check_metadata_size(author, &event);
+            assert_eq!(verdict(check(Author::Caller(&Caller::Node))), expected);
+            assert_eq!(check(Author::Component(Component::Groups)), Ok(()));
+        }
     }
 }
