@@ -1,11 +1,17 @@
 //! Bounds the work that one command causes in `apply` ([`CostMeter`]).
 
+use std::collections::HashSet;
+
+use annals_core::limits::{APPEND_STREAMS_MAX, STREAM_METADATA_BYTES_MAX};
 use annals_core::{Command, Event, StreamName};
-use annals_store::{CostMeter, UNMEASURED_EVENTS_MAX};
+use annals_store::{CostMeter, Store, UNMEASURED_EVENTS_MAX};
 
 use crate::blocking::blocking;
 use crate::failure::Failure;
 use crate::handle::Log;
+
+/// The most metadata that a step may copy, in bytes. It is what an append can copy.
+const COPIED_BYTES_MAX: usize = APPEND_STREAMS_MAX * STREAM_METADATA_BYTES_MAX;
 
 /// Returns true if a command has enough events to exceed the limit.
 pub(super) fn may_be_too_high(command: &Command) -> bool {
@@ -42,6 +48,10 @@ pub(super) async fn check(log: &Log, command: &Command) -> Result<(), Failure> {
             for (stream, event) in &step.emitted {
                 add(stream, event)?;
             }
+            let streams = step.emitted.iter().map(|(stream, _)| stream.clone());
+            let streams: HashSet<StreamName> = streams.collect();
+            let store = log.store().clone();
+            blocking(move || check_recreations(&store, &streams)).await?;
         }
         Command::Import(import) => {
             for imported in &import.events {
@@ -49,6 +59,30 @@ pub(super) async fn check(log: &Log, command: &Command) -> Result<(), Failure> {
             }
         }
         Command::Delete { .. } | Command::Tombstone { .. } | Command::Housekeeping(_) => {}
+    }
+    Ok(())
+}
+
+/// Checks the size of the metadata that `apply` copies when it recreates those of these streams that are deleted. A
+/// step may write to many more streams than an append. Blocking.
+fn check_recreations(store: &Store, streams: &HashSet<StreamName>) -> Result<(), Failure> {
+    let mut bytes = 0;
+    for stream in streams {
+        if !store.head(stream)?.metadata.hides_everything() {
+            continue;
+        }
+        let metastream = stream.metastream();
+        if let Some(last) = store.head(&metastream)?.last
+            && let Some(record) = store.local_record_at(&metastream, last)?
+        {
+            bytes += record.size();
+        }
+        if bytes > COPIED_BYTES_MAX {
+            let why = format!(
+                "the deleted streams that the events recreate have more than {COPIED_BYTES_MAX} bytes of metadata"
+            );
+            return Err(Failure::invalid("events", why));
+        }
     }
     Ok(())
 }
