@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{ControlFlow, Range};
 
+use annals_core::limits::STREAM_METADATA_BYTES_MAX;
 use annals_core::system_streams::connectors::{
     self, ConnectorEntry, ParkedEvents, ParkedRecordMetadata, SingleReplay,
 };
@@ -23,7 +24,10 @@ use crate::{Connectors, invalid, streams};
 /// Bounds on the lists that operations on single events add to the definitions and to the metadata.
 const SINGLE_REPLAYS_MAX: usize = 100;
 const SKIPPED_MAX: usize = 100;
-const REMOVED_MAX: usize = 10_000;
+const REMOVED_MAX: usize = 1_000;
+
+// The removed revisions are in the metadata of a stream, with at most 20 digits and a comma each.
+const _: () = assert!((REMOVED_MAX + SINGLE_REPLAYS_MAX) * 21 < STREAM_METADATA_BYTES_MAX);
 
 /// The most that a search of the parked events holds in memory.
 const PAGE: PageLimit = PageLimit {
