@@ -92,9 +92,12 @@ impl Part {
                 }
                 let next = store.stream_len_at(name, before(begin))?;
 
-                // A stream hides only its oldest events. A deleted one hides all.
+                // A stream hides only its oldest events. A deleted one hides all, and one of snapshots may end early.
                 let shown = match view.state {
-                    State::Live(_) => store.first_shown(&view)?.get().min(len)..len,
+                    State::Live(last) => {
+                        let end = last.next().get();
+                        store.first_shown(&view)?.get().min(end)..end
+                    }
                     State::Empty | State::SoftDeleted(_) | State::Tombstoned => len..len,
                 };
                 let mut first_hidden = None;
