@@ -629,6 +629,7 @@ LARGE_EVENTS = Scene(
             "flow",
             cpu_seconds=REREADING,
         ),
+        heavy(Rpc("Events/Append", {"events": [event("newest-1", id=NEWEST_ID)] * 1_000}), "repeats a 16 MB event", 4),
         heavy(Rpc("Events/Find", {"id": ABSENT_ID}), "among 16 MB events", 32, cpu_seconds=REREADING),
         heavy(Rpc("Events/Locate", locate_by_time), "among 16 MB events", 32),
         heavy(Rpc("Events/Search", {"prefix": "team-", "limit": 9}), "a last event of 16 MB", 32, shows="team-1"),
@@ -703,7 +704,7 @@ DELETED = {"$tb": 2**63 - 1, "pad": "x" * 32_700}
 RECREATION = {"records": [record(f"deleted-{number}", "1") for number in range(1_000)]}
 
 # A small request meets something large in each of many streams.
-WIDE = Scene(
+WIDE_REQUESTS = Scene(
     "wide",
     setup=[
         Row(append("other-wide-{}", ["{}"], {"$correlationId": "x" * LARGE}), count=20, caller="bystander"),
@@ -1008,7 +1009,7 @@ SCENES = [
     SCHEMAS_AND_TIMERS,
     LARGE_EVENTS,
     MIXED_SIZES,
-    WIDE,
+    WIDE_REQUESTS,
     MANY_STREAMS,
     STATES,
     TEAMS,
