@@ -629,7 +629,13 @@ LARGE_EVENTS = Scene(
             "flow",
             cpu_seconds=REREADING,
         ),
-        heavy(Rpc("Events/Append", {"events": [event("newest-1", id=NEWEST_ID)] * 1_000}), "repeats a 16 MB event", 4),
+        heavy(
+            Rpc("Events/Append", {"events": [event("newest-1", id=NEWEST_ID)] * 1_000}),
+            "repeats a 16 MB event",
+            4,
+            expect="INVALID_ARGUMENT",
+            shows="already used",
+        ),
         heavy(Rpc("Events/Find", {"id": ABSENT_ID}), "among 16 MB events", 32, cpu_seconds=REREADING),
         heavy(Rpc("Events/Locate", locate_by_time), "among 16 MB events", 32),
         heavy(Rpc("Events/Search", {"prefix": "team-", "limit": 9}), "a last event of 16 MB", 32, shows="team-1"),
@@ -726,7 +732,14 @@ WIDE_REQUESTS = Scene(
             shows="other-wide-0",
         ),
         heavy(Rpc("StreamsService/AppendRecords", RECREATION), "recreates 1,000 streams with the largest metadata", 1),
-        heavy(with_metadata("acl", {"$acl": {"$r": ["a"] * 500}}), "20,000 of the longest ACLs", 200, at_once=1),
+        heavy(
+            with_metadata("acl", {"$acl": {"$r": ["a"] * 500}}),
+            "20,000 of the longest ACLs",
+            200,
+            at_once=1,
+            memory_mib=WRITE_CACHES_MIB,
+            cpu_seconds=REREADING,
+        ),
     ],
 )
 
