@@ -506,6 +506,11 @@ fn column_options(
         blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         blocks.set_partition_filters(true);
     }
+    // Within a block, a lookup steps from the last whole key. With every 4th instead of every 16th, a record takes
+    // about two bytes more.
+    if column == Column::Records {
+        blocks.set_block_restart_interval(4);
+    }
     match column {
         // Lookups often miss: for each new stream, each new partition, and most levels of a skip map.
         Column::Heads | Column::Views | Column::Skips => {
