@@ -3,6 +3,7 @@
 import collections
 import contextlib
 import json
+import re
 import shutil
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
@@ -141,12 +142,25 @@ def written(nodes, writer, nested_strings):
                 event.position = appended.position
                 written.accepted.append(event)
 
+    def import_one(event):
+        fields = {"stream": event.stream, "id": str(event.id), "type": event.type}
+        line = b'%s,"data":%s}\n' % (json.dumps(fields).encode().removesuffix(b"}"), event.data)
+        nodes.annals("log", "import", "--file", "-", "--allow-new-times", stdin=line)
+        stored = nodes.annals("stream", "read", event.stream, "-o", "json")
+        assert event.is_in(stored), f"the import has changed {event.name}"
+        event.position = int(re.search(rb'"position":(\d+)', stored)[1])
+        written.accepted.append(event)
+
     entity, *hostile, sentinel = corpus.events(nested_strings)
     streams = collections.defaultdict(list)
     for event in hostile:
         streams[event.stream].append(event)
 
     append_each([entity])
+    for event in hostile:
+        if event.needs_import:
+            import_one(event)
+            del streams[event.stream]
     # Concurrent appends share their syncs.
     with ThreadPoolExecutor(16) as pool:
         list(pool.map(append_each, streams.values()))

@@ -28,6 +28,7 @@ RESPONSE_KEYS = """
 """.split()
 
 STREAM_METADATA_KEYS = ["$acl", "$maxAge", "$maxCount", "$tb", "owner"]
+STREAM_METADATA_BYTES_MAX = 32 * 1024
 
 CATEGORY = "hostile"
 INDEX = f"$ce-{CATEGORY}"
@@ -60,6 +61,11 @@ class Event:
     is_json: bool = True
     id: uuid.UUID = field(default_factory=uuid.uuid4)
     position: int | None = None
+
+    @property
+    def needs_import(self):
+        """True for valid metadata of a stream that is too large for an append."""
+        return self.name.endswith("under owner of stream metadata") and len(self.data) > STREAM_METADATA_BYTES_MAX
 
     def is_in(self, text):
         """Returns whether the JSON form of an event has the data and the metadata of this one."""

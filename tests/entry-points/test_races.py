@@ -441,10 +441,9 @@ def test_a_csv_export_of_an_index_fails_if_it_loses_the_rows_of_deleted_links(no
 
 
 def test_a_csv_export_of_an_index_fails_if_it_loses_system_events(node, name):
-    # The stream of the metadata shows only its latest event.
-    event = json.dumps({"type": "$metadata", "data": {"text": LARGE}}).encode()
-    for number in range(LARGE_EVENTS):
-        node.annals("stream", "append", f"$${name}{number}", stdin=event)
+    # The stream of the metadata shows only its latest event. Only an import can write metadata of this size.
+    lines = b"".join(metadata_line(f"{name}{number}", {"text": LARGE}) for number in range(LARGE_EVENTS))
+    node.annals("log", "import", "--file", "-", "--no-verify", "--allow-new-times", stdin=lines)
     set_metadata(node, name, {"version": 1})
     path = "/api/streams/$et-$metadata"
     assert csv_around(node, path, lambda: None, prefix=f"$${name}")[-1]["stream"] == f"$${name}"
