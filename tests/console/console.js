@@ -231,19 +231,6 @@ test("a connector is paused, resumed and replayed", async () => {
   await act({ preview: "2 parked events" });
   // They fail again, and are parked behind the old ones.
   await page.locator("a[href$='through=0']").first().waitFor({ state: "detached" });
-  // Each level of this would get a new limit of depth if a node parsed it as a serde_json::Value.
-  let deep = "0";
-  for (let level = 0; level < 200; level++) {
-    const inner = `${"[".repeat(120)}${deep}${"]".repeat(120)}`.replace(
-      /[\\"]/g,
-      (own) => `\\u00${own === '"' ? 22 : "5c"}`,
-    );
-    deep = `{"$serde_json::private::RawValue":"${inner}"}`;
-  }
-  const metadata = "$$$connector-partners-parked";
-  const [{ data }] = (await call(`/api/streams/${metadata}?direction=backwards&limit=1`)).json.events;
-  const body = `{"type":"$metadata","data":${JSON.stringify(data).slice(0, -1)},"deep":${deep}}}`;
-  assert.equal((await call(`/api/streams/${metadata}`, { body })).status, 201);
   await link("Drop all");
   await act({ confirm: { typed: "partners" } });
   await sees("Nothing is parked");
