@@ -130,7 +130,8 @@ fn of_the_system(victim: &Victim) {
         .answer(victim.port)
         .is(statuses);
     }
-    let nested = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
+    // This is about as deep as the limit on the size of metadata allows.
+    let nested = format!("{}{}", "[".repeat(16_000), "]".repeat(16_000));
     append("$$canary-2", Uuid::new_v4(), nested.as_bytes())
         .answer(victim.port)
         .is(&[INVALID_ARGUMENT]);
