@@ -530,7 +530,7 @@ mod tests {
         assert_eq!(linger(BUSY_COMMANDS, Duration::from_micros(200)), LINGER);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn enough_commands_or_bytes_do_not_wait() {
         assert!(gathered([100; ENOUGH_COMMANDS]).is_due(true, LINGER));
         assert!(!gathered([100; ENOUGH_COMMANDS - 1]).is_due(true, LINGER));

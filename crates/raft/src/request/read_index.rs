@@ -134,7 +134,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn readers_that_come_during_a_round_share_the_next_one() {
         let rounds = Arc::new(AtomicU64::new(0));
         let gate = Arc::new(Semaphore::new(0));

@@ -373,7 +373,11 @@ fn a_repeated_command_gets_the_same_outcome() {
 
 #[test]
 fn leadership_can_be_handed_over_and_a_clean_stop_hands_it_over() {
-    let mut cluster = Cluster::start(3, |_| {});
+    // An append that has to wait for an election timeout fails.
+    let mut cluster = Cluster::start(3, |config| {
+        config.election_min = Duration::from_secs(60);
+        config.election_max = Duration::from_secs(120);
+    });
     let leader = cluster.await_leader();
     let to = cluster.a_follower() as u64 + 1;
     let node = cluster
@@ -387,16 +391,10 @@ fn leadership_can_be_handed_over_and_a_clean_stop_hands_it_over() {
 
     let leader = cluster.await_leader();
     cluster.stop(leader);
-    let stopped = Instant::now();
     cluster
         .server(cluster.a_follower())
         .append("a-1", 1)
         .expect("appended");
-    assert!(
-        stopped.elapsed() < Duration::from_millis(900),
-        "no election had to be waited for: {:?}",
-        stopped.elapsed()
-    );
 }
 
 #[test]

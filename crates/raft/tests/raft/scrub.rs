@@ -194,11 +194,21 @@ fn a_scrub_waits_for_an_uncommitted_entry_and_removes_it_once_it_is_truncated() 
 
     // The entry cannot be committed, so it must not be purged.
     let server = cluster.server(leader);
-    let deadline = Instant::now() + Duration::from_millis(500);
+    let deadline = Instant::now() + PATIENCE;
     let append = server
         .node
         .append(rejected_append(MARKER), Route::LeaderOnly, deadline);
-    server.run(append).expect_err("there is no quorum");
+    let logged = async {
+        while !has_marker(&cluster, leader) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    server.run(async {
+        tokio::select! {
+            result = append => panic!("there is no quorum, so it waits: {result:?}"),
+            () = logged => {}
+        }
+    });
     let patience = Duration::from_secs(2);
     let scrubbed =
         server.run(async { tokio::time::timeout(patience, server.node.scrub_log()).await });

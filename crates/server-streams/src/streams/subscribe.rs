@@ -650,7 +650,8 @@ mod tests {
         );
         let quick = |pace: &mut Pace| {
             for _ in 0..10 {
-                pace.begin(100);
+                // No time has passed since an instant in the future, however long the test stalls.
+                pace.sending = Some((Instant::now() + Duration::from_secs(3_600), 100));
                 pace.page_bytes();
             }
             assert_eq!(
