@@ -10,3 +10,4 @@ pub mod overlap;
 pub mod owned;
 pub mod races;
 pub mod stubs;
+pub mod target;

@@ -236,9 +236,7 @@ impl Client {
         let mut unknown_outcome = None;
         let response = loop {
             match self.call(call).await {
-                Err(error @ Error::Status(_))
-                    if error.is_retryable() && self.wait_for_leader(started).await =>
-                {
+                Err(error) if self.wait_to_repeat(&error, started).await => {
                     unknown_outcome = Some(error)
                 }
                 // A rejected retry does not prove that an earlier attempt failed.
@@ -428,6 +426,14 @@ impl Client {
     pub fn has_waited_for_leader(&self, started: Instant) -> bool {
         let wait = self.settings().leader_wait;
         !wait.is_zero() && started.elapsed() >= wait
+    }
+
+    /// Pauses and returns true if a failover may have interrupted a request, whose first attempt began at `started`,
+    /// and [`Settings::leader_wait`] has not expired. The request may have taken effect, so it must be safe to repeat.
+    pub async fn wait_to_repeat(&self, error: &Error, started: Instant) -> bool {
+        // The other retryable errors end a search for a node, which has had its own attempts.
+        let was_interrupted = matches!(error, Error::Status(_)) && error.is_retryable();
+        was_interrupted && self.wait_for_leader(started).await
     }
 
     /// Sends a message with the method that `rpc` calls, as [`Client::call`] does. Each attempt gets a
@@ -674,5 +680,32 @@ fn appended(success: &append_resp::Success) -> Appended {
             Some(PositionOption::Position(position)) => Some(position.commit_position),
             Some(PositionOption::NoPosition(_)) | None => None,
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    async fn is_repeated(error: impl Into<Error>, leader_wait: Duration) -> bool {
+        let settings: Settings = "kurrentdb://node".parse().expect("a connection string");
+        let client = Client::new(Settings {
+            leader_wait,
+            discovery_interval: Duration::ZERO,
+            ..settings
+        });
+        client.wait_to_repeat(&error.into(), Instant::now()).await
+    }
+
+    #[tokio::test]
+    async fn only_an_interrupted_request_is_repeated_and_only_while_the_client_waits() {
+        assert!(is_repeated(Status::unknown("reset"), Duration::MAX).await);
+        assert!(is_repeated(Status::unavailable("refused"), Duration::MAX).await);
+
+        assert!(!is_repeated(Status::unknown("reset"), Duration::ZERO).await);
+        assert!(!is_repeated(Status::invalid_argument("name"), Duration::MAX).await);
+        assert!(!is_repeated(Error::NoNode("refused".into()), Duration::MAX).await);
     }
 }

@@ -22,6 +22,7 @@ use annals_backup::gaps::GapFinder;
 use annals_backup::import::{Import, Placing};
 use annals_backup::overlap::Overlap;
 use annals_backup::races::OtherWriters;
+use annals_backup::target::Target;
 use annals_client::Client;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -87,8 +88,9 @@ struct Prepared<'a> {
 async fn prepare<'a>(
     arguments: &Arguments,
     source: Source<'_>,
-    target: &'a Client,
+    client: &'a Client,
 ) -> Result<Prepared<'a>, Failure> {
+    let target = &Target::new(client);
     let mut state = load_state(arguments, &source.name())?;
     if let Some(acknowledged) = &state.acknowledged
         && !acknowledged.is_in(target).await?
@@ -106,11 +108,11 @@ async fn prepare<'a>(
     };
 
     // In this order, an erasure is either known to the filter or after the start.
-    let run_start = target.linearizable().events().end().await?;
+    let run_start = target.end().await?;
     let target_start = state.target_start.unwrap_or(run_start);
     let unchecked_after = state.unchecked_after.unwrap_or(run_start);
     let conventions = ConventionsFilter::for_target(target).await?;
-    let erased = ErasedFilter::for_target(target, placing, arguments.allow_erased_ids).await?;
+    let erased = ErasedFilter::for_target(client, placing, arguments.allow_erased_ids).await?;
     let validator = EventValidator::new(arguments, state.after, conventions, erased)?;
     state.source = source.name();
     state.appends |= arguments.append;
@@ -137,7 +139,7 @@ async fn prepare<'a>(
     };
 
     let others = OtherWriters::new(target, run_start, unchecked_after);
-    let mut import = Import::new(target, placing, state.moved.clone(), gaps, others);
+    let mut import = Import::new(client, placing, state.moved.clone(), gaps, others);
     if arguments.allow_new_times {
         import.allow_new_times();
     }

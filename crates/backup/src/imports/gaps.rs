@@ -11,9 +11,9 @@
 //! detects both before anything is written.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
-use annals_client::{Client, Place, Query};
+use annals_client::{Place, Query, Recorded};
 use annals_core::Metadata;
 use annals_core::system_streams::is_permanent;
 use uuid::Uuid;
@@ -23,13 +23,14 @@ use crate::line::{PortableEvent, TOMBSTONE, snapshot_parts};
 use crate::overlap::{Overlap, OverlapCheck, Placing, Shown};
 use crate::owned::Owned;
 use crate::stubs;
+use crate::target::Target;
 
 /// The number of ids that one read fetches to compare a stream of the target with the source.
 const IDS_PER_READ: u64 = 256;
 
 /// Follows the revisions of every stream of a source. It needs some tens of bytes for each stream.
-pub struct GapFinder<'a> {
-    target: &'a Client,
+pub struct GapFinder {
+    target: Target,
     placing: Placing,
     /// True if the streams of the target can have events from elsewhere than this source.
     expects_other_events: bool,
@@ -85,11 +86,11 @@ struct SourceStream {
     appendable: Option<u64>,
 }
 
-impl<'a> GapFinder<'a> {
+impl GapFinder {
     /// Returns a finder that has seen no event.
-    pub fn new(target: &'a Client, overlap: Overlap) -> Self {
+    pub fn new(target: &Target, overlap: Overlap) -> Self {
         GapFinder {
-            target,
+            target: target.clone(),
             placing: overlap.placing,
             expects_other_events: overlap.appends,
             is_same_history: overlap.is_same_history,
@@ -108,7 +109,7 @@ impl<'a> GapFinder<'a> {
 
     /// As [`GapFinder::new`], for a pass that imports nothing. Call [`GapFinder::restart`] after
     /// it.
-    pub fn for_preview(target: &'a Client, overlap: Overlap) -> Self {
+    pub fn for_preview(target: &Target, overlap: Overlap) -> Self {
         GapFinder {
             is_preview: true,
             ..GapFinder::new(target, overlap)
@@ -119,7 +120,7 @@ impl<'a> GapFinder<'a> {
     /// ahead.
     #[must_use]
     pub fn restart(self) -> Self {
-        let fresh = GapFinder::new(self.target, self.overlap.into_overlap());
+        let fresh = GapFinder::new(&self.target, self.overlap.into_overlap());
         GapFinder {
             was_previewed: true,
             related_ends: self.related_ends,
@@ -289,7 +290,7 @@ impl<'a> GapFinder<'a> {
 
         let bytes_max = match self.stub_bytes_max {
             Some(bytes) => bytes,
-            None => stubs::bytes_max(self.target).await?,
+            None => stubs::bytes_max(&self.target).await?,
         };
         self.stub_bytes_max = Some(bytes_max);
         self.stubs.add(&missing, event, bytes_max)?;
@@ -365,7 +366,7 @@ impl<'a> GapFinder<'a> {
         name: &str,
         revisions: Range<u64>,
     ) -> Result<Option<u64>, Error> {
-        let Some(max_count) = self.metadata_in_target(name).await?.max_count else {
+        let Some(max_count) = self.target.metadata(name).await?.max_count else {
             return Ok(None);
         };
         let first = self
@@ -402,22 +403,18 @@ impl<'a> GapFinder<'a> {
     /// Returns true if an import wrote a revision that a stream has in the target.
     async fn was_imported(&self, stream: &str, revision: u64) -> Result<bool, Error> {
         // No read returns a stub, so search for the first position at which the stream has the revision.
-        let events = self.target.events();
         let mut low: u64 = 0;
         let mut high = self.target_tail.unwrap_or(0);
         while low < high {
             let middle = low.midpoint(high);
-            let located = events.locate(Place::Position(middle), Some(stream)).await?;
+            let located = self.target.locate(middle, Some(stream)).await?;
             if located.revision >= Some(revision) {
                 high = middle;
             } else {
                 low = middle + 1;
             }
         }
-        Ok(events
-            .locate(Place::Position(high), None)
-            .await?
-            .is_imported)
+        Ok(self.target.locate(high, None).await?.is_imported)
     }
 
     /// As in the server, every event of a metadata stream counts, whatever its type.
@@ -433,15 +430,6 @@ impl<'a> GapFinder<'a> {
         stream.had_retention |= lacks_earlier_metadata
             || metadata.truncate_before.is_some()
             || metadata.max_age_seconds.is_some();
-    }
-
-    async fn metadata_in_target(&self, name: &str) -> Result<Metadata, Error> {
-        match self.target.linearizable().metadata(name).await {
-            Ok(Some((_, json))) => Ok(Metadata::parse(&json)),
-            // The cluster itself rejects events after a tombstone.
-            Ok(None) | Err(annals_client::Error::StreamDeleted(_)) => Ok(Metadata::default()),
-            Err(error) => Err(error.into()),
-        }
     }
 
     /// Finds the streams of which no event is left. Call it at the end of the source.
@@ -524,16 +512,13 @@ impl<'a> GapFinder<'a> {
             hidden: true,
             ..Query::default()
         };
-        let target = self.target.linearizable();
-        let read = async { target.events().read(&query).await?.collect().await };
-        match read.await {
-            Ok(events) => Ok(events
-                .iter()
-                .map(|event| (event.revision, event.id))
-                .collect()),
-            Err(annals_client::Error::StreamNotFound(_)) => Ok(HashMap::new()),
-            Err(error) => Err(error.into()),
-        }
+        let mut ids = HashMap::new();
+        let collect = |stored: Recorded| {
+            ids.insert(stored.revision, stored.id);
+            ControlFlow::<()>::Continue(())
+        };
+        self.target.read(&query, collect).await?;
+        Ok(ids)
     }
 
     /// Fails if the source adds to a stream that is soft-deleted in the target, and has no `$tb` for it.
@@ -544,7 +529,7 @@ impl<'a> GapFinder<'a> {
             if !is_written || stream.has_truncation || !is_of_application(name) {
                 continue;
             }
-            if self.metadata_in_target(name).await?.hides_everything() {
+            if self.target.metadata(name).await?.hides_everything() {
                 return Err(Error::Deleted(name.clone()));
             }
         }
@@ -594,14 +579,10 @@ impl<'a> GapFinder<'a> {
         }
         let tail = match self.target_tail {
             Some(tail) => tail,
-            None => self.target.cluster().status().await?.tail,
+            None => self.target.end().await?,
         };
         self.target_tail = Some(tail);
-        let located = self
-            .target
-            .events()
-            .locate(Place::Position(tail), Some(name))
-            .await?;
+        let located = self.target.locate(tail, Some(name)).await?;
 
         // A tombstone is not an event of the history.
         Ok(located

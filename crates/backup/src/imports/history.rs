@@ -22,6 +22,7 @@ use self::named::NamedStreams;
 use crate::error::Error;
 pub use crate::line::{TOMBSTONE, TOMBSTONE_TYPE, snapshot_parts};
 use crate::stubs;
+use crate::target::repeat_query;
 use crate::unrestored::Unrestored;
 
 /// The number of consecutive attempts without an event before the read fails.
@@ -429,7 +430,7 @@ pub fn holds_after(stream: &str, data: &[u8]) -> Option<Vec<String>> {
 /// # Errors
 /// The server cannot be reached, or the caller is not an administrator.
 pub async fn holds_in_force(client: &Client) -> Result<Vec<String>, Error> {
-    let latest = latest_event(client, names::HOLDS).await?;
+    let latest = repeat_query(client, || latest_event(client, names::HOLDS)).await?;
     let holds = latest.and_then(|event| holds_after(&event.stream, &event.data));
     Ok(holds.unwrap_or_default())
 }
@@ -439,7 +440,7 @@ pub async fn holds_in_force(client: &Client) -> Result<Vec<String>, Error> {
 /// # Errors
 /// The server cannot be reached, or the caller may not read `$redactions`.
 pub async fn last_redaction(client: &Client) -> Result<Option<u64>, Error> {
-    let latest = latest_event(client, names::REDACTIONS).await?;
+    let latest = repeat_query(client, || latest_event(client, names::REDACTIONS)).await?;
     Ok(latest.map(|event| event.position))
 }
 
@@ -462,6 +463,10 @@ pub struct ErasedEvents {
 /// # Errors
 /// The server cannot be reached, or the caller is not an administrator.
 pub async fn erased_events(client: &Client) -> Result<ErasedEvents, Error> {
+    Ok(repeat_query(client, || read_erased_events(client)).await?)
+}
+
+async fn read_erased_events(client: &Client) -> Result<ErasedEvents, annals_client::Error> {
     let mut erased = ErasedEvents::default();
 
     let mut copies = Vec::new();
@@ -501,6 +506,13 @@ pub async fn erased_events(client: &Client) -> Result<ErasedEvents, Error> {
 /// # Errors
 /// The server cannot be reached, or the caller may not read `$redactions`.
 pub async fn ids_redacted_after(client: &Client, position: u64) -> Result<HashSet<Uuid>, Error> {
+    Ok(repeat_query(client, || read_ids_redacted_after(client, position)).await?)
+}
+
+async fn read_ids_redacted_after(
+    client: &Client,
+    position: u64,
+) -> Result<HashSet<Uuid>, annals_client::Error> {
     let mut ids = HashSet::new();
     for_each_event(client, names::REDACTIONS, |recorded| {
         if recorded.position > position
@@ -519,7 +531,7 @@ async fn for_each_event(
     client: &Client,
     stream: &str,
     mut visit: impl FnMut(&Recorded),
-) -> Result<(), Error> {
+) -> Result<(), annals_client::Error> {
     let options = ReadOptions {
         source: Source::Stream {
             name: stream.to_owned(),
@@ -542,7 +554,7 @@ async fn for_each_event(
     };
     match read.await {
         Ok(()) | Err(annals_client::Error::StreamNotFound(_)) => Ok(()),
-        Err(error) => Err(error.into()),
+        Err(error) => Err(error),
     }
 }
 
@@ -556,7 +568,10 @@ fn redaction_in(event: &Recorded) -> Option<Redacted> {
     )
 }
 
-async fn latest_event(client: &Client, stream: &str) -> Result<Option<Recorded>, Error> {
+async fn latest_event(
+    client: &Client,
+    stream: &str,
+) -> Result<Option<Recorded>, annals_client::Error> {
     let options = ReadOptions {
         source: Source::Stream {
             name: stream.to_owned(),
@@ -576,9 +591,8 @@ async fn latest_event(client: &Client, stream: &str) -> Result<Option<Recorded>,
         Ok(None)
     };
     match read.await {
-        Ok(event) => Ok(event),
         Err(annals_client::Error::StreamNotFound(_)) => Ok(None),
-        Err(error) => Err(error.into()),
+        result => result,
     }
 }
 

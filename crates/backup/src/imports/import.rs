@@ -132,7 +132,7 @@ pub struct Import<'a> {
     /// True if events that cannot keep their times get other ones. Otherwise the cluster rejects
     /// them.
     allows_new_times: bool,
-    gaps: GapFinder<'a>,
+    gaps: GapFinder,
     streams: HashMap<String, StreamProgress>,
     moved: Moved,
     owned: Owned,
@@ -170,7 +170,7 @@ impl<'a> Import<'a> {
         client: &'a Client,
         placing: Placing,
         moved: Moved,
-        gaps: GapFinder<'a>,
+        gaps: GapFinder,
         others: OtherWriters,
     ) -> Self {
         Import {
@@ -734,6 +734,7 @@ fn names_a_revision(event: &PortableEvent) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::target::Target;
 
     fn event(stream: &str, revision: u64, link: Option<&str>) -> Incoming {
         let event_type = if link.is_some() { "$>" } else { "T" };
@@ -755,8 +756,9 @@ mod tests {
             owned: Owned::default(),
             moved: Moved::new(),
         };
-        let gaps = GapFinder::new(&client, overlap);
-        let others = OtherWriters::new(&client, 0, 0);
+        let target = Target::new(&client);
+        let gaps = GapFinder::new(&target, overlap);
+        let others = OtherWriters::new(&target, 0, 0);
         let mut import = Import::new(&client, Placing::Next, Moved::new(), gaps, others);
 
         // The stream `added` had five events before.

@@ -15,15 +15,15 @@
 use std::collections::HashMap;
 use std::ops::{ControlFlow, Range};
 
-use annals_client::{Client, Direction, Item, Place, Query, Recorded};
+use annals_client::{Direction, Place, Query, Recorded};
 use annals_core::Metadata;
 use annals_core::system_streams::names;
 use uuid::Uuid;
 
 use crate::error::Error;
-use crate::history::{EventSelection, Reader};
 use crate::line::{PortableEvent, TOMBSTONE, snapshot_parts};
 use crate::owned::Owned;
+use crate::target::Target;
 
 /// How a run of an import relates to the events that its target already has.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub struct Overlap {
 
 /// Checks one pass over a source.
 pub(crate) struct OverlapCheck {
-    target: Client,
+    target: Target,
     overlap: Overlap,
     /// The events of earlier runs, and those that the source has repeated in this pass.
     pub(crate) owned: Owned,
@@ -64,9 +64,9 @@ struct Repeats {
 }
 
 impl OverlapCheck {
-    pub(crate) fn new(target: &Client, overlap: Overlap) -> Self {
+    pub(crate) fn new(target: &Target, overlap: Overlap) -> Self {
         OverlapCheck {
-            target: target.linearizable(),
+            target: target.clone(),
             owned: overlap.owned.clone(),
             overlap,
             has_events: None,
@@ -166,7 +166,7 @@ impl OverlapCheck {
                 hidden: shown == Shown::AlsoHidden,
                 ..Query::default()
             };
-            let stored = self.read(&query, ControlFlow::Break).await?;
+            let stored = self.target.read(&query, ControlFlow::Break).await?;
             let Some(stored) = stored.filter(|stored| stored.revision < revisions.end) else {
                 break;
             };
@@ -254,8 +254,7 @@ impl OverlapCheck {
         if let Some(known) = self.has_events {
             return Ok(known);
         }
-        let mut reader = Reader::new(self.target.clone(), EventSelection::default(), None);
-        let found = reader.next().await?.is_some();
+        let found = self.target.has_events().await?;
         self.has_events = Some(found);
         Ok(found)
     }
@@ -306,33 +305,7 @@ impl OverlapCheck {
             hidden: true,
             ..Query::default()
         };
-        self.read(&query, visit).await
-    }
-
-    /// Visits the events of a read until `visit` breaks. A missing or deleted stream has none.
-    async fn read<T>(
-        &self,
-        query: &Query,
-        mut visit: impl FnMut(Recorded) -> ControlFlow<T>,
-    ) -> Result<Option<T>, Error> {
-        let read = async {
-            let mut reading = self.target.events().read(query).await?;
-            while let Some(item) = reading.next().await? {
-                if let Item::Event(resolved) = item
-                    && let Some(event) = resolved.event
-                    && let ControlFlow::Break(found) = visit(event)
-                {
-                    return Ok(Some(found));
-                }
-            }
-            Ok::<_, annals_client::Error>(None)
-        };
-        match read.await {
-            Err(
-                annals_client::Error::StreamNotFound(_) | annals_client::Error::StreamDeleted(_),
-            ) => Ok(None),
-            read => Ok(read?),
-        }
+        self.target.read(&query, visit).await
     }
 }
 

@@ -5,14 +5,15 @@
 //! revisions, which the resumed run adds as it repeats their events, but it never has a wrong one.
 
 use std::collections::HashMap;
-use std::ops::Range;
+use std::ops::{ControlFlow, Range};
 
-use annals_client::{Client, Place, Query, Recorded};
+use annals_client::{Place, Query, Recorded};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::error::Error;
 use crate::overlap::Shown;
+use crate::target::Target;
 
 /// The revisions of an import in each stream of the target, as ascending ranges that do not touch. A stream has
 /// several only if it has other events or stubs between them.
@@ -82,10 +83,9 @@ impl Acknowledged {
     ///
     /// # Errors
     /// The cluster cannot be read.
-    pub async fn is_in(&self, target: &Client) -> Result<bool, Error> {
-        // This read also makes the node catch up before it reports its tail.
+    pub async fn is_in(&self, target: &Target) -> Result<bool, Error> {
         let stored = event_at(target, &self.stream, self.revision, Shown::AlsoHidden).await?;
-        let tail = target.cluster().status().await?.tail;
+        let tail = target.end().await?;
         if tail < self.position {
             return Ok(false);
         }
@@ -96,17 +96,14 @@ impl Acknowledged {
         }
 
         // After a scavenge or an erasure, only the revision is left to compare.
-        let events = target.events();
-        let located = events
-            .locate(Place::Position(tail), Some(&self.stream))
-            .await?;
+        let located = target.locate(tail, Some(&self.stream)).await?;
         Ok(located.revision >= Some(self.revision))
     }
 }
 
 /// Returns the event at a revision of the target, with a linearizable read.
 pub(crate) async fn event_at(
-    target: &Client,
+    target: &Target,
     stream: &str,
     revision: u64,
     shown: Shown,
@@ -118,15 +115,8 @@ pub(crate) async fn event_at(
         hidden: shown == Shown::AlsoHidden,
         ..Query::default()
     };
-    let target = target.linearizable();
-    let read = async { target.events().read(&query).await?.collect().await };
-    match read.await {
-        Ok(events) => Ok(events.into_iter().find(|event| event.revision == revision)),
-        Err(annals_client::Error::StreamNotFound(_) | annals_client::Error::StreamDeleted(_)) => {
-            Ok(None)
-        }
-        Err(error) => Err(error.into()),
-    }
+    let first = target.read(&query, ControlFlow::Break).await?;
+    Ok(first.filter(|event| event.revision == revision))
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 
-use annals_client::{Client, Located, Place, Recorded};
+use annals_client::Recorded;
 use annals_core::Metadata;
 use annals_core::system_streams::{StreamKind, kind_of};
 use annals_proto::annals::v1::ImportAnswer;
@@ -19,14 +19,14 @@ use uuid::Uuid;
 
 use crate::error::Error;
 use crate::gaps::subject_of;
-use crate::history::{EventSelection, Reader};
 use crate::line::{PortableEvent, TOMBSTONE};
 use crate::overlap::Shown;
 use crate::owned::{Owned, event_at};
+use crate::target::Target;
 
 /// What others have written to the target while an import ran. It needs 16 bytes for each of their events.
 pub struct OtherWriters {
-    target: Client,
+    target: Target,
     /// The end of the log before this run checked its source.
     run_start: u64,
     /// The position after which other writers count: `run_start`, or that of an earlier run without its final check.
@@ -57,7 +57,7 @@ pub(crate) type Unacknowledged = HashSet<(String, Uuid)>;
 impl OtherWriters {
     /// `run_start` is the end of the target's log before the source is checked against it. `unchecked_after` is that
     /// of an earlier run which has ended without its final check, or else the same.
-    pub fn new(target: &Client, run_start: u64, unchecked_after: u64) -> Self {
+    pub fn new(target: &Target, run_start: u64, unchecked_after: u64) -> Self {
         OtherWriters {
             target: target.clone(),
             run_start,
@@ -101,14 +101,9 @@ impl OtherWriters {
         owned: &mut Owned,
         unacknowledged: &Unacknowledged,
     ) -> Result<(), Error> {
-        let end = self.target.linearizable().events().end().await?;
+        let end = self.target.end().await?;
         while let Some(until) = self.next_unknown_range(end) {
-            let everything = EventSelection {
-                system: true,
-                ..EventSelection::default()
-            };
-            let target = self.target.at_least(until);
-            let mut reader = Reader::new(target, everything, Some(self.examined)).until(until);
+            let mut reader = self.target.log(self.examined, until);
             while let Some(event) = reader.next().await? {
                 self.has_gaps |= event.position > self.examined + 1;
                 self.examine(event, owned, unacknowledged);
@@ -221,7 +216,7 @@ impl OtherWriters {
         if !self.has_gaps {
             return Ok(false);
         }
-        let located = self.locate(self.examined, None).await?;
+        let located = self.target.locate(self.examined, None).await?;
         Ok(located.scavenged > Some(self.start))
     }
 
@@ -239,7 +234,9 @@ impl OtherWriters {
             // A run that was killed has not recorded its last events and stubs.
             if !seen.contains(&revision) {
                 position = self.position_of(stream, revision, position).await?;
-                if position > self.run_start || !self.locate(position, None).await?.is_imported {
+                if position > self.run_start
+                    || !self.target.locate(position, None).await?.is_imported
+                {
                     return Ok(true);
                 }
             }
@@ -279,7 +276,7 @@ impl OtherWriters {
             return Ok(false);
         }
         for &position in positions {
-            if !self.locate(position, None).await?.is_imported {
+            if !self.target.locate(position, None).await?.is_imported {
                 return self.was_written_after(stream, position, owned).await;
             }
         }
@@ -301,13 +298,8 @@ impl OtherWriters {
 
     /// Returns the number of revisions that a stream had at a position, including those of removed events.
     async fn len_at(&self, stream: &str, position: u64) -> Result<u64, Error> {
-        let located = self.locate(position, Some(stream)).await?;
+        let located = self.target.locate(position, Some(stream)).await?;
         Ok(located.revision.map_or(0, |last| last + 1))
-    }
-
-    async fn locate(&self, position: u64, stream: Option<&str>) -> Result<Located, Error> {
-        let events = self.target.at_least(position).events();
-        Ok(events.locate(Place::Position(position), stream).await?)
     }
 
     /// Describes what the import has done to the events of other writers in a stream, if anything.
@@ -363,7 +355,7 @@ impl OtherWriters {
             }
 
             // A run that was killed has not recorded its last events.
-            if !self.locate(other.position, None).await?.is_imported {
+            if !self.target.locate(other.position, None).await?.is_imported {
                 return Ok(Some(other));
             }
         }
@@ -395,13 +387,15 @@ fn has_only_latest_in_force(stream: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use annals_client::Client;
+
     use super::*;
     use crate::line::tests::event;
 
     fn after(position: u64) -> OtherWriters {
         let client =
             Client::from_connection_string("kurrentdb://127.0.0.1:1?tls=false").expect("valid");
-        OtherWriters::new(&client, position, position)
+        OtherWriters::new(&Target::new(&client), position, position)
     }
 
     #[test]

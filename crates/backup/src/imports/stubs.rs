@@ -9,7 +9,6 @@
 
 use std::ops::Range;
 
-use annals_client::Client;
 use annals_core::scavenge::keeps_data;
 use annals_core::system_streams::SCAVENGED_EVENT_TYPE;
 use annals_core::{Metadata, Revision, StreamName, Timestamp, metadata};
@@ -20,6 +19,7 @@ use uuid::Uuid;
 pub use crate::error::Stubs;
 use crate::error::{Error, MIB};
 use crate::line::{Incoming, PortableEvent, TOMBSTONE};
+use crate::target::Target;
 
 /// The disk space of a stub with its index entries, without its stream name and its data.
 const STUB_BYTES: u64 = 100;
@@ -58,10 +58,9 @@ impl Stubs {
 }
 
 /// Returns the disk space that the stubs of an import may take in a cluster.
-pub(crate) async fn bytes_max(target: &Client) -> Result<u64, Error> {
-    let status = target.cluster().status().await?;
-    let disks = status.nodes.iter().filter_map(|node| node.disk);
-    Ok(share_of(disks))
+pub(crate) async fn bytes_max(target: &Target) -> Result<u64, Error> {
+    let disks = target.disks().await?;
+    Ok(share_of(disks.into_iter()))
 }
 
 /// Returns half of the space that the fullest disk has above its reserve. The events need space too.

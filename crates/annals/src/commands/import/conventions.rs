@@ -8,9 +8,10 @@ use std::sync::{Arc, Mutex};
 
 use annals_backup::history;
 use annals_backup::line::PortableEvent;
+use annals_backup::target::Target;
+use annals_client::ErrorCode;
 use annals_client::conventions::{Conventions, InForce};
 use annals_client::system_streams::names;
-use annals_client::{Client, ErrorCode};
 
 use super::lock::lock;
 use crate::failure::Failure;
@@ -26,9 +27,9 @@ pub(super) struct ConventionsFilter {
 
 impl ConventionsFilter {
     /// Reads the conventions of the target.
-    pub(super) async fn for_target(target: &Client) -> Result<ConventionsFilter, Failure> {
+    pub(super) async fn for_target(target: &Target) -> Result<ConventionsFilter, Failure> {
         Ok(ConventionsFilter {
-            target: target.linearizable().conventions().await?,
+            target: target.conventions().await?,
             source: Arc::default(),
         })
     }

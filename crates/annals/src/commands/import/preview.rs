@@ -26,7 +26,7 @@ pub(super) async fn preview(
     source: Source<'_>,
     after: u64,
     validator: &EventValidator,
-    gaps: &mut GapFinder<'_>,
+    gaps: &mut GapFinder,
 ) -> Result<(), Failure> {
     let validator = Arc::new(validator.for_preview(arguments, after)?);
     let reading = source.read(selection(arguments), after, Arc::clone(&validator));
