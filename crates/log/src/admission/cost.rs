@@ -13,15 +13,17 @@ use crate::handle::Log;
 /// The most metadata that a step may copy, in bytes. It is what an append can copy.
 const COPIED_BYTES_MAX: usize = APPEND_STREAMS_MAX * STREAM_METADATA_BYTES_MAX;
 
-/// Returns true if a command has enough events to exceed the limit.
+/// Returns true if a command has enough events to exceed a limit.
 pub(super) fn may_be_too_high(command: &Command) -> bool {
-    let count = match command {
-        Command::Append(append) => append.events.len(),
-        Command::Project(step) => step.emitted.len(),
-        Command::Import(import) => import.events.len(),
-        Command::Delete { .. } | Command::Tombstone { .. } | Command::Housekeeping(_) => 0,
-    };
-    count > UNMEASURED_EVENTS_MAX
+    match command {
+        Command::Append(append) => append.events.len() > UNMEASURED_EVENTS_MAX,
+        // Each emitted event can recreate a stream.
+        Command::Project(step) => {
+            step.emitted.len() > UNMEASURED_EVENTS_MAX.min(APPEND_STREAMS_MAX)
+        }
+        Command::Import(import) => import.events.len() > UNMEASURED_EVENTS_MAX,
+        Command::Delete { .. } | Command::Tombstone { .. } | Command::Housekeeping(_) => false,
+    }
 }
 
 /// Checks the cost of the events that a caller or a script has supplied.
