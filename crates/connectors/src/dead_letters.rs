@@ -24,6 +24,9 @@ use crate::{Connectors, invalid, streams};
 /// Bounds on the lists that operations on single events add to the definitions and to the metadata.
 const SINGLE_REPLAYS_MAX: usize = 100;
 const SKIPPED_MAX: usize = 100;
+
+/// The most parked events that can be dropped or replayed individually while an older one stays parked.
+/// Limit (connectors): INVALID_ARGUMENT. Replay or drop the oldest ones first.
 const REMOVED_MAX: usize = 1_000;
 
 // The removed revisions are in the metadata of a stream, with at most 20 digits and a comma each.
@@ -292,9 +295,10 @@ fn check_can_replay(entry: &ConnectorEntry) -> Result<(), Failure> {
 
 fn check_can_remove(parked: &ParkedEvents) -> Result<(), Failure> {
     if parked.removed.len() >= REMOVED_MAX {
-        return Err(invalid(
-            "too many parked events were removed individually: replay or drop the oldest ones first",
-        ));
+        return Err(invalid(format!(
+            "{REMOVED_MAX} parked events were removed individually, which is the limit: replay or drop the oldest \
+             ones first"
+        )));
     }
     Ok(())
 }
