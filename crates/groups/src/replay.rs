@@ -1,9 +1,10 @@
 //! Replays: parked messages that are delivered again.
 //!
-//! A replay covers the messages that were parked when it was requested. They are delivered in
-//! order, before the events of the source. When the last of them is done, all are removed from the
-//! parked stream at once. If the leader fails before that, all of them remain parked, and the new
-//! leader does not resume the replay. A message that fails again is parked again, at the end.
+//! A replay covers the messages that were parked when it was requested. They are loaded in order,
+//! as the group has room, and overtake the waiting events of the source. When the last of them is
+//! done, all are removed from the parked stream at once. If the leader fails before that, all of
+//! them remain parked, and the new leader does not resume the replay. A message that fails again is
+//! parked again, at the end.
 //!
 //! Requests never wait for a replay, which may take forever without a consumer. Another replay
 //! request extends it by the messages parked since, and a truncation is rejected.
