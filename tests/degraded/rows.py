@@ -211,9 +211,13 @@ CONCURRENT = [
 ]
 
 # These change the members or the leader, so they run after the others. {spare} is an empty node.
-LAST = [
+JOIN = [
     Row("cluster scale 3 --yes --no-wait --timeout 2s", (DOWN,)),
     Row("cluster add {spare}"),
+]
+
+# These run once the spare node has caught up.
+LAST = [
     Row("cluster promote {spare}", (OVERLOAD, DOWN)),
     Row("cluster replace {spare} --with 127.0.0.1:1 --timeout 1s --yes", tuple(STATES)),  # No node is there.
     Row("cluster remove {spare} --yes"),
