@@ -48,8 +48,8 @@ def load(events):
     """Appends events, and returns the position of the last one."""
     more = {"type": "Counted", "created": time.strftime("%FT%TZ", time.gmtime())}
     lines = (json.dumps({"id": str(uuid.uuid4())} | more | event) + "\n" for event in events)
-    annals("log", "import", "--append", "--allow-new-times", "--no-verify", "--file", "-", stdin="".join(lines))
-    return annals("stream", "read", events[-1]["stream"], "--backwards", "--limit", 1)[0]["position"]
+    options = ["--append", "--allow-new-times", "--no-verify", "--file", "-"]
+    return annals("log", "import", *options, stdin="".join(lines))[0]["position"]
 
 
 def meanwhile(work):
