@@ -37,7 +37,7 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 const GROUP_BYTES: usize = 2 * 1024 * 1024;
 
 /// The capacity of the request queue. Its bytes are bounded by the senders: by the entries in
-/// flight on a leader, and by the pipeline's depth on a follower.
+/// flight on a leader, and by the leader's window of requests on a follower.
 const QUEUE: usize = 1_024;
 
 /// The longest time that the witness may lag while entries are written.

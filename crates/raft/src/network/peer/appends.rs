@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use annals_proto::annals::internal::v1 as pb;
+use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt};
 use openraft::base::BoxStream;
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
@@ -23,6 +24,11 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most appends that are encoded but not yet sent.
 const PIPELINE: usize = 16;
 
+/// No further request is made while those without a response have this many bytes of entries. A follower keeps
+/// entries in memory until they are durable, and the library reads ahead by count. So for a follower with a slow
+/// disk, only this bounds the memory of both nodes.
+const WINDOW_BYTES: usize = 32 * 1024 * 1024;
+
 /// Sends the requests of `input` over the stream that `open` opens, and yields the responses.
 pub(crate) async fn append_stream<'s, S, A>(
     calls: &'s impl PeerRequests,
@@ -38,21 +44,21 @@ where
     let Some(first) = input.next().await else {
         return Ok(stream::empty().boxed());
     };
-    let requested = VecDeque::from([RequestedRange::from(&first)]);
-    let (header, entries) = codec::encode_append(&first);
     let (requests, outgoing) = mpsc::channel(PIPELINE);
     let responses = open(ReceiverStream::new(outgoing)).await?;
-    let session = Session {
+    let mut session = Session {
         calls,
         input: Some(input),
         requests: Some(requests),
-        next: Some(pb::AppendRequest { header, entries }),
+        next: None,
         responses,
         leadership: first.vote,
-        requested,
+        requested: VecDeque::new(),
+        requested_bytes: 0,
         in_flight: VecDeque::new(),
         waiting_since: tokio::time::Instant::now(),
     };
+    session.prepare(&first);
     let responses = stream::unfold(Some(session), |session| async move {
         let mut session = session?;
         let response = session.next_response().await?;
@@ -63,24 +69,11 @@ where
     Ok(responses.boxed())
 }
 
-/// The log ids before and at the end of a request's entries.
+/// The log ids before and at the end of a request's entries, and the size of those entries.
 struct RequestedRange {
     previous: Option<LogId>,
     last: Option<LogId>,
-}
-
-impl From<&AppendEntriesRequest<TypeConfig>> for RequestedRange {
-    fn from(request: &AppendEntriesRequest<TypeConfig>) -> Self {
-        let last = request
-            .entries
-            .last()
-            .map(|entry| entry.log_id)
-            .or(request.prev_log_id);
-        RequestedRange {
-            previous: request.prev_log_id,
-            last,
-        }
-    }
+    bytes: usize,
 }
 
 /// One stream of appends to one peer.
@@ -103,7 +96,9 @@ struct Session<'s, C, S, A> {
     leadership: Vote,
     /// The requests that the library has made and that have no response yet.
     requested: VecDeque<RequestedRange>,
-    /// For each of these that was sent, the index that had been acknowledged at that time.
+    /// The sum of their sizes.
+    requested_bytes: usize,
+    /// For each of them that was sent, the index that had been acknowledged at that time.
     in_flight: VecDeque<Option<u64>>,
     waiting_since: tokio::time::Instant,
 }
@@ -117,6 +112,7 @@ where
     async fn next_response(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
         loop {
             let late = self.waiting_since + RESPONSE_TIMEOUT;
+            let has_room = self.next.is_none() && self.requested_bytes < WINDOW_BYTES;
             tokio::select! {
                 // Responses first: they commit what clients wait for.
                 biased;
@@ -138,13 +134,9 @@ where
                         _ => { self.input = None; self.requests = None; }
                     }
                 }
-                request = next_of(&mut self.input), if self.next.is_none() && self.input.is_some() => {
+                request = next_of(&mut self.input), if has_room && self.input.is_some() => {
                     match request {
-                        Some(request) => {
-                            self.requested.push_back(RequestedRange::from(&request));
-                            let (header, entries) = codec::encode_append(&request);
-                            self.next = Some(pb::AppendRequest { header, entries });
-                        }
+                        Some(request) => self.prepare(&request),
                         None => { self.input = None; self.requests = None; }
                     }
                 }
@@ -164,7 +156,9 @@ where
             Some(Ok(response)) => {
                 self.calls.responded(self.waiting_since.elapsed());
                 let acknowledged = self.in_flight.pop_front().flatten();
-                self.requested.pop_front();
+                if let Some(answered) = self.requested.pop_front() {
+                    self.requested_bytes -= answered.bytes;
+                }
                 self.waiting_since = tokio::time::Instant::now();
                 Some(match codec::decode_append_response(&response.body) {
                     Ok(response) => self.check_for_loss(response, acknowledged),
@@ -181,6 +175,20 @@ where
 }
 
 impl<C: PeerRequests, S, A> Session<'_, C, S, A> {
+    /// Makes a request the next one to send.
+    fn prepare(&mut self, request: &AppendEntriesRequest<TypeConfig>) {
+        let (header, entries) = codec::encode_append(request);
+        let bytes = entries.iter().map(Bytes::len).sum();
+        let last_entry = request.entries.last().map(|entry| entry.log_id);
+        self.requested.push_back(RequestedRange {
+            previous: request.prev_log_id,
+            last: last_entry.or(request.prev_log_id),
+            bytes,
+        });
+        self.requested_bytes += bytes;
+        self.next = Some(pb::AppendRequest { header, entries });
+    }
+
     /// True if the library would attribute this response to a later request too.
     fn covers_later_request(&self, matched: Option<&LogId>) -> bool {
         self.requested
@@ -225,13 +233,13 @@ async fn next_of<S: Stream + Unpin>(input: &mut Option<S>) -> Option<S::Item> {
 
 #[cfg(test)]
 mod tests {
-    use parking_lot::Mutex;
-
+    use futures::FutureExt as _;
     use openraft::errors::Unreachable;
+    use parking_lot::Mutex;
 
     use super::*;
     use crate::network::acks::AckTracker;
-    use crate::types::Entry;
+    use crate::types::{EncodedBatch, Entry};
 
     const FOLLOWER: u64 = 2;
 
@@ -408,6 +416,34 @@ mod tests {
     async fn every_response_to_a_request_with_entries_is_delivered() {
         let requests = vec![with_entries(6, 7), with_entries(8, 8), with_entries(9, 12)];
         assert_eq!(delivered(requests, &[7, 8, 12]).await, [7, 8, 12]);
+    }
+
+    #[tokio::test]
+    async fn a_follower_that_does_not_respond_gets_no_more_than_the_window() {
+        let quarter = EncodedBatch::new(Bytes::from(vec![0; WINDOW_BYTES / 4]));
+        let input = stream::iter(6..16).map(move |index| {
+            let mut request = with_entries(index, index);
+            request.entries[0].payload = openraft::EntryPayload::Normal(quarter.clone());
+            request
+        });
+        let follower = Follower::default();
+        let (responses, coming) = mpsc::channel(1);
+        let mut opened = None;
+        let open = async |requests: ReceiverStream<_>| {
+            opened = Some(requests.into_inner());
+            Ok(ReceiverStream::new(coming))
+        };
+        let mut session = append_stream(&follower, input, open).await.expect("opened");
+        let sent = opened.expect("the stream is open");
+
+        assert!(session.next().now_or_never().is_none());
+        assert_eq!(sent.len(), 4);
+
+        let first = response(&Ok(Some(entry(6))));
+        responses.send(first).await.expect("the session is open");
+        assert!(matches!(session.next().await, Some(Ok(Ok(_)))));
+        assert!(session.next().now_or_never().is_none());
+        assert_eq!(sent.len(), 5);
     }
 
     #[tokio::test]
