@@ -577,6 +577,14 @@ def due_timers(number):
 
 ALTERNATIVES = {"anyOf": [{"items": {"type": kind}} for kind in ("string", "object", "null")]}
 
+
+def small_objects(chains, depth):
+    """An append of the JSON that takes the most memory for its length."""
+    chain = '{"":' * depth + "0" + "}" * depth
+    data = "[" + ",".join([chain] * chains) + "]"
+    return Rpc("Events/Append", lambda _: {"events": event("s-1", data, type="Checked")})
+
+
 SCHEMAS_AND_TIMERS = Scene(
     "schemas-and-timers",
     setup=[write("$schemas", "$schemas", {"types": {"Checked": {"enforce": "reject", "schema": ALTERNATIVES}}})],
@@ -590,6 +598,14 @@ SCHEMAS_AND_TIMERS = Scene(
                 shows="schema",
             )
             for size in (8_000, 2_000_000)
+        ),
+        heavy(small_objects(500, 100), "50,000 objects that match a schema", 16),
+        heavy(
+            small_objects(10_000, 100),
+            "a million objects for a type with a schema",
+            16,
+            expect="INVALID_ARGUMENT",
+            shows="values",
         ),
         heavy(Rpc("Events/Append", due_timers), "500 timers that are due at once", 20),
     ],

@@ -9,7 +9,7 @@
 //! |---|---|---|---|
 //! | some fields or elements, as text | [`for_each_field`], [`last_value`], [`salvage_value`], [`for_each_element`] | any | none |
 //! | a type of your own | [`from_slice`], [`from_str`], [`from_value`], [`field`], [`Guarded`] | [`DEPTH_MAX`] | the type's |
-//! | the whole document | [`tree`], [`object`] | [`DEPTH_MAX`] | at most [`VALUES_MAX`] values |
+//! | the whole document | [`tree`], [`object`] | [`DEPTH_MAX`] | a [`weight`] of [`VALUES_MAX`] |
 //! | a call for each value | [`Parser`] | [`DEPTH_MAX`] | the visitor's |
 //! | whether any content has a string | [`Needle`] | any | one chunk |
 //!
@@ -41,13 +41,16 @@ pub use crate::scan::{
     salvage_value,
 };
 pub use crate::search::Needle;
-pub use crate::tree::{object, tree};
+pub use crate::tree::{object, tree, weight};
 
 /// The deepest nesting of arrays and objects that is decoded. It is the limit of `serde_json`.
 pub const DEPTH_MAX: usize = 127;
 
-/// The most values that a [`tree`] may have. A value takes at least 32 bytes of
-/// memory, but as little as two bytes of text.
+/// The maximum number of values in the data of an event that is validated, where an array counts as 4 and an object as 20.
+/// That is the [`weight`] of the largest [`tree`]. A value takes at least 32 bytes of memory, but as little as two
+/// bytes of text.
+///
+/// Limit (schemas): the event does not match.
 pub const VALUES_MAX: usize = 1 << 20;
 
 /// Decodes a `T` from one JSON document.

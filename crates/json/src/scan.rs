@@ -85,6 +85,19 @@ pub fn for_each_element<'a>(json: &'a str, visit: impl FnMut(&'a str)) -> Result
 pub fn nesting_levels(json: &[u8]) -> usize {
     let mut level = 0_usize;
     let mut deepest = 0;
+    for_each_byte_outside_strings(json, |byte| match byte {
+        b'[' | b'{' => {
+            level += 1;
+            deepest = deepest.max(level);
+        }
+        b']' | b'}' => level = level.saturating_sub(1),
+        _ => {}
+    });
+    deepest
+}
+
+/// Calls `visit` for each byte that is not part of a string. The text need not be valid JSON.
+pub(crate) fn for_each_byte_outside_strings(json: &[u8], mut visit: impl FnMut(u8)) {
     let mut in_string = false;
     let mut is_escaped = false;
     for byte in json {
@@ -95,19 +108,12 @@ pub fn nesting_levels(json: &[u8]) -> usize {
                 b'"' => in_string = false,
                 _ => {}
             }
-            continue;
-        }
-        match byte {
-            b'"' => in_string = true,
-            b'[' | b'{' => {
-                level += 1;
-                deepest = deepest.max(level);
-            }
-            b']' | b'}' => level = level.saturating_sub(1),
-            _ => {}
+        } else if *byte == b'"' {
+            in_string = true;
+        } else {
+            visit(*byte);
         }
     }
-    deepest
 }
 
 #[derive(Deserialize)]

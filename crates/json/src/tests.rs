@@ -161,8 +161,8 @@ fn a_tree_equals_that_of_serde_json() {
 #[test]
 fn the_limits_are_exact() {
     let nested = |levels: usize| "[".repeat(levels) + &"]".repeat(levels);
-    // The array is a value too.
-    let wide = |values: usize| format!("[{}0]", "0,".repeat(values - 2));
+    // The array counts as four values.
+    let wide = |values: usize| format!("[{}0]", "0,".repeat(values - 5));
 
     for (levels, is_accepted) in [(DEPTH_MAX, true), (DEPTH_MAX + 1, false)] {
         assert_eq!(tree(nested(levels).as_bytes()).is_ok(), is_accepted);
@@ -170,6 +170,23 @@ fn the_limits_are_exact() {
     }
     assert!(tree(wide(VALUES_MAX).as_bytes()).is_ok());
     assert!(tree(wide(VALUES_MAX + 1).as_bytes()).is_err());
+}
+
+#[test]
+fn a_tree_is_bounded_by_what_its_containers_allocate() {
+    let list = |element: &str, count: usize| format!("[{}0]", format!("{element},").repeat(count));
+    for (element, accepted, rejected) in [(r#"{"":0}"#, 49_000, 50_000), ("[0]", 209_000, 210_000)]
+    {
+        assert!(
+            tree(list(element, accepted).as_bytes()).is_ok(),
+            "{element}"
+        );
+        assert!(
+            tree(list(element, rejected).as_bytes()).is_err(),
+            "{element}"
+        );
+    }
+    assert!(tree(list(r#""\"{[,""#, 500_000).as_bytes()).is_ok());
 }
 
 /// An application may use a string from its users as a key, and must be able to read what it wrote.
