@@ -75,6 +75,8 @@ pub(crate) struct Outbound {
 
     /// For PostgreSQL: the index and the arguments of each rule that applies. `on_erase` follows the last rule.
     pub(crate) rule_arguments: Vec<(usize, Vec<Val>)>,
+    /// The approximate memory of those arguments, which can be many times that of their text.
+    argument_bytes: usize,
     /// For PostgreSQL without rules: how the data can be stored as `jsonb`.
     pub(crate) data_fit: JsonbFit,
 
@@ -213,6 +215,9 @@ impl EventMapping<'_> {
             // With rules, at least one must apply.
             TargetSettings::Postgres(postgres) => {
                 outbound.rule_arguments = rule_arguments(&postgres.on, event, &input)?;
+                let rules = outbound.rule_arguments.iter();
+                let arguments = rules.flat_map(|(_, arguments)| arguments);
+                outbound.argument_bytes = arguments.map(heap_bytes).sum();
                 return Ok(!outbound.rule_arguments.is_empty());
             }
             TargetSettings::Files(files) => {
@@ -287,6 +292,24 @@ fn rule_arguments(
     Ok(applicable)
 }
 
+/// Returns the approximate memory that a value refers to.
+fn heap_bytes(value: &Val) -> usize {
+    // The headers of an allocation, and the least room that a container reserves.
+    const STRING_BYTES: usize = 48;
+    const ARRAY_BYTES: usize = 96;
+    const OBJECT_BYTES: usize = 256;
+    let element_bytes = |element: &Val| size_of::<Val>() + heap_bytes(element);
+    match value {
+        Val::Null | Val::Bool(_) | Val::Num(_) => 0,
+        Val::BStr(text) | Val::TStr(text) => STRING_BYTES + text.len(),
+        Val::Arr(elements) => ARRAY_BYTES + elements.iter().map(element_bytes).sum::<usize>(),
+        Val::Obj(members) => {
+            let keys_and_values = members.keys().chain(members.values());
+            OBJECT_BYTES + keys_and_values.map(element_bytes).sum::<usize>()
+        }
+    }
+}
+
 /// Returns the values of a file's additional columns, and their errors. Files cannot park an event, so a column that
 /// fails is null.
 fn column_values(files: &FilesSettings, input: &LazyInput<'_>) -> (Vec<Val>, Vec<String>) {
@@ -323,6 +346,7 @@ impl Outbound {
             content_type,
             header_lines: Bytes::new(),
             rule_arguments: Vec::new(),
+            argument_bytes: 0,
             data_fit: JsonbFit::Impossible,
             columns: Vec::new(),
             column_errors: None,
@@ -337,7 +361,8 @@ impl Outbound {
     /// Returns the approximate size in memory.
     pub(crate) fn bytes(&self) -> usize {
         let content = self.event.data.len().max(self.body.len());
-        OVERHEAD_BYTES + content + self.event.metadata.len() + self.header_lines.len()
+        let mapped = self.header_lines.len() + self.argument_bytes;
+        OVERHEAD_BYTES + content + self.event.metadata.len() + mapped
     }
 
     /// Returns the id by which a receiver can deduplicate. The event's id is not enough, because events in different
@@ -486,6 +511,16 @@ mod tests {
         let failed =
             map(&definition, event("order-1", "not JSON")).expect("it is kept to be parked");
         assert!(failed.mapping_error.is_some());
+    }
+
+    #[test]
+    fn the_size_of_an_event_includes_the_trees_of_its_arguments() {
+        let toml = "name = 'test'\n[source]\nfrom = 'start'\n\
+                    [target]\nkind = 'postgres'\nurl = 'postgres://db'\non = [{ sql = 'a', args = ['.data'] }]";
+        let definition = toml.parse().expect("the definition is valid");
+        let data: &str = format!("[{}0]", "[0],".repeat(1_000)).leak();
+        let outbound = map(&definition, event("order-1", data)).expect("it is selected");
+        assert!(outbound.bytes() > 20 * data.len(), "{}", outbound.bytes());
     }
 
     #[test]

@@ -15,6 +15,10 @@ use crate::json::{JsonTraits, as_json};
 /// The parser of jq recurses, and its time for a number grows with the square of the length.
 const DEPTH_MAX: usize = 64;
 pub(super) const NUMBER_BYTES_MAX: usize = 1_000;
+/// The maximum number of values of an event that expressions can read, where an array counts as 4 and an object as 20.
+///
+/// Limit (connectors): an expression fails if it reads a field that did not fit.
+const WEIGHT_MAX: usize = 1 << 20;
 /// Bounds on the search for gaps: each level scans the text again. Beyond them, the enclosing value is the gap.
 const GAP_DEPTH_MAX: usize = 6;
 const GAPS_MAX: usize = 32;
@@ -44,12 +48,13 @@ impl JqInput {
     ) -> Self {
         let mut fields = Vec::from_iter(fields);
         let mut gaps = Vec::new();
+        let mut weight_left = WEIGHT_MAX;
         for (name, bytes) in [("metadata", metadata), ("data", Some(data))] {
             let Some(bytes) = bytes else { continue };
             let path = vec![name.to_owned()];
             let is_optional = name == "metadata";
             let value = match as_json(bytes) {
-                Some(json) => parse(json, path, &mut gaps),
+                Some(json) => parse(json, path, &mut gaps, &mut weight_left),
                 None if is_optional && bytes.is_empty() => Val::Null,
                 None => {
                     // Binary metadata has no fields, just like missing metadata.
@@ -91,9 +96,11 @@ impl JqInput {
     }
 }
 
-/// Parses valid JSON, and adds its gaps. Numbers keep all their digits.
-fn parse(json: &str, path: FieldPath, gaps: &mut Vec<InputGap>) -> Val {
+/// Parses valid JSON, and adds its gaps. Numbers keep all their digits. The [weight](annals_json::weight) of what
+/// is parsed is taken from `weight_left`.
+fn parse(json: &str, path: FieldPath, gaps: &mut Vec<InputGap>, weight_left: &mut usize) -> Val {
     let traits = JsonTraits::of(json);
+    let weight = annals_json::weight(json.as_bytes());
     let reason = if traits.has_lone_surrogate {
         "contains half a surrogate pair"
     } else if traits.depth > DEPTH_MAX {
@@ -102,7 +109,10 @@ fn parse(json: &str, path: FieldPath, gaps: &mut Vec<InputGap>) -> Val {
         "contains a number of more than 1,000 characters"
     } else if traits.has_duplicate_keys {
         "contains duplicate keys"
+    } else if weight > *weight_left {
+        "does not fit into the limit on the values of an event"
     } else if let Ok(value) = jaq_json::read::parse_single(json.as_bytes()) {
+        *weight_left -= weight;
         return value;
     } else {
         "cannot be parsed by jq"
@@ -112,12 +122,14 @@ fn parse(json: &str, path: FieldPath, gaps: &mut Vec<InputGap>) -> Val {
     if path.len() < GAP_DEPTH_MAX
         && gaps.len() < GAPS_MAX
         && let Ok(members) = annals_json::from_str::<BTreeMap<String, &RawValue>>(json)
+        && members.len() <= *weight_left
     {
         let known_gaps = gaps.len();
         let mut fields = Vec::new();
         for (key, member) in &members {
             let member_path = [&path[..], std::slice::from_ref(key)].concat();
-            fields.push((key.as_str(), parse(member.get(), member_path, gaps)));
+            let value = parse(member.get(), member_path, gaps, weight_left);
+            fields.push((key.as_str(), value));
             if gaps.len() >= GAPS_MAX {
                 break;
             }
@@ -174,6 +186,18 @@ mod tests {
             }
         }
         assert_eq!(value(".data.a", r#"{"a": 1, "a": 2}"#).as_deref(), Ok("2"));
+    }
+
+    #[test]
+    fn the_fields_of_an_event_share_the_limit_on_values() {
+        let objects = format!("[{}0]", r#"{"": 0},"#.repeat(30_000));
+        let data = format!(r#"{{"first": {objects}, "second": {objects}, "third": 3}}"#);
+        assert_eq!(value(".data.first | length", &data).as_deref(), Ok("30001"));
+        assert_eq!(value(".data.third", &data).as_deref(), Ok("3"));
+        for reading in [".data.second | length", ".data"] {
+            let error = value(reading, &data).expect_err("it is too large");
+            assert!(error.contains("limit on the values"), "{error}");
+        }
     }
 
     #[test]
