@@ -23,6 +23,11 @@ use crate::owner::may_have_read_others;
 
 /// The maximum number of scripts that one query loads.
 const SCRIPTS_MAX: usize = 32;
+/// The maximum number of changes of a projection since its last rebuild, for a query of past states.
+/// Each pause and each resumption is one.
+///
+/// Limit (projections): the query is rejected until the projection is rebuilt.
+const ENTRIES_MAX: usize = 100_000;
 /// The maximum number of dead letters that one query reads.
 const DEAD_LETTERS_MAX: usize = 100_000;
 
@@ -213,7 +218,7 @@ struct Records {
 }
 
 impl Records {
-    /// Returns `None` if the registry has no entry for the generation.
+    /// Returns `None` if the registry has no entry for the generation, or too many.
     fn load(store: &Store, projection: &Projection) -> Result<Option<Records>, Failure> {
         let mut end = store.tail();
         let mut entries = entries(store, projection, &mut end)?;
@@ -352,6 +357,8 @@ fn backlogs(first: &Projection, entries: &[(Position, Projection)]) -> Vec<Range
 
 /// Returns the registry's entries for the live generation with their positions, newest first. If the projection
 /// has changed in the meantime, lowers `end` to the position of that change.
+///
+/// The entries lack their declarations, which are most of their size. There are none if they exceed [`ENTRIES_MAX`].
 fn entries(
     store: &Store,
     projection: &Projection,
@@ -376,7 +383,16 @@ fn entries(
         if entry.live.number != projection.live.number {
             break;
         }
+        if entries.len() == ENTRIES_MAX {
+            return Ok(Vec::new());
+        }
         let is_creation = entry.version == 0;
+        let entry = Projection {
+            schema: None,
+            inline: None,
+            rebuild: None,
+            ..entry
+        };
         entries.push((record.position(), entry));
         if is_creation {
             break;
