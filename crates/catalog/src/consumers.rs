@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::Bound;
+use std::sync::Arc;
 
 use annals_client::system_streams::names;
 use annals_client::{Client, Error, Kind, Lifetimes};
@@ -20,7 +21,8 @@ pub struct Consumer {
     pub name: String,
     /// The stream or the index of a group, which is a part of its identity. Empty for the others.
     pub source: String,
-    selections: Vec<Selection>,
+    /// Shared, because each event type has a copy of its consumers, and a script can name thousands of types.
+    selections: Arc<[Selection]>,
 }
 
 /// The kinds of consumers.
@@ -123,11 +125,11 @@ async fn groups(client: &Client) -> Result<Vec<Consumer>, Error> {
     let consumers = groups.into_iter().map(|group| Consumer {
         kind: ConsumerKind::Group,
         name: group.group_name,
-        selections: vec![Selection {
+        selections: Arc::new([Selection {
             sources: vec![group.event_source.clone()],
             prefixes: Vec::new(),
             types: None,
-        }],
+        }]),
         source: group.event_source,
     });
     Ok(consumers.collect())
@@ -168,7 +170,7 @@ async fn projections(client: &Client) -> Result<Vec<Consumer>, Error> {
             kind: ConsumerKind::Projection,
             name,
             source: String::new(),
-            selections: vec![selection],
+            selections: Arc::new([selection]),
         });
     }
     Ok(consumers)
@@ -203,7 +205,7 @@ async fn connectors(client: &Client) -> Result<Vec<Consumer>, Error> {
             kind: ConsumerKind::Connector,
             name: connector.name,
             source: String::new(),
-            selections,
+            selections: selections.into(),
         });
     }
     Ok(consumers)
@@ -228,11 +230,11 @@ mod tests {
                 kind: ConsumerKind::Group,
                 name: String::new(),
                 source: String::new(),
-                selections: vec![Selection {
+                selections: Arc::new([Selection {
                     sources: strings(sources),
                     prefixes: strings(prefixes),
                     types: types.map(strings),
-                }],
+                }]),
             };
             consumer.selects("Placed", &categories, &streams)
         };
