@@ -303,8 +303,8 @@ impl Reader {
                 NamedStreams::open(&self.client, streams, after, self.until, has_stubs).await?;
         }
         match &mut self.named {
-            Some(named) => named.next().await,
-            None => self.scan_log().await,
+            Some(named) if !named.is_too_large() => named.next().await,
+            Some(_) | None => self.scan_log().await,
         }
     }
 

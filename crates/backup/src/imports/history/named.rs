@@ -21,6 +21,8 @@ use super::{TOMBSTONE, TOMBSTONE_TYPE, original, snapshot_parts, stub_at};
 const PAGE_EVENTS: u64 = 1_000;
 /// The buffer holds one page for each stream.
 const PAGE_BYTES: usize = 1024 * 1024;
+/// If the pages of all streams exceed this together, the log is scanned instead, which needs no buffer.
+const BUFFER_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// Applications use few names for their snapshots. With more than these, trying each name for each stream may
 /// cost more than a scan of the log.
@@ -34,6 +36,8 @@ pub(super) struct NamedStreams {
     end: u64,
     /// The events that were read and not returned yet, by position.
     buffer: BTreeMap<u64, Recorded>,
+    /// The size of their data and metadata.
+    buffer_bytes: usize,
     /// The positions of the buffered events after which their stream has another page.
     page_ends: BTreeSet<u64>,
     /// The streams that end with a stub if their last event was scavenged.
@@ -42,7 +46,7 @@ pub(super) struct NamedStreams {
 
 impl NamedStreams {
     /// Starts to read the events of application streams after a position, up to `until` or the end of the log.
-    /// Returns `None` if only a scan of the log finds all of them.
+    /// Returns `None` if only a scan of the log finds all of them, or if they are [too large](Self::is_too_large).
     pub(super) async fn open(
         client: &Client,
         streams: &[String],
@@ -58,6 +62,7 @@ impl NamedStreams {
             client: client.at_least(end),
             end,
             buffer: BTreeMap::new(),
+            buffer_bytes: 0,
             page_ends: BTreeSet::new(),
             with_stubs: BTreeSet::new(),
         };
@@ -82,7 +87,7 @@ impl NamedStreams {
             if tombstone.position <= end {
                 read.with_stubs.remove(stream);
                 if after < tombstone.position {
-                    read.buffer.insert(tombstone.position, tombstone);
+                    read.push(tombstone);
                 }
             }
         }
@@ -91,6 +96,9 @@ impl NamedStreams {
         for stream in &streams {
             read.read_page(&format!("$${stream}"), after).await?;
             read.read_page(stream, after).await?;
+            if read.is_too_large() {
+                return Ok(None);
+            }
         }
         Ok(Some(read))
     }
@@ -100,15 +108,26 @@ impl NamedStreams {
         self.end
     }
 
+    /// True if the buffer has outgrown its limit. The rest must then be read from the log.
+    pub(super) fn is_too_large(&self) -> bool {
+        self.buffer_bytes > BUFFER_BYTES_MAX
+    }
+
     /// Returns the next event, or `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<Recorded>, Error> {
         let Some((position, event)) = self.buffer.pop_first() else {
             return Ok(None);
         };
+        self.buffer_bytes -= content_bytes(&event);
         if self.page_ends.remove(&position) {
             self.read_page(&event.stream, position).await?;
         }
         Ok(Some(event))
+    }
+
+    fn push(&mut self, event: Recorded) {
+        self.buffer_bytes += content_bytes(&event);
+        self.buffer.insert(event.position, event);
     }
 
     /// Buffers the next events of a stream after a position. The stream need not exist.
@@ -155,8 +174,7 @@ impl NamedStreams {
                 low = middle;
             }
         }
-        self.buffer
-            .insert(high, stub_at(stream.to_owned(), last, high));
+        self.push(stub_at(stream.to_owned(), last, high));
         Ok(())
     }
 
@@ -181,8 +199,8 @@ impl NamedStreams {
             let position = event.position;
             last = Some(position);
             events += 1;
-            bytes += event.data.len() + event.metadata.len();
-            self.buffer.insert(position, event);
+            bytes += content_bytes(&event);
+            self.push(event);
             if events == PAGE_EVENTS || bytes >= PAGE_BYTES {
                 self.page_ends.insert(position);
                 break;
@@ -190,6 +208,10 @@ impl NamedStreams {
         }
         Ok(last)
     }
+}
+
+fn content_bytes(event: &Recorded) -> usize {
+    event.data.len() + event.metadata.len()
 }
 
 /// Returns the streams, and the streams that would hold their snapshots of these names.
