@@ -1,6 +1,7 @@
 //! Export and import of single events, through the public protocol.
 
 pub mod admission;
+pub mod buffer;
 pub mod compatibility;
 pub mod gaps;
 pub mod history;

@@ -9,7 +9,7 @@
 //! Reading order: [`manifest`], [`segment`], [`place`]; then the operations [`create`], [`verify`]
 //! and [`restore`], which applies later [`erasures`].
 //! Export and import of single events are in [`history`], [`line`], [`admission`],
-//! [`target`], [`gaps`], [`stubs`], [`overlap`], [`races`] and [`import`].
+//! [`target`], [`gaps`], [`stubs`], [`overlap`], [`races`], [`buffer`] and [`import`].
 //! [`compatibility`] checks a KurrentDB cluster before it is imported.
 #![forbid(unsafe_code)]
 
@@ -21,7 +21,8 @@ mod unrestored;
 // The folders are private: other crates import these modules from the root.
 pub use backups::{access, create, erasures, restore, search, verify};
 pub use imports::{
-    admission, compatibility, gaps, history, import, line, overlap, owned, races, stubs, target,
+    admission, buffer, compatibility, gaps, history, import, line, overlap, owned, races, stubs,
+    target,
 };
 
 pub use annals_core::{Cut, Position, Timestamp, rfc3339};

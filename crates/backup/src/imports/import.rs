@@ -23,9 +23,9 @@ use annals_core::system_streams::metadata_keys::{THROUGH, THROUGH_IN_SOURCE};
 use annals_core::tag::{TagError, TagList};
 use annals_proto::annals::v1::{ImportAnswer, ImportBatch, import_batch};
 use serde_json::value::RawValue;
-use tokio::sync::mpsc;
 
 use crate::admission::link_target;
+use crate::buffer;
 use crate::error::Error;
 use crate::gaps::{GapFinder, subject_of, truncation_or_deletion};
 use crate::history::{EventSelection, Reader};
@@ -254,7 +254,7 @@ impl<'a> Import<'a> {
     /// source ends the import once all events before it are imported.
     pub async fn run(
         &mut self,
-        mut incoming: mpsc::Receiver<Result<Incoming, Error>>,
+        mut incoming: buffer::Receiver,
         verify: bool,
         mut on_progress: impl FnMut(&Import<'_>, u64, u64) -> Result<(), Error>,
     ) -> Result<Report, Error> {
@@ -338,7 +338,7 @@ impl<'a> Import<'a> {
     /// next batch.
     async fn run_once(
         &mut self,
-        incoming: &mut mpsc::Receiver<Result<Incoming, Error>>,
+        incoming: &mut buffer::Receiver,
         pending: &mut VecDeque<Pending>,
         gathered: &mut Vec<Incoming>,
         is_done: &mut bool,

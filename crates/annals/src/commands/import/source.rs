@@ -5,13 +5,13 @@ use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 use std::sync::Arc;
 
-use annals_backup::Error;
 use annals_backup::history::{self, EventSelection, Reader};
 use annals_backup::import::Incoming;
 use annals_backup::line::{self, LINE_BYTES_MAX, PortableEvent};
+use annals_backup::{Error, buffer};
 use annals_client::event_json::EventJson;
 use annals_client::{Client, Recorded};
-use tokio::sync::mpsc;
+use futures::executor::block_on;
 
 use super::arguments::Arguments;
 use super::lock::lock;
@@ -20,12 +20,9 @@ use crate::commands::export::if_offered;
 use crate::commands::last_position;
 use crate::failure::{Code, Failure};
 
-/// Number of events that are buffered between the source and the target.
-const BUFFER_EVENTS: usize = 4_096;
-
 /// A source that is being read.
 pub(super) struct SourceEvents {
-    pub(super) incoming: mpsc::Receiver<Result<Incoming, Error>>,
+    pub(super) incoming: buffer::Receiver,
     /// The position or line of its last event, if that is known.
     pub(super) end: Option<u64>,
 }
@@ -80,7 +77,7 @@ impl Source<'_> {
         after: u64,
         validator: Arc<EventValidator>,
     ) -> Result<SourceEvents, Failure> {
-        let (sender, incoming) = mpsc::channel(BUFFER_EVENTS);
+        let (sender, incoming) = buffer::channel();
         match self {
             Source::Server(url) => {
                 let client = Client::from_connection_string(url).map_err(Failure::usage)?;
@@ -142,7 +139,7 @@ async fn send_history(
     selection: EventSelection,
     after: Option<u64>,
     validator: Arc<EventValidator>,
-    sender: mpsc::Sender<Result<Incoming, Error>>,
+    sender: buffer::Sender,
 ) {
     let send = async {
         let mut reader = Reader::for_export(&client, selection, after);
@@ -161,7 +158,7 @@ async fn send_history(
 async fn send_recorded(
     recorded: Recorded,
     validator: &EventValidator,
-    sender: &mpsc::Sender<Result<Incoming, Error>>,
+    sender: &buffer::Sender,
 ) -> Result<(), Error> {
     let place = recorded.position;
     let portable = PortableEvent::from(recorded.clone());
@@ -169,8 +166,7 @@ async fn send_recorded(
     let Some(event) = validator.validate(Ok(portable), &format!("position {place}"), line)? else {
         return Ok(());
     };
-    let sent = sender.send(Ok(Incoming { event, place })).await;
-    sent.map_err(|_| Error::Cancelled)
+    sender.send(Ok(Incoming { event, place })).await
 }
 
 /// Sends the events of all lines after line `after`. Blocks.
@@ -179,7 +175,7 @@ fn send_lines(
     selection: &EventSelection,
     after: u64,
     validator: &EventValidator,
-    sender: &mpsc::Sender<Result<Incoming, Error>>,
+    sender: &buffer::Sender,
 ) {
     let mut number = 0;
     let mut line = Vec::new();
@@ -216,7 +212,7 @@ fn send_lines(
             Err(error) => Err(error),
         };
         let failed = next.is_err();
-        if sender.blocking_send(next).is_err() || failed {
+        if block_on(sender.send(next)).is_err() || failed {
             return;
         }
     }
