@@ -15,7 +15,7 @@ use crate::json::{JsonTraits, as_json};
 /// The parser of jq recurses, and its time for a number grows with the square of the length.
 const DEPTH_MAX: usize = 64;
 pub(super) const NUMBER_BYTES_MAX: usize = 1_000;
-/// The maximum number of values of an event that expressions can read, where an array counts as 4 and an object as 20.
+/// The maximum number of values that expressions can read of an event's data, and of its metadata, where an array counts as 4 and an object as 20.
 ///
 /// Limit (connectors): an expression fails if it reads a field that did not fit.
 const WEIGHT_MAX: usize = 1 << 20;
@@ -48,10 +48,10 @@ impl JqInput {
     ) -> Self {
         let mut fields = Vec::from_iter(fields);
         let mut gaps = Vec::new();
-        let mut weight_left = WEIGHT_MAX;
         for (name, bytes) in [("metadata", metadata), ("data", Some(data))] {
             let Some(bytes) = bytes else { continue };
             let path = vec![name.to_owned()];
+            let mut weight_left = WEIGHT_MAX;
             let is_optional = name == "metadata";
             let value = match as_json(bytes) {
                 Some(json) => parse(json, path, &mut gaps, &mut weight_left),
@@ -121,10 +121,10 @@ fn parse(json: &str, path: FieldPath, gaps: &mut Vec<InputGap>, weight_left: &mu
     // Narrow the gap down to the members of an object that cause it. Of duplicate keys the last one applies, as in jq.
     if path.len() < GAP_DEPTH_MAX
         && gaps.len() < GAPS_MAX
-        && let Ok(members) = annals_json::from_str::<BTreeMap<String, &RawValue>>(json)
-        && members.len() <= *weight_left
+        && let Some(members) = members_by_size(json, *weight_left)
     {
         let known_gaps = gaps.len();
+        let weight_before = *weight_left;
         let mut fields = Vec::new();
         for (key, member) in &members {
             let member_path = [&path[..], std::slice::from_ref(key)].concat();
@@ -143,6 +143,7 @@ fn parse(json: &str, path: FieldPath, gaps: &mut Vec<InputGap>, weight_left: &mu
             return object(fields);
         }
         gaps.truncate(known_gaps);
+        *weight_left = weight_before;
     }
     gaps.push(InputGap {
         path,
@@ -150,6 +151,20 @@ fn parse(json: &str, path: FieldPath, gaps: &mut Vec<InputGap>, weight_left: &mu
         has_fields: false,
     });
     Val::Null
+}
+
+/// Returns the members of an object, shortest first, so that a large one cannot use up the weight that the small
+/// ones need. `None` if it is no object, or has more than `limit` members.
+fn members_by_size(json: &str, limit: usize) -> Option<Vec<(String, &RawValue)>> {
+    let mut count = 0;
+    annals_json::for_each_field(json.as_bytes(), |_, _| count += 1).ok()?;
+    if count > limit {
+        return None;
+    }
+    let by_key: BTreeMap<String, &RawValue> = annals_json::from_str(json).ok()?;
+    let mut members = Vec::from_iter(by_key);
+    members.sort_by_key(|(_, member)| member.get().len());
+    Some(members)
 }
 
 #[cfg(test)]
@@ -197,6 +212,23 @@ mod tests {
         for reading in [".data.second | length", ".data"] {
             let error = value(reading, &data).expect_err("it is too large");
             assert!(error.contains("limit on the values"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_large_field_does_not_displace_a_small_one() {
+        // The members of the first are too many gaps. Those of the second use up the limit before the small field.
+        for count in [60_000, WEIGHT_MAX / 21 + 10] {
+            let members: Vec<_> = (0..count)
+                .map(|index| format!(r#""k{index}": {{"a": 1}}"#))
+                .collect();
+            let large = format!("{{{}}}", members.join(","));
+            let data = format!(r#"{{"large": {large}, "order": {{"id": 7}}}}"#);
+            assert_eq!(
+                value(".data.order.id", &data).as_deref(),
+                Ok("7"),
+                "{count}"
+            );
         }
     }
 
