@@ -170,7 +170,8 @@ def test_the_report_is_pending_without_a_worker_and_manual_while_the_connector_i
     sink("resume")
     wait_for_row(erasure, sink, "manual", "on_erase: SQLSTATE 23503")
     assert sql(f"select count(*) from {sink.name}") == ["1"]
-    sql(f"drop table {sink.name}_uses")
+    # `drop table` would lock the two tables in the opposite order to the worker's next attempt, and can deadlock.
+    sql(f"delete from {sink.name}_uses")
     wait_for_row(erasure, sink, "done")
     assert numbers(sink) == []
 
