@@ -529,6 +529,12 @@ fn column_options(
     }
     let mut out = rocksdb::Options::default();
     out.set_block_based_table_factory(&blocks);
+    // A lookup reads a whole block, and the cache keeps no large ones. So a value that does not fit begins a new
+    // block, unless the current one is under 1 % full. By default, up to 14 KiB of small values would share the block
+    // of one of 16 MiB, and each would cost as much to read. The Rust binding has no setter for this option.
+    out = out
+        .get_options_from_string("block_based_table_factory={block_size_deviation=99}")
+        .expect("RocksDB has this option");
     if column == Column::Records {
         // The Rust binding has no setters for these options.
         //
@@ -653,6 +659,34 @@ mod tests {
         }
         assert_eq!(database.ticker(Ticker::BlockCacheIndexMiss), misses + 1);
         assert_eq!(database.ticker(Ticker::BlockCacheDataAdd), data_blocks);
+    }
+
+    #[test]
+    fn a_lookup_of_a_small_value_does_not_read_the_large_one_after_it() {
+        const LARGE_BYTES: usize = 256 * 1024;
+        let directory = tempfile::tempdir().expect("a directory");
+        let cache = Cache::new_lru_cache(64 * 1024 * 1024);
+        let database = Database::open(directory.path(), &cache, Compression::Lz4).expect("opens");
+        let columns = [Column::Records, Column::Views];
+        let mut batch = WriteBatch::default();
+        for column in columns.map(|column| database.column(column)) {
+            for position in 1..=10 {
+                batch.put_cf(column, keys::number(position), [0; 100]);
+            }
+            batch.put_cf(column, keys::number(11), vec![0; LARGE_BYTES]);
+        }
+        database.write(batch).expect("written");
+        database.flush().expect("flushed");
+
+        for column in columns {
+            let found = database.get(column, &keys::number(10));
+            assert!(found.expect("readable").is_some());
+        }
+        let read_bytes = database.ticker(Ticker::BlockCacheDataBytesInsert);
+        assert!(
+            read_bytes > 0 && read_bytes < LARGE_BYTES as u64,
+            "{read_bytes}"
+        );
     }
 
     #[test]
