@@ -164,10 +164,10 @@ impl JqExpression {
     /// Evaluates the expression. It must produce at most one value, which must be valid JSON. No value means null.
     pub(crate) fn value(&self, input: &JqInput) -> Result<Val, String> {
         let failed = |reason: String| format!("`{}`: {reason}", self.text);
-        input.check_readable(&self.reads).map_err(failed)?;
+        let document = input.document_with(&self.reads).map_err(failed)?;
 
         let context = Ctx::<JustLut<Val>>::new(&self.filter.lut, Vars::new([]));
-        let mut values = self.filter.id.run((context, input.document.clone()));
+        let mut values = self.filter.id.run((context, document));
         let value = values
             .next()
             .transpose()

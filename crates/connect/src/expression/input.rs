@@ -1,12 +1,12 @@
-//! The document that expressions get, and its gaps: the values in it that jq cannot represent.
+//! The document that expressions get.
 //!
-//! A gap holds `null`, or an object without its duplicate keys. No expression sees that, because one that can
-//! read a gap fails. So an odd value in one field neither turns into `null` nor makes the other fields unusable.
+//! Normally the data and the metadata of an event are parsed once, for all expressions. If jq cannot represent one
+//! of them whole, it stays text, and each expression gets only the fields that it [can read](super::paths). So an odd
+//! or large value fails the expressions that read it, never turns into `null`, and does not affect other fields.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jaq_json::Val;
-use serde_json::value::RawValue;
 
 use super::object;
 use super::paths::FieldPath;
@@ -15,28 +15,26 @@ use crate::json::{JsonTraits, as_json};
 /// The parser of jq recurses, and its time for a number grows with the square of the length.
 const DEPTH_MAX: usize = 64;
 pub(super) const NUMBER_BYTES_MAX: usize = 1_000;
-/// The maximum number of values that expressions can read of an event's data, and of its metadata, where an array counts as 4 and an object as 20.
+/// The maximum number of values that an expression can read of an event's data, and of its metadata, where an array counts as 4 and an object as 20.
 ///
-/// Limit (connectors): an expression fails if it reads a field that did not fit.
+/// Limit (connectors): the expression fails.
 const WEIGHT_MAX: usize = 1 << 20;
-/// Bounds on the search for gaps: each level scans the text again. Beyond them, the enclosing value is the gap.
-const GAP_DEPTH_MAX: usize = 6;
-const GAPS_MAX: usize = 32;
 
 /// The input of expressions.
 #[derive(Clone)]
 pub(crate) struct JqInput {
-    pub(super) document: Val,
-    gaps: Vec<InputGap>,
+    /// An object with the fields that are parsed.
+    parsed: Val,
+    unparsed: Vec<(&'static str, Unparsed)>,
 }
 
+/// Data or metadata that jq cannot represent whole.
 #[derive(Clone)]
-struct InputGap {
-    path: FieldPath,
-    /// Completes a sentence that begins with the path.
-    reason: &'static str,
-    /// True if the fields of the value can be read, although the value as a whole cannot.
-    has_fields: bool,
+enum Unparsed {
+    Json(String),
+    BinaryData,
+    /// It has no fields, just like missing metadata.
+    BinaryMetadata,
 }
 
 impl JqInput {
@@ -47,124 +45,137 @@ impl JqInput {
         metadata: Option<&[u8]>,
     ) -> Self {
         let mut fields = Vec::from_iter(fields);
-        let mut gaps = Vec::new();
+        let mut unparsed = Vec::new();
         for (name, bytes) in [("metadata", metadata), ("data", Some(data))] {
             let Some(bytes) = bytes else { continue };
-            let path = vec![name.to_owned()];
             let mut weight_left = WEIGHT_MAX;
-            let is_optional = name == "metadata";
-            let value = match as_json(bytes) {
-                Some(json) => parse(json, path, &mut gaps, &mut weight_left),
-                None if is_optional && bytes.is_empty() => Val::Null,
-                None => {
-                    // Binary metadata has no fields, just like missing metadata.
-                    gaps.push(InputGap {
-                        path,
-                        reason: "is not JSON",
-                        has_fields: is_optional,
-                    });
-                    Val::Null
-                }
-            };
-            fields.push((name, value));
+            let is_metadata = name == "metadata";
+            match as_json(bytes) {
+                Some(json) => match parse(json, &mut weight_left) {
+                    Ok(value) => fields.push((name, value)),
+                    Err(_) => unparsed.push((name, Unparsed::Json(json.to_owned()))),
+                },
+                None if is_metadata && bytes.is_empty() => fields.push((name, Val::Null)),
+                None if is_metadata => unparsed.push((name, Unparsed::BinaryMetadata)),
+                None => unparsed.push((name, Unparsed::BinaryData)),
+            }
         }
         JqInput {
-            document: object(fields),
-            gaps,
+            parsed: object(fields),
+            unparsed,
         }
     }
 
     /// Returns a document with only these fields.
     pub(crate) fn of_fields<'a>(fields: impl IntoIterator<Item = (&'a str, Val)>) -> Self {
         JqInput {
-            document: object(fields),
-            gaps: Vec::new(),
+            parsed: object(fields),
+            unparsed: Vec::new(),
         }
     }
 
-    /// Checks that none of these paths leads into a gap, or to a value that contains one.
-    pub(super) fn check_readable(&self, paths: &[FieldPath]) -> Result<(), String> {
-        for gap in &self.gaps {
-            let touches = |path: &FieldPath| {
-                gap.path.starts_with(path) || (!gap.has_fields && path.starts_with(&gap.path))
-            };
-            if paths.iter().any(touches) {
-                return Err(format!(".{} {}", gap.path.join("."), gap.reason));
+    /// Returns a document that has at least the values at these paths.
+    ///
+    /// # Errors
+    /// jq cannot represent one of those values. The message begins with its path.
+    pub(super) fn document_with(&self, paths: &[FieldPath]) -> Result<Val, String> {
+        let mut document = self.parsed.clone();
+        for (name, unparsed) in &self.unparsed {
+            let wanted = below(name, paths.iter().map(Vec::as_slice));
+            if wanted.is_empty() {
+                continue;
             }
+            let mut weight_left = WEIGHT_MAX;
+            let value = match unparsed {
+                Unparsed::Json(json) => parse_parts(json, &[name], &wanted, &mut weight_left)?,
+                Unparsed::BinaryMetadata if !includes_whole(&wanted) => Val::Null,
+                Unparsed::BinaryMetadata | Unparsed::BinaryData => {
+                    return Err(format!(".{name} is not JSON"));
+                }
+            };
+            // In jq, the sum of two objects has the fields of both.
+            document = (document + object([(*name, value)])).expect("both are objects");
         }
-        Ok(())
+        Ok(document)
     }
 }
 
-/// Parses valid JSON, and adds its gaps. Numbers keep all their digits. The [weight](annals_json::weight) of what
-/// is parsed is taken from `weight_left`.
-fn parse(json: &str, path: FieldPath, gaps: &mut Vec<InputGap>, weight_left: &mut usize) -> Val {
-    let traits = JsonTraits::of(json);
-    let weight = annals_json::weight(json.as_bytes());
-    let reason = if traits.has_lone_surrogate {
-        "contains half a surrogate pair"
-    } else if traits.depth > DEPTH_MAX {
-        "is nested more than 64 levels deep"
-    } else if traits.number_bytes_max > NUMBER_BYTES_MAX {
-        "contains a number of more than 1,000 characters"
-    } else if traits.has_duplicate_keys {
-        "contains duplicate keys"
-    } else if weight > *weight_left {
-        "does not fit into the limit on the values of an event"
-    } else if let Ok(value) = jaq_json::read::parse_single(json.as_bytes()) {
-        *weight_left -= weight;
-        return value;
-    } else {
-        "cannot be parsed by jq"
+/// Returns the paths that reach the field `key` of an object, relative to that field.
+fn below<'p>(key: &str, paths: impl Iterator<Item = &'p [String]>) -> Vec<&'p [String]> {
+    let relative = |path: &'p [String]| match path.split_first() {
+        Some((first, rest)) => (first == key).then_some(rest),
+        // The whole object includes the whole field.
+        None => Some(path),
+    };
+    paths.filter_map(relative).collect()
+}
+
+fn includes_whole(paths: &[&[String]]) -> bool {
+    paths.iter().any(|path| path.is_empty())
+}
+
+/// Parses the parts of the value at `location` to which the relative paths `wanted` lead. Of duplicate keys the last
+/// one applies, as in jq.
+fn parse_parts(
+    json: &str,
+    location: &[&str],
+    wanted: &[&[String]],
+    weight_left: &mut usize,
+) -> Result<Val, String> {
+    let can_narrow = !includes_whole(wanted) && location.len() <= DEPTH_MAX;
+    let members = can_narrow.then(|| wanted_members(json, wanted)).flatten();
+    let Some(members) = members else {
+        let describe = |reason| format!(".{} {reason}", location.join("."));
+        return parse(json, weight_left).map_err(describe);
     };
 
-    // Narrow the gap down to the members of an object that cause it. Of duplicate keys the last one applies, as in jq.
-    if path.len() < GAP_DEPTH_MAX
-        && gaps.len() < GAPS_MAX
-        && let Some(members) = members_by_size(json, *weight_left)
-    {
-        let known_gaps = gaps.len();
-        let weight_before = *weight_left;
-        let mut fields = Vec::new();
-        for (key, member) in &members {
-            let member_path = [&path[..], std::slice::from_ref(key)].concat();
-            let value = parse(member.get(), member_path, gaps, weight_left);
-            fields.push((key.as_str(), value));
-            if gaps.len() >= GAPS_MAX {
-                break;
-            }
-        }
-        if gaps.len() < GAPS_MAX {
-            gaps.push(InputGap {
-                path,
-                reason,
-                has_fields: true,
-            });
-            return object(fields);
-        }
-        gaps.truncate(known_gaps);
-        *weight_left = weight_before;
+    let mut fields = Vec::new();
+    for (key, member) in members {
+        let member_location = [location, &[key]].concat();
+        let member_paths = below(key, wanted.iter().copied());
+        let value = parse_parts(member, &member_location, &member_paths, weight_left)?;
+        fields.push((key, value));
     }
-    gaps.push(InputGap {
-        path,
-        reason,
-        has_fields: false,
-    });
-    Val::Null
+    Ok(object(fields))
 }
 
-/// Returns the members of an object, shortest first, so that a large one cannot use up the weight that the small
-/// ones need. `None` if it is no object, or has more than `limit` members.
-fn members_by_size(json: &str, limit: usize) -> Option<Vec<(String, &RawValue)>> {
-    let mut count = 0;
-    annals_json::for_each_field(json.as_bytes(), |_, _| count += 1).ok()?;
-    if count > limit {
-        return None;
-    }
-    let by_key: BTreeMap<String, &RawValue> = annals_json::from_str(json).ok()?;
-    let mut members = Vec::from_iter(by_key);
-    members.sort_by_key(|(_, member)| member.get().len());
+/// Returns the members of an object with which one of these paths begins. `None` if it is no object, or if one of
+/// its keys is not Unicode.
+fn wanted_members<'j, 'p>(
+    json: &'j str,
+    wanted: &[&'p [String]],
+) -> Option<BTreeMap<&'p str, &'j str>> {
+    let first_keys = wanted.iter().filter_map(|path| path.first());
+    let keys: BTreeSet<&str> = first_keys.map(String::as_str).collect();
+    let mut members = BTreeMap::new();
+    let keep_wanted = |key: &str, member| {
+        if let Some(key) = keys.get(key) {
+            members.insert(*key, member);
+        }
+    };
+    annals_json::for_each_field(json.as_bytes(), keep_wanted).ok()?;
     Some(members)
+}
+
+/// Parses valid JSON, and takes its [weight](annals_json::weight) from `weight_left`. Numbers keep all their digits.
+/// An error completes a sentence that begins with the path of the value.
+fn parse(json: &str, weight_left: &mut usize) -> Result<Val, &'static str> {
+    let traits = JsonTraits::of(json);
+    let weight = annals_json::weight(json.as_bytes());
+    if traits.has_lone_surrogate {
+        Err("contains half a surrogate pair")
+    } else if traits.depth > DEPTH_MAX {
+        Err("is nested more than 64 levels deep")
+    } else if traits.number_bytes_max > NUMBER_BYTES_MAX {
+        Err("contains a number of more than 1,000 characters")
+    } else if traits.has_duplicate_keys {
+        Err("contains duplicate keys")
+    } else if weight > *weight_left {
+        Err("exceeds the limit on the values that an expression can read")
+    } else {
+        *weight_left -= weight;
+        jaq_json::read::parse_single(json.as_bytes()).map_err(|_| "cannot be parsed by jq")
+    }
 }
 
 #[cfg(test)]
@@ -204,42 +215,59 @@ mod tests {
     }
 
     #[test]
-    fn the_fields_of_an_event_share_the_limit_on_values() {
+    fn the_fields_that_an_expression_reads_share_the_limit_on_values() {
         let objects = format!("[{}0]", r#"{"": 0},"#.repeat(30_000));
         let data = format!(r#"{{"first": {objects}, "second": {objects}, "third": 3}}"#);
-        assert_eq!(value(".data.first | length", &data).as_deref(), Ok("30001"));
-        assert_eq!(value(".data.third", &data).as_deref(), Ok("3"));
-        for reading in [".data.second | length", ".data"] {
+        for reading in [".data.first | length", ".data.second | length"] {
+            assert_eq!(value(reading, &data).as_deref(), Ok("30001"));
+        }
+        for reading in [".data.first == .data.second", ".data"] {
             let error = value(reading, &data).expect_err("it is too large");
             assert!(error.contains("limit on the values"), "{error}");
         }
     }
 
     #[test]
-    fn a_large_field_does_not_displace_a_small_one() {
-        // The members of the first are too many gaps. Those of the second use up the limit before the small field.
-        for count in [60_000, WEIGHT_MAX / 21 + 10] {
-            let members: Vec<_> = (0..count)
-                .map(|index| format!(r#""k{index}": {{"a": 1}}"#))
-                .collect();
-            let large = format!("{{{}}}", members.join(","));
-            let data = format!(r#"{{"large": {large}, "order": {{"id": 7}}}}"#);
-            assert_eq!(
-                value(".data.order.id", &data).as_deref(),
-                Ok("7"),
-                "{count}"
-            );
+    fn a_field_is_readable_whatever_is_beside_it() {
+        let members = |count, member: &str| {
+            let members = (0..count).map(|index| format!(r#""k{index}": {member}"#));
+            members.collect::<Vec<_>>().join(",")
+        };
+        let objects = format!("[{}0]", r#"{"a": 1},"#.repeat(1_000));
+        for others in [
+            members(60_000, r#"{"a": 1}"#),
+            members(81, &objects),
+            members(31, r#""\ud83d""#),
+        ] {
+            for data in [
+                format!(r#"{{{others}, "order": {{"id": 7}}}}"#),
+                format!(r#"{{"large": {{{others}}}, "order": {{"id": 7}}}}"#),
+                format!(r#"{{"order": {{{others}, "id": 7}}}}"#),
+            ] {
+                assert_eq!(value(".data.order.id", &data).as_deref(), Ok("7"));
+            }
         }
     }
 
     #[test]
-    fn many_gaps_become_one() {
-        let members: Vec<_> = (0..100)
-            .map(|index| format!(r#""k{index}": "\ud83d""#))
-            .collect();
-        let data = format!(r#"{{"n": 1, "odd": {{{}}}}}"#, members.join(","));
-        assert_eq!(value(".data.n", &data).as_deref(), Ok("1"));
-        assert!(value(".data.odd.k99", &data).is_err());
+    fn an_odd_field_does_not_change_the_result_of_an_expression_that_ignores_it() {
+        let fields = r#""a": {"b": [1, {"c": 2}], "d": null}, "s": "text", "\u006e": 1"#;
+        let plain = format!("{{{fields}}}");
+        let odd = format!(r#"{{{fields}, "odd": "\ud83d"}}"#);
+        for reading in [
+            ".data.a",
+            "[.data.a.b, .data.a, .data.a.b[1].c]",
+            ".data | {a, n}",
+            ".data | select(.n == 1) | .s",
+            ".data.a | keys",
+            ".data.a.d.e",
+            ".data.missing.e",
+            ".data.s.e",
+            "try .data.a.b.c catch .",
+            ".data.a[.data.s]",
+        ] {
+            assert_eq!(value(reading, &odd), value(reading, &plain), "{reading}");
+        }
     }
 
     #[test]
