@@ -267,7 +267,11 @@ impl InventoryEntry {
         {
             let name = &system.name;
             return if is_job_finished {
-                (CopyState::Done, format!("on_erase has run in {name}"))
+                let detail = format!(
+                    "on_erase has run in {name}. A backup of that system may still have the events, and \
+                     restoring it brings them back."
+                );
+                (CopyState::Done, detail)
             } else {
                 let detail = format!("the job may still redact events that were sent to {name}");
                 (CopyState::Pending, detail)
