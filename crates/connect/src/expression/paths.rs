@@ -65,7 +65,15 @@ impl PathReads {
             }
             Term::BinOp(left, BinaryOp::Pipe(None), right) => {
                 let selected = self.visit(left, input)?;
-                return self.visit(right, &selected);
+                let result = self.visit(right, &selected);
+
+                // Selecting a field can fail, so even a result that ignores the field depends on the way to it.
+                let is_field = selected.len() > input.len();
+                let is_reached = self.paths.iter().any(|path| path.starts_with(&selected));
+                if result.is_none() && is_field && !is_reached {
+                    self.paths.push(selected);
+                }
+                return result;
             }
             Term::Call("select", conditions) => {
                 self.consume_all(conditions, input);
@@ -195,6 +203,9 @@ mod tests {
                 r#"select(.type == ".data") | "x\(.stream)""#,
                 ".type .stream",
             ),
+            (r#"(.data.a.b? | true) // false"#, ".data.a.b"),
+            (r#"(.data | select(.a)) | 1"#, ".data.a"),
+            (r#"select(.type == "a") | 1"#, ".type"),
             (r#".data[.type].a"#, ".data .type"),
             (r#".data.a as $a | {$a, id}"#, ".data.a .id"),
             (r#"if .data.a then null end"#, ".data.a ."),
