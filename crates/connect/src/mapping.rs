@@ -122,6 +122,9 @@ const ENVELOPE: [InputField; 7] = [
     }),
 ];
 
+/// The expressions for a larger event can take seconds, so the runtime first moves its other tasks to another thread.
+const INLINE_EVENT_BYTES: usize = 64 * 1024;
+
 /// The input of the expressions for one event. The event is only parsed if an expression may read its content.
 struct LazyInput<'a> {
     event: &'a Recorded,
@@ -187,8 +190,14 @@ impl EventMapping<'_> {
         event.data = event.data.to_vec().into();
         event.metadata = event.metadata.to_vec().into();
 
+        let is_large = event.data.len() + event.metadata.len() > INLINE_EVENT_BYTES;
         let mut outbound = Outbound::new(event, mark);
-        match self.evaluate(&mut outbound) {
+        let evaluated = if is_large {
+            tokio::task::block_in_place(|| self.evaluate(&mut outbound))
+        } else {
+            self.evaluate(&mut outbound)
+        };
+        match evaluated {
             Ok(true) => {}
             Ok(false) => return None,
             Err(reason) => outbound.mapping_error = Some(reason),

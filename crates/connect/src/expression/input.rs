@@ -3,6 +3,7 @@
 //! Normally the data and the metadata of an event are parsed once, for all expressions. If jq cannot represent one
 //! of them whole, it stays text, and each expression gets only the fields that it [can read](super::paths). So an odd
 //! or large value fails the expressions that read it, never turns into `null`, and does not affect other fields.
+//! Only a key with half a surrogate pair makes its whole object unreadable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -160,8 +161,12 @@ fn wanted_members<'j, 'p>(
 /// Parses valid JSON, and takes its [weight](annals_json::weight) from `weight_left`. Numbers keep all their digits.
 /// An error completes a sentence that begins with the path of the value.
 fn parse(json: &str, weight_left: &mut usize) -> Result<Val, &'static str> {
-    let traits = JsonTraits::of(json);
+    // The weight is cheap to compute, and bounds the cost of the other checks.
     let weight = annals_json::weight(json.as_bytes());
+    let too_large = "exceeds the limit on the values that an expression can read";
+    *weight_left = weight_left.checked_sub(weight).ok_or(too_large)?;
+
+    let traits = JsonTraits::of(json);
     if traits.has_lone_surrogate {
         Err("contains half a surrogate pair")
     } else if traits.depth > DEPTH_MAX {
@@ -170,10 +175,7 @@ fn parse(json: &str, weight_left: &mut usize) -> Result<Val, &'static str> {
         Err("contains a number of more than 1,000 characters")
     } else if traits.has_duplicate_keys {
         Err("contains duplicate keys")
-    } else if weight > *weight_left {
-        Err("exceeds the limit on the values that an expression can read")
     } else {
-        *weight_left -= weight;
         jaq_json::read::parse_single(json.as_bytes()).map_err(|_| "cannot be parsed by jq")
     }
 }
@@ -263,6 +265,9 @@ mod tests {
             ".data.a.d.e",
             ".data.missing.e",
             ".data.s.e",
+            ".data.s.e | 1",
+            r#"(.data.s.e? | "yes") // "no""#,
+            "[.data | .s.e? | select(true) | 1]",
             "try .data.a.b.c catch .",
             ".data.a[.data.s]",
         ] {
