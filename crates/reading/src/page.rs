@@ -396,7 +396,8 @@ impl<'a, S: Sink> Page<'a, S> {
             let target = self.resolve(&entry.data)?;
             self.link(target.as_ref(), RecordedEvent::Entry(Box::new(entry)))?;
         } else {
-            let is_hidden = record.is_reclaimed() || self.hides(&record.stream_name(), record)?;
+            // A strict read must compare a stub with its snapshot too, in which the record may have been whole.
+            let is_hidden = self.hides(&record.stream_name(), record)? || record.is_reclaimed();
             let target = if is_hidden { None } else { Some(record) };
             self.link(target, RecordedEvent::Entry(Box::new(entry)))?;
         }

@@ -212,6 +212,27 @@ fn a_permission_that_only_the_notice_of_a_deletion_needs_fails_a_strict_read() {
 }
 
 #[test]
+fn a_scavenge_of_the_event_behind_the_notice_of_a_deletion_fails_a_strict_read() {
+    let (_directory, store) = started_store();
+    write_now(&store, "a-1", "{}");
+    perform(&store, Write::Delete("a-1".to_owned()), store.now());
+    let latest = Request {
+        direction: Direction::Backward,
+        count: 1,
+        options: ReadOptions {
+            resolve_links: true,
+            scope: ReadScope::ALL,
+        },
+        ..Request::new("$ce-a")
+    };
+    let replace = || {
+        write_now(&store, "$$a-1", "{}");
+        scavenge(&store);
+    };
+    assert!(is_overtaken(&store, &latest, replace));
+}
+
+#[test]
 fn a_target_that_becomes_visible_fails_a_strict_read() {
     let (_directory, store) = started_store();
     write_now(&store, "a-1", "{}");
