@@ -35,6 +35,12 @@ pub(crate) struct Change {
     deleted: Option<GroupName>,
 }
 
+/// What every version of a [`Change`] has.
+#[derive(Deserialize)]
+struct Versioned {
+    version: u32,
+}
+
 /// An error when reading a [`Change`].
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DecodeError {
@@ -57,10 +63,11 @@ impl Change {
     /// Parses the data of an event.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Change, DecodeError> {
         // Another version may have another shape, and must not be taken for a foreign event.
-        match annals_json::field::<u32>(bytes, "version") {
-            Some(version) if version != VERSION => Err(DecodeError::Version(version)),
-            Some(_) | None => Ok(annals_json::from_slice(bytes)?),
+        let Versioned { version } = annals_json::from_slice(bytes)?;
+        if version != VERSION {
+            return Err(DecodeError::Version(version));
         }
+        Ok(annals_json::from_slice(bytes)?)
     }
 }
 
