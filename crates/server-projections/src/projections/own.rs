@@ -21,6 +21,7 @@ use annals_proto::annals::v1::{
 use annals_server_common::consistency::{Freshness, reject_v1};
 use annals_server_common::deadline;
 use annals_server_common::projection_wait::{NAMES_MAX, at_least};
+use annals_server_common::records::read_memory::ReadMemory;
 use annals_store::{Direction, PageLimit, Store};
 use tonic::{Request, Response, Status};
 
@@ -542,15 +543,20 @@ async fn versions(
         &context.projections,
         &caller,
         name,
-        read_versions(context, name),
+        read_versions(context, &caller, name),
     )
     .await
 }
 
-async fn read_versions(context: &Shared, name: &str) -> Result<VersionsReply, Failure> {
+async fn read_versions(
+    context: &Shared,
+    caller: &Caller,
+    name: &str,
+) -> Result<VersionsReply, Failure> {
     let store = context.log.store().clone();
     let projection = named(&context.projections, name)?;
-    blocking(move || {
+    let memory = ReadMemory::open(context, caller).await?;
+    let read = move || {
         let stream = store.view(&projection.name.definitions(), store.now())?;
         // Changes of the status are small, and must not displace the scripts.
         let limit = PageLimit {
@@ -583,6 +589,6 @@ async fn read_versions(context: &Shared, name: &str) -> Result<VersionsReply, Fa
         Ok(VersionsReply {
             versions: versions.collect(),
         })
-    })
-    .await
+    };
+    memory.in_turn(read).await
 }
