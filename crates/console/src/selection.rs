@@ -403,7 +403,14 @@ pub(crate) fn is_tag_index(stream: &str) -> bool {
 
 /// Returns true if the data or the metadata of an event contains a string.
 pub(crate) fn contains_text(event: &Recorded, text: &Needle) -> bool {
-    text.is_in(&event.data) || text.is_in(&event.metadata)
+    // The search of a larger event would delay the other requests of this thread.
+    const INLINE_BYTES_MAX: usize = 256 * 1024;
+    let search = || text.is_in(&event.data) || text.is_in(&event.metadata);
+    if event.data.len() + event.metadata.len() > INLINE_BYTES_MAX {
+        tokio::task::block_in_place(search)
+    } else {
+        search()
+    }
 }
 
 /// Collects the events of one read into a page, and decides where the next page starts.
