@@ -126,11 +126,17 @@ fn runtime(limits: &SessionLimits) -> io::Result<Runtime> {
     data_limit.update(0)?;
 
     // If an update fails, the previous limit stays in force.
-    let on_start = data_limit.clone();
+    let before_start = data_limit.clone();
+    // Tokio asks for the name before it creates a thread, whereas `on_thread_start` runs only once the thread is
+    // scheduled. If a stack does not fit, Tokio leaves the task to a busy thread, which a cursor may never release.
+    let count_and_name = move || {
+        drop(before_start.update(1));
+        "engine".to_owned()
+    };
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers)
         .thread_stack_size(STACK_BYTES)
-        .on_thread_start(move || drop(on_start.update(1)))
+        .thread_name_fn(count_and_name)
         .on_thread_stop(move || drop(data_limit.update(-1)))
         .enable_all()
         .build()
@@ -141,7 +147,7 @@ fn runtime(limits: &SessionLimits) -> io::Result<Runtime> {
 struct DataLimit {
     heap_bytes: u64,
     workers: usize,
-    /// The runtime's running threads.
+    /// The runtime's threads, including those that are about to start.
     threads: Mutex<usize>,
 }
 
