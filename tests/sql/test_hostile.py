@@ -343,3 +343,14 @@ def test_with_the_certificate_of_a_proxy_a_node_tells_the_clients_apart(cluster)
             assert {log_in(attacker, f"{attacker}-{number}") for number in range(4)} == {"28P01"}
         assert log_in(HOST, "target-password") is None
         wait_until(lambda: audited_addresses() >= attackers, "the audit trail names the attackers")
+
+
+def test_cursors_that_start_at_once_all_get_a_thread(server):
+    """The stacks of their threads exceed the session's memory several times, so the limit has to keep up."""
+    series = "SELECT n FROM generate_series(1, 1e9::int8) AS n"
+    declarations = "".join(f"DECLARE c{number} CURSOR FOR {series};" for number in range(64))
+    fetches = "".join(f"FETCH c{number};" for number in range(64))
+    for _ in range(8):
+        with server.connect() as connection:
+            connection.execute("SET statement_timeout = '30s'")
+            connection.execute(f"BEGIN; {declarations} {fetches}")
