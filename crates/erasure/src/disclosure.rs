@@ -257,6 +257,10 @@ fn shows_row(reads: &impl Reads, sight: Sight, row: &CopyStatus, named: Named) -
 
 fn withheld_row(kind: CopyKind, state: CopyState) -> CopyStatus {
     let detail = match state {
+        CopyState::Done if kind == CopyKind::Connector => {
+            "The connectors have nothing left to do. A backup of a connector's target may still have the events, \
+             and restoring it brings them back. An administrator can see the details."
+        }
         CopyState::Done => "No action is needed. An administrator can see the details.",
         CopyState::Pending if kind == CopyKind::Connector => {
             "These copies wait for the job or for a connector's worker. If no worker is running, an administrator \
@@ -350,6 +354,12 @@ mod tests {
     fn the_withheld_row_of_a_pending_connector_says_that_it_needs_a_worker() {
         let row = withheld_row(CopyKind::Connector, CopyState::Pending);
         assert!(row.detail.contains("no worker is running"), "{row:?}");
+    }
+
+    #[test]
+    fn the_withheld_row_of_a_finished_connector_warns_of_the_backups_of_its_target() {
+        let row = withheld_row(CopyKind::Connector, CopyState::Done);
+        assert!(row.detail.contains("restoring it"), "{row:?}");
     }
 
     #[test]
