@@ -57,6 +57,24 @@ fn a_dry_run_shows_what_remains_and_changes_nothing() {
     let whole = run(&node, whole).exits(0);
     assert!(!whole.out.contains(advice), "{whole:?}");
 
+    // Only an erasure of a parked entry itself ends the delivery of an event that stays.
+    let admin = |command: &str| {
+        let arguments: Vec<&str> = command.split(' ').collect();
+        node.run_as_admin(&arguments).exits(0)
+    };
+    let parked = "$persistentsubscription-customer-7::mailer-parked";
+    admin(&format!(
+        "stream append {parked} --type $> --binary --data 0@customer-7"
+    ));
+    let warning = "cannot be retried";
+    for (subject, is_warned) in [
+        (format!("--event {parked}@0"), true),
+        ("--event customer-7@0".to_owned(), false),
+    ] {
+        let preview = admin(&format!("erasure create {subject} --reason r --dry-run"));
+        assert_eq!(preview.out.contains(warning), is_warned, "{preview:?}");
+    }
+
     let stream = run(
         &node,
         "erasure create customer-7 --reason r --dry-run --yes -o json",

@@ -12,7 +12,7 @@ use annals_core::erasure::{
     Request, Subject,
 };
 use annals_core::projection::Registry;
-use annals_core::{Position, Revision, StreamName};
+use annals_core::{Position, Revision, StreamName, timer};
 use annals_log::{Eraser, Failure, blocking, check_erasure_request};
 use annals_raft::Status;
 use annals_store::{Direction, Record, Store};
@@ -49,7 +49,7 @@ pub struct Preview {
     /// The projections that may have read the events, the streams with derived events, and the former nodes,
     /// backups and external systems that may contain them, with the state in which the report would end. A pending
     /// row means that the search was not completed. A stream that is redacted only in part has a row about its
-    /// placeholders.
+    /// placeholders, and a stream of parked events that the request names has one about their delivery.
     pub copies: Vec<CopyStatus>,
     /// What the erasure would keep.
     pub kept: Kept,
@@ -336,6 +336,7 @@ fn examine(
     let mut examined = Vec::with_capacity(positions.len());
     let mut events = Vec::new();
     let mut remaining_streams = BTreeSet::new();
+    let mut parked_streams = BTreeSet::new();
     for position in positions {
         let record: Record = store.local_record(position)?.ok_or(Rejection::NoEvent {
             position: position.get(),
@@ -351,6 +352,9 @@ fn examine(
             if !stream.is_system() {
                 remaining_streams.insert(stream.to_string());
             }
+        }
+        if holds_parked_events(&stream) {
+            parked_streams.insert(stream.to_string());
         }
 
         let event = derived::describe(&record);
@@ -375,6 +379,7 @@ fn examine(
     copies.retain(|row| row.state == CopyState::Manual);
     rows::abridge(&mut copies);
     copies.splice(..0, remaining_streams.into_iter().map(placeholder_row));
+    copies.splice(..0, parked_streams.into_iter().map(undelivered_row));
 
     let preview = Preview {
         event_count,
@@ -392,6 +397,19 @@ fn placeholder_row(stream: String) -> CopyStatus {
                   rejects unknown types, such as Python's eventsourcing, can no longer load it. If you use one, erase \
                   the whole stream instead.";
     CopyStatus::new(CopyKind::Events, stream, CopyState::Done, detail)
+}
+
+/// True for the stream in which a consumer group or a connector parks events.
+fn holds_parked_events(stream: &StreamName) -> bool {
+    let name = stream.as_str();
+    stream.is_system() && name.ends_with("-parked") && timer::split(name).is_none()
+}
+
+/// Returns the warning for a request that names parked entries, whose own events may still await delivery.
+fn undelivered_row(stream: String) -> CopyStatus {
+    let detail = "An erased entry cannot be retried, so its event will not be delivered. If that event is still \
+                  needed, retry it first, and wait until it has been processed.";
+    CopyStatus::new(CopyKind::ParkedEvents, stream, CopyState::Done, detail)
 }
 
 /// Returns the number of events in the streams of a subject, and distinct positions: those of its single events,
