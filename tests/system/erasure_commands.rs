@@ -57,6 +57,17 @@ fn a_dry_run_shows_what_remains_and_changes_nothing() {
     let whole = run(&node, whole).exits(0);
     assert!(!whole.out.contains(advice), "{whole:?}");
 
+    let stream = run(
+        &node,
+        "erasure create customer-7 --reason r --dry-run --yes -o json",
+    );
+    let preview = stream.exits(0).json();
+    assert_eq!(preview["eventCount"], 3);
+    let name = json!({"kind": "stream-name", "value": "customer-7"});
+    assert_eq!(preview["kept"]["entries"][0], name);
+    assert_eq!(visible_revisions(&node), [0, 1, 2]);
+    assert!(erasures(&node).is_empty());
+
     // Only an erasure of a parked entry itself ends the delivery of an event that stays.
     let admin = |command: &str| {
         let arguments: Vec<&str> = command.split(' ').collect();
@@ -74,17 +85,6 @@ fn a_dry_run_shows_what_remains_and_changes_nothing() {
         let preview = admin(&format!("erasure create {subject} --reason r --dry-run"));
         assert_eq!(preview.out.contains(warning), is_warned, "{preview:?}");
     }
-
-    let stream = run(
-        &node,
-        "erasure create customer-7 --reason r --dry-run --yes -o json",
-    );
-    let preview = stream.exits(0).json();
-    assert_eq!(preview["eventCount"], 3);
-    let name = json!({"kind": "stream-name", "value": "customer-7"});
-    assert_eq!(preview["kept"]["entries"][0], name);
-    assert_eq!(visible_revisions(&node), [0, 1, 2]);
-    assert!(erasures(&node).is_empty());
 }
 
 #[test]
