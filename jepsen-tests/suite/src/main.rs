@@ -105,7 +105,7 @@ enum Command {
         /// Start no more faults after this many seconds.
         #[arg(long, default_value_t = 300)]
         seconds: u64,
-        /// Stop after this many faults.
+        /// Stop after this many faults. A random schedule adds some for a class below --minimum.
         #[arg(long, default_value_t = 6)]
         faults: usize,
         /// The minimum number of appends that must be acknowledged during the faults of each class.

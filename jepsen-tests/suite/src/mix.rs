@@ -1,11 +1,13 @@
 //! Random fault schedules, derived from a seed: one fault at a time, or several kinds concurrently.
 
 mod disks;
+mod schedule;
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use annals_checker::Settings;
+use annals_checker::history::Installed;
 use annals_testbed::nemesis;
 use annals_workload::{Plan, Running};
 use anyhow::Result;
@@ -14,6 +16,7 @@ use rand::rngs::StdRng;
 use tokio::sync::Mutex;
 
 use self::disks::Disks;
+use self::schedule::Schedule;
 use crate::harness::{self, Harness, Job, Report, Shape};
 use crate::scenario::{Amount, pause_between};
 
@@ -31,7 +34,7 @@ pub(crate) async fn in_turn(
     let mut harness = Harness::start(job, shape).await?;
     harness.follow_members();
     let load = harness.load(harness.plan());
-    suffer(&mut harness, classes, amount).await;
+    suffer(&mut harness, classes, amount, &settings).await;
     harness.finish(Some(load), settings).await
 }
 
@@ -44,7 +47,7 @@ pub(crate) async fn with_groups(
 ) -> Result<Report> {
     let mut harness = Harness::start(job, Shape::default()).await?;
     let load = share(&mut harness).await?;
-    suffer(&mut harness, classes, amount).await;
+    suffer(&mut harness, classes, amount, &settings).await;
     harness.finish(Some(load), settings).await
 }
 
@@ -69,7 +72,7 @@ pub(crate) async fn with_failing_reads(
     .await?;
     let load = share(&mut harness).await?;
     let start = harness.recorder.now();
-    suffer(&mut harness, &["F1"], amount).await;
+    suffer(&mut harness, &["F1"], amount, &settings).await;
     let nodes = harness.testbed.nodes();
     let logs = nodes
         .iter()
@@ -108,15 +111,22 @@ async fn share(harness: &mut Harness) -> Result<Running> {
 }
 
 /// Injects one fault at a time, and heals each before the next.
-async fn suffer(harness: &mut Harness, classes: &[&str], amount: Amount) {
+async fn suffer(harness: &mut Harness, classes: &[&str], amount: Amount, settings: &Settings) {
     tokio::time::sleep(CALM).await;
-    make_faults(harness, classes, amount).await;
+    make_faults(harness, classes, amount, settings).await;
     harness.heal().await;
     tokio::time::sleep(CALM).await;
 }
 
 /// Injects one fault at a time until the requested number or the time limit is reached.
-pub(crate) async fn make_faults(harness: &mut Harness, classes: &[&str], amount: Amount) {
+///
+/// More faults follow for a class whose faults left too little time for appends: see [`Schedule`].
+pub(crate) async fn make_faults(
+    harness: &mut Harness,
+    classes: &[&str],
+    amount: Amount,
+    settings: &Settings,
+) {
     let end = tokio::time::Instant::now() + harness.job.duration;
     let mut rng = StdRng::seed_from_u64(harness.job.seed);
     // Plan more moves than fit into the time. The rest are skipped.
@@ -127,9 +137,13 @@ pub(crate) async fn make_faults(harness: &mut Harness, classes: &[&str], amount:
         Duration::from_secs(4 * 3_600),
         0.0,
     );
-    for (_, each) in moves.into_iter().take(amount.faults) {
+    let mut schedule = Schedule::new(amount.faults, settings.minimum);
+    for (_, each) in moves {
         if tokio::time::Instant::now() >= end {
             break;
+        }
+        if !schedule.wants(each.class()) {
+            continue;
         }
         let fault = nemesis::perform(
             &harness.testbed,
@@ -143,6 +157,11 @@ pub(crate) async fn make_faults(harness: &mut Harness, classes: &[&str], amount:
                 fault.name
             ));
         }
+        let acked = match fault.installed {
+            Installed::Installed => harness.recorder.acked_during(fault.start..=fault.end),
+            Installed::Skipped | Installed::Indeterminate => 0,
+        };
+        schedule.record(&fault.class, acked);
         harness.note(fault);
         tokio::time::sleep(pause_between(&mut rng).div_f64(amount.hurry)).await;
     }

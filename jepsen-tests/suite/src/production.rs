@@ -87,7 +87,7 @@ pub(crate) async fn run(
 
     tokio::time::sleep(CALM).await;
     let jobs_before = erasures.jobs_finished();
-    make_faults(&mut harness, classes, amount).await;
+    make_faults(&mut harness, classes, amount, &settings).await;
     let jobs = erasures.jobs_finished() - jobs_before;
     println!("  {jobs} erasure jobs finished during the faults");
     if jobs < JOBS_MIN {

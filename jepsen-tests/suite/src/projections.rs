@@ -65,7 +65,7 @@ pub(crate) async fn run(job: Job, amount: Amount, settings: Settings) -> Result<
     ));
     tokio::time::sleep(CALM).await;
     replace_slowly(&harness).await;
-    make_faults(&mut harness, &["F1", "F2", "F3"], amount).await;
+    make_faults(&mut harness, &["F1", "F2", "F3"], amount, &settings).await;
     if amount.faults >= WITH_ABSENCE {
         let away = Move::LongOutage {
             target: Target::Follower(0),

@@ -18,7 +18,8 @@ use crate::{
 /// How much of a scenario to run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Amount {
-    /// The run ends after this many faults, even if time is left.
+    /// The run ends after this many faults, even if time is left. A random schedule adds some for a
+    /// class that lacks the `minimum`.
     pub(crate) faults: usize,
     /// The minimum number of appends that must be acknowledged during the faults of each class.
     pub(crate) minimum: u64,

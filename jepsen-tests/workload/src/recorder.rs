@@ -8,6 +8,7 @@
 
 use std::fs::File;
 use std::io::{BufWriter, Write as _};
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -39,6 +40,8 @@ struct Inner {
     queue: SyncSender<Message>,
     writer: Mutex<Option<JoinHandle<Result<()>>>>,
     counters: Counters,
+    /// The time of each acknowledgement of an append, in no particular order.
+    ack_times: Mutex<Vec<Nanos>>,
 }
 
 enum Message {
@@ -110,6 +113,7 @@ impl Recorder {
                 queue,
                 writer: Mutex::new(Some(writer)),
                 counters: Counters::default(),
+                ack_times: Mutex::default(),
             }),
         })
     }
@@ -154,6 +158,12 @@ impl Recorder {
             unreachable: get(&counters.unreachable),
             shed: get(&counters.shed),
         }
+    }
+
+    /// Returns how many of the appends recorded so far were acknowledged in this period.
+    pub fn acked_during(&self, period: RangeInclusive<Nanos>) -> u64 {
+        let times = self.inner.ack_times.lock();
+        times.iter().filter(|time| period.contains(time)).count() as u64
     }
 
     /// Waits until everything recorded so far is in the file and synced.
@@ -214,6 +224,9 @@ impl Recorder {
         };
         match record {
             Record::Append(append) => {
+                if matches!(append.outcome, Outcome::Acked { .. }) {
+                    self.inner.ack_times.lock().extend(append.complete);
+                }
                 outcome(
                     &append.outcome,
                     append.writes.iter().map(|write| write.events.len()).sum(),

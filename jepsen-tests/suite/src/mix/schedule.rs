@@ -1,0 +1,78 @@
+//! Decides which moves of a random plan are performed.
+//!
+//! A run is conclusive only if enough appends were acknowledged during the faults of each class.
+//! Some moves allow none: a pause of the leader can end as soon as another node is elected. A run
+//! must not fail because it drew only those, so it gets more faults of that class.
+//!
+//! Invariants
+//! - The requested faults are the first moves of the plan, whatever they achieve.
+//! - The checker alone decides on coverage, from the history. Further faults only extend that.
+
+use std::collections::BTreeMap;
+
+/// The most faults beyond the requested ones. It ends the run of a cluster that acknowledges nothing.
+const FURTHER_FAULTS_MAX: usize = 10;
+
+/// The faults of a run so far.
+pub(super) struct Schedule {
+    requested: usize,
+    /// The appends that must be acknowledged during the faults of each class.
+    minimum: u64,
+    performed: usize,
+    acked_by_class: BTreeMap<String, u64>,
+}
+
+impl Schedule {
+    pub(super) fn new(requested: usize, minimum: u64) -> Schedule {
+        Schedule {
+            requested,
+            minimum,
+            performed: 0,
+            acked_by_class: BTreeMap::new(),
+        }
+    }
+
+    /// Returns true if the next move of the plan, which has this class, is to be performed.
+    pub(super) fn wants(&self, class: &str) -> bool {
+        let Some(further) = self.performed.checked_sub(self.requested) else {
+            return true;
+        };
+        let acked = self.acked_by_class.get(class).copied().unwrap_or(0);
+        acked < self.minimum && further < FURTHER_FAULTS_MAX
+    }
+
+    /// Records a fault, during which this many appends were acknowledged.
+    pub(super) fn record(&mut self, class: &str, acked: u64) {
+        self.performed += 1;
+        *self.acked_by_class.entry(class.to_owned()).or_default() += acked;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_class_without_enough_appends_gets_further_faults() {
+        let mut schedule = Schedule::new(2, 50);
+        schedule.record("F1", 900);
+        assert!(schedule.wants("F1"), "a requested fault is left");
+
+        schedule.record("F2", 3);
+        assert!(!schedule.wants("F1"));
+        assert!(schedule.wants("F2"));
+
+        schedule.record("F2", 47);
+        assert!(!schedule.wants("F2"));
+    }
+
+    #[test]
+    fn a_run_without_acknowledgements_ends() {
+        let mut schedule = Schedule::new(2, 50);
+        for _ in 0..2 + FURTHER_FAULTS_MAX {
+            assert!(schedule.wants("F1"));
+            schedule.record("F1", 0);
+        }
+        assert!(!schedule.wants("F1"));
+    }
+}
