@@ -22,7 +22,8 @@ use crate::definition::Definition;
 /// The number of superseded events that are not worth a repetition or a truncation.
 pub(crate) const SLACK_EVENTS: u64 = 16;
 
-/// In version 1, each event had all definitions.
+/// In version 1, each event had all definitions. A later one needs a new cluster version, because this
+/// release would ignore its events.
 const VERSION: u32 = 2;
 
 /// The data of one event.
@@ -35,19 +36,13 @@ pub(crate) struct Change {
     deleted: Option<GroupName>,
 }
 
-/// What every version of a [`Change`] has.
-#[derive(Deserialize)]
-struct Versioned {
-    version: u32,
-}
-
 /// An error when reading a [`Change`].
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DecodeError {
     /// It is not a valid document.
     #[error("cannot parse the consumer group definitions")]
     Json(#[from] serde_json::Error),
-    /// Another release wrote it.
+    /// It is not in the format of this release.
     #[error(
         "the consumer group definitions have version {0}, but this release supports version {VERSION}"
     )]
@@ -62,12 +57,11 @@ impl Change {
 
     /// Parses the data of an event.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Change, DecodeError> {
-        // Another version may have another shape, and must not be taken for a foreign event.
-        let Versioned { version } = annals_json::from_slice(bytes)?;
-        if version != VERSION {
-            return Err(DecodeError::Version(version));
+        let change: Change = annals_json::from_slice(bytes)?;
+        if change.version != VERSION {
+            return Err(DecodeError::Version(change.version));
         }
-        Ok(annals_json::from_slice(bytes)?)
+        Ok(change)
     }
 }
 

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::definition::{CONFIGURATION, CONFIGURATION_TYPE, Definition, GroupStreams};
-use crate::definition_log::{Change, DecodeError, Definitions, SLACK_EVENTS};
+use crate::definition_log::{Change, Definitions, SLACK_EVENTS};
 use crate::redactions::RedactionMark;
 use crate::source::{self, EventLinks, ParkedMetadata};
 
@@ -180,13 +180,11 @@ pub(crate) fn load_definitions(store: &Store) -> Result<Definitions, Failure> {
         for record in &page.records {
             match Change::decode(record.data_slice()) {
                 Ok(change) => definitions.apply(record.revision(), change),
-                // No later event could repair the stream, so a foreign event must not stop all groups.
-                Err(error @ DecodeError::Json(_)) => {
+                // An administrator or an import can append anything, and no later event could repair the
+                // stream. So a foreign event must not stop all groups.
+                Err(error) => {
                     let revision = record.revision().get();
                     tracing::error!(%stream, revision, %error, "ignoring an event that is no change of a group");
-                }
-                Err(error @ DecodeError::Version(_)) => {
-                    return Err(Failure::broken("reading groups", &error));
                 }
             }
         }
@@ -499,6 +497,27 @@ pub(crate) async fn remove(log: &Log, name: &GroupName) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::source::tests::{append, store_of};
+
+    #[test]
+    fn no_foreign_event_keeps_the_definitions_from_being_loaded() {
+        let definition = Definition::example("orders", "mailer");
+        let change = Definitions::default().defining(definition.clone());
+        let change = String::from_utf8(change.encode()).expect("JSON is text");
+        let (store, _directory) = store_of(&[(CONFIGURATION, CONFIGURATION_TYPE, change.leak())]);
+
+        for foreign in [
+            "junk",
+            "[1]",
+            r#"{"version":3}"#,
+            r#"{"version":1,"entries":[]}"#,
+            r#"{"version":"2","entries":[]}"#,
+        ] {
+            append(&store, CONFIGURATION, CONFIGURATION_TYPE, foreign);
+            let loaded = load_definitions(&store).expect(foreign);
+            assert_eq!(Vec::from_iter(loaded.iter()), [&definition], "{foreign}");
+        }
+    }
 
     #[test]
     fn a_write_barrier_outlasts_a_stall_but_not_a_lasting_rejection() {
