@@ -12,7 +12,8 @@ use annals_core::erasure::{
     Request, Subject,
 };
 use annals_core::projection::Registry;
-use annals_core::{Position, Revision, StreamName, timer};
+use annals_core::system_streams::holds_parked_events;
+use annals_core::{Position, Revision, StreamName};
 use annals_log::{Eraser, Failure, blocking, check_erasure_request};
 use annals_raft::Status;
 use annals_store::{Direction, Record, Store};
@@ -353,7 +354,7 @@ fn examine(
                 remaining_streams.insert(stream.to_string());
             }
         }
-        if holds_parked_events(&stream) {
+        if holds_parked_events(stream.as_str()) && !record.is_redacted() {
             parked_streams.insert(stream.to_string());
         }
 
@@ -397,12 +398,6 @@ fn placeholder_row(stream: String) -> CopyStatus {
                   rejects unknown types, such as Python's eventsourcing, can no longer load it. If you use one, erase \
                   the whole stream instead.";
     CopyStatus::new(CopyKind::Events, stream, CopyState::Done, detail)
-}
-
-/// True for the stream in which a consumer group or a connector parks events.
-fn holds_parked_events(stream: &StreamName) -> bool {
-    let name = stream.as_str();
-    stream.is_system() && name.ends_with("-parked") && timer::split(name).is_none()
 }
 
 /// Returns the warning for a request that names parked entries, whose own events may still await delivery.

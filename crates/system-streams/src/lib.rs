@@ -30,7 +30,7 @@ mod retention;
 pub mod script_version;
 pub mod timers;
 
-pub use retention::{Retention, is_permanent};
+pub use retention::{Retention, holds_parked_events, is_permanent};
 
 /// The group of accounts that run connector workers.
 pub const CONNECTOR_WORKERS: &str = "$connectors";

@@ -6,7 +6,7 @@
 //! `apply` consults only [`is_permanent`]. A change to the set of permanent streams therefore needs a new
 //! cluster version, and any other change of the column does not.
 
-use crate::SystemStream;
+use crate::{StreamKind, SystemStream, kind_of};
 
 /// The end of the name of a stream with parked (dead-lettered) events.
 const PARKED: &str = "-parked";
@@ -43,7 +43,7 @@ impl Retention {
     /// [`Retention::LastScripts`].
     pub fn of(stream: &str) -> Retention {
         match SystemStream::of(stream).map_or(Retention::Operator, |row| row.retention) {
-            Retention::LastUnlessParked(_) if stream.ends_with(PARKED) => Retention::Operator,
+            Retention::LastUnlessParked(_) if holds_parked_events(stream) => Retention::Operator,
             Retention::LastUnlessParked(events) => Retention::Last(events),
             Retention::LastScripts(_) => Retention::Operator,
             retention => retention,
@@ -69,6 +69,15 @@ impl Retention {
 /// True if the events of a stream are never reclaimed or redacted.
 pub fn is_permanent(stream: &str) -> bool {
     Retention::of(stream) == Retention::Permanent
+}
+
+/// True for the stream in which a consumer group or a connector parks events.
+pub fn holds_parked_events(stream: &str) -> bool {
+    let may_park = matches!(
+        kind_of(stream),
+        Some(StreamKind::Group | StreamKind::Connector)
+    );
+    may_park && stream.ends_with(PARKED)
 }
 
 #[cfg(test)]
@@ -116,6 +125,25 @@ mod tests {
         let checkpoints = group_streams::checkpoints("order-1", "mail-parked");
         assert_eq!(Retention::of(&checkpoints), Retention::Last(2));
         assert_eq!(Retention::of("$audit"), Retention::Metadata);
+    }
+
+    #[test]
+    fn only_groups_and_connectors_have_parked_events() {
+        assert!(holds_parked_events("$connector-mail-parked"));
+        assert!(holds_parked_events(&group_streams::parked(
+            "order-1", "mail"
+        )));
+        for name in [
+            "order-parked",
+            "$snapshot-cart@order-parked",
+            "$timer-order-1@car-parked",
+            "$projections-x-parked",
+            "$mine-parked",
+            "$$$connector-mail-parked",
+            "$connector-mail",
+        ] {
+            assert!(!holds_parked_events(name), "{name}");
+        }
     }
 
     #[test]
