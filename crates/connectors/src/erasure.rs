@@ -26,6 +26,10 @@ use uuid::Uuid;
 
 use crate::streams::{self, Entries};
 
+/// What `on_erase` does not reach.
+const BACKUP_WARNING: &str =
+    "A backup of that system may still have the events, and restoring it brings them back.";
+
 /// The time for which a worker may still send events after the deletion of its connector. It confirms its ownership
 /// every second while it writes.
 const DELETION_MARGIN: Duration = Duration::from_secs(5);
@@ -145,7 +149,10 @@ impl Inventory {
         trace.rows_with(
             |entry, last_redaction| match (&entry.outlook, &entry.system) {
                 (Outlook::Worker(_), Some(system)) => {
-                    let detail = format!("the worker will run on_erase in {}", system.name);
+                    let detail = format!(
+                        "the worker will run on_erase in {}. {BACKUP_WARNING}",
+                        system.name
+                    );
                     (CopyState::Done, detail)
                 }
                 (Outlook::Worker(_) | Outlook::Operator(_), _) => entry.state(last_redaction, true),
@@ -267,10 +274,7 @@ impl InventoryEntry {
         {
             let name = &system.name;
             return if is_job_finished {
-                let detail = format!(
-                    "on_erase has run in {name}. A backup of that system may still have the events, and \
-                     restoring it brings them back."
-                );
+                let detail = format!("on_erase has run in {name}. {BACKUP_WARNING}");
                 (CopyState::Done, detail)
             } else {
                 let detail = format!("the job may still redact events that were sent to {name}");

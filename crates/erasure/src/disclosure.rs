@@ -258,7 +258,7 @@ fn shows_row(reads: &impl Reads, sight: Sight, row: &CopyStatus, named: Named) -
 fn withheld_row(kind: CopyKind, state: CopyState) -> CopyStatus {
     let detail = match state {
         CopyState::Done if kind == CopyKind::Connector => {
-            "The connectors have nothing left to do. A backup of a connector's target may still have the events, \
+            "These copies need no action. A backup of a connector's target may still have the events, \
              and restoring it brings them back. An administrator can see the details."
         }
         CopyState::Done => "No action is needed. An administrator can see the details.",
