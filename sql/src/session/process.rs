@@ -118,53 +118,38 @@ fn confine() -> io::Result<()> {
 /// Starts the runtime, and limits the allocations of the process.
 fn runtime(limits: &SessionLimits) -> io::Result<Runtime> {
     let workers = limits.threads();
-    let data_limit = Arc::new(DataLimit {
-        heap_bytes: limits.session_memory_max,
-        workers,
-        threads: Mutex::new(0),
-    });
-    data_limit.update(0)?;
+    let heap_bytes = limits.session_memory_max;
+    limit_data(heap_bytes, workers)?;
 
-    // If an update fails, the previous limit stays in force.
-    let before_start = data_limit.clone();
     // Tokio asks for the name before it creates a thread, whereas `on_thread_start` runs only once the thread is
     // scheduled. If a stack does not fit, Tokio leaves the task to a busy thread, which a cursor may never release.
+    let threads = Mutex::new(0);
     let count_and_name = move || {
-        drop(before_start.update(1));
+        let mut threads = threads.lock();
+        *threads += 1;
+        // If this fails, the previous limit stays in force.
+        drop(limit_data(heap_bytes, workers.max(*threads)));
         "engine".to_owned()
     };
     tokio::runtime::Builder::new_multi_thread()
         .worker_threads(workers)
         .thread_stack_size(STACK_BYTES)
         .thread_name_fn(count_and_name)
-        .on_thread_stop(move || drop(data_limit.update(-1)))
+        // Idle threads stay until the session ends. Nothing reports when the stack of one that has exited is
+        // unmapped, so the limit could not follow.
+        .thread_keep_alive(Duration::MAX)
         .enable_all()
         .build()
 }
 
-/// `RLIMIT_DATA`. It counts the whole stack of each thread, used or not, so it has to follow the
-/// number of threads.
-struct DataLimit {
-    heap_bytes: u64,
-    workers: usize,
-    /// The runtime's threads, including those that are about to start.
-    threads: Mutex<usize>,
-}
-
-impl DataLimit {
-    fn update(&self, thread_change: isize) -> io::Result<()> {
-        let mut threads = self.threads.lock();
-        *threads = threads.saturating_add_signed(thread_change);
-
-        // Add the protocol's thread, and the next one to start.
-        let stacks = self.workers.max(*threads) + 2;
-        let wanted = self
-            .heap_bytes
-            .saturating_add((stacks * STACK_BYTES) as u64);
-        let maximum = getrlimit(Resource::Data).maximum;
-        let current = Some(wanted.min(maximum.unwrap_or(u64::MAX)));
-        Ok(setrlimit(Resource::Data, Rlimit { current, maximum })?)
-    }
+/// Sets `RLIMIT_DATA` for a runtime with this many threads. It counts the whole stack of each, used or not.
+fn limit_data(heap_bytes: u64, threads: usize) -> io::Result<()> {
+    // Add the protocol's thread, and the next one to start.
+    let stacks = threads + 2;
+    let wanted = heap_bytes.saturating_add((stacks * STACK_BYTES) as u64);
+    let maximum = getrlimit(Resource::Data).maximum;
+    let current = Some(wanted.min(maximum.unwrap_or(u64::MAX)));
+    Ok(setrlimit(Resource::Data, Rlimit { current, maximum })?)
 }
 
 impl Control {
