@@ -9,6 +9,7 @@ import resource
 import socket
 import struct
 import threading
+import time
 from pathlib import Path
 
 import psycopg
@@ -345,12 +346,32 @@ def test_with_the_certificate_of_a_proxy_a_node_tells_the_clients_apart(cluster)
         wait_until(lambda: audited_addresses() >= attackers, "the audit trail names the attackers")
 
 
-def test_cursors_that_start_at_once_all_get_a_thread(server):
+def fetch_from_many_cursors(connection):
     """The stacks of their threads exceed the session's memory several times, so the limit has to keep up."""
     series = "SELECT n FROM generate_series(1, 1e9::int8) AS n"
     declarations = "".join(f"DECLARE c{number} CURSOR FOR {series};" for number in range(64))
     fetches = "".join(f"FETCH c{number};" for number in range(64))
+    connection.execute("SET statement_timeout = '30s'")
+    connection.execute(f"BEGIN; {declarations} {fetches}")
+
+
+def test_cursors_that_start_at_once_all_get_a_thread(server):
     for _ in range(8):
         with server.connect() as connection:
-            connection.execute("SET statement_timeout = '30s'")
-            connection.execute(f"BEGIN; {declarations} {fetches}")
+            fetch_from_many_cursors(connection)
+
+
+@pytest.mark.long
+def test_cursors_get_a_thread_after_a_pause_in_which_idle_threads_could_exit(server):
+    """Tokio's default is to end a thread that has been idle for ten seconds."""
+
+    def repeat(pause_seconds):
+        with server.connect() as connection:
+            for _ in range(5):
+                fetch_from_many_cursors(connection)
+                connection.execute("ROLLBACK")
+                time.sleep(pause_seconds)
+            fetch_from_many_cursors(connection)
+
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        list(threads.map(repeat, [9.7, 9.85, 9.9, 9.95]))
