@@ -1,14 +1,13 @@
 //! Random fault schedules, derived from a seed: one fault at a time, or several kinds concurrently.
 
 mod disks;
-mod schedule;
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use annals_checker::Settings;
 use annals_checker::history::Installed;
-use annals_testbed::nemesis;
+use annals_testbed::nemesis::{self, Schedule};
 use annals_workload::{Plan, Running};
 use anyhow::Result;
 use rand::SeedableRng as _;
@@ -16,7 +15,6 @@ use rand::rngs::StdRng;
 use tokio::sync::Mutex;
 
 use self::disks::Disks;
-use self::schedule::Schedule;
 use crate::harness::{self, Harness, Job, Report, Shape};
 use crate::scenario::{Amount, pause_between};
 

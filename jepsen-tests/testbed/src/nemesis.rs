@@ -19,6 +19,7 @@ mod membership;
 mod planning;
 mod processes;
 mod rejections;
+mod schedule;
 mod weather;
 
 use std::time::Duration;
@@ -30,6 +31,7 @@ use serde::{Deserialize, Serialize};
 pub use self::healing::heal;
 pub use self::membership::replace_lost;
 pub use self::planning::{CLASSES, plan};
+pub use self::schedule::Schedule;
 use crate::network::Cut;
 use crate::process::ProcessState;
 use crate::testbed::Testbed;

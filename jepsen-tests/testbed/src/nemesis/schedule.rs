@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 const FURTHER_FAULTS_MAX: usize = 10;
 
 /// The faults of a run so far.
-pub(super) struct Schedule {
+#[derive(Debug)]
+pub struct Schedule {
     requested: usize,
     /// The appends that must be acknowledged during the faults of each class.
     minimum: u64,
@@ -23,7 +24,8 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub(super) fn new(requested: usize, minimum: u64) -> Schedule {
+    /// Begins a run with this many faults, which needs `minimum` appends during those of each class.
+    pub fn new(requested: usize, minimum: u64) -> Schedule {
         Schedule {
             requested,
             minimum,
@@ -33,7 +35,7 @@ impl Schedule {
     }
 
     /// Returns true if the next move of the plan, which has this class, is to be performed.
-    pub(super) fn wants(&self, class: &str) -> bool {
+    pub fn wants(&self, class: &str) -> bool {
         let Some(further) = self.performed.checked_sub(self.requested) else {
             return true;
         };
@@ -42,7 +44,7 @@ impl Schedule {
     }
 
     /// Records a fault, during which this many appends were acknowledged.
-    pub(super) fn record(&mut self, class: &str, acked: u64) {
+    pub fn record(&mut self, class: &str, acked: u64) {
         self.performed += 1;
         *self.acked_by_class.entry(class.to_owned()).or_default() += acked;
     }
