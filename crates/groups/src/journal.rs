@@ -504,9 +504,14 @@ mod tests {
         let definition = Definition::example("orders", "mailer");
         let change = Definitions::default().defining(definition.clone());
         let change = String::from_utf8(change.encode()).expect("JSON is text");
-        let (store, _directory) = store_of(&[(CONFIGURATION, CONFIGURATION_TYPE, change.leak())]);
+        let change: &str = change.leak();
+        let (store, _directory) = store_of(&[(CONFIGURATION, CONFIGURATION_TYPE, change)]);
 
+        let empty_source: &str = change.replace("orders", "").leak();
+        let long_name: &str = change.replace("mailer", &"x".repeat(5_000)).leak();
         for foreign in [
+            empty_source,
+            long_name,
             "junk",
             "[1]",
             r#"{"version":3}"#,

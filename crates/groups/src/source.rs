@@ -68,6 +68,12 @@ impl GroupSource {
         definition: &Definition,
         after: Option<u64>,
     ) -> Result<GroupSource, Failure> {
+        // The server stores no such place, but an administrator or an import can.
+        if definition.name.is_all() && after > Some(store.tail().get()) {
+            let why = "the start or checkpoint is beyond the end of the log; delete the group and create it again";
+            return Err(Failure::invalid("start", why));
+        }
+
         let cursor = Cursor::subscription(store, reading_source(definition, after)?)?;
         Ok(GroupSource {
             cursor,

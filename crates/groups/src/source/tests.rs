@@ -113,3 +113,17 @@ fn a_parked_message_links_to_the_original_event() {
         );
     }
 }
+
+#[test]
+fn a_group_on_the_log_does_not_resume_beyond_its_end() {
+    let (store, _directory) = store_of(&[("orders", "Placed", "{}")]);
+    let opens =
+        |source, after| GroupSource::open(&store, &definition(source, false), after).is_ok();
+    let tail = store.tail().get();
+    assert!(opens("$all", None));
+    assert!(opens("$all", Some(tail)));
+    assert!(!opens("$all", Some(tail + 1)));
+    assert!(!opens("$all", Some(u64::MAX)));
+    // A stream may reach the start later.
+    assert!(opens("orders", Some(100)));
+}

@@ -424,7 +424,7 @@ impl CountedRead<'_> {
 fn after(start: Start<u64>, end: impl FnOnce() -> Result<u64, Error>) -> Result<u64, Error> {
     match start {
         Start::Beginning => Ok(0),
-        Start::At(number) => Ok(number + 1),
+        Start::At(number) => Ok(number.saturating_add(1)),
         Start::End => end(),
     }
 }

@@ -41,7 +41,9 @@ pub(super) fn to_proto(info: &Info) -> SubscriptionInfo {
         start_from: match (definition.from_end, name.is_all(), definition.after) {
             (true, false, _) => "-1".to_owned(),
             (true, true, _) => "C:-1/P:-1".to_owned(),
-            (false, is_all, after) => written(is_all, after.map_or(0, |after| after + 1)),
+            (false, is_all, after) => {
+                written(is_all, after.map_or(0, |after| after.saturating_add(1)))
+            }
         },
         message_timeout_milliseconds: millis(settings.message_timeout),
         extra_statistics: settings.extra_statistics,
