@@ -215,55 +215,36 @@ fn groups_are_there_again_after_a_restart() {
     });
 }
 
-const DEFINITIONS: &str = "$persistentSubscriptionConfig";
-
-/// Changes the definitions of all groups as another release might have written them, and stops the
-/// node.
-fn redefine(node: Running, change: impl FnOnce(&mut Vec<serde_json::Value>)) {
-    let written = node
-        .run(&["stream", "read", DEFINITIONS, "-o", "json"])
-        .exits(0)
-        .lines();
-    let mut groups = written.last().expect("the definitions")["data"].clone();
-    change(groups["entries"].as_array_mut().expect("groups"));
-    let event = [
-        "stream",
-        "append",
-        DEFINITIONS,
-        "--type",
-        "$PersistentConfig",
-        "--data",
-        &groups.to_string(),
-    ];
-    node.run(&event).exits(0);
-    assert_eq!(node.terminate(), Some(0));
-}
-
+/// A position of the source is another event in the target, so a copied checkpoint would skip events.
 #[test]
-fn a_group_whose_source_cannot_be_opened_says_so_and_can_be_deleted() {
+fn an_import_omits_groups_and_their_checkpoints_and_says_so() {
+    let checkpoints = "$persistentsubscription-$all::audit-checkpoint";
+    let lines = [
+        ("$persistentSubscriptionConfig", "PersistentConfig1"),
+        (checkpoints, "$SubscriptionCheckpoint"),
+        ("orders-1", "Placed"),
+    ]
+    .map(|(stream, event_type)| {
+        let id = uuid::Uuid::new_v4().to_string();
+        let event = serde_json::json!({ "stream": stream, "id": id, "type": event_type, "data": "C:900/P:900" });
+        format!("{event}\n")
+    });
     let directory = tempfile::tempdir().expect("a directory");
-    let data = directory.path().to_str().expect("text").to_owned();
-    let node = Running::dev(1, &["--data", &data]);
-    node.run(&[
-        "group",
-        "create",
-        "$all",
-        "audit",
-        "--filter-stream",
-        "orders-",
-    ])
-    .exits(0);
-    redefine(node, |groups| {
-        groups[0]["selection"] = serde_json::json!({ "byStream": true, "regex": "(" })
-    });
+    let file = directory.path().join("export.ndjson");
+    std::fs::write(&file, lines.concat()).expect("written");
 
-    let node = Running::dev(1, &["--data", &data]);
-    eventually("the group says that it is not ready", || {
-        let info = node.run(&["group", "show", "$all", "audit", "-o", "json"]);
-        (info.code == 0 && info.json()["status"] == "NotReady").then_some(())
-    });
-    node.run(&["group", "delete", "$all", "audit", "--yes"])
+    let node = Running::dev(1, &[]);
+    let file = file.to_str().expect("text");
+    let imported = node
+        .run(&["log", "import", "--system", "--file", file])
         .exits(0);
+    assert!(
+        imported.err.contains("annals group create"),
+        "{imported:#?}"
+    );
+    node.run(&["stream", "read", "orders-1"]).exits(0);
+    node.run(&["stream", "read", checkpoints]).exits(3);
+    node.run(&["group", "create", "$all", "audit"]).exits(0);
 }
 
 #[test]

@@ -13,8 +13,8 @@
 
 use std::collections::BTreeMap;
 
+use annals_core::Revision;
 use annals_core::group::GroupName;
-use annals_core::{Revision, StreamName};
 use serde::{Deserialize, Serialize};
 
 use crate::definition::Definition;
@@ -23,7 +23,7 @@ use crate::definition::Definition;
 pub(crate) const SLACK_EVENTS: u64 = 16;
 
 /// In version 1, each event had all definitions. A later one needs a new cluster version, because this
-/// release would ignore its events.
+/// release cannot load its events.
 const VERSION: u32 = 2;
 
 /// The data of one event.
@@ -47,9 +47,6 @@ pub(crate) enum DecodeError {
         "the consumer group definitions have version {0}, but this release supports version {VERSION}"
     )]
     Version(u32),
-    /// It defines a group that could not have been created.
-    #[error("a consumer group has an invalid name")]
-    Name,
 }
 
 impl Change {
@@ -63,12 +60,6 @@ impl Change {
         let change: Change = annals_json::from_slice(bytes)?;
         if change.version != VERSION {
             return Err(DecodeError::Version(change.version));
-        }
-        for definition in &change.entries {
-            let has_valid_source = StreamName::new(definition.name.source.clone()).is_ok();
-            if !has_valid_source || definition.streams().is_none() {
-                return Err(DecodeError::Name);
-            }
         }
         Ok(change)
     }

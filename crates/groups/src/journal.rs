@@ -178,15 +178,13 @@ pub(crate) fn load_definitions(store: &Store) -> Result<Definitions, Failure> {
     while let Some(from) = next {
         let page = store.read_stream(&view, from, Direction::Forward, DEFINITIONS_PAGE)?;
         for record in &page.records {
-            match Change::decode(record.data_slice()) {
-                Ok(change) => definitions.apply(record.revision(), change),
-                // An administrator or an import can append anything, and no later event could repair the
-                // stream. So a foreign event must not stop all groups.
-                Err(error) => {
-                    let revision = record.revision().get();
-                    tracing::error!(%stream, revision, %error, "ignoring an event that is no change of a group");
-                }
+            // A restore to a position before a truncation makes the stubs of superseded events visible again.
+            if record.is_reclaimed() {
+                continue;
             }
+            let change = Change::decode(record.data_slice())
+                .map_err(|error| Failure::broken("reading groups", &error))?;
+            definitions.apply(record.revision(), change);
         }
         next = page.next;
     }
@@ -496,32 +494,43 @@ pub(crate) async fn remove(log: &Log, name: &GroupName) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
+    use annals_core::Housekeeping;
+
     use super::*;
-    use crate::source::tests::{append, store_of};
+    use crate::source::tests::{append, apply, store_of};
+
+    fn defining(definition: &Definition) -> &'static str {
+        let change = Definitions::default().defining(definition.clone());
+        let text = String::from_utf8(change.encode()).expect("JSON is text");
+        text.leak()
+    }
 
     #[test]
-    fn no_foreign_event_keeps_the_definitions_from_being_loaded() {
-        let definition = Definition::example("orders", "mailer");
-        let change = Definitions::default().defining(definition.clone());
-        let change = String::from_utf8(change.encode()).expect("JSON is text");
-        let change: &str = change.leak();
-        let (store, _directory) = store_of(&[(CONFIGURATION, CONFIGURATION_TYPE, change)]);
+    fn a_visible_stub_among_the_definitions_is_skipped_but_an_invalid_event_is_an_error() {
+        let superseded = defining(&Definition::example("orders", "old"));
+        let (store, _directory) = store_of(&[(CONFIGURATION, CONFIGURATION_TYPE, superseded)]);
+        let positions = vec![store.tail()];
+        let kept = Definition::example("orders", "mailer");
+        append(&store, CONFIGURATION, CONFIGURATION_TYPE, defining(&kept));
 
-        let empty_source: &str = change.replace("orders", "").leak();
-        let long_name: &str = change.replace("mailer", &"x".repeat(5_000)).leak();
-        for foreign in [
-            empty_source,
-            long_name,
-            "junk",
-            "[1]",
+        // Undoing the truncation leaves the same state as a restore to a position before it.
+        let metastream = format!("$${CONFIGURATION}");
+        append(&store, &metastream, METADATA_TYPE, r#"{"$tb":1}"#);
+        apply(
+            &store,
+            Command::Housekeeping(Housekeeping::Expire { positions }),
+        );
+        append(&store, &metastream, METADATA_TYPE, "{}");
+        let loaded = load_definitions(&store).expect("readable");
+        assert_eq!(Vec::from_iter(loaded.iter()), [&kept]);
+
+        append(
+            &store,
+            CONFIGURATION,
+            CONFIGURATION_TYPE,
             r#"{"version":3}"#,
-            r#"{"version":1,"entries":[]}"#,
-            r#"{"version":"2","entries":[]}"#,
-        ] {
-            append(&store, CONFIGURATION, CONFIGURATION_TYPE, foreign);
-            let loaded = load_definitions(&store).expect(foreign);
-            assert_eq!(Vec::from_iter(loaded.iter()), [&definition], "{foreign}");
-        }
+        );
+        assert!(load_definitions(&store).is_err());
     }
 
     #[test]

@@ -68,7 +68,7 @@ impl GroupSource {
         definition: &Definition,
         after: Option<u64>,
     ) -> Result<GroupSource, Failure> {
-        // The server stores no such place, but an administrator or an import can.
+        // The server stores no such place. A group that waited there would skip events without any sign.
         if definition.name.is_all() && after > Some(store.tail().get()) {
             let why = "the start or checkpoint is beyond the end of the log; delete the group and create it again";
             return Err(Failure::invalid("start", why));

@@ -31,7 +31,6 @@ mod credentials;
 mod declared;
 mod erasers;
 mod erasure;
-mod groups;
 mod links;
 mod origin;
 mod permissions;

@@ -10,6 +10,11 @@ pub fn checkpoints(source: &str, group: &str) -> String {
     stream(source, group, "checkpoint")
 }
 
+/// True for every name that [`checkpoints`] returns, and for no other stream of a group.
+pub fn holds_checkpoints(stream: &str) -> bool {
+    stream.starts_with(GROUP) && stream.ends_with("-checkpoint")
+}
+
 /// Returns the name of the stream with a group's parked (dead-lettered) messages. It may be too long for a stream.
 pub fn parked(source: &str, group: &str) -> String {
     stream(source, group, "parked")

@@ -162,6 +162,9 @@ pub enum Writers {
     Server,
     /// Administrators, and the component of the server that owns the stream.
     Admins,
+    /// As [`Writers::Admins`], but the checkpoints of consumer groups have [`Writers::Server`]. A group
+    /// skips everything before its checkpoint, and a position of another log means nothing in this one.
+    AdminsUnlessCheckpoints,
     /// Administrators, and members of this group if the stream's ACL also permits it.
     Group(&'static str),
     /// It depends on the permissions on the stream whose name is part of this one.
@@ -199,6 +202,7 @@ mod rows {
     const OPEN: bool = true;
     const CLOSED: bool = false;
     const WORKERS: Writers = Writers::Group(CONNECTOR_WORKERS);
+    const OF_GROUPS: Writers = Writers::AdminsUnlessCheckpoints;
     /// Only the latest event counts. A restore to an earlier point in time needs one of the others.
     const VERSIONS: Retention = Last(20);
     /// An hour longer than any session lasts, because clocks differ.
@@ -241,8 +245,8 @@ mod rows {
         // Evidence of what was held when. Only administrators add to it.
         row(Exact(HOLDS),                 StreamKind::Holds,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
         row(Exact(HALTS),                 StreamKind::Halts,                Readers::Admins,        Writers::Server,    Ordinary,    NOT_AUDITED, OPEN,   Permanent),
-        row(Exact(GROUP_DEFINITIONS),     StreamKind::Group,                Readers::Acl,           Writers::Admins,    Permissions, AUDITED,     OPEN,   Metadata),
-        row(Prefix(GROUP),                StreamKind::Group,                Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     CLOSED, LastUnlessParked(2)),
+        row(Exact(GROUP_DEFINITIONS),     StreamKind::Group,                Readers::Admins,        Writers::Server,    Permissions, NOT_AUDITED, OPEN,   Metadata),
+        row(Prefix(GROUP),                StreamKind::Group,                Readers::AclOrDefaults, OF_GROUPS,          Ordinary,    AUDITED,     CLOSED, LastUnlessParked(2)),
         // An erasure needs every change. Of a script, it needs only what the stub keeps.
         row(Exact(PROJECTION_REGISTRY),   StreamKind::Projection,           Readers::AclOrDefaults, Writers::Derived,   Ordinary,    NOT_AUDITED, CLOSED, Permanent),
         row(Prefix(PROJECTION),           StreamKind::Projection,           Readers::AclOrDefaults, Writers::Admins,    Ordinary,    AUDITED,     CLOSED, LastScripts(20)),
@@ -352,6 +356,17 @@ pub fn is_derived(name: &str) -> bool {
         Some(described) => kind_of(described) == Some(StreamKind::View),
         None => SystemStream::of(name).is_some_and(|row| row.writers == Writers::Derived),
     }
+}
+
+/// True if only the server appends to the stream, deletes it or writes its metadata. Not even an
+/// administrator or an import may. Also true for the metadata streams of such a stream, however nested.
+pub fn belongs_to_server(name: &str) -> bool {
+    let name = name.trim_start_matches(METADATA);
+    SystemStream::of(name).is_some_and(|row| match row.writers {
+        Writers::Server => true,
+        Writers::AdminsUnlessCheckpoints => group_streams::holds_checkpoints(name),
+        Writers::Derived | Writers::Admins | Writers::Group(_) | Writers::OfSubject => false,
+    })
 }
 
 /// True if the events of the stream hold hashes of passwords or tokens.

@@ -12,7 +12,7 @@ use annals_client::{
 use annals_core::conventions::{self, Conventions};
 use annals_core::erasure::{Holds, Redacted};
 use annals_core::system_streams::{
-    SCAVENGED_EVENT_TYPE, StreamKind, SystemStream, Writers, kind_of, names,
+    SCAVENGED_EVENT_TYPE, StreamKind, belongs_to_server, kind_of, names,
 };
 use annals_core::{EventId, Position, Timestamp, metadata, snapshot, timer};
 use bytes::Bytes;
@@ -391,21 +391,29 @@ fn stub_at(stream: String, revision: u64, position: u64) -> Recorded {
 }
 
 /// True for the streams that no import may write, and for their metadata: those that only the server
-/// writes, such as erasures, legal holds, sessions and identity providers. Also true for the records of a
-/// cluster's backups and former nodes, of which the target has its own.
+/// writes, such as erasures, legal holds, sessions, identity providers and consumer groups. Also true for the
+/// records of a cluster's backups and former nodes, of which the target has its own.
 pub fn is_never_imported(stream: &str) -> bool {
     let described = stream.strip_prefix("$$").unwrap_or(stream);
-    if [names::BACKUPS, names::RECOVERIES].contains(&described) {
-        return true;
-    }
-    SystemStream::of(described).is_some_and(|system| {
-        system.writers == Writers::Server || system.kind == StreamKind::Redactions
-    })
+    let is_record = [names::BACKUPS, names::RECOVERIES, names::REDACTIONS].contains(&described);
+    is_record || belongs_to_server(described)
 }
 
-/// True for the streams that define identity providers or revoke their identities.
-pub fn configures_providers(stream: &str) -> bool {
-    kind_of(stream) == Some(StreamKind::Provider)
+/// Returns what the user has to do because this stream [is never imported](is_never_imported), if anything.
+pub fn advice_on_omission(stream: &str) -> Option<&'static str> {
+    if kind_of(stream) == Some(StreamKind::Provider) {
+        return Some(
+            "the identity providers of the source were not imported. Use `annals auth provider apply` in the \
+             target, and repeat each `annals user revoke`",
+        );
+    }
+    if stream == names::GROUP_DEFINITIONS {
+        return Some(
+            "the consumer groups of the source and their checkpoints were not imported. Use `annals group \
+             create` in the target. A new group also gets the imported events, unless you pass `--from end`",
+        );
+    }
+    None
 }
 
 /// Returns the naming conventions that an event sets, if it is a valid one of `$conventions`.

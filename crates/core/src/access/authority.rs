@@ -53,6 +53,7 @@ pub fn grant(principal: &Principal, stream: &StreamName, permission: Permission)
             | Writers::Derived
             | Writers::Server
             | Writers::Admins
+            | Writers::AdminsUnlessCheckpoints
             | Writers::OfSubject => Grant::Never,
         },
         Permission::Delete => Grant::Never,

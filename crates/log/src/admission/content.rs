@@ -18,7 +18,7 @@ use annals_store::TimerWriter;
 
 use super::author::Author;
 use super::wait::Wait;
-use super::{conventions, erasure, groups, policies, schemas, timers};
+use super::{conventions, erasure, policies, schemas, timers};
 use crate::blocking::blocking;
 use crate::failure::Failure;
 use crate::handle::Log;
@@ -67,9 +67,7 @@ pub(super) async fn check(
                 if stream.is_metastream() {
                     check_metadata_size(author, event)?;
                     erasure::check_metadata(stream, event)?;
-                    groups::check_retention(stream, event)?;
                     schemas::check_retention(stream, event)?;
-                    groups::check_truncation(log, author, stream, event)?;
                     Box::pin(policies::check_metadata(log, author, stream, event, wait)).await?;
                     check_metadata_keys(author, stream, event)?;
                 }
@@ -84,10 +82,8 @@ pub(super) async fn check(
             for imported in &import.events {
                 check_settings(&imported.stream, &imported.event)?;
                 erasure::check_metadata(&imported.stream, &imported.event)?;
-                groups::check_retention(&imported.stream, &imported.event)?;
                 if imported.revision == Some(Revision::TOMBSTONE) {
                     policies::check_deletion(&imported.stream)?;
-                    groups::check_deletion(&imported.stream)?;
                 } else {
                     timers::check_event(&imported.stream, &imported.event, TimerWriter::Server)?;
                 }

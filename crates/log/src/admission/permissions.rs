@@ -8,11 +8,11 @@ use std::sync::Arc;
 use annals_core::access::{self, Grant, account_stream, asked};
 use annals_core::projection::Step;
 use annals_core::query::is_index;
-use annals_core::system_streams::{StreamKind, SystemStream, Writers};
+use annals_core::system_streams::{StreamKind, SystemStream, belongs_to_server};
 use annals_core::{Command, Permission, Principal, Proof, Role, StreamName};
 
 use super::author::{Author, Component};
-use super::{groups, origin, policies, timers};
+use super::{origin, policies, timers};
 use crate::caller::Caller;
 use crate::failure::Failure;
 use crate::handle::Log;
@@ -113,12 +113,10 @@ fn check_caller(log: &Log, caller: &Caller, command: &Command) -> Result<Arc<Pri
         Command::Delete { stream, .. } => {
             check(stream, Permission::Delete)?;
             policies::check_deletion(stream)?;
-            groups::check_deletion(stream)?;
         }
         Command::Tombstone { stream, .. } => {
             check(stream, Permission::Delete)?;
             policies::check_deletion(stream)?;
-            groups::check_deletion(stream)?;
             if SystemStream::of(stream.as_str()).is_some_and(|row| row.kind == StreamKind::Audit) {
                 // Nothing could be audited afterwards, and no account could be changed.
                 return Err(denied_to_all(log, caller, stream, Permission::Delete));
@@ -177,10 +175,7 @@ fn check_stream(
 
 /// True if not even an administrator may append to a stream or delete it, because only the server does.
 pub fn is_closed_to_all(stream: &StreamName, permission: Permission) -> bool {
-    let (subject, _) = asked(stream, permission);
-    let belongs_to_server =
-        SystemStream::of(subject.as_str()).is_some_and(|row| row.writers == Writers::Server);
-    permission != Permission::Read && (belongs_to_server || stream.is_virtual())
+    permission != Permission::Read && (belongs_to_server(stream.as_str()) || stream.is_virtual())
 }
 
 /// Checks that the caller may still change an account when the change is applied. `apply` checks an

@@ -146,6 +146,14 @@ fn not_even_an_administrator_writes_what_the_server_owns_or_derives() {
         ("$session-1", true),
         ("$holds", true),
         ("$scrubs", true),
+        ("$persistentSubscriptionConfig", true),
+        ("$$$persistentSubscriptionConfig", true),
+        ("$$$$$persistentSubscriptionConfig", true),
+        ("$persistentsubscription-$all::g-checkpoint", true),
+        ("$$$persistentsubscription-s::g-parked-checkpoint", true),
+        ("$persistentsubscription-s::g-checkpoint-parked", false),
+        ("$$$persistentsubscription-s::g-checkpoint-consumers", false),
+        ("order-checkpoint", false),
         ("$ce-order", true),
         ("order-1", false),
         ("$settings", false),
@@ -202,31 +210,6 @@ fn a_check_on_an_index_that_can_never_have_an_entry_is_rejected() {
         let mut append = Append::single(stream(name), Expected::NoStream, Vec::new());
         append.targets[0].role = Role::Check;
         assert_eq!(verdict(conditions::check(&append)), expected, "{name}");
-    }
-}
-
-#[test]
-fn the_definitions_of_groups_cannot_expire() {
-    for (name, metadata, expected) in [
-        (
-            "$$$persistentSubscriptionConfig",
-            r#"{"$maxAge":1}"#,
-            "invalid data",
-        ),
-        (
-            "$$$persistentSubscriptionConfig",
-            r#"{"$maxCount":1}"#,
-            "invalid data",
-        ),
-        (
-            "$$$persistentSubscriptionConfig",
-            r#"{"$acl":{}}"#,
-            "accepted",
-        ),
-        ("$$order-1", r#"{"$maxAge":1}"#, "accepted"),
-    ] {
-        let result = groups::check_retention(&stream(name), &document(metadata));
-        assert_eq!(verdict(result), expected, "{name} {metadata}");
     }
 }
 

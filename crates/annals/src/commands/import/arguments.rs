@@ -26,9 +26,9 @@ events have been written. The error names its line. Use --rename to rename a str
 --skip-rejected to write such lines to a file unchanged and continue.
 
 System streams, whose names start with $, are omitted unless --system is given. Stream metadata
-is imported with its stream. Erasures, legal holds, sessions, identity providers, revoked
-identities, and the records of backups and former nodes are never imported. Neither are events
-that were erased in the target, and the snapshots of their streams.
+is imported with its stream. Consumer groups, erasures, legal holds, sessions, identity providers,
+revoked identities, and the records of backups and former nodes are never imported. Neither are
+events that were erased in the target, and the snapshots of their streams.
 
 The naming conventions of the source are imported, unless those of the target were set.
 

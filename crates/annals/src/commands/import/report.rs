@@ -1,7 +1,6 @@
 //! The result, the warnings and the exit code of an import.
 
 use std::io;
-use std::sync::atomic::Ordering;
 
 use annals_backup::Error;
 use annals_backup::import::{Import, Report};
@@ -99,11 +98,8 @@ pub(super) fn warn_about_read(
     validator.erased.report();
     warn_about_holds(&lock(&validator.holds));
     validator.conventions.report(error);
-    if validator.has_providers.load(Ordering::Relaxed) {
-        eprintln!(
-            "warning: the identity providers of the source were not imported. Use `annals auth provider apply` in the \
-             target, and repeat each `annals user revoke`"
-        );
+    for advice in lock(&validator.advice).iter() {
+        eprintln!("warning: {advice}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Decides for each event of the source whether it is sent, omitted, skipped or rejected.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -44,8 +45,8 @@ pub(super) struct EventValidator {
     skips_silently: bool,
     /// The names of the legal holds that are in force in the source, as far as it has been read.
     pub(super) holds: Mutex<Vec<String>>,
-    /// Set when an event about an identity provider is omitted.
-    pub(super) has_providers: AtomicBool,
+    /// What the user has to do about the system streams that were omitted.
+    pub(super) advice: Mutex<BTreeSet<&'static str>>,
     pub(super) authors: Authors,
     pub(super) erased: ErasedFilter,
     pub(super) conventions: ConventionsFilter,
@@ -67,7 +68,7 @@ impl EventValidator {
             skipped: None,
             skips_silently: false,
             holds: Mutex::default(),
-            has_providers: AtomicBool::new(false),
+            advice: Mutex::default(),
             authors: Authors::default(),
             erased,
             conventions,
@@ -122,9 +123,7 @@ impl EventValidator {
         if let Ok(event) = &event
             && history::is_never_imported(&event.stream)
         {
-            if history::configures_providers(&event.stream) {
-                self.has_providers.store(true, Ordering::Relaxed);
-            }
+            lock(&self.advice).extend(history::advice_on_omission(&event.stream));
             return Ok(None);
         }
         if event

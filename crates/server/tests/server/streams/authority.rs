@@ -556,10 +556,13 @@ async fn an_account_has_a_share_of_the_groups_and_their_history_is_truncated() {
         let set = admin
             .append("$$$persistentSubscriptionConfig", json(metadata))
             .await;
-        assert_eq!(set.expect_err("rejected").code(), Code::InvalidArgument);
+        assert_eq!(set.expect_err("rejected").code(), Code::PermissionDenied);
     }
     let deleted = admin.delete("$persistentSubscriptionConfig").await;
-    assert_eq!(deleted.expect_err("rejected").code(), Code::InvalidArgument);
+    assert_eq!(
+        deleted.expect_err("rejected").code(),
+        Code::PermissionDenied
+    );
 
     // Concurrent requests do not exceed the share.
     let share = annals_core::share::Kind::Group.limits().account;
