@@ -20,7 +20,7 @@ const HEADINGS: [(&str, &[&str]); 7] = [
 
 /// Returns the command line with its help. The parser itself has no headings for commands.
 pub(crate) fn cli() -> Command {
-    let cli = Cli::command();
+    let cli = with_joined_paragraphs(Cli::command());
     let header = cli.get_styles().get_header();
     let literal = cli.get_styles().get_literal();
     let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n");
@@ -36,6 +36,33 @@ pub(crate) fn cli() -> Command {
         "\n{header}Options:{header:#}\n{{options}}{{after-help}}"
     ));
     cli.help_template(template)
+}
+
+/// Applies [`join_paragraphs`] to the text that follows the options of a command and of its subcommands.
+fn with_joined_paragraphs(command: Command) -> Command {
+    let command = command.mut_subcommands(with_joined_paragraphs);
+    let Some(text) = command.get_after_help() else {
+        return command;
+    };
+    let joined = join_paragraphs(&text.to_string());
+    command.after_help(joined)
+}
+
+/// Puts each paragraph on one line. The parser wraps each line to the terminal separately, so the line
+/// breaks of the source would leave single words behind. Indented lines, such as examples, are kept.
+fn join_paragraphs(text: &str) -> String {
+    let mut lines: Vec<String> = Vec::new();
+    let is_prose = |line: &str| line.starts_with(|first: char| !first.is_whitespace());
+    for line in text.lines() {
+        match lines.last_mut() {
+            Some(previous) if is_prose(previous) && is_prose(line) => {
+                previous.push(' ');
+                previous.push_str(line);
+            }
+            _ => lines.push(line.to_owned()),
+        }
+    }
+    lines.join("\n")
 }
 
 #[cfg(test)]
@@ -117,6 +144,13 @@ mod tests {
         let visible: BTreeSet<&str> = visible.map(Command::get_name).collect();
         let listed = HEADINGS.into_iter().flat_map(|(_, names)| names).copied();
         assert_eq!(visible, listed.collect());
+    }
+
+    #[test]
+    fn paragraphs_are_joined_and_examples_are_kept() {
+        let text = "One\ntwo.\n\nThree.\n\nExamples:\n  annals a\n  annals b";
+        let joined = "One two.\n\nThree.\n\nExamples:\n  annals a\n  annals b";
+        assert_eq!(join_paragraphs(text), joined);
     }
 
     #[test]

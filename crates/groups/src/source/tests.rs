@@ -19,7 +19,7 @@ pub(crate) fn store_of(events: &[(&str, &str, &'static str)]) -> (Store, tempfil
     (store, directory)
 }
 
-fn append(store: &Store, stream: &str, event_type: &str, data: &'static str) {
+pub(crate) fn append(store: &Store, stream: &str, event_type: &str, data: &'static str) {
     let number = u128::from(store.tail().next().get());
     let id = EventId::new(uuid::Uuid::from_u128(number)).expect("not nil");
     let event_type = EventType::new(event_type).expect("a type");
