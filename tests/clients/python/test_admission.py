@@ -82,6 +82,7 @@ def test_nobody_writes_a_session_or_ends_the_audit_trail(client):
         lambda: append(client, f"$session-{fresh()}"),
         lambda: set_acl(client, f"$session-{fresh()}", EVERYTHING),
         lambda: client.tombstone_stream("$audit", current_version=ANY),
+        lambda: client.tombstone_stream("$persistentsubscription-s::g-parked", current_version=ANY),
     ):
         with pytest.raises(AccessDeniedError):
             denied()

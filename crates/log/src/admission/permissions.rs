@@ -8,8 +8,8 @@ use std::sync::Arc;
 use annals_core::access::{self, Grant, account_stream, asked};
 use annals_core::projection::Step;
 use annals_core::query::is_index;
-use annals_core::system_streams::{StreamKind, SystemStream, belongs_to_server};
-use annals_core::{Command, Permission, Principal, Proof, Role, StreamName};
+use annals_core::system_streams::{StreamKind, belongs_to_server, kind_of};
+use annals_core::{Command, Permission, Principal, Proof, Revision, Role, StreamName};
 
 use super::author::{Author, Component};
 use super::{origin, policies, timers};
@@ -117,8 +117,7 @@ fn check_caller(log: &Log, caller: &Caller, command: &Command) -> Result<Arc<Pri
         Command::Tombstone { stream, .. } => {
             check(stream, Permission::Delete)?;
             policies::check_deletion(stream)?;
-            if SystemStream::of(stream.as_str()).is_some_and(|row| row.kind == StreamKind::Audit) {
-                // Nothing could be audited afterwards, and no account could be changed.
+            if must_stay_writable(stream) {
                 return Err(denied_to_all(log, caller, stream, Permission::Delete));
             }
         }
@@ -126,6 +125,15 @@ fn check_caller(log: &Log, caller: &Caller, command: &Command) -> Result<Arc<Pri
             log.permit_admin(caller, "backup:import")?;
             for imported in &import.events {
                 check(&imported.stream, Permission::Write)?;
+                let is_tombstone = imported.revision == Some(Revision::TOMBSTONE);
+                if is_tombstone && must_stay_writable(&imported.stream) {
+                    return Err(denied_to_all(
+                        log,
+                        caller,
+                        &imported.stream,
+                        Permission::Delete,
+                    ));
+                }
             }
         }
         Command::Project(_) | Command::Housekeeping(_) => {
@@ -176,6 +184,20 @@ fn check_stream(
 /// True if not even an administrator may append to a stream or delete it, because only the server does.
 pub fn is_closed_to_all(stream: &StreamName, permission: Permission) -> bool {
     permission != Permission::Read && (belongs_to_server(stream.as_str()) || stream.is_virtual())
+}
+
+/// True if nobody may tombstone the stream. Without the audit trail, no account could be changed. A consumer
+/// group or a connector that can never store or park anything again would stall for good.
+pub(super) fn must_stay_writable(stream: &StreamName) -> bool {
+    matches!(
+        kind_of(stream.as_str()),
+        Some(
+            StreamKind::Audit
+                | StreamKind::Group
+                | StreamKind::Connector
+                | StreamKind::ConnectorDefinitions
+        )
+    )
 }
 
 /// Checks that the caller may still change an account when the change is applied. `apply` checks an

@@ -170,6 +170,22 @@ fn not_even_an_administrator_writes_what_the_server_owns_or_derives() {
 }
 
 #[test]
+fn the_audit_trail_and_the_streams_of_groups_and_connectors_cannot_be_tombstoned() {
+    for (name, expected) in [
+        ("$audit", true),
+        ("$persistentsubscription-s::g-parked", true),
+        ("$connector-mail-parked", true),
+        ("$connectors", true),
+        ("order-parked", false),
+        ("$snapshot-cart@order-1", false),
+        ("$mine", false),
+    ] {
+        let must_stay = permissions::must_stay_writable(&stream(name));
+        assert_eq!(must_stay, expected, "{name}");
+    }
+}
+
+#[test]
 fn reserved_types_and_keys_can_be_imported_but_not_appended() {
     use annals_core::system_streams::{ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE};
 
