@@ -618,6 +618,12 @@ fn decide_delete<H: Heads>(
     Ok(place.decided(head.last))
 }
 
+/// True if a stream can have a tombstone of its own. A metastream cannot, because the deletion, truncation
+/// and recreation of its stream append to it.
+fn may_end(stream: &StreamName) -> bool {
+    !stream.is_metastream()
+}
+
 fn decide_tombstone<H: Heads>(
     heads: &H,
     stream: &StreamName,
@@ -630,7 +636,7 @@ fn decide_tombstone<H: Heads>(
         (State::SoftDeleted(_), Expected::Exists) => true,
         _ => write_satisfied(expected, state, &head),
     };
-    if !allowed {
+    if !allowed || !may_end(stream) {
         return Ok(rejected(heads, stream, expected, state));
     }
     let mut place = Placing::new(heads);

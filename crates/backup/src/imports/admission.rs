@@ -116,6 +116,10 @@ fn check(event: &PortableEvent) -> Result<(), String> {
         check_timer(&stream, &checked, TimerWriter::Server).map_err(|error| error.to_string())?;
     }
 
+    if event.is_tombstone() && stream.is_metastream() {
+        return Err("a metadata stream cannot have a tombstone".to_owned());
+    }
+
     // The revision of a tombstone would ask for a stub in place of every other one.
     let has_revision = event.revision.is_some_and(|revision| revision < TOMBSTONE);
     if event.revision.is_some() && !has_revision && !event.is_tombstone() {
@@ -190,6 +194,13 @@ mod tests {
                     ..event("a", "T", "")
                 },
                 "nil UUID",
+            ),
+            (
+                PortableEvent {
+                    revision: Some(TOMBSTONE),
+                    ..event("$$a", crate::line::TOMBSTONE_TYPE, "")
+                },
+                "a metadata stream cannot have a tombstone",
             ),
             (
                 PortableEvent {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Decision, Heads, Placed, Placing, rejection, violation};
+use super::{Decision, Heads, Placed, Placing, may_end, rejection, violation};
 use crate::event::EventId;
 use crate::head::State;
 use crate::import::{Import, Imported, NO_TIME, TimeConflict};
@@ -146,9 +146,11 @@ fn find<H: Heads>(
         Some(Revision::TOMBSTONE) => Expected::Any,
         Some(revision) => Expected::Exactly(Revision::saturating(revision.get() - 1)),
     };
-    let fits = imported
-        .revision
-        .is_none_or(|revision| revision == next || revision == Revision::TOMBSTONE);
+    let fits = match imported.revision {
+        None => true,
+        Some(Revision::TOMBSTONE) => may_end(stream),
+        Some(revision) => revision == next,
+    };
     Ok(if fits && !tombstoned {
         EventCheck::Next
     } else {

@@ -144,6 +144,22 @@ fn a_history_can_be_taken_in_again_in_any_batches_without_doubling() {
 }
 
 #[test]
+fn a_metastream_gets_no_tombstone() {
+    let mut log = Log::default();
+    let tombstone = imported("$$a", Some(Revision::TOMBSTONE.get()), 1);
+    let command = Command::Tombstone {
+        stream: tombstone.stream.clone(),
+        expected: annals_core::Expected::Any,
+    };
+    let Ok(decision) = decide(&log, &Proposal::of_node(command));
+    assert!(matches!(decision.outcome, Outcome::Rejected(_)));
+    assert!(matches!(
+        log.run(vec![tombstone]),
+        Err(Outcome::Rejected(_))
+    ));
+}
+
+#[test]
 fn without_revisions_what_is_remembered_is_not_written_again() {
     let mut log = Log::default();
     log.run(vec![imported("a", None, 1), imported("a", None, 2)])

@@ -400,11 +400,11 @@ impl<'s> Effects<'s> {
     fn add_to_stream(&mut self, record: &Record, stream: &StreamName) -> Result<(), Error> {
         let revision = record.revision();
         let slot = self.touched(stream)?;
+        assert!(
+            !slot.head.tombstoned,
+            "no event follows the tombstone of {stream}"
+        );
         if revision == Revision::TOMBSTONE {
-            assert!(
-                !slot.head.tombstoned,
-                "stream {stream} is tombstoned only once"
-            );
             slot.head.tombstoned = true;
         } else {
             assert_eq!(
