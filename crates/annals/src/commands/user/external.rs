@@ -178,11 +178,19 @@ pub(super) async fn find(client: &Client, name: &str) -> Result<User, Failure> {
 /// Reads the state of an identity from the latest event of its stream.
 async fn stored(client: &Client, name: &str) -> Result<Option<User>, Error> {
     let stream = format!("{}{name}", names::IDENTITY);
-    let Some(event) = event_at(client, &stream, Cursor::End).await? else {
-        return Ok(None);
-    };
+    let latest = event_at(client, &stream, Cursor::End).await?;
+
+    // After a restore to an earlier point, the latest event can be one that was scavenged.
+    if latest.is_none() {
+        let listed = client.cluster().list_streams(&stream, "", 1, true).await?;
+        if listed.first().is_none_or(|first| first.name != stream) {
+            return Ok(None);
+        }
+    }
+
     // The server also treats an event that it cannot read as a revocation.
-    let state: Value = annals_json::from_slice(&event.data).unwrap_or_default();
+    let state = latest.and_then(|event| annals_json::from_slice::<Value>(&event.data).ok());
+    let state = state.unwrap_or_default();
     Ok(Some(User {
         login: name.to_owned(),
         full_name: String::new(),
