@@ -5,7 +5,7 @@
 //! what it cannot read.
 
 use std::fmt;
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -107,7 +107,7 @@ impl Damage {
 }
 
 /// A damage that was done to a file, with the file's content before.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Corruption {
     /// The kind of file.
     pub part: Part,
@@ -122,6 +122,8 @@ pub struct Corruption {
     /// The bit that was flipped, or the number of bytes that became zeros or are gone.
     pub extent: u64,
     before: Vec<u8>,
+    /// The file itself, whatever names it gets later.
+    handle: File,
 }
 
 impl fmt::Display for Corruption {
@@ -174,6 +176,7 @@ pub fn corrupt(data: &Path, part: Part, damage: Damage, seed: u64) -> Result<Opt
     let at = random.random_range(0..used);
     let at = (at..used).find(|at| before[*at] != 0).unwrap_or(at);
     let bytes = before.len() as u64;
+    let open = OpenOptions::new().write(true).open(&file)?;
     let mut done = Corruption {
         part,
         damage,
@@ -182,8 +185,8 @@ pub fn corrupt(data: &Path, part: Part, damage: Damage, seed: u64) -> Result<Opt
         offset: at as u64,
         extent: 0,
         before: before.clone(),
+        handle: open.try_clone()?,
     };
-    let open = OpenOptions::new().write(true).open(&file)?;
     match damage {
         Damage::FlipBit => {
             done.extent = random.random_range(0..8);
@@ -214,11 +217,19 @@ pub fn corrupt(data: &Path, part: Part, damage: Damage, seed: u64) -> Result<Opt
 impl Corruption {
     /// Puts the file back as it was. Only sensible for a node that is stopped.
     ///
+    /// It also repairs a table whose name has changed. A catch-up links the tables into a new state,
+    /// and removes the old one.
+    ///
     /// # Errors
     /// The file cannot be written.
     pub fn undo(&self) -> Result<()> {
-        fs::write(&self.file, &self.before)
-            .with_context(|| format!("cannot restore {}", self.file.display()))
+        let written = match self.damage {
+            Damage::Remove => fs::write(&self.file, &self.before),
+            Damage::FlipBit | Damage::ZeroPage | Damage::Truncate => {
+                self.handle.write_all_at(&self.before, 0)
+            }
+        };
+        written.with_context(|| format!("cannot restore {}", self.file.display()))
     }
 }
 
@@ -273,6 +284,21 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_table_is_repaired_after_it_has_moved_to_a_new_state() {
+        let data = data();
+        let done = corrupt(data.path(), Part::StateTable, Damage::Truncate, 1)
+            .expect("readable")
+            .expect("a file");
+        let moved = data.path().join("state-2/000008.sst");
+        fs::create_dir(data.path().join("state-2")).expect("writable");
+        fs::hard_link(&done.file, &moved).expect("linked");
+        fs::remove_dir_all(data.path().join("state-1")).expect("removed");
+
+        done.undo().expect("writable");
+        assert_eq!(fs::read(moved).expect("readable"), done.before);
     }
 
     #[test]
