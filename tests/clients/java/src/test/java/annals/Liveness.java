@@ -36,15 +36,35 @@ public final class Liveness {
     }
 
     public static void main(String[] arguments) {
+        loadClasses();
         System.out.println("started");
         new Thread(() -> keepRunning("append", Liveness::append)).start();
         new Thread(() -> keepRunning("subscription", Liveness::subscribe)).start();
         new Thread(() -> keepRunning("group", Liveness::consume)).start();
     }
 
+    static KurrentDBClient newClient() {
+        return KurrentDBClient.create(KurrentDBConnectionString.parseOrThrow(System.getenv("ANNALS_URL")));
+    }
+
+    /**
+     * Appends once, with a client that is not used again. On a busy machine, the first call takes more
+     * than ten seconds to load gRPC, which must not count as the time that a client needs to find the leader.
+     */
+    static void loadClasses() {
+        var client = newClient();
+        try {
+            var event = EventData.builderAsJson("Started", "{}".getBytes()).build();
+            client.appendToStream(STREAM + "-start", event).get();
+        } catch (Exception error) {
+            System.err.println(LocalTime.now() + " start: " + error);
+        }
+        client.shutdown();
+    }
+
     static void keepRunning(String name, Activity activity) {
         while (true) {
-            var client = KurrentDBClient.create(KurrentDBConnectionString.parseOrThrow(System.getenv("ANNALS_URL")));
+            var client = newClient();
             try {
                 Thread.sleep(PAUSE_MS);
                 activity.run(client);
