@@ -520,11 +520,11 @@ fn verify_follows(effects: &mut Effects<'_>, record: &Record) -> Result<StreamNa
     let stream = StreamName::from_utf8(Bytes::copy_from_slice(record.stream().as_bytes()))
         .map_err(|_| does_not_follow("its stream name is invalid"))?;
     let head = effects.head(&stream)?;
-    let follows = if record.revision() == Revision::TOMBSTONE {
-        !head.tombstoned
-    } else {
-        record.revision() == Revision::after(head.last)
-    };
+    if head.tombstoned {
+        return Err(does_not_follow("its stream is tombstoned"));
+    }
+    let follows =
+        record.revision() == Revision::TOMBSTONE || record.revision() == Revision::after(head.last);
     if !follows {
         return Err(does_not_follow("it is not the next revision of its stream"));
     }

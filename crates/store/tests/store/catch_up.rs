@@ -1,15 +1,16 @@
 //! A node that takes over another one's records.
 
+use annals_core::decide::Placed;
 use annals_core::projection::{Change, Id, Inline, Name, Partition, Step, View};
 use annals_core::{
     Append, Batch, Command, Content, Event, EventId, EventType, Expected, Housekeeping, Position,
-    Properties, Reclaim, Revision, StreamName,
+    Properties, Reclaim, Revision, StreamName, Timestamp,
 };
 use annals_store::verify::{Audience, Problems, verify};
 use annals_store::{
     CatchUp, CatchUpError, Direction, Durable, PageLimit, Record, Store, ViewError,
 };
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -324,6 +325,38 @@ fn records_that_do_not_follow_are_rejected() {
         "{flipped:?}"
     );
     assert_eq!(follower.tail(), Position::START);
+}
+
+#[test]
+fn a_record_after_the_tombstone_of_its_stream_is_rejected() {
+    let record = |position: u64, revision, event_type: &'static str| {
+        let event = Event::new(
+            EventId::new(uuid::Uuid::from_u128(position.into())).expect("not nil"),
+            EventType::new(event_type).expect("a type"),
+            Content::Binary,
+            Properties::Opaque,
+            Bytes::new(),
+            Bytes::new(),
+        );
+        let placed = Placed {
+            stream: StreamName::new("order-1").expect("a name"),
+            revision,
+            position: Position::new(position),
+            event,
+        };
+        let record = Record::encode(&placed, Timestamp::from_ticks(1), &mut BytesMut::new());
+        record.encoded().clone()
+    };
+    let (_data, follower) = store();
+    let mut catch_up = follower.begin_catch_up().expect("begins");
+    let tombstone = record(1, Revision::TOMBSTONE, EventType::TOMBSTONE);
+    catch_up.ingest(vec![tombstone]).expect("it follows");
+
+    let after = catch_up.ingest(vec![record(2, Revision::FIRST, "Placed")]);
+    assert!(
+        matches!(after, Err(CatchUpError::DoesNotFollow { .. })),
+        "{after:?}"
+    );
 }
 
 #[test]
