@@ -369,6 +369,19 @@ pub fn belongs_to_server(name: &str) -> bool {
     })
 }
 
+/// True if a caller or an import may tombstone the stream, given the permission.
+///
+/// A tombstone cannot be undone, so a feature whose stream had one would be broken for good. Only the
+/// streams of applications can have one: ordinary streams, their snapshots and timers, and names without
+/// a row. A metadata stream cannot, because the deletion of its stream appends to it.
+pub fn may_be_tombstoned(name: &str) -> bool {
+    let is_of_application = matches!(
+        kind_of(name),
+        None | Some(StreamKind::Snapshot | StreamKind::Timer | StreamKind::Unlisted)
+    );
+    is_of_application && !name.starts_with(METADATA)
+}
+
 /// True if the events of the stream hold hashes of passwords or tokens.
 #[inline]
 pub fn holds_credentials(name: impl AsRef<[u8]>) -> bool {
@@ -411,6 +424,34 @@ mod tests {
                 check_source(&format!("$projections-a-{suffix}-result")),
                 Ok(())
             );
+        }
+    }
+
+    #[test]
+    fn only_the_streams_of_applications_may_be_tombstoned() {
+        for name in [
+            "order-parked",
+            "$snapshot-cart@order-1",
+            "$timer-due@order-1",
+            "$mine",
+        ] {
+            assert!(may_be_tombstoned(name), "{name}");
+        }
+        for name in [
+            "$$order-1",
+            "$audit",
+            "$user-admin",
+            "$users",
+            "$policies",
+            "$schemas",
+            "$backups",
+            "$timers-imported",
+            "$projections-cart-result",
+            "$persistentsubscription-s::g-parked",
+            "$connector-mail-parked",
+            "$connectors",
+        ] {
+            assert!(!may_be_tombstoned(name), "{name}");
         }
     }
 

@@ -83,6 +83,8 @@ def test_nobody_writes_a_session_or_ends_the_audit_trail(client):
         lambda: set_acl(client, f"$session-{fresh()}", EVERYTHING),
         lambda: client.tombstone_stream("$audit", current_version=ANY),
         lambda: client.tombstone_stream("$persistentsubscription-s::g-parked", current_version=ANY),
+        lambda: client.tombstone_stream("$backups", current_version=ANY),
+        lambda: client.tombstone_stream(f"$user-{fresh()}", current_version=ANY),
     ):
         with pytest.raises(AccessDeniedError):
             denied()

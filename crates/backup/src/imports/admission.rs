@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 
 use annals_core::import::Candidate;
+use annals_core::system_streams::may_be_tombstoned;
 use annals_core::system_streams::metadata_keys::PROPERTIES_ERROR;
 use annals_core::{Content, EventType, StreamName, snapshot, timer};
 use annals_store::{TimerWriter, check_timer};
@@ -116,8 +117,8 @@ fn check(event: &PortableEvent) -> Result<(), String> {
         check_timer(&stream, &checked, TimerWriter::Server).map_err(|error| error.to_string())?;
     }
 
-    if event.is_tombstone() && stream.is_metastream() {
-        return Err("a metadata stream cannot have a tombstone".to_owned());
+    if event.is_tombstone() && !may_be_tombstoned(stream.as_str()) {
+        return Err("the server writes to this stream, so it cannot have a tombstone".to_owned());
     }
 
     // The revision of a tombstone would ask for a stub in place of every other one.
@@ -200,7 +201,14 @@ mod tests {
                     revision: Some(TOMBSTONE),
                     ..event("$$a", crate::line::TOMBSTONE_TYPE, "")
                 },
-                "a metadata stream cannot have a tombstone",
+                "it cannot have a tombstone",
+            ),
+            (
+                PortableEvent {
+                    revision: Some(TOMBSTONE),
+                    ..event("$user-admin", crate::line::TOMBSTONE_TYPE, "")
+                },
+                "it cannot have a tombstone",
             ),
             (
                 PortableEvent {

@@ -12,11 +12,11 @@
 //! The table of system streams closes the last row to all writes. An account's stream takes no metadata
 //! at all, because its deletion is metadata, which any later metadata would undo.
 //!
-//! An import copies history, including deletions and metadata. Accounts therefore do not depend on these
+//! An import copies history, including soft deletes and metadata. Accounts therefore do not depend on these
 //! rules: they are read and listed whatever their retention, and a scavenge skips their latest event.
 
 use annals_core::system_streams::{self, StreamKind, names};
-use annals_core::{Command, Metadata, Revision, StreamName};
+use annals_core::{Command, Metadata, StreamName};
 
 use super::author::Author;
 use crate::failure::Failure;
@@ -40,19 +40,9 @@ pub(super) fn check(author: Author<'_>, command: &Command) -> Result<(), Failure
             }
             Ok(())
         }
-        Command::Delete { stream, .. } | Command::Tombstone { stream, .. } => {
-            check_deletion(stream)
-        }
-        Command::Import(import) => {
-            // No account could be created afterwards.
-            for imported in &import.events {
-                let is_tombstone = imported.revision == Some(Revision::TOMBSTONE);
-                if is_tombstone && imported.stream.as_str() == names::ACCOUNTS {
-                    check_deletion(&imported.stream)?;
-                }
-            }
-            Ok(())
-        }
+        Command::Delete { stream, .. } => check_deletion(stream),
+        // The table of system streams permits no tombstone in these streams.
+        Command::Tombstone { .. } | Command::Import(_) => Ok(()),
         // No caller may propose these.
         Command::Project(_) | Command::Housekeeping(_) => Ok(()),
     }

@@ -82,9 +82,7 @@ pub(super) async fn check(
             for imported in &import.events {
                 check_settings(&imported.stream, &imported.event)?;
                 erasure::check_metadata(&imported.stream, &imported.event)?;
-                if imported.revision == Some(Revision::TOMBSTONE) {
-                    policies::check_deletion(&imported.stream)?;
-                } else {
+                if imported.revision != Some(Revision::TOMBSTONE) {
                     timers::check_event(&imported.stream, &imported.event, TimerWriter::Server)?;
                 }
                 if imported.stream.as_str() == POLICIES {

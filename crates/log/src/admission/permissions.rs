@@ -8,7 +8,7 @@ use std::sync::Arc;
 use annals_core::access::{self, Grant, account_stream, asked};
 use annals_core::projection::Step;
 use annals_core::query::is_index;
-use annals_core::system_streams::{StreamKind, belongs_to_server, kind_of};
+use annals_core::system_streams::{belongs_to_server, may_be_tombstoned};
 use annals_core::{Command, Permission, Principal, Proof, Revision, Role, StreamName};
 
 use super::author::{Author, Component};
@@ -117,22 +117,14 @@ fn check_caller(log: &Log, caller: &Caller, command: &Command) -> Result<Arc<Pri
         Command::Tombstone { stream, .. } => {
             check(stream, Permission::Delete)?;
             policies::check_deletion(stream)?;
-            if must_stay_writable(stream) {
-                return Err(denied_to_all(log, caller, stream, Permission::Delete));
-            }
+            check_tombstone(log, caller, stream)?;
         }
         Command::Import(import) => {
             log.permit_admin(caller, "backup:import")?;
             for imported in &import.events {
                 check(&imported.stream, Permission::Write)?;
-                let is_tombstone = imported.revision == Some(Revision::TOMBSTONE);
-                if is_tombstone && must_stay_writable(&imported.stream) {
-                    return Err(denied_to_all(
-                        log,
-                        caller,
-                        &imported.stream,
-                        Permission::Delete,
-                    ));
+                if imported.revision == Some(Revision::TOMBSTONE) {
+                    check_tombstone(log, caller, &imported.stream)?;
                 }
             }
         }
@@ -186,18 +178,13 @@ pub fn is_closed_to_all(stream: &StreamName, permission: Permission) -> bool {
     permission != Permission::Read && (belongs_to_server(stream.as_str()) || stream.is_virtual())
 }
 
-/// True if nobody may tombstone the stream. Without the audit trail, no account could be changed. A consumer
-/// group or a connector that can never store or park anything again would stall for good.
-pub(super) fn must_stay_writable(stream: &StreamName) -> bool {
-    matches!(
-        kind_of(stream.as_str()),
-        Some(
-            StreamKind::Audit
-                | StreamKind::Group
-                | StreamKind::Connector
-                | StreamKind::ConnectorDefinitions
-        )
-    )
+/// Denies a tombstone in a stream that the server uses, even to an administrator.
+fn check_tombstone(log: &Log, caller: &Caller, stream: &StreamName) -> Result<(), Failure> {
+    if may_be_tombstoned(stream.as_str()) {
+        Ok(())
+    } else {
+        Err(denied_to_all(log, caller, stream, Permission::Delete))
+    }
 }
 
 /// Checks that the caller may still change an account when the change is applied. `apply` checks an

@@ -115,7 +115,6 @@ fn ann() -> Caller {
 #[test]
 fn only_their_component_deletes_or_hides_the_streams_of_accounts() {
     let write = |name, data| append(name, vec![document(data)]);
-    let import_tombstone = |name| import(name, Revision::TOMBSTONE, document(""));
     let caller = ann();
     for (command, expected) in [
         (write("$user-bob", "{}"), "accepted"),
@@ -127,9 +126,6 @@ fn only_their_component_deletes_or_hides_the_streams_of_accounts() {
         (delete("user-bob"), "accepted"),
         (delete("$user-bob"), "invalid stream"),
         (delete("$$$user-bob"), "invalid stream"),
-        (tombstone("$users"), "invalid stream"),
-        (import_tombstone("$user-bob"), "accepted"),
-        (import_tombstone("$users"), "invalid stream"),
     ] {
         let by_caller = accounts::check(Author::Caller(&caller), &command);
         assert_eq!(verdict(by_caller), expected, "{command:?}");
@@ -166,22 +162,6 @@ fn not_even_an_administrator_writes_what_the_server_owns_or_derives() {
             "{name}"
         );
         assert!(!is_closed_to_all(&stream, Permission::Read), "{name}");
-    }
-}
-
-#[test]
-fn the_audit_trail_and_the_streams_of_groups_and_connectors_cannot_be_tombstoned() {
-    for (name, expected) in [
-        ("$audit", true),
-        ("$persistentsubscription-s::g-parked", true),
-        ("$connector-mail-parked", true),
-        ("$connectors", true),
-        ("order-parked", false),
-        ("$snapshot-cart@order-1", false),
-        ("$mine", false),
-    ] {
-        let must_stay = permissions::must_stay_writable(&stream(name));
-        assert_eq!(must_stay, expected, "{name}");
     }
 }
 
