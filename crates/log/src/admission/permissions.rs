@@ -309,7 +309,7 @@ fn denied_to_all(
         operation: permission.operation(),
         stream: stream.to_string(),
         who: None,
-        reason: None,
+        reason: Some("nobody may do this, not even an administrator".to_owned()),
     }
 }
 
