@@ -67,7 +67,7 @@ pub(super) async fn check(
                 if stream.is_metastream() {
                     check_metadata_size(author, event)?;
                     erasure::check_metadata(stream, event)?;
-                    schemas::check_retention(stream, event)?;
+                    policies::check_retention(stream, event)?;
                     Box::pin(policies::check_metadata(log, author, stream, event, wait)).await?;
                     check_metadata_keys(author, stream, event)?;
                 }
@@ -75,13 +75,14 @@ pub(super) async fn check(
             // Rare, and boxed so that it does not enlarge the future of every append.
             Box::pin(check_snapshots(log, author, append, wait)).await
         }
-        // Imported metadata is history, and is kept as it was. Imported snapshots may precede their events;
-        // one that is ahead of its stream is never used.
+        // Imported metadata is history, and is kept as it was, unless it hides a document that stays in force.
+        // Imported snapshots may precede their events; one that is ahead of its stream is never used.
         Command::Import(import) => {
             Box::pin(erasure::check_import(log, import)).await?;
             for imported in &import.events {
                 check_settings(&imported.stream, &imported.event)?;
                 erasure::check_metadata(&imported.stream, &imported.event)?;
+                policies::check_retention(&imported.stream, &imported.event)?;
                 if imported.revision != Some(Revision::TOMBSTONE) {
                     timers::check_event(&imported.stream, &imported.event, TimerWriter::Server)?;
                 }

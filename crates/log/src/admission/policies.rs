@@ -41,7 +41,19 @@ pub(super) fn check_deletion(stream: &StreamName) -> Result<(), Failure> {
     Err(Failure::invalid("stream", why))
 }
 
-/// Rejects metadata that hides the document in `$policies`, or that sets an ACL which a rule overrides.
+/// Rejects metadata that hides the document in `$policies`, `$conventions` or `$schemas`.
+pub(super) fn check_retention(metastream: &StreamName, event: &Event) -> Result<(), Failure> {
+    let Some(stream) = metastream.described() else {
+        return Ok(());
+    };
+    let metadata = Metadata::parse(event.data());
+    if metadata.max_age_seconds.is_some() || metadata.truncate_before.is_some() {
+        check_deletion(&stream)?;
+    }
+    super::schemas::check_retention(metastream, event)
+}
+
+/// Rejects metadata that sets an ACL which a rule overrides.
 pub(super) async fn check_metadata(
     log: &Log,
     author: Author<'_>,
@@ -52,12 +64,7 @@ pub(super) async fn check_metadata(
     let Some(stream) = metastream.described() else {
         return Ok(());
     };
-    let metadata = Metadata::parse(event.data());
-    if metadata.max_age_seconds.is_some() || metadata.truncate_before.is_some() {
-        check_deletion(&stream)?;
-    }
-
-    let Some(acl) = metadata.acl else {
+    let Some(acl) = Metadata::parse(event.data()).acl else {
         return Ok(());
     };
     // The server's own components write only the ACLs of their own streams.

@@ -166,6 +166,21 @@ fn not_even_an_administrator_writes_what_the_server_owns_or_derives() {
 }
 
 #[test]
+fn no_metadata_hides_a_document_that_stays_in_force() {
+    for (name, metadata, expected) in [
+        ("$$$policies", r#"{"$tb":1}"#, "invalid stream"),
+        ("$$$policies", r#"{"$maxCount":1}"#, "accepted"),
+        ("$$$conventions", r#"{"$maxAge":1}"#, "invalid stream"),
+        ("$$$schemas", r#"{"$maxCount":1}"#, "invalid stream"),
+        ("$$order-1", r#"{"$tb":1}"#, "accepted"),
+        ("order-1", r#"{"$tb":1}"#, "accepted"),
+    ] {
+        let checked = policies::check_retention(&stream(name), &document(metadata));
+        assert_eq!(verdict(checked), expected, "{name}: {metadata}");
+    }
+}
+
+#[test]
 fn reserved_types_and_keys_can_be_imported_but_not_appended() {
     use annals_core::system_streams::{ERASED_EVENT_TYPE, SCAVENGED_EVENT_TYPE};
 
