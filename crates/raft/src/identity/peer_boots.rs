@@ -38,7 +38,7 @@ struct Shared {
     data: PathBuf,
     known: Mutex<BTreeMap<u64, Boot>>,
     /// Serializes writes, so that the file never reverts to older contents.
-    writing: tokio::sync::Mutex<()>,
+    writing: Arc<tokio::sync::Mutex<()>>,
     /// When the rejection of each peer was last logged.
     last_logged: Mutex<BTreeMap<u64, Instant>>,
 }
@@ -76,7 +76,7 @@ impl PeerBoots {
         let shared = Shared {
             data: data.to_owned(),
             known: Mutex::new(known),
-            writing: tokio::sync::Mutex::default(),
+            writing: Arc::default(),
             last_logged: Mutex::default(),
         };
         Ok(PeerBoots {
@@ -101,7 +101,7 @@ impl PeerBoots {
         if self.is_known(peer, lineage)? {
             return Ok(());
         }
-        let _turn = self.shared.writing.lock().await;
+        let turn = Arc::clone(&self.shared.writing).lock_owned().await;
         // Another task may have recorded this boot, or a later one, in the meantime.
         if self.is_known(peer, lineage)? {
             return Ok(());
@@ -109,16 +109,22 @@ impl PeerBoots {
         let Some(newest) = lineage.newest() else {
             return Ok(());
         };
-        let mut known = self.shared.known.lock().clone();
-        known.insert(peer, newest);
-        let data = self.shared.data.clone();
-        let text = print(&known);
-        blocking::run(move || write_durably(&data, FILE, text.as_bytes()))
+
+        // The write goes on if the request is cancelled, so it has to own the lock. Otherwise the next
+        // write would share its temporary file, and could be overwritten with older contents.
+        let shared = Arc::clone(&self.shared);
+        let write = move || -> io::Result<()> {
+            let _turn = turn;
+            let mut known = shared.known.lock().clone();
+            known.insert(peer, newest);
+            write_durably(&shared.data, FILE, print(&known).as_bytes())?;
+            *shared.known.lock() = known;
+            Ok(())
+        };
+        blocking::run(write)
             .await
             .map_err(|error| PeerRejection::NotPersisted(io::Error::other(error)))?
-            .map_err(PeerRejection::NotPersisted)?;
-        *self.shared.known.lock() = known;
-        Ok(())
+            .map_err(PeerRejection::NotPersisted)
     }
 
     /// Rate-limits logging: returns true if the rejection of this peer should be logged now.
@@ -205,6 +211,7 @@ fn parse(text: &str) -> Option<BTreeMap<u64, Boot>> {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
     use uuid::Uuid;
 
     use super::*;
@@ -236,6 +243,21 @@ mod tests {
             matches!(outdated, PeerRejection::Outdated { peer: 2, boot } if Some(boot) == after(4).newest())
         );
         assert!(outdated.status().metadata().contains_key(OUTDATED_HEADER));
+    }
+
+    #[tokio::test]
+    async fn the_write_of_a_cancelled_request_ends_before_the_next_begins() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let memory = PeerBoots::load(dir.path()).expect("nothing there is fine");
+        let lineage = after(1);
+
+        // One poll starts the write.
+        let _cancelled = memory.verify_and_record(2, &lineage).now_or_never();
+        memory.verify_and_record(3, &lineage).await.expect("new");
+
+        let stored = PeerBoots::load(dir.path()).expect("readable");
+        assert_eq!(stored.newest(2), lineage.newest());
+        assert_eq!(stored.newest(3), lineage.newest());
     }
 
     #[tokio::test]
