@@ -156,7 +156,10 @@ impl Harness {
     pub(crate) async fn prepare(job: Job, shape: Shape) -> Result<Harness> {
         let directory = job.directory();
         if directory.exists() {
-            std::fs::remove_dir_all(&directory)?;
+            // An interrupted run may have left volumes mounted in it.
+            annals_disks::leftovers::sweep();
+            std::fs::remove_dir_all(&directory)
+                .with_context(|| format!("cannot remove {}", directory.display()))?;
         }
         std::fs::create_dir_all(&directory)?;
         let recorder = Recorder::create(&directory.join("history.jsonl"))?;
