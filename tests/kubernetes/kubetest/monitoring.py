@@ -223,9 +223,15 @@ def check_runbooks(installation, connector=None):
     # `annals doctor` looks up each member by name. For 30 s, the DNS cache remembers that a new pod did not exist.
     wait_for("doctor to reach all members", lambda: succeeds(lambda: installation.annals("doctor")), 60, interval=5)
 
+    def kubectl(arguments, stdin):
+        done = _kubectl(arguments, stdin)
+        # A later command reads the logs of all backups, which fails while a container is being created.
+        if done.returncode == 0 and placeholders["JOB"] in arguments and "create" in arguments:
+            installation.kubectl("wait", "--for=condition=complete", "--timeout=5m", f"job/{placeholders['JOB']}")
+        return done
+
     try:
-        count = runbooks.run(REPOSITORY, in_pod(installation), _kubectl, placeholders)
+        count = runbooks.run(REPOSITORY, in_pod(installation), kubectl, placeholders)
     except runbooks.Broken as broken:
         raise Failure(f"commands of the runbooks fail in {installation.namespace}:\n{broken}") from None
-    installation.kubectl("wait", "--for=condition=complete", "--timeout=5m", f"job/{placeholders['JOB']}")
     say(f"{count} commands of the runbooks work in {installation.namespace}")
