@@ -16,6 +16,7 @@ use crate::history::{
     Left, Nanos, NodeNumber, Opened, Outcome, Parked, ProjectionStep, Proposed, Read, Record,
     Released, Replay, Script, Seen, Source, StateRead, Subscription, Write,
 };
+use crate::properties::sightings::same_event;
 use crate::verdict::{Findings, Property};
 
 /// Ids are random already; hashing them again would cost most of the time.
@@ -75,6 +76,9 @@ pub(crate) struct Index<'h> {
     pub(crate) witness: Option<usize>,
     /// The log as the witness holds it.
     pub(crate) log: Log<'h>,
+    /// The *late records*, by position: progress that the server recorded after the witness was read, as
+    /// the files of the first node that has them show it.
+    pub(crate) late_records: BTreeMap<u64, &'h Seen>,
     /// The append for each proposed stream and digest. Built lazily when an event appears that no
     /// client sent, which never happens in a valid run.
     by_content: OnceCell<HashMap<(&'h str, Digest), u32>>,
@@ -276,6 +280,12 @@ impl<'h> Log<'h> {
     }
 }
 
+/// True if an event is the checkpoint of a consumer group or the status of the archive. The server writes
+/// those at times of its own, so no wait can ensure that the final reads see the last one.
+fn records_progress(event: &Seen) -> bool {
+    &*event.stream == "$archive" || event.stream.starts_with("$persistentsubscription-")
+}
+
 /// The events of an append, over all its writes.
 pub(crate) fn flattened(append: &Append) -> impl Iterator<Item = (&Write, &Proposed)> {
     append
@@ -304,6 +314,7 @@ impl<'h> Index<'h> {
             hashes: Vec::new(),
             witness: None,
             log: Log::default(),
+            late_records: BTreeMap::new(),
             by_content: OnceCell::new(),
         };
         for record in records {
@@ -314,7 +325,27 @@ impl<'h> Index<'h> {
         }
         index.group();
         index.choose_witness(findings);
+        index.collect_late_records();
         index
+    }
+
+    /// True if this is one of the [late records](Self::late_records).
+    pub(crate) fn is_late_record(&self, event: &Seen) -> bool {
+        let stored = self.late_records.get(&event.position);
+        stored.is_some_and(|stored| same_event(stored, event))
+    }
+
+    fn collect_late_records(&mut self) {
+        let tail = self.log.tail();
+        let files = self
+            .finals
+            .iter()
+            .filter(|state| state.source == Source::Offline);
+        for event in files.flat_map(|state| &state.events) {
+            if event.position > tail && records_progress(event) {
+                self.late_records.entry(event.position).or_insert(event);
+            }
+        }
     }
 
     /// An append that proposed an event with this content for this stream.

@@ -4,13 +4,12 @@
 //! files of a stopped node contain at least what that node served. A final state that lacks an
 //! acknowledged event has lost it (P3). Final linearizable reads other than the witness may end
 //! earlier, because a write with an unknown outcome may still have been applied, but they must
-//! include every acknowledged write. During shutdown, nodes write the checkpoints of their consumer
-//! groups after the final reads. Files may contain such events beyond the end of the log, provided
-//! that no two nodes contain different ones.
+//! include every acknowledged write. Beyond the end of the log, a state may contain only
+//! [late records](crate::index::Index::late_records), so no two nodes contain different ones.
 
 use std::collections::BTreeMap;
 
-use crate::history::{Hash, NodeNumber, Seen, Source};
+use crate::history::{Hash, NodeNumber, Source};
 use crate::index::FinalState;
 use crate::properties::Case;
 use crate::properties::sightings::same_event;
@@ -45,7 +44,6 @@ pub(crate) fn judge(case: &Case<'_, '_>, findings: &mut Findings) {
     {
         shown.insert(state.node, state.events.len());
     }
-    let mut parting = BTreeMap::new();
     for (number, state) in index.finals.iter().enumerate() {
         if Some(number) == index.witness {
             continue;
@@ -61,7 +59,7 @@ pub(crate) fn judge(case: &Case<'_, '_>, findings: &mut Findings) {
                 .copied()
                 .unwrap_or(index.log.events().len()),
         };
-        compare(case, state, must_hold, &mut parting, findings);
+        compare(case, state, must_hold, findings);
     }
     for node in &case.settings.final_nodes {
         if !shown.contains_key(node) {
@@ -83,16 +81,7 @@ fn last_acked(case: &Case<'_, '_>) -> usize {
     acked.map_or(0, |batch| batch.end)
 }
 
-/// Events that nodes wrote when they were stopped, by position.
-type Parting<'h> = BTreeMap<u64, &'h Seen>;
-
-fn compare<'h>(
-    case: &Case<'_, 'h>,
-    state: &FinalState<'h>,
-    must_hold: usize,
-    parting: &mut Parting<'h>,
-    findings: &mut Findings,
-) {
+fn compare(case: &Case<'_, '_>, state: &FinalState<'_>, must_hold: usize, findings: &mut Findings) {
     let log = case.index.log.events();
     let place = || format!("node {} at the end ({:?})", state.node, state.source);
     let mut held = state.events.iter().copied().peekable();
@@ -124,24 +113,9 @@ fn compare<'h>(
             }
         }
     }
-    let end = log.last().map_or(0, |event| event.position);
-    for extra in held {
-        if state.source == Source::Offline && extra.position > end && is_of_groups(extra) {
-            let known = *parting.entry(extra.position).or_insert(extra);
-            if !same_event(known, extra) {
-                findings.violation(Property::P13, None, || {
-                    format!("{} is {} on {}", Quote(known), Quote(extra), place())
-                });
-            }
-            continue;
-        }
+    for extra in held.filter(|extra| !case.index.is_late_record(extra)) {
         findings.violation(Property::P13, None, || {
             format!("{} is only on {}", Quote(extra), place())
         });
     }
-}
-
-/// True if an event is a consumer group's record of its own progress.
-fn is_of_groups(event: &Seen) -> bool {
-    event.stream.starts_with("$persistentsubscription-")
 }

@@ -3,7 +3,8 @@
 //! Each sighting is compared with the witness. A different timestamp violates P15, content that no
 //! client sent violates P2, and any other difference violates P1. A sighting of an event that is
 //! not in the final log violates P3, or P2 if no client sent it. A sighting that completed before
-//! its event was sent violates P2.
+//! its event was sent violates P2. Subscriptions outlast the final reads, so they may also deliver
+//! [late records](Index::late_records).
 
 use crate::history::{Nanos, Read, ReadOutcome, Seen};
 use crate::index::{Index, Step, flattened};
@@ -39,6 +40,9 @@ pub(crate) fn judge(case: &Case<'_, '_>, findings: &mut Findings) -> Flawed {
             };
             seen += delivered.events.len();
             for event in &delivered.events {
+                if case.index.is_late_record(event) {
+                    continue;
+                }
                 let place = Where::Subscription(*number, delivered.connection);
                 judge.agrees(event, delivered.time, &place, findings);
             }

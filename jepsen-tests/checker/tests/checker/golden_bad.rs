@@ -898,6 +898,55 @@ fn p13_replicas_are_identical() {
     );
 }
 
+#[test]
+fn the_server_may_record_its_progress_after_the_final_read() {
+    let with = |last: &Seen| [log(), vec![last.clone()]].concat();
+    let written = |stream, id| Seen {
+        system: true,
+        ..event(5, stream, 0, id)
+    };
+    let delivery = |last: &Seen| {
+        vec![
+            subscription(all()),
+            opened(0, 5, None),
+            delivered(0, 80, &with(last)),
+            closed(100, true),
+        ]
+    };
+    let served = |last: &Seen| vec![held(2, Source::Local, &with(last))];
+    let stored = |last: &Seen| vec![held(2, Source::Offline, &with(last))];
+
+    for stream in ["$archive", "$persistentsubscription-a::g-checkpoint"] {
+        let record = written(stream, 9);
+        good(
+            "delivered, served and stored",
+            &four_and([delivery(&record), served(&record), stored(&record)].concat()),
+        );
+        bad(
+            Property::P3,
+            "delivered, but in no files",
+            &four_and(delivery(&record)),
+        );
+        bad(
+            Property::P3,
+            "delivered, but the files have another",
+            &four_and([delivery(&record), stored(&written(stream, 8))].concat()),
+        );
+        bad(
+            Property::P13,
+            "served, but the files have another",
+            &four_and([served(&record), stored(&written(stream, 8))].concat()),
+        );
+    }
+
+    let emitted = written("projected", 9);
+    bad_for(
+        &[Property::P3, Property::P13],
+        "an event that records no progress",
+        &four_and([delivery(&emitted), stored(&emitted)].concat()),
+    );
+}
+
 /// "a" has three events, then only the latest is kept.
 fn kept_one() -> (Vec<Record>, Vec<Seen>) {
     let mut records = four();
