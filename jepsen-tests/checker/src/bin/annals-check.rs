@@ -27,6 +27,9 @@ struct Arguments {
     /// Nodes whose complete final state must have been read, such as 1,2,3.
     #[arg(long, value_delimiter = ',')]
     nodes: Vec<NodeNumber>,
+    /// The log also has the events of loads that are not in the history, as in the scenario production.
+    #[arg(long)]
+    shares_log: bool,
     /// Write the verdict to this file. Default: verdict.json in the history's directory.
     #[arg(long)]
     verdict: Option<PathBuf>,
@@ -55,6 +58,7 @@ fn judge(arguments: &Arguments) -> Result<Verdict> {
         required: arguments.require.clone(),
         minimum: arguments.minimum,
         final_nodes: arguments.nodes.clone(),
+        shares_log: arguments.shares_log,
         ..Settings::default()
     };
     let verdict = check(&records, &settings);
