@@ -274,6 +274,50 @@ async fn an_erasure_rewrites_files_in_which_only_a_scavenge_has_removed_somethin
     location.backup("verify", &["--search", &marker]).exits(0);
 }
 
+/// A repeated job would fold the states of projections again, without the events that were scavenged since.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_restore_does_not_repeat_an_erasure_that_is_older_than_the_archive() {
+    let mut cluster = Fixture::start(1, &[]).await;
+    let port = cluster.nodes.first();
+    let position = append(&cluster.admin().await, ADA, event("Noted", &json!({}))).await;
+    let erasures = Erasures(cluster.admin().await);
+    let request = erasures::of_event(position);
+    erasures.start(&request).await.expect("started");
+    erasures.wait(&request.id).await;
+
+    let location = Location::new();
+    cluster.nodes.kill(port);
+    let option = format!("--set=archive={}", utf8(location.0.path()));
+    cluster.nodes.add_argument(port, &option);
+    cluster
+        .nodes
+        .add_argument(port, "--set=archive_interval_ms=50");
+    cluster.spawn(port);
+    cluster.wait_until_current().await;
+    location.wait_until_current(&cluster).await;
+    let opening = cluster.read("$archive").await[0].position;
+    location.wait_until_current(&cluster).await;
+    cluster.kill_all();
+
+    // Counts the records of the job that a restore adds after its end.
+    let added_by_restore_to = |end: u64| {
+        let target = tempfile::tempdir().expect("a directory");
+        let data = utf8(target.path());
+        let arguments = ["--data", data, "--to-position", &end.to_string()];
+        location.backup("restore", &arguments).exits(0);
+        let dump = run(&["node", "verify", "--dump", "-", "--data", data]);
+        let is_added = |line: &&Value| {
+            let stream = line["stream"].as_str().expect("a stream");
+            stream.ends_with(&request.id) && line["position"].as_u64() > Some(end)
+        };
+        dump.exits(0).lines().iter().filter(is_added).count()
+    };
+    assert_eq!(added_by_restore_to(opening), 0);
+
+    // An earlier log does not say how old the archive is.
+    assert_eq!(added_by_restore_to(opening - 1), 1);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_archive_that_is_no_longer_written_is_reported_as_a_backup() {
     let location = Location::new();

@@ -229,12 +229,10 @@ impl Recorder<'_> {
 
     /// Makes the job of an erasure in the restored log run again, if it has finished there.
     fn reopen(&mut self, id: Uuid, emitted: Option<Actor>) -> Result<(), Error> {
-        let store = self.state.store();
         let stream = erasure::stream_of(id);
-        let last = store.head(&stream).map_err(unreadable)?.last;
-        let last = last.expect("the request was ingested");
-        let latest = store.record_at(&stream, last).map_err(unreadable)?;
-        let latest = latest.and_then(|record| annals_json::from_slice(record.data_slice()).ok());
+        let head = self.state.store().head(&stream).map_err(unreadable)?;
+        assert!(head.last.is_some(), "the request was ingested");
+        let latest = self.read_latest(&stream)?;
         let Some(finished) = latest.filter(|progress: &Progress| progress.is_finished) else {
             return Ok(());
         };
@@ -250,10 +248,19 @@ impl Recorder<'_> {
 
     /// Returns the position up to which the archive had followed erasures, according to the restored log.
     fn archive_clean_through(&self) -> Result<u64, Error> {
-        let updates: Vec<archive::Entry> = self.read_all(names::ARCHIVE, archive::UPDATED)?;
-        Ok(updates
-            .last()
-            .map_or(0, |entry| entry.status.clean_through()))
+        // Every event has the whole status, and a new archive has only its opening at first.
+        let latest: Option<archive::Entry> = self.read_latest(&archive::stream())?;
+        Ok(latest.map_or(0, |entry| entry.status.clean_through()))
+    }
+
+    /// Returns the data of a stream's last event, if there is one and it is valid.
+    fn read_latest<T: DeserializeOwned>(&self, stream: &StreamName) -> Result<Option<T>, Error> {
+        let store = self.state.store();
+        let Some(last) = store.head(stream).map_err(unreadable)?.last else {
+            return Ok(None);
+        };
+        let record = store.record_at(stream, last).map_err(unreadable)?;
+        Ok(record.and_then(|record| annals_json::from_slice(record.data_slice()).ok()))
     }
 
     /// Records those clusters that the restored log does not name yet.
