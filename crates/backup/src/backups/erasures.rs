@@ -22,6 +22,7 @@
 //! backup has such a copy, the job removes it when it runs in the restored cluster
 //! ([`Applied::may_miss_scavenged_copies`]).
 
+mod followed;
 mod inherited;
 mod ledger;
 mod plan;
@@ -252,8 +253,8 @@ async fn erases_shared_event(
 pub struct Applied {
     /// The erasures that it has recorded or extended in the new log, in their original order.
     pub erasures: Vec<AppliedErasure>,
-    /// The erasures of restored events whose job had not finished in the backup. Derived copies can
-    /// be served until the job has finished in the new cluster.
+    /// The erasures of restored events whose job had not finished in the backup, or that the archive had not
+    /// followed. Derived copies can be served until the job has finished in the new cluster.
     pub unfinished: Vec<Uuid>,
     /// The number of erased events that came after the end of the restore. It has recorded their ids, so
     /// that an import does not bring them back.

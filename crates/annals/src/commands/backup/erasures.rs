@@ -171,8 +171,9 @@ pub(super) fn print(applied: &Applied, later: &LaterErasures) -> io::Result<()> 
 pub(super) fn warn_about_copies(applied: &Applied) {
     for id in &applied.unfinished {
         eprintln!(
-            "warning: the job of erasure {id} had not finished. The node can serve copies of the erased data until it \
-             has: run `annals erasure show {id} --wait` before you admit clients"
+            "warning: the job of erasure {id} had not finished, or its result had not reached the archive. The node \
+             runs it again, and can serve copies of the erased data meanwhile: run `annals erasure show {id} --wait` \
+             before you admit clients. The states that it folds again will lack the events that were scavenged since"
         );
     }
     if applied.may_miss_scavenged_copies {

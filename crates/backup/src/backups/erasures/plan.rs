@@ -1,6 +1,6 @@
 //! Decides which records and which saved states of a restore have erased content.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use annals_core::Position;
 use annals_core::erasure::has_server_state;
@@ -9,7 +9,7 @@ use annals_core::system_streams::{StreamKind, kind_of};
 use annals_store::{Author, ChainHash, Record};
 
 use super::ledger::{Erasure, Ledger};
-use super::{LaterErasures, inherited};
+use super::{LaterErasures, followed, inherited};
 use crate::FileError;
 use crate::error::Error;
 use crate::line::snapshot_parts;
@@ -29,8 +29,8 @@ pub(crate) struct Plan {
     pub(super) is_continuation: bool,
     /// True if the old cluster ran a scavenge between the backup and the end of the ledger.
     pub(super) was_scavenged_since: bool,
-    /// True if the records come from an archive, which may not have followed the latest erasures yet.
-    pub(super) is_from_archive: bool,
+    /// The writers of the files, if the records come from an archive. It may not have followed the latest erasures yet.
+    pub(super) archive_writers: Option<BTreeSet<u64>>,
     /// For each erasure of the ledger, the ascending positions of its events in the restored log.
     pub(super) erased: Vec<Vec<u64>>,
     /// The backups and clusters that may have copies of the restored events.
@@ -95,7 +95,7 @@ impl Plan {
             end,
             is_continuation: through == end && !is_strict,
             was_scavenged_since: newest.archive.is_some() || newest.reclaimed != restored.reclaimed,
-            is_from_archive: restored.archive.is_some(),
+            archive_writers: followed::writers_of(restored),
             newest_projections,
             newest_projections_at,
             by_position: HashMap::new(),

@@ -3,7 +3,7 @@
 //! It applies the commands that an administrator and the job would propose, so the same rules decide
 //! them. The events that they redact are stubs already.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use annals_core::archive;
 use annals_core::backup::Completed;
@@ -22,7 +22,7 @@ use serde::de::DeserializeOwned;
 use uuid::Uuid;
 
 use super::ledger::Erasure;
-use super::{Applied, AppliedErasure, Plan};
+use super::{Applied, AppliedErasure, Plan, followed};
 use crate::error::Error;
 use crate::unrestored::{Unrestored, UnrestoredEvent};
 
@@ -50,8 +50,9 @@ impl Plan {
 
         // Until an archive is rewritten, it may have copies that a scavenge had hidden from the job of an erasure.
         let mut clean_through = u64::MAX;
-        if self.is_from_archive {
-            clean_through = recorder.archive_clean_through()?;
+        if let Some(writers) = &self.archive_writers {
+            let statuses = recorder.archive_statuses()?;
+            clean_through = followed::clean_through(writers, &statuses, self.end);
         }
 
         for (erasure, erased) in self.ledger.erasures.iter().zip(&self.erased) {
@@ -76,6 +77,7 @@ impl Plan {
                     .is_some_and(|scrub| scrub > clean_through)
                 {
                     recorder.reopen(erasure.started.id, erasure.emitted.clone())?;
+                    recorder.applied.unfinished.push(erasure.started.id);
                 }
                 continue;
             }
@@ -229,10 +231,12 @@ impl Recorder<'_> {
 
     /// Makes the job of an erasure in the restored log run again, if it has finished there.
     fn reopen(&mut self, id: Uuid, emitted: Option<Actor>) -> Result<(), Error> {
+        let store = self.state.store();
         let stream = erasure::stream_of(id);
-        let head = self.state.store().head(&stream).map_err(unreadable)?;
-        assert!(head.last.is_some(), "the request was ingested");
-        let latest = self.read_latest(&stream)?;
+        let last = store.head(&stream).map_err(unreadable)?.last;
+        let last = last.expect("the request was ingested");
+        let latest = store.record_at(&stream, last).map_err(unreadable)?;
+        let latest = latest.and_then(|record| annals_json::from_slice(record.data_slice()).ok());
         let Some(finished) = latest.filter(|progress: &Progress| progress.is_finished) else {
             return Ok(());
         };
@@ -246,21 +250,21 @@ impl Recorder<'_> {
         self.append(stream, Progress::TYPE, progress.to_json())
     }
 
-    /// Returns the position up to which the archive had followed erasures, according to the restored log.
-    fn archive_clean_through(&self) -> Result<u64, Error> {
-        // Every event has the whole status, and a new archive has only its opening at first.
-        let latest: Option<archive::Entry> = self.read_latest(&archive::stream())?;
-        Ok(latest.map_or(0, |entry| entry.status.clean_through()))
-    }
-
-    /// Returns the data of a stream's last event, if there is one and it is valid.
-    fn read_latest<T: DeserializeOwned>(&self, stream: &StreamName) -> Result<Option<T>, Error> {
+    /// Returns the status that each valid event of `$archive` has, by its revision.
+    fn archive_statuses(&self) -> Result<BTreeMap<u64, archive::Status>, Error> {
         let store = self.state.store();
-        let Some(last) = store.head(stream).map_err(unreadable)?.last else {
-            return Ok(None);
-        };
-        let record = store.record_at(stream, last).map_err(unreadable)?;
-        Ok(record.and_then(|record| annals_json::from_slice(record.data_slice()).ok()))
+        let stream = archive::stream();
+        let head = store.head(&stream).map_err(unreadable)?;
+        let mut statuses = BTreeMap::new();
+        for revision in 0..Revision::after(head.last).get() {
+            let record = store.record_at(&stream, Revision::saturating(revision));
+            if let Some(record) = record.map_err(unreadable)?
+                && let Ok(entry) = annals_json::from_slice::<archive::Entry>(record.data_slice())
+            {
+                statuses.insert(revision, entry.status);
+            }
+        }
+        Ok(statuses)
     }
 
     /// Records those clusters that the restored log does not name yet.
