@@ -313,7 +313,9 @@ async fn a_restore_does_not_repeat_an_erasure_that_is_older_than_the_archive() {
         dump.exits(0).lines().iter().filter(is_added).count()
     };
     assert_eq!(added_by_restore_to(opening), 0);
-    assert_eq!(added_by_restore_to(opening - 1), 0);
+
+    // An earlier log does not say how old the archive is.
+    assert_eq!(added_by_restore_to(opening - 1), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

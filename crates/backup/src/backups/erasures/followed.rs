@@ -9,42 +9,73 @@ use annals_core::archive::Status;
 use annals_segments::archive::RecordFile;
 use annals_segments::place::Entry;
 
+use super::ledger::Erasure;
 use crate::manifest::Manifest;
 
-/// Returns the writers of an archive's files of records, or `None` for a backup.
-pub(super) fn writers_of(manifest: &Manifest) -> Option<BTreeSet<u64>> {
-    manifest.archive.as_ref()?;
-    let mut writers = BTreeSet::new();
-    for segment in &manifest.segments {
-        let entry = Entry {
-            name: segment.file.clone(),
-            bytes: segment.file_bytes,
-        };
-        let file = RecordFile::parse(&entry).expect("the manifest was made from such names");
-        writers.insert(file.writer);
-    }
-    Some(writers)
+/// The leaders that have written an archive's files of records.
+#[derive(Debug)]
+pub(super) struct Writers {
+    cluster: String,
+    /// The revisions in `$archive` at which they opened it.
+    openings: BTreeSet<u64>,
 }
 
-/// Returns a position before which no removed content is in the files of these writers.
-///
-/// `statuses` has the events of `$archive` by revision, in a log that was restored up to `end`.
-pub(super) fn clean_through(
-    writers: &BTreeSet<u64>,
-    statuses: &BTreeMap<u64, Status>,
-    end: u64,
-) -> u64 {
-    let clean_through_of = |writer: &u64| {
-        // A writer that this log does not know has read the records after its end.
-        let Some(opened) = statuses.get(writer) else {
-            return end;
+impl Writers {
+    /// Returns those of an archive, or `None` for a backup.
+    pub(super) fn of(manifest: &Manifest) -> Option<Writers> {
+        manifest.archive.as_ref()?;
+        let mut openings = BTreeSet::new();
+        for segment in &manifest.segments {
+            let entry = Entry {
+                name: segment.file.clone(),
+                bytes: segment.file_bytes,
+            };
+            let file = RecordFile::parse(&entry).expect("the manifest was made from such names");
+            openings.insert(file.writer);
+        }
+        Some(Writers {
+            cluster: manifest.cluster.clone(),
+            openings,
+        })
+    }
+
+    /// Returns a position before which no removed content is in their files.
+    ///
+    /// `statuses` has the events of `$archive` by revision, in a log that was restored up to `end`.
+    pub(super) fn clean_through(&self, statuses: &BTreeMap<u64, Status>, end: u64) -> u64 {
+        // A writer that this log does not know has read the records after its end. But if its cluster was
+        // restored after that end, it may have read copies that the restore had brought back.
+        let is_own = |status: &Status| status.cluster.to_string() == self.cluster;
+        let of_later_writer = if statuses.values().any(is_own) {
+            end
+        } else {
+            0
         };
-        let latest = statuses
-            .values()
-            .rfind(|status| status.is_same_archive(opened));
-        latest.unwrap_or(opened).clean_through()
+
+        let of_writer = |opening: &u64| {
+            let Some(opened) = statuses.get(opening) else {
+                return of_later_writer;
+            };
+            let latest = statuses
+                .values()
+                .rfind(|status| status.is_same_archive(opened));
+            latest.unwrap_or(opened).clean_through()
+        };
+        self.openings.iter().map(of_writer).min().unwrap_or(0)
+    }
+}
+
+/// True if a restore must run the job of an erasure, although the restored log has all its redactions.
+///
+/// `clean_through` is the result of [`Writers::clean_through`], or `None` for a backup.
+pub(super) fn needs_job(erasure: &Erasure, clean_through: Option<u64>) -> bool {
+    let Some(finished_at) = erasure.finished_at else {
+        return true;
     };
-    writers.iter().map(clean_through_of).min().unwrap_or(0)
+
+    // A job that has left a copy to a person has no `clean_after`.
+    let removed_before = erasure.clean_after.or(erasure.scrub).unwrap_or(finished_at);
+    clean_through.is_some_and(|clean_through| removed_before > clean_through)
 }
 
 #[cfg(test)]
@@ -68,6 +99,13 @@ mod tests {
         }
     }
 
+    fn writers(cluster: Uuid, openings: &[u64]) -> Writers {
+        Writers {
+            cluster: cluster.to_string(),
+            openings: openings.iter().copied().collect(),
+        }
+    }
+
     #[test]
     fn only_the_archive_that_has_the_files_vouches_for_them() {
         // The cluster has written to `a`, and then to `b`.
@@ -77,8 +115,7 @@ mod tests {
             (2, status("b", 35, 0)),
             (3, status("b", 35, 60)),
         ]);
-        let clean =
-            |writers: &[u64]| clean_through(&writers.iter().copied().collect(), &statuses, END);
+        let clean = |openings: &[u64]| writers(Uuid::nil(), openings).clean_through(&statuses, END);
 
         assert_eq!(clean(&[0]), 20);
         assert_eq!(clean(&[2]), 60);
@@ -89,6 +126,12 @@ mod tests {
     #[test]
     fn a_new_archive_is_clean_from_its_opening() {
         let statuses = BTreeMap::from([(0, status("a", 5, 0)), (1, status("b", 35, 0))]);
-        assert_eq!(clean_through(&BTreeSet::from([1]), &statuses, END), 35);
+        assert_eq!(writers(Uuid::nil(), &[1]).clean_through(&statuses, END), 35);
+    }
+
+    #[test]
+    fn nothing_vouches_for_the_archive_of_a_cluster_that_was_restored_after_the_end() {
+        let statuses = BTreeMap::from([(0, status("a", 5, 60))]);
+        assert_eq!(writers(Uuid::max(), &[1]).clean_through(&statuses, END), 0);
     }
 }

@@ -1,6 +1,6 @@
 //! Decides which records and which saved states of a restore have erased content.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use annals_core::Position;
 use annals_core::erasure::has_server_state;
@@ -8,8 +8,9 @@ use annals_core::projection::{Id, Projection, Registry};
 use annals_core::system_streams::{StreamKind, kind_of};
 use annals_store::{Author, ChainHash, Record};
 
+use super::followed::Writers;
 use super::ledger::{Erasure, Ledger};
-use super::{LaterErasures, followed, inherited};
+use super::{LaterErasures, inherited};
 use crate::FileError;
 use crate::error::Error;
 use crate::line::snapshot_parts;
@@ -30,7 +31,7 @@ pub(crate) struct Plan {
     /// True if the old cluster ran a scavenge between the backup and the end of the ledger.
     pub(super) was_scavenged_since: bool,
     /// The writers of the files, if the records come from an archive. It may not have followed the latest erasures yet.
-    pub(super) archive_writers: Option<BTreeSet<u64>>,
+    pub(super) archive_writers: Option<Writers>,
     /// For each erasure of the ledger, the ascending positions of its events in the restored log.
     pub(super) erased: Vec<Vec<u64>>,
     /// The backups and clusters that may have copies of the restored events.
@@ -95,7 +96,7 @@ impl Plan {
             end,
             is_continuation: through == end && !is_strict,
             was_scavenged_since: newest.archive.is_some() || newest.reclaimed != restored.reclaimed,
-            archive_writers: followed::writers_of(restored),
+            archive_writers: Writers::of(restored),
             newest_projections,
             newest_projections_at,
             by_position: HashMap::new(),

@@ -49,18 +49,15 @@ impl Plan {
         recorder.list_unrestored(&self.ledger.unrestored)?;
 
         // Until an archive is rewritten, it may have copies that a scavenge had hidden from the job of an erasure.
-        let mut clean_through = u64::MAX;
+        let mut clean_through = None;
         if let Some(writers) = &self.archive_writers {
             let statuses = recorder.archive_statuses()?;
-            clean_through = followed::clean_through(writers, &statuses, self.end);
+            clean_through = Some(writers.clean_through(&statuses, self.end));
         }
 
         for (erasure, erased) in self.ledger.erasures.iter().zip(&self.erased) {
             if erased.is_empty() {
                 continue;
-            }
-            if erasure.finished_at.is_none() {
-                recorder.applied.unfinished.push(erasure.started.id);
             }
 
             // Leave out the events whose redaction the restored log has.
@@ -72,14 +69,14 @@ impl Plan {
                 }
             }
             if unrecorded.is_empty() {
-                if erasure
-                    .clean_after
-                    .is_some_and(|scrub| scrub > clean_through)
-                {
+                if followed::needs_job(erasure, clean_through) {
                     recorder.reopen(erasure.started.id, erasure.emitted.clone())?;
                     recorder.applied.unfinished.push(erasure.started.id);
                 }
                 continue;
+            }
+            if erasure.finished_at.is_none() {
+                recorder.applied.unfinished.push(erasure.started.id);
             }
             recorder.clear_obstacles(erasure, &unrecorded)?;
             recorder.erase(erasure, &unrecorded, self.end)?;
