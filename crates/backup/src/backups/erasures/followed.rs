@@ -80,8 +80,11 @@ pub(super) fn needs_job(erasure: &Erasure, clean_through: Option<u64>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use annals_core::Timestamp;
+    use annals_core::erasure::{Actor, Started};
     use uuid::Uuid;
 
+    use super::super::ledger::Redactions;
     use super::*;
 
     const END: u64 = 100;
@@ -133,5 +136,57 @@ mod tests {
     fn nothing_vouches_for_the_archive_of_a_cluster_that_was_restored_after_the_end() {
         let statuses = BTreeMap::from([(0, status("a", 5, 60))]);
         assert_eq!(writers(Uuid::max(), &[1]).clean_through(&statuses, END), 0);
+    }
+
+    /// Returns an erasure whose job has requested its scrub at 40, and finished at 41.
+    fn finished() -> Erasure {
+        Erasure {
+            started: Started {
+                id: Uuid::nil(),
+                reason: "ticket 1".to_owned(),
+                rebuild: false,
+                emitted: false,
+                actor: Actor::Cluster,
+                positions: vec![2],
+                streams: Vec::new(),
+                tombstone: false,
+                first_redaction: 0,
+            },
+            requested_at: 30,
+            request_time: Timestamp::from_ticks(1),
+            requested_by: None,
+            emitted: None,
+            redactions: Redactions::default(),
+            finished_at: Some(41),
+            clean_after: Some(40),
+            scrub: Some(40),
+            projections: BTreeSet::new(),
+            may_affect_all_projections: false,
+        }
+    }
+
+    #[test]
+    fn a_finished_job_is_needed_until_the_archive_has_followed_it() {
+        let with_manual_row = Erasure {
+            clean_after: None,
+            ..finished()
+        };
+        for erasure in [finished(), with_manual_row] {
+            assert!(needs_job(&erasure, Some(39)));
+            assert!(!needs_job(&erasure, Some(40)));
+            assert!(!needs_job(&erasure, None), "a backup is never rewritten");
+        }
+    }
+
+    #[test]
+    fn a_job_that_was_reopened_is_always_needed() {
+        let reopened = Erasure {
+            finished_at: None,
+            clean_after: None,
+            scrub: None,
+            ..finished()
+        };
+        assert!(needs_job(&reopened, Some(END)));
+        assert!(needs_job(&reopened, None));
     }
 }
