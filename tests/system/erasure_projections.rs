@@ -235,6 +235,13 @@ async fn a_partition_is_folded_again_with_its_results_and_index() {
     assert_eq!(results[results.len() - 1]["seen"], json!(["a", "b", "c"]));
     assert_state(&cluster.retry(&report, false).await, "p", State::Done);
     assert_eq!(cluster.data("$projections-p-user-1-result"), results);
+
+    // It also keeps them once the projection is gone.
+    cluster.projections.disable("p").await.expect("disabled");
+    cluster.projections.delete("p").await.expect("deleted");
+    assert_state(&cluster.retry(&report, true).await, "p", State::Done);
+    let kept = cluster.data("$projections-p-user-1-result");
+    assert_eq!(kept.last(), results.last());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -313,14 +320,24 @@ async fn an_erased_stream_loses_its_state_unless_the_script_handles_deletions() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_partition_that_lacks_truncated_events_is_flagged_as_incomplete() {
+async fn a_partition_lacks_the_events_that_were_truncated_before_the_erasure_but_no_later_ones() {
     let cluster = Fixture::start(1);
+    let truncate_before = async |revision: u64| {
+        let metadata = json!({ "$tb": revision }).to_string();
+        let truncated = cluster
+            .client
+            .set_metadata("user-1", Expected::Any, metadata);
+        truncated.await.expect("truncated");
+    };
     cluster.create("p", &by_stream()).await;
+
+    // This one reads the erased event only as a stub. Otherwise it would need a rebuild.
+    cluster
+        .create("late", &collecting("fromCategory('user')"))
+        .await;
+    cluster.projections.disable("late").await.expect("disabled");
     let secret = cluster.fill(&["p"]).await;
-    let truncated = cluster
-        .client
-        .set_metadata("user-1", Expected::Any, r#"{"$tb":1}"#);
-    truncated.await.expect("truncated");
+    truncate_before(1).await;
 
     let request = Request::new(Subject::positions([secret]), "a test");
     let preview = cluster.admin.erasures().preview(&request).await;
@@ -329,9 +346,26 @@ async fn a_partition_that_lacks_truncated_events_is_flagged_as_incomplete() {
     assert!(expected.detail.contains("incomplete"), "{expected:?}");
     assert_eq!(cluster.seen("p", "user-1").await, json!(["a", SECRET, "b"]));
 
-    assert_state(&cluster.redact(secret).await, "p", State::Done);
+    let report = cluster.redact(secret).await;
+    assert_state(&report, "p", State::Done);
     assert_eq!(cluster.seen("p", "user-1").await, json!(["b"]));
     assert!(cluster.warning("p").await.contains("incomplete"));
+
+    // A retry changes neither the corrected state, nor one that never had the content.
+    cluster.projections.enable("late").await.expect("enabled");
+    let last = cluster.append("user-1", "c").await;
+    cluster.wait(&["p", "late"], last).await;
+    let late = cluster.seen("late", "").await;
+    truncate_before(4).await;
+    for _ in 0..2 {
+        let retried = cluster.retry(&report, true).await;
+        assert_eq!(cluster.seen("p", "user-1").await, json!(["b", "c"]));
+        assert_eq!(cluster.seen("late", "").await, late);
+        let detail =
+            |report: &Report| row(&report.copies, STATES, "p").map(|row| row.detail.clone());
+        assert_eq!(detail(&retried), detail(&report));
+        assert!(row(&retried.copies, STATES, "late").is_none());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -10,11 +10,13 @@
 //!    allowed redacting them.
 //!
 //! When the queue is empty, it requests a scrub. Every step can be repeated, so after a failure or a
-//! change of leader the job simply starts again at the head of its queue.
+//! change of leader the job simply starts again at the head of its queue. So does a retry, but it keeps the states
+//! that a finished run has corrected.
 
 mod findings;
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,6 +26,7 @@ use annals_core::erasure::{
 };
 use annals_core::{Position, Revision, StreamName};
 use annals_log::{Author, Component, Failure, blocking};
+use annals_projections::erasure::FinishedRun;
 use annals_raft::Route;
 use annals_store::{Direction, Store};
 use uuid::Uuid;
@@ -123,10 +126,10 @@ impl Job<'_> {
         blocking(move || read(&store)).await
     }
 
-    /// Reads a batch from the queue, and returns it with the place at which the queue continues.
-    async fn batch_at(&self, from: u64) -> Result<(Vec<RedactedEvent>, u64), Failure> {
+    /// Reads a batch from a part of the queue, and returns it with the place at which the queue continues.
+    async fn batch_in(&self, part: Range<u64>) -> Result<(Vec<RedactedEvent>, u64), Failure> {
         let id = self.id();
-        self.read(move |store| journal::redacted_events(store, id, from, BATCH_EVENTS))
+        self.read(move |store| journal::redacted_events(store, id, part, BATCH_EVENTS))
             .await
     }
 
@@ -134,7 +137,7 @@ impl Job<'_> {
     async fn load_earlier_redactions(&mut self) -> Result<(), Failure> {
         let mut from = self.recorded.request.first_redaction;
         loop {
-            let (events, next) = self.batch_at(from).await?;
+            let (events, next) = self.batch_in(from..u64::MAX).await?;
             if events.is_empty() {
                 return Ok(());
             }
@@ -190,10 +193,29 @@ impl Job<'_> {
 
     /// Processes the queue until it is empty.
     async fn follow_queue(&mut self) -> Result<(), Failure> {
+        let recorded = self.recorded.clone();
+        let finished = self
+            .read(move |store| journal::finished_runs(store, &recorded))
+            .await?;
+
         let mut from = self.recorded.request.first_redaction;
+        for (part, earlier) in finished {
+            from = part.end;
+            self.follow(part, Some(&earlier)).await?;
+        }
+        self.follow(from..u64::MAX, None).await
+    }
+
+    /// Processes a part of the queue. `earlier` is a run that has processed all of that part.
+    async fn follow(
+        &mut self,
+        part: Range<u64>,
+        earlier: Option<&FinishedRun>,
+    ) -> Result<(), Failure> {
+        let mut from = part.start;
         let mut rounds = 0;
         while rounds < ROUNDS_MAX {
-            let (mut batch, next) = self.batch_at(from).await?;
+            let (mut batch, next) = self.batch_in(from..part.end).await?;
             if batch.is_empty() {
                 return Ok(());
             }
@@ -205,7 +227,7 @@ impl Job<'_> {
             batch.dedup();
 
             self.redact_timers(&batch).await?;
-            let stale_results = self.correct_projections(&batch).await?;
+            let stale_results = self.correct_projections(&batch, earlier).await?;
             self.search.start(batch, stale_results).await?;
             self.redact_copies().await?;
         }
@@ -234,6 +256,7 @@ impl Job<'_> {
     async fn correct_projections(
         &mut self,
         batch: &[RedactedEvent],
+        earlier: Option<&FinishedRun>,
     ) -> Result<Vec<RedactedEvent>, Failure> {
         let handle = self.erasures.projections.clone();
         let actor = self.recorded.progress.rebuild.clone();
@@ -245,7 +268,8 @@ impl Job<'_> {
         let mut correction = std::pin::pin!(annals_projections::erasure::erase(
             projections,
             batch,
-            rebuild_as.as_ref()
+            rebuild_as.as_ref(),
+            earlier
         ));
         let erased = match tokio::time::timeout(PROGRESS_INTERVAL, &mut correction).await {
             Ok(erased) => erased?,
@@ -399,7 +423,7 @@ impl Job<'_> {
         self.read(move |store| {
             let redactions = erasure::redactions_stream();
             let from = store.stream_len_at(&redactions, Position::new(previous))?;
-            let (later, _) = journal::redacted_events(store, id, from, 1)?;
+            let (later, _) = journal::redacted_events(store, id, from..u64::MAX, 1)?;
             Ok(later.is_empty().then_some(previous))
         })
         .await

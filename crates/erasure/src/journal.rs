@@ -3,6 +3,7 @@
 //! Reads go by revision and not through a cursor, because no ACL or retention policy applies to the
 //! server's own bookkeeping. All reads block.
 
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use annals_core::erasure::{self, Progress, Redacted, RedactedEvent, Started};
@@ -11,6 +12,7 @@ use annals_core::{
 };
 use annals_log::resumable::{Work, WorkKind};
 use annals_log::{Author, Failure, Log};
+use annals_projections::erasure::FinishedRun;
 use annals_raft::Route;
 use annals_reading::link_target;
 use annals_store::{Record, Store};
@@ -65,6 +67,38 @@ pub(crate) fn erasure(store: &Store, id: Uuid) -> Result<Option<Recorded>, Failu
     }))
 }
 
+/// Returns the finished runs of an erasure's job that have redacted events, in order. Each comes with the revisions of
+/// `$redactions` that it was the first to examine.
+pub(crate) fn finished_runs(
+    store: &Store,
+    recorded: &Recorded,
+) -> Result<Vec<(Range<u64>, FinishedRun)>, Failure> {
+    let id = recorded.request.id;
+    let stream = erasure::stream_of(id);
+    let mut runs: Vec<(Range<u64>, FinishedRun)> = Vec::new();
+    let mut from = recorded.request.first_redaction;
+    for revision in 1..=recorded.revision.get() {
+        let Some(record) = store.record_at(&stream, Revision::saturating(revision))? else {
+            continue;
+        };
+        let Some(run) = FinishedRun::of(&parse(&record)?) else {
+            continue;
+        };
+        for (_, earlier) in &mut runs {
+            earlier.complete_with(&run);
+        }
+
+        // A party can retry any number of times, so a run is kept only if it has events of its own.
+        let until = store.stream_len_at(&erasure::redactions_stream(), run.end())?;
+        let (own, _) = redacted_events(store, id, from..until, 1)?;
+        if !own.is_empty() {
+            runs.push((from..until, run));
+        }
+        from = until;
+    }
+    Ok(runs)
+}
+
 /// Returns the id of the erasure at a revision of `$erasures`. `None` if there is no such event.
 pub(crate) fn listed_at(store: &Store, revision: u64) -> Result<Option<Uuid>, Failure> {
     let link = store.record_at(&erasure::erasures_stream(), Revision::saturating(revision))?;
@@ -79,18 +113,18 @@ pub(crate) fn length(store: &Store, stream: &StreamName) -> Result<u64, Failure>
     Ok(Revision::after(store.head(stream)?.last).get())
 }
 
-/// Reads the events that an erasure has redacted, from a revision of `$redactions` on, until it has
+/// Reads the events that an erasure has redacted in these revisions of `$redactions`, until it has
 /// `wanted` of them or reaches the end. Returns them with the revision at which to continue.
 pub(crate) fn redacted_events(
     store: &Store,
     erasure: Uuid,
-    from: u64,
+    revisions: Range<u64>,
     wanted: usize,
 ) -> Result<(Vec<RedactedEvent>, u64), Failure> {
     let stream = erasure::redactions_stream();
-    let end = length(store, &stream)?;
+    let end = revisions.end.min(length(store, &stream)?);
     let mut events = Vec::new();
-    let mut next = from;
+    let mut next = revisions.start;
     while next < end && events.len() < wanted {
         let record = store.record_at(&stream, Revision::saturating(next))?;
         if let Some(redacted) = record.as_ref().and_then(Record::redaction)

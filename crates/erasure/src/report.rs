@@ -636,7 +636,7 @@ fn was_clean_in_old_cluster(
         return Ok(false);
     }
     let from = store.stream_len_at(&erasure::redactions_stream(), recorded_at)?;
-    let (redacted_since, _) = journal::redacted_events(store, erasure, from, 1)?;
+    let (redacted_since, _) = journal::redacted_events(store, erasure, from..u64::MAX, 1)?;
     Ok(redacted_since.is_empty())
 }
 

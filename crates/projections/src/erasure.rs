@@ -15,7 +15,8 @@
 //! # Invariants
 //! - Nothing is kept between calls except caches of the log. Every command is conditional or harmless
 //!   when repeated, so a call can be cancelled, repeated, or run beside others.
-//! - A generation that started after the redaction is never corrected.
+//! - A generation that started after the redaction is never corrected, and neither are states that a finished
+//!   run of the job has left clean (`finished`).
 //! - A correction emits nothing, and changes no partition that did not receive an erased event.
 //! - If it is unknown whether a projection has received an event, it counts as received.
 //! - If it is unknown whether a result has the content, it is reported and not redacted.
@@ -24,6 +25,7 @@
 //! A script can carry data from one partition to another in a global variable. That is not traced.
 
 mod exposure;
+mod finished;
 mod history;
 mod inputs;
 mod outputs;
@@ -45,6 +47,8 @@ use annals_store::Store;
 use futures::future::{BoxFuture, try_join_all};
 
 use self::exposure::Exposure;
+use self::finished::Finding;
+pub use self::finished::FinishedRun;
 use self::history::{Histories, History};
 use self::inputs::Inputs;
 use self::refold::Refolded;
@@ -194,12 +198,15 @@ pub async fn unredacted(
 /// Afterwards no step that was computed from the content can be applied, except for the projections that
 /// are reported as manual. The future may be dropped at any time.
 ///
+/// `earlier` is the finished run of the same job that has examined all these events, if there is one.
+///
 /// # Errors
 /// The store cannot be read, or the log cannot be reached. Call it again.
 pub async fn erase(
     projections: &Projections,
     events: &[RedactedEvent],
     rebuild_as: Option<&Arc<Principal>>,
+    earlier: Option<&FinishedRun>,
 ) -> Result<Erased, Failure> {
     let store = projections.log.store();
     let mut histories = Histories::load(store).await?;
@@ -210,7 +217,7 @@ pub async fn erase(
         // A long rebuild of one projection must not delay the others. Nearly every log has only one batch.
         let each = batch
             .iter()
-            .map(|history| erase_in(projections, history, &inputs, rebuild_as));
+            .map(|history| erase_in(projections, history, &inputs, rebuild_as, earlier));
         for part in try_join_all(each).await? {
             erased.copies.extend(part.copies);
             erased.redact.extend(part.redact);
@@ -238,6 +245,22 @@ enum Correction {
     Manual(String),
 }
 
+impl Correction {
+    /// Returns the entry for the report, and `clean_after` unless the states still have the content.
+    fn into_parts(self, history: &History) -> (CopyStatus, Option<Position>) {
+        match self {
+            Correction::Done {
+                detail,
+                clean_after,
+            } => {
+                let report = states_entry(history, CopyState::Done, detail);
+                (report, Some(clean_after))
+            }
+            Correction::Manual(detail) => (states_entry(history, CopyState::Manual, detail), None),
+        }
+    }
+}
+
 /// Erases the events in one projection, which may have been deleted.
 #[inline(never)]
 fn erase_in<'a>(
@@ -245,9 +268,16 @@ fn erase_in<'a>(
     history: &'a Arc<History>,
     inputs: &'a Arc<Inputs>,
     rebuild_as: Option<&'a Arc<Principal>>,
+    earlier: Option<&'a FinishedRun>,
 ) -> BoxFuture<'a, Result<Erased, Failure>> {
     // Boxed, or each of the two strategies of `try_join_all` would compile the whole refold.
-    Box::pin(erase_inputs(projections, history, inputs, rebuild_as))
+    Box::pin(erase_inputs(
+        projections,
+        history,
+        inputs,
+        rebuild_as,
+        earlier,
+    ))
 }
 
 async fn erase_inputs(
@@ -255,15 +285,22 @@ async fn erase_inputs(
     history: &Arc<History>,
     inputs: &Arc<Inputs>,
     rebuild_as: Option<&Arc<Principal>>,
+    earlier: Option<&FinishedRun>,
 ) -> Result<Erased, Failure> {
     let store = projections.log.store();
-    if !exposure::selects_any(history, inputs).await {
+    let id = history.entry.id;
+    let name = history.entry.name.as_str();
+
+    // A projection that the earlier run had no reason to list has read nothing but stubs.
+    let finding = earlier.map_or(Finding::Open, |run| run.finding(name));
+    let would_be_listed = is_reported(history, store.projections().get(id).map(Arc::as_ref));
+    let was_unaffected = finding == Finding::Unlisted && would_be_listed;
+    if was_unaffected || !exposure::selects_any(history, inputs).await {
         return Ok(Erased::default());
     }
 
     // After the fence, the checkpoints show what the projection has read. One that `apply` folds has no
     // runner, and nothing in flight.
-    let id = history.entry.id;
     let mut entry = store.projections().get(id).cloned();
     if entry.as_ref().is_some_and(|entry| entry.inline.is_none()) {
         entry = fence(projections, id).await?;
@@ -275,29 +312,31 @@ async fn erase_inputs(
 
     // Correct the states first, because a new fault could quote one that is not corrected yet.
     let rebuild = may_rebuild(projections, rebuild_as, history).await?;
-    let correction = match &entry {
-        Some(entry) => correct(projections, history, entry, &exposure, inputs, rebuild).await?,
-        None => Correction::Done {
-            detail: DELETED.to_owned(),
-            clean_after: store.tail(),
-        },
+    let (states, clean_after) = match (finding, &entry) {
+        (Finding::Corrected { report, at }, _) => {
+            // A generation that never had the content has written no result with it, even before `at`.
+            let unaffected = entry.as_deref().filter(|_| exposure.states.is_empty());
+            let since = unaffected.map_or(at, |entry| clean_since(store, history, entry));
+            (report.clone(), Some(since.min(at)))
+        }
+        (Finding::Open | Finding::Unlisted, Some(entry)) => {
+            let correction = correct(projections, history, entry, &exposure, inputs, rebuild);
+            correction.await?.into_parts(history)
+        }
+        (Finding::Open | Finding::Unlisted, None) => {
+            let report = states_entry(history, CopyState::Done, DELETED);
+            (report, Some(store.tail()))
+        }
     };
     for generation in &exposure.quoting {
         replace_reason(projections, id, *generation).await?;
     }
 
-    let (state, detail, clean_after) = match correction {
-        Correction::Done {
-            detail,
-            clean_after,
-        } => (CopyState::Done, detail, Some(clean_after)),
-        Correction::Manual(detail) => (CopyState::Manual, detail, None),
-    };
     let mut erased = stale::find(projections, history, &exposure, clean_after, rebuild).await?;
     if is_reported(history, entry.as_deref()) {
-        let name = history.entry.name.as_str();
+        let CopyStatus { state, detail, .. } = &states;
         tracing::info!(projection = name, ?state, detail, "erasure in a projection");
-        erased.copies.push(states_entry(history, state, detail));
+        erased.copies.push(states);
     }
     let remaining = outputs::remaining(projections, history, &exposure, inputs, rebuild);
     erased.copies.extend(remaining.await?);

@@ -173,7 +173,7 @@ pub(super) fn warn_about_copies(applied: &Applied) {
         eprintln!(
             "warning: the job of erasure {id} had not finished, or its result had not reached the archive. The node \
              runs it again, and can serve copies of the erased data meanwhile: run `annals erasure show {id} --wait` \
-             before you admit clients. The states that it folds again will lack the events that were scavenged since"
+             before you admit clients"
         );
     }
     if applied.may_miss_scavenged_copies {
