@@ -1,7 +1,7 @@
 //! An erasure redacts the results of the affected partitions only, and reports those that it keeps.
 
-use annals_client::NewEvent;
 use annals_client::erasures::{Kept, Report, Request, Retry, State, Subject};
+use annals_client::{Expected, NewEvent};
 use serde_json::json;
 
 use super::{Fixture, SECRET, STATES, and, assert_state, by_stream, collecting, event, row, until};
@@ -350,4 +350,36 @@ async fn the_preview_lists_what_the_job_redacts_and_emitted_events_stay_unless_r
         cluster.seen("ledger", "ledger-1").await,
         json!([100, 100, 100])
     );
+}
+
+/// Only a node has the job, a scavenge and two runners at once.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_scavenged_result_is_followed_to_the_projection_that_has_read_it() {
+    let cluster = Fixture::start(1);
+    let whole = collecting("fromCategory('user')");
+    let upstream = format!("{whole}.outputState().outputTo('all-users')");
+    let downstream = "fromCategory('all').foreachStream().when({ $init: () => ({ seen: [] }), \
+                      Result(s, e) { s.seen = [...new Set([...s.seen, ...e.data.seen])]; } })";
+    cluster.create("up", &upstream).await;
+    cluster.create("down", downstream).await;
+    let secret = cluster.fill(&["up"]).await;
+    let has_read =
+        async || cluster.seen("down", "all-users").await == json!(["a", SECRET, "other", "b"]);
+    until("the results are read", has_read).await;
+
+    // The later results repeat the content, and stay until a rebuild is allowed. Retention removes them first.
+    let report = cluster.redact(secret).await;
+    assert_state(&report, "up", State::Manual);
+    assert_state(&report, "down", State::Done);
+    let truncated = cluster
+        .client
+        .set_metadata("all-users", Expected::Any, r#"{"$tb":4}"#);
+    truncated.await.expect("truncated");
+    let scavenge = ["log", "scavenge", "start", "--wait"];
+    cluster.nodes.run_as_admin(&scavenge).exits(0);
+
+    let report = cluster.retry(&report, true).await;
+    assert_state(&report, "down", State::Done);
+    let is_clean = async || cluster.seen("down", "all-users").await == json!(["a", "other", "b"]);
+    until("only the new result is folded", is_clean).await;
 }

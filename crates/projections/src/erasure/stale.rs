@@ -1,7 +1,8 @@
 //! Finds the results and dead letters that a projection has written from states with erased content.
 //!
 //! A result is *stale* if its partition had received an input when it was written. It is found whether or
-//! not its stream still shows it. The partition of an input is known in three cases:
+//! not its stream still shows it, and even if a scavenge has removed it: another projection, an external system or a
+//! backup may still have its content. The partition of an input is known in three cases:
 //!
 //! - The script has one state, or a shared one. Every partition counts then.
 //! - The partition is the input's stream.
@@ -15,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus, Progress};
-use annals_core::projection::{Partition, Projection, STREAMS, cause_of};
+use annals_core::projection::{Partition, Projection, STREAMS, cause_of, claimed_cause};
 use annals_core::system_streams::metadata_keys::COMMIT_POSITION;
 use annals_core::{Position, StreamName};
 use annals_log::Failure;
@@ -211,18 +212,45 @@ impl StaleSearch {
         }
     }
 
-    /// If a record is an intact result of this projection from before the correction, returns the position
+    /// If a record is an unredacted result of this projection from before the correction, returns the position
     /// of the last event that its state can include.
     fn folded_through(&self, record: &Record) -> Option<Position> {
-        let is_own = record.event_type_slice() == step::RESULT.as_bytes()
+        let is_candidate = record.event_type_slice() == step::RESULT.as_bytes()
             && record.position() <= self.clean_after
             && record.marks().author == Author::Projection
-            && result_writer(record).is_some_and(|(writer, _)| writer == self.history.entry.id);
-        if !is_own {
+            && !record.is_redacted();
+        if !is_candidate {
+            return None;
+        }
+
+        // A stub has no metadata. If its id names no cause either, only its stream shows who has written it.
+        if record.is_reclaimed() {
+            if claimed_cause(record.id()).is_some() {
+                return self.cause(record);
+            }
+            let is_own = self.may_write_results_to(&record.stream_name());
+            return is_own.then_some(record.position());
+        }
+
+        let (writer, _) = result_writer(record)?;
+        if writer != self.history.entry.id {
             return None;
         }
         let cause = annals_json::field(record.metadata_slice(), COMMIT_POSITION);
         Some(cause.map_or(record.position(), Position::new))
+    }
+
+    /// True if any script of the projection may write results to a stream.
+    fn may_write_results_to(&self, stream: &StreamName) -> bool {
+        let entry = &self.history.entry;
+        let writes_there = |run: &Run| {
+            let Some(script) = &run.script else {
+                return true;
+            };
+            let source = script.filter.source();
+            source.produces_results && partition_with_results_in(entry, source, stream).is_some()
+        };
+        self.is_shared(stream.as_str()) || self.history.runs.iter().any(writes_there)
     }
 
     /// Returns the cause of a result of this projection, even from its stub. The results that follow a
