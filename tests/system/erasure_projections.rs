@@ -240,8 +240,7 @@ async fn a_partition_is_folded_again_with_its_results_and_index() {
     cluster.projections.disable("p").await.expect("disabled");
     cluster.projections.delete("p").await.expect("deleted");
     assert_state(&cluster.retry(&report, true).await, "p", State::Done);
-    let kept = cluster.data("$projections-p-user-1-result");
-    assert_eq!(kept.last(), results.last());
+    assert_eq!(cluster.data("$projections-p-user-1-result"), results);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -313,11 +313,11 @@ async fn erase_inputs(
     // Correct the states first, because a new fault could quote one that is not corrected yet.
     let rebuild = may_rebuild(projections, rebuild_as, history).await?;
     let (states, clean_after) = match (finding, &entry) {
-        (Finding::Corrected { report, at }, _) => {
-            // A generation that never had the content has written no result with it, even before `at`.
+        (Finding::Corrected(corrected), _) => {
+            // A generation that never had the content has written no result with it, even before that run ended.
             let unaffected = entry.as_deref().filter(|_| exposure.states.is_empty());
-            let since = unaffected.map_or(at, |entry| clean_since(store, history, entry));
-            (report.clone(), Some(since.min(at)))
+            let since = unaffected.map_or(corrected.at, |entry| clean_since(store, history, entry));
+            (corrected.report.clone(), Some(since.min(corrected.at)))
         }
         (Finding::Open | Finding::Unlisted, Some(entry)) => {
             let correction = correct(projections, history, entry, &exposure, inputs, rebuild);
@@ -332,13 +332,20 @@ async fn erase_inputs(
         replace_reason(projections, id, *generation).await?;
     }
 
-    let mut erased = stale::find(projections, history, &exposure, clean_after, rebuild).await?;
+    // Results that an earlier run has accepted stay. They are clean, but a search cannot always tell that again.
+    let has_settled_results = finding.has_settled_results();
+    let mut erased = if has_settled_results {
+        stale::find_dead_letters(projections, history, &exposure, clean_after).await?
+    } else {
+        stale::find(projections, history, &exposure, clean_after, rebuild).await?
+    };
     if is_reported(history, entry.as_deref()) {
         let CopyStatus { state, detail, .. } = &states;
         tracing::info!(projection = name, ?state, detail, "erasure in a projection");
         erased.copies.push(states);
     }
-    let remaining = outputs::remaining(projections, history, &exposure, inputs, rebuild);
+    let has_permission = rebuild || has_settled_results;
+    let remaining = outputs::remaining(projections, history, &exposure, inputs, has_permission);
     erased.copies.extend(remaining.await?);
     Ok(erased)
 }

@@ -1,14 +1,16 @@
-//! What a finished run of an erasure's job has established about the states of projections.
+//! What the finished runs of an erasure's job have established about projections.
 //!
 //! A job runs again after a retry, and after some restores. Folding a state again loses the events that retention has
 //! removed in the meantime, so a later run must leave alone what an earlier one has corrected. The checkpoints cannot
 //! tell it that: they have passed the erased events either way.
 //!
 //! # Invariants
-//! States that were clean at the end of a run stay clean. A runner reads only stubs from then on, and a restore
-//! discards the saved states that are older than the run.
+//! - States that a run has left free of its events stay so. A runner reads only stubs from then on, and a restore
+//!   discards the saved states that are older than the run.
+//! - A copy that a run has left in the log is not one of its events. The run that redacts it corrects its readers.
+//! - A run lists every stale result, also a scavenged one, so a restore brings back none that it has not reported.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use annals_core::Position;
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus, Progress};
@@ -17,25 +19,36 @@ use annals_core::erasure::{CopyKind, CopyState, CopyStatus, Progress};
 #[derive(Debug)]
 pub struct FinishedRun {
     end: Position,
-    /// Its entries of the kind [`CopyKind::ProjectionStates`], by the name of the projection. Each has the end of the run
-    /// that has reported it.
-    entries: BTreeMap<String, (CopyStatus, Position)>,
+    /// By the name of the projection. `None` if its states are left to a person.
+    listed: BTreeMap<String, Option<Corrected>>,
 }
 
-/// What a finished run has found in the states of one projection.
+/// A projection whose states a run has left free of the content.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Corrected {
+    /// The run's entry for the states.
+    pub(super) report: CopyStatus,
+    /// The end of that run. What the projection has written since is free of the content too.
+    pub(super) at: Position,
+    /// True if results that may have the content remain, for example under a legal hold.
+    pub(super) has_open_results: bool,
+}
+
+/// What a finished run has found in one projection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Finding<'a> {
     /// It has no entry for the projection.
     Unlisted,
-    /// It has left them free of the content.
-    Corrected {
-        /// Its entry for them.
-        report: &'a CopyStatus,
-        /// What the projection has written after this position is free of the content too.
-        at: Position,
-    },
-    /// They may still have the content.
+    Corrected(&'a Corrected),
+    /// The states may still have the content.
     Open,
+}
+
+impl Finding<'_> {
+    /// True if no result with the content is left.
+    pub(super) fn has_settled_results(self) -> bool {
+        matches!(self, Finding::Corrected(corrected) if !corrected.has_open_results)
+    }
 }
 
 impl FinishedRun {
@@ -44,31 +57,46 @@ impl FinishedRun {
     pub fn of(progress: &Progress) -> Option<FinishedRun> {
         let scrub = progress.scrub.filter(|_| progress.is_finished)?;
         let end = Position::new(scrub);
-        let mut entries = BTreeMap::new();
+
+        // An entry without a name covers all projections.
+        let open_entries = |kind: CopyKind| -> BTreeSet<&str> {
+            let copies = progress.copies.iter();
+            let open = copies.filter(|copy| copy.kind == kind && copy.state != CopyState::Done);
+            open.map(|copy| copy.name.as_str()).collect()
+        };
+        let open_states = open_entries(CopyKind::ProjectionStates);
+        let open_results = open_entries(CopyKind::ResultStreams);
+        if open_states.contains("") {
+            return None;
+        }
+
+        let mut listed = BTreeMap::new();
         for copy in &progress.copies {
-            if copy.kind != CopyKind::ProjectionStates {
+            let name = copy.name.as_str();
+            if copy.kind != CopyKind::ProjectionStates || name.is_empty() {
                 continue;
             }
-            if !copy.name.is_empty() {
-                entries.insert(copy.name.clone(), (copy.clone(), end));
-            } else if copy.state != CopyState::Done {
-                return None;
-            }
+            let corrected = (!open_states.contains(name)).then(|| Corrected {
+                report: copy.clone(),
+                at: end,
+                has_open_results: open_results.contains(name) || open_results.contains(""),
+            });
+            listed.insert(name.to_owned(), corrected);
         }
-        Some(FinishedRun { end, entries })
+        Some(FinishedRun { end, listed })
     }
 
-    /// Takes the outcome of a later run for the projections that this one has left open.
+    /// Takes the outcome of a later run for whatever this one has left open.
     pub fn complete_with(&mut self, later: &FinishedRun) {
-        self.entries.retain(|name, entry| {
-            let (report, _) = entry;
-            if report.state == CopyState::Done {
-                return true;
+        self.listed.retain(|name, own| {
+            match (own.as_mut(), later.finding(name)) {
+                (None, Finding::Unlisted) => return false,
+                (None, Finding::Corrected(corrected)) => *own = Some(corrected.clone()),
+                (Some(own), Finding::Corrected(corrected)) => {
+                    own.has_open_results &= corrected.has_open_results;
+                }
+                (Some(_), Finding::Unlisted) | (_, Finding::Open) => {}
             }
-            let Some(outcome) = later.entries.get(name) else {
-                return false;
-            };
-            entry.clone_from(outcome);
             true
         });
     }
@@ -79,86 +107,89 @@ impl FinishedRun {
     }
 
     pub(super) fn finding(&self, projection: &str) -> Finding<'_> {
-        match self.entries.get(projection) {
+        match self.listed.get(projection) {
             None => Finding::Unlisted,
-            Some((report, at)) if report.state == CopyState::Done => {
-                Finding::Corrected { report, at: *at }
-            }
-            Some(_) => Finding::Open,
+            Some(Some(corrected)) => Finding::Corrected(corrected),
+            Some(None) => Finding::Open,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use CopyState::{Done, Manual};
+
     use super::*;
 
-    fn entry(kind: CopyKind, name: &str, state: CopyState) -> CopyStatus {
-        CopyStatus::new(kind, name, state, "a detail")
+    fn states(name: &str, state: CopyState) -> CopyStatus {
+        CopyStatus::new(CopyKind::ProjectionStates, name, state, "a detail")
     }
 
-    fn finished(copies: Vec<CopyStatus>) -> Progress {
+    fn open(kind: CopyKind, name: &str) -> CopyStatus {
+        CopyStatus::new(kind, name, Manual, "a detail")
+    }
+
+    fn finished(end: u64, copies: Vec<CopyStatus>) -> Progress {
         Progress {
             is_finished: true,
-            scrub: Some(40),
+            scrub: Some(end),
             copies,
             ..Progress::default()
         }
     }
 
-    #[test]
-    fn only_the_entry_for_its_states_decides_about_a_projection() {
-        let corrected = entry(CopyKind::ProjectionStates, "p", CopyState::Done);
-        let progress = finished(vec![
-            corrected.clone(),
-            entry(CopyKind::EmittedEvents, "p", CopyState::Manual),
-            entry(CopyKind::ProjectionStates, "q", CopyState::Manual),
-        ]);
-        let run = FinishedRun::of(&progress).expect("it has finished");
+    fn run(end: u64, copies: Vec<CopyStatus>) -> FinishedRun {
+        FinishedRun::of(&finished(end, copies)).expect("it has finished")
+    }
 
-        let expected = Finding::Corrected {
-            report: &corrected,
-            at: Position::new(40),
+    /// Returns the position since which a projection is corrected, and whether its results are open.
+    #[track_caller]
+    fn corrected(run: &FinishedRun, name: &str) -> (u64, bool) {
+        let Finding::Corrected(corrected) = run.finding(name) else {
+            panic!("{name} is not corrected: {run:?}");
         };
-        assert_eq!(run.finding("p"), expected);
+        (corrected.at.get(), corrected.has_open_results)
+    }
+
+    #[test]
+    fn only_the_entry_for_its_states_decides_whether_a_projection_is_corrected() {
+        let emitted = open(CopyKind::EmittedEvents, "p");
+        let run = run(40, vec![states("p", Done), emitted, states("q", Manual)]);
+
+        assert_eq!(corrected(&run, "p"), (40, false));
         assert_eq!(run.finding("q"), Finding::Open);
         assert_eq!(run.finding("r"), Finding::Unlisted);
     }
 
     #[test]
-    fn a_projection_is_clean_since_the_first_run_that_has_corrected_it() {
-        let states = |name, state| entry(CopyKind::ProjectionStates, name, state);
-        let first = finished(vec![
-            states("p", CopyState::Done),
-            states("q", CopyState::Manual),
-        ]);
-        let second = Progress {
-            scrub: Some(70),
-            ..finished(vec![
-                states("p", CopyState::Manual),
-                states("q", CopyState::Done),
-            ])
-        };
-        let mut run = FinishedRun::of(&first).expect("it has finished");
-        run.complete_with(&FinishedRun::of(&second).expect("it has finished"));
+    fn results_are_open_until_a_run_leaves_none() {
+        for (name, expected) in [("p", true), ("", true), ("other", false)] {
+            let results = open(CopyKind::ResultStreams, name);
+            let mut first = run(40, vec![states("p", Done), results]);
+            assert_eq!(corrected(&first, "p"), (40, expected), "{name:?}");
 
-        for (name, at) in [("p", 40), ("q", 70)] {
-            let report = &states(name, CopyState::Done);
-            let at = Position::new(at);
-            assert_eq!(run.finding(name), Finding::Corrected { report, at });
+            first.complete_with(&run(70, vec![states("p", Done)]));
+            assert_eq!(corrected(&first, "p"), (40, false));
         }
+    }
+
+    #[test]
+    fn a_projection_is_clean_since_the_first_run_that_has_corrected_it() {
+        let mut first = run(40, vec![states("p", Done), states("q", Manual)]);
+        first.complete_with(&run(70, vec![states("p", Manual), states("q", Done)]));
+
+        assert_eq!(corrected(&first, "p"), (40, false));
+        assert_eq!(corrected(&first, "q"), (70, false));
     }
 
     #[test]
     fn a_run_that_is_unfinished_or_has_given_up_establishes_nothing() {
         let running = Progress {
             is_finished: false,
-            ..finished(Vec::new())
+            ..finished(40, Vec::new())
         };
         assert!(FinishedRun::of(&running).is_none());
-
-        let for_all = |state| finished(vec![entry(CopyKind::ProjectionStates, "", state)]);
-        assert!(FinishedRun::of(&for_all(CopyState::Manual)).is_none());
-        assert!(FinishedRun::of(&for_all(CopyState::Done)).is_some());
+        assert!(FinishedRun::of(&finished(40, vec![states("", Manual)])).is_none());
+        assert!(FinishedRun::of(&finished(40, vec![states("", Done)])).is_some());
     }
 }

@@ -84,6 +84,26 @@ pub(super) async fn find(
     Ok(search.into_erased())
 }
 
+/// Like [`find`], but returns only dead letters. A restore can bring back some that a scavenge had removed.
+pub(super) async fn find_dead_letters(
+    projections: &Projections,
+    history: &Arc<History>,
+    exposure: &Exposure,
+    clean_after: Option<Position>,
+) -> Result<Erased, Failure> {
+    assert!(clean_after.is_some(), "the states are corrected");
+    let Some(reach) = exposure.outputs.clone() else {
+        return Ok(Erased::default());
+    };
+    let history = Arc::clone(history);
+    with_store(projections, move |store| {
+        let mut search = StaleSearch::new(store, history, reach, clean_after)?;
+        search.add_dead_letters(store)?;
+        Ok(search.into_erased())
+    })
+    .await
+}
+
 /// Returns the entry for the results that remain or are still to come, if any may have the content.
 fn results_entry(
     history: &History,
