@@ -322,6 +322,13 @@ fn a_restore_from_before_a_redaction_never_has_the_marker() {
     });
     crate::support::wait_ready(second.port);
     node.run(&["cluster", "hash"]).exits(0);
+
+    // States that were saved after the job stay valid, even if it is retried later.
+    site.node.run(&["erasure", "retry", &id, "--yes"]).exits(0);
+    wait_for_erasure(&site.node, &id);
+    let (latest, _) = site.back_up(&[]);
+    let restore = site.restore("clean", &["--backup", &new, "--erasures-from", &latest]);
+    assert_eq!(restore.report()["recomputed"], json!([]));
 }
 
 #[test]

@@ -61,6 +61,15 @@ pub(super) struct Erasure {
     pub(super) may_affect_all_projections: bool,
 }
 
+impl Erasure {
+    /// True if the job has changed no state of a projection after a position.
+    pub(super) fn had_corrected_states_at(&self, position: u64) -> bool {
+        // Each retry moves `finished_at`, but only one that removes something moves `clean_after`.
+        let corrected_at = self.clean_after.or(self.finished_at);
+        corrected_at.is_some_and(|at| at <= position)
+    }
+}
+
 /// The events that an erasure has redacted.
 #[derive(Debug, Default)]
 pub(super) struct Redactions {

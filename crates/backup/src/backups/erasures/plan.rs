@@ -193,8 +193,7 @@ impl Plan {
         let mut late = Vec::new();
         for (erasure, positions) in self.ledger.erasures.iter().zip(&self.erased) {
             let has_earlier_event = positions.first().is_some_and(|first| *first <= saved_at);
-            let was_finished = erasure.finished_at.is_some_and(|at| at <= saved_at);
-            if has_earlier_event && !was_finished {
+            if has_earlier_event && !erasure.had_corrected_states_at(saved_at) {
                 late.push(erasure);
             }
         }
