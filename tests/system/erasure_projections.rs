@@ -151,6 +151,11 @@ impl Fixture {
         events.iter().map(|event| event["data"].clone()).collect()
     }
 
+    fn scavenge(&self) {
+        let scavenge = ["log", "scavenge", "start", "--wait"];
+        self.nodes.run_as_admin(&scavenge).exits(0);
+    }
+
     /// True if any event of the log has the secret, including those of system streams.
     fn log_has_secret(&self) -> bool {
         let read = self.nodes.run(&["log", "read", "-o", "json"]);

@@ -49,6 +49,7 @@ mod states;
 mod stats;
 mod step;
 mod supervisor;
+mod uncaused;
 pub mod unreadable;
 mod used_names;
 pub mod waiting;

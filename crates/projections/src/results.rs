@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use crate::lineage::Lineage;
 use crate::states::NULL;
-use crate::{emitted, step};
+use crate::{emitted, step, uncaused};
 
 const PAGE: PageLimit = PageLimit {
     records: 500,
@@ -84,7 +84,7 @@ pub(crate) fn compare(
             continue;
         }
         let json = view.as_ref().and_then(result_of);
-        let event_id = step::random_id();
+        let event_id = uncaused::result_id(projection.id, source, &partition);
         let built = step::result(
             projection,
             source,

@@ -370,7 +370,7 @@ pub(crate) fn note(event_type: &'static str, data: Bytes, metadata: Bytes) -> Ev
     )
 }
 
-pub(crate) fn random_id() -> EventId {
+fn random_id() -> EventId {
     EventId::new(Uuid::new_v4()).expect("a UUID with a version is not nil")
 }
 

@@ -187,6 +187,31 @@ async fn a_shared_result_stream_loses_only_the_results_of_the_affected_partition
         json!({ "seen": ["a", "b", "c"] }),
     ];
     assert_eq!(cluster.data("profiles"), expected);
+
+    // The stub of that correction belongs neither to another partition, nor to another projection.
+    let other = collecting("fromCategory('team')");
+    let other = format!("{other}.outputState().outputTo('profiles')");
+    cluster.create("other", &other).await;
+    let team = cluster.append("team-1", "x").await;
+    cluster.wait(&["other"], team).await;
+    cluster.redact(last).await;
+    let truncated = cluster
+        .client
+        .set_metadata("profiles", Expected::Any, r#"{"$maxCount":1}"#);
+    truncated.await.expect("truncated");
+    let later = cluster.append("user-3", "d").await;
+    cluster.wait(&["p"], later).await;
+    cluster.scavenge();
+    for stream in ["user-2", "team-1"] {
+        let report = cluster.erase(Subject::stream(stream), true).await;
+        let results: Vec<_> = report
+            .copies
+            .iter()
+            .filter(|row| row.kind == RESULTS)
+            .collect();
+        assert_eq!(results.len(), 1, "{results:#?}");
+        assert_eq!(results[0].detail, "1 event was redacted.");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -375,8 +400,7 @@ async fn a_scavenged_result_is_followed_to_the_projection_that_has_read_it() {
         .client
         .set_metadata("all-users", Expected::Any, r#"{"$tb":4}"#);
     truncated.await.expect("truncated");
-    let scavenge = ["log", "scavenge", "start", "--wait"];
-    cluster.nodes.run_as_admin(&scavenge).exits(0);
+    cluster.scavenge();
 
     let report = cluster.retry(&report, true).await;
     assert_state(&report, "down", State::Done);

@@ -23,7 +23,7 @@ use crate::emitted::result_writer;
 use crate::handle::Projections;
 use crate::lineage::Lineage;
 use crate::results::result_of;
-use crate::step;
+use crate::{step, uncaused};
 
 /// The metadata by which a result shows that a correction has written it.
 struct CorrectionMark {
@@ -62,11 +62,6 @@ pub(super) fn shared_stream(source: &Source) -> Option<&str> {
     pattern.filter(|pattern| !pattern.contains("{0}"))
 }
 
-/// Returns the partition of a result that a correction has written to a shared stream.
-pub(super) fn corrected_partition(result: &Record) -> Option<String> {
-    CorrectionMark::parse(result.metadata_slice())?.partition
-}
-
 /// Adds a result for each view of a correction. Blocking.
 ///
 /// It is written even if it equals the last one, because that one is about to be redacted.
@@ -90,7 +85,7 @@ pub(super) fn add_results(
         let metadata = step::event_metadata(entry, correction.after, &lineage, &mark.to_json());
         let json = view.as_ref().and_then(result_of);
         let has_result = json.is_some();
-        let id = step::random_id();
+        let id = uncaused::result_id(entry.id, source, partition);
         // A result that cannot be written now could not be written before either.
         let Ok(result) = step::result(entry, source, partition.clone(), id, metadata.clone(), json)
         else {

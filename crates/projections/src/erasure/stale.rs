@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus, Progress};
-use annals_core::projection::{Partition, Projection, STREAMS, cause_of, claimed_cause};
+use annals_core::projection::{Partition, Projection, STREAMS, cause_of};
 use annals_core::system_streams::metadata_keys::COMMIT_POSITION;
 use annals_core::{Position, StreamName};
 use annals_log::Failure;
@@ -36,6 +36,7 @@ use crate::feed::NO_END;
 use crate::handle::Projections;
 use crate::results::result_of;
 use crate::step;
+use crate::uncaused::{Origin, PartitionHash};
 
 /// Returns the outputs to redact, and an entry for the results that may have the content and remain.
 ///
@@ -243,12 +244,12 @@ impl StaleSearch {
             return None;
         }
 
-        // A stub has no metadata. If its id names no cause either, only its stream shows who has written it.
+        // A stub has no metadata, but its id shows who has written it.
         if record.is_reclaimed() {
-            if claimed_cause(record.id()).is_some() {
+            let Some(origin) = Origin::of(record.id()) else {
                 return self.cause(record);
-            }
-            let is_own = self.may_write_results_to(&record.stream_name());
+            };
+            let is_own = origin.projection == self.history.entry.id;
             return is_own.then_some(record.position());
         }
 
@@ -258,19 +259,6 @@ impl StaleSearch {
         }
         let cause = annals_json::field(record.metadata_slice(), COMMIT_POSITION);
         Some(cause.map_or(record.position(), Position::new))
-    }
-
-    /// True if any script of the projection may write results to a stream.
-    fn may_write_results_to(&self, stream: &StreamName) -> bool {
-        let entry = &self.history.entry;
-        let writes_there = |run: &Run| {
-            let Some(script) = &run.script else {
-                return true;
-            };
-            let source = script.filter.source();
-            source.produces_results && partition_with_results_in(entry, source, stream).is_some()
-        };
-        self.is_shared(stream.as_str()) || self.history.runs.iter().any(writes_there)
     }
 
     /// Returns the cause of a result of this projection, even from its stub. The results that follow a
@@ -358,6 +346,7 @@ impl StaleSearch {
 
         // Find the period in which each partition had the content, and the streams with its results.
         let mut periods = BTreeMap::new();
+        let mut by_hash = BTreeMap::new();
         let mut result_streams = BTreeMap::new();
         for (stream, received) in &reach.streams {
             let partition = Partition::new(stream.to_string())
@@ -370,6 +359,7 @@ impl StaleSearch {
                     outputs::correction_of(store, entry, source, &partition, redacted_at)?;
             }
             periods.insert(stream.as_str(), (received.first, corrected_at));
+            by_hash.insert(PartitionHash::of(stream.as_str()), stream.as_str());
 
             for source in history.scripts().map(|script| script.filter.source()) {
                 if source.produces_results
@@ -387,15 +377,17 @@ impl StaleSearch {
                 let Some(through) = self.folded_through(record).filter(|at| *at >= after) else {
                     return Ok(());
                 };
-                let partition = if is_shared {
-                    self.partition_of(store, record)?
+                let period = if !is_shared {
+                    periods.get(owner)
+                } else if let Some(origin) = Origin::of(record.id()) {
+                    let affected = by_hash.get(&origin.partition);
+                    affected.and_then(|partition| periods.get(partition))
+                } else if let Some(partition) = self.partition_of(store, record)? {
+                    periods.get(partition.as_str())
                 } else {
-                    Some(owner.to_owned())
-                };
-                let Some(partition) = partition else {
                     return self.add(store, record, Verdict::Uncertain);
                 };
-                if let Some(&(first, corrected_at)) = periods.get(partition.as_str())
+                if let Some(&(first, corrected_at)) = period
                     && through >= first
                     && corrected_at.is_none_or(|correction| record.position() < correction)
                 {
@@ -407,10 +399,10 @@ impl StaleSearch {
         Ok(())
     }
 
-    /// Returns the partition of a result in a shared stream, if each partition is folded from one stream.
+    /// Returns the partition of a result with a cause, if each partition is folded from one stream.
     fn partition_of(&self, store: &Store, result: &Record) -> Result<Option<String>, Failure> {
         let Some(cause) = self.cause(result) else {
-            return Ok(outputs::corrected_partition(result));
+            return Ok(None);
         };
         let Some(event) = store.stored_record(cause)? else {
             return Ok(None);
