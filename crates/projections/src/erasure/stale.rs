@@ -121,7 +121,14 @@ fn results_entry(
         details
             .push("new results may have erased content until its states are corrected".to_owned());
     }
-    if let Some(results) = uncertain.describe() {
+    if let Some(mut results) = uncertain.describe() {
+        // A restore can bring their content back. That changes this detail, and so undoes a confirmation.
+        if uncertain.scavenged > 0 {
+            results += &format!(
+                ". A scavenge has removed {} of them, but their readers may still have the content",
+                uncertain.scavenged
+            );
+        }
         details.push(format!(
             "results were kept because it is unknown whether their partitions received the events: \
              {results}. Redact those that have erased content with `annals erasure create --event EVENT`"
@@ -149,6 +156,8 @@ enum Verdict {
 #[derive(Default)]
 struct Summary {
     count: u64,
+    /// The number of stubs among them.
+    scavenged: u64,
     /// The first and the last position.
     range: Option<(Position, Position)>,
     /// One result for each stream, for up to [`Progress::STAYING_MAX`] streams.
@@ -161,6 +170,7 @@ impl Summary {
         let (first, last) = self.range.unwrap_or((position, position));
         self.range = Some((first.min(position), last.max(position)));
         self.count += 1;
+        self.scavenged += u64::from(result.is_reclaimed());
         if self.streams.len() < Progress::STAYING_MAX {
             self.streams.insert(result.stream().to_owned(), position);
         }
@@ -565,6 +575,22 @@ mod tests {
         };
         assert_eq!(state(false), Some(CopyState::Manual));
         assert_eq!(state(true), None);
+    }
+
+    #[test]
+    fn the_entry_for_uncertain_results_changes_if_a_restore_brings_one_back() {
+        let history = history_of(&[fixtures::projection()]);
+        let entry = |scavenged: u64| {
+            let uncertain = Summary {
+                count: 2,
+                scavenged,
+                range: Some((Position::new(5), Position::new(9))),
+                ..Summary::default()
+            };
+            results_entry(&history, true, &Summary::default(), &uncertain)
+        };
+        assert_ne!(entry(1), entry(0));
+        assert_ne!(entry(2), entry(1));
     }
 
     #[test]
