@@ -84,7 +84,7 @@ mod tests {
     use annals_core::erasure::{Actor, Started};
     use uuid::Uuid;
 
-    use super::super::ledger::Redactions;
+    use super::super::ledger::{Corrections, Redactions};
     use super::*;
 
     const END: u64 = 100;
@@ -160,6 +160,7 @@ mod tests {
             finished_at: Some(41),
             clean_after: Some(40),
             scrub: Some(40),
+            corrections: Corrections::default(),
             projections: BTreeSet::new(),
             may_affect_all_projections: false,
         }

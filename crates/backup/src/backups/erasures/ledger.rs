@@ -5,7 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use annals_core::erasure::{self, Actor, CopyKind, CopyState, Holds, Progress, Started};
+use annals_core::erasure::{
+    self, Actor, CopyKind, CopyState, CopyStatus, Holds, Progress, Started,
+};
 use annals_core::system_streams::names;
 use annals_core::{Revision, Timestamp};
 use annals_store::Record;
@@ -55,6 +57,7 @@ pub(super) struct Erasure {
     pub(super) clean_after: Option<u64>,
     /// [`Progress::scrub`] of its last report. The job has examined all projections before that position.
     pub(super) scrub: Option<u64>,
+    pub(super) corrections: Corrections,
     /// The projections whose states the job has ever reported on.
     pub(super) projections: BTreeSet<String>,
     /// True if its last report leaves the states of unnamed projections open.
@@ -64,9 +67,40 @@ pub(super) struct Erasure {
 impl Erasure {
     /// True if the job has changed no state of a projection after a position.
     pub(super) fn had_corrected_states_at(&self, position: u64) -> bool {
-        // Each retry moves `finished_at`, but only one that removes something moves `clean_after`.
-        let corrected_at = self.clean_after.or(self.finished_at);
+        let corrected_at = self
+            .corrections
+            .ended_at
+            .filter(|_| self.finished_at.is_some());
         corrected_at.is_some_and(|at| at <= position)
+    }
+}
+
+/// Follows the runs of a job to find the last one that may have changed the states of projections. A run changes only
+/// those that have read an event which it has redacted, and those that the previous run had left open.
+#[derive(Debug, Default)]
+pub(super) struct Corrections {
+    /// The end of that run. `None` if the job has redacted an event since.
+    ended_at: Option<u64>,
+    /// The projections whose states the last finished run has left to a person.
+    open: BTreeSet<String>,
+}
+
+impl Corrections {
+    fn note_redaction(&mut self) {
+        self.ended_at = None;
+    }
+
+    fn note_finished_run(&mut self, position: u64, copies: &[CopyStatus]) {
+        let mut open = BTreeSet::new();
+        for copy in copies {
+            if copy.kind == CopyKind::ProjectionStates && copy.state != CopyState::Done {
+                open.insert(copy.name.clone());
+            }
+        }
+        if self.ended_at.is_none() || open != self.open {
+            self.ended_at = Some(position);
+        }
+        self.open = open;
     }
 }
 
@@ -149,7 +183,11 @@ impl Ledger {
         let request = self.request.take();
         if let Some(redacted) = record.redaction() {
             let redactions = match self.indexes.get(&redacted.erasure) {
-                Some(index) => &mut self.erasures[*index].redactions,
+                Some(index) => {
+                    let erasure = &mut self.erasures[*index];
+                    erasure.corrections.note_redaction();
+                    &mut erasure.redactions
+                }
                 None => self.early.entry(redacted.erasure).or_default(),
             };
             for listed in redacted.positions() {
@@ -220,6 +258,7 @@ impl Ledger {
             finished_at: None,
             clean_after: None,
             scrub: None,
+            corrections: Corrections::default(),
             projections: BTreeSet::new(),
             may_affect_all_projections: false,
         });
@@ -245,6 +284,9 @@ impl Ledger {
         if progress.is_finished {
             erasure.finished_at.get_or_insert(record.position().get());
             erasure.clean_after = progress.clean_after;
+            erasure
+                .corrections
+                .note_finished_run(record.position().get(), &progress.copies);
         } else {
             erasure.finished_at = None;
             erasure.clean_after = None;
@@ -267,4 +309,27 @@ impl Ledger {
 fn is_of_ledger(stream: &str) -> bool {
     [names::REDACTIONS, names::ERASURES, names::HOLDS].contains(&stream)
         || (stream.starts_with(names::ERASURE) && stream != names::CONFIRMATIONS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_run_that_redacts_or_closes_a_row_has_changed_states() {
+        let row = |state| [CopyStatus::new(CopyKind::ProjectionStates, "p", state, "")];
+        let mut corrections = Corrections::default();
+
+        corrections.note_finished_run(10, &row(CopyState::Manual));
+        corrections.note_finished_run(20, &row(CopyState::Manual));
+        assert_eq!(corrections.ended_at, Some(10));
+
+        corrections.note_finished_run(30, &row(CopyState::Done));
+        corrections.note_finished_run(40, &row(CopyState::Done));
+        assert_eq!(corrections.ended_at, Some(30));
+
+        corrections.note_redaction();
+        corrections.note_finished_run(50, &row(CopyState::Done));
+        assert_eq!(corrections.ended_at, Some(50));
+    }
 }
