@@ -249,6 +249,45 @@ async fn a_partition_is_folded_again_with_its_results_and_index() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_retry_after_a_hold_redacts_only_the_results_that_the_hold_has_protected() {
+    let cluster = Fixture::start(1);
+    let script = |name: &str| {
+        let output = format!("outputTo('{name}', '{name}-{{0}}')");
+        format!("{}.outputState().{output}", by_stream())
+    };
+    let names = ["held", "free"];
+    for name in names {
+        cluster.create(name, &script(name)).await;
+    }
+    let secret = cluster.fill(&names).await;
+    let admin = |arguments: &[&str]| cluster.nodes.run_as_admin(arguments).exits(0);
+    admin(&["hold", "create", "case", "--prefix=held-", "--reason=x"]);
+    let report = cluster.redact(secret).await;
+    assert!(cluster.log_has_secret());
+
+    // After a rebuild, the search no longer recognizes the results of the correction.
+    for name in names {
+        let changed = format!("{} // changed", script(name));
+        let rebuilt = cluster.projections.rebuild(name, Some(&changed), None);
+        rebuilt.await.expect("started");
+        let is_live = async || cluster.generation(name).await == 2;
+        until("the rebuild is live", is_live).await;
+    }
+    let last = cluster.append("user-1", "c").await;
+    cluster.wait(&names, last).await;
+    let streams = names.map(|name| format!("{name}-user-1"));
+    let mut clean = streams.each_ref().map(|stream| cluster.data(stream));
+    for results in &mut clean {
+        results.retain(|result| !result.to_string().contains(SECRET));
+    }
+
+    admin(&["hold", "delete", "case", "--yes"]);
+    cluster.retry(&report, false).await;
+    assert!(!cluster.log_has_secret());
+    assert_eq!(streams.each_ref().map(|stream| cluster.data(stream)), clean);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn a_busy_partition_is_corrected_without_losing_or_emitting_twice() {
     let cluster = Fixture::start(3);
     let emitting = and(&by_stream(), "emit('out', 'Seen', { v: e.data.v });");

@@ -8,7 +8,7 @@
 
 mod values;
 
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -94,8 +94,8 @@ impl KeptKind {
 #[derive(Default)]
 pub(crate) struct Staying {
     positions: BTreeSet<u64>,
-    /// The streams of the events that were added with [`Staying::add_stream_of`].
-    streams: HashSet<String>,
+    /// The last position in each stream among the events that were added with [`Staying::add_stream_of`].
+    last_in_stream: HashMap<String, u64>,
 }
 
 impl Staying {
@@ -108,16 +108,21 @@ impl Staying {
         }
     }
 
-    /// Adds an event, unless an earlier one stands for its stream.
+    /// Adds an event, unless a later one stands for its stream.
     pub(crate) fn add_stream_of(&mut self, event: &RedactedEvent) {
-        if self.positions.len() < Progress::STAYING_MAX && self.streams.insert(event.stream.clone())
-        {
-            self.positions.insert(event.position);
+        if let Some(last) = self.last_in_stream.get_mut(&event.stream) {
+            *last = event.position.max(*last);
+        } else if self.last_in_stream.len() < Progress::STAYING_MAX {
+            self.last_in_stream
+                .insert(event.stream.clone(), event.position);
         }
     }
 
+    /// Returns the list, ascending. It has [`Progress::STAYING_MAX`] entries if it lacks one.
     pub(crate) fn positions(&self) -> Vec<u64> {
-        self.positions.iter().copied().collect()
+        let mut all = self.positions.clone();
+        all.extend(self.last_in_stream.values());
+        all.into_iter().take(Progress::STAYING_MAX).collect()
     }
 }
 
@@ -297,6 +302,36 @@ fn existing(store: &Store, position: Position) -> Result<Record, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn event(stream: &str, position: u64) -> RedactedEvent {
+        RedactedEvent {
+            stream: stream.to_owned(),
+            revision: 0,
+            position,
+            id: uuid::Uuid::nil(),
+            event_type: "Result".to_owned(),
+        }
+    }
+
+    #[test]
+    fn the_last_event_that_stays_stands_for_its_stream() {
+        let mut staying = Staying::default();
+        staying.extend([Position::new(3)]);
+        for (stream, position) in [("a", 3), ("a", 9), ("a", 5), ("b", 4)] {
+            staying.add_stream_of(&event(stream, position));
+        }
+        assert_eq!(staying.positions(), [3, 4, 9]);
+    }
+
+    #[test]
+    fn a_list_that_lacks_a_stream_is_full() {
+        let mut staying = Staying::default();
+        staying.extend([Position::new(1)]);
+        for position in 2..2 * Progress::STAYING_MAX as u64 {
+            staying.add_stream_of(&event(&format!("s-{position}"), position));
+        }
+        assert_eq!(staying.positions().len(), Progress::STAYING_MAX);
+    }
 
     #[test]
     fn only_a_report_that_is_no_longer_polled_gets_more_than_one_step() {

@@ -47,8 +47,8 @@ use annals_store::Store;
 use futures::future::{BoxFuture, try_join_all};
 
 use self::exposure::Exposure;
-use self::finished::Finding;
 pub use self::finished::FinishedRun;
+use self::finished::{Finding, Unaccepted};
 use self::history::{Histories, History};
 use self::inputs::Inputs;
 use self::refold::Refolded;
@@ -68,7 +68,7 @@ pub struct Erased {
     pub copies: Vec<CopyStatus>,
     /// The results and dead letters of the affected partitions, ascending. The caller must redact them.
     pub redact: Vec<Position>,
-    /// One result from each stream whose results an entry reports as kept. Entries name no such stream, because
+    /// The last result from each stream whose results an entry reports as kept. Entries name no such stream, because
     /// its name may have the content.
     pub staying: Vec<Position>,
 }
@@ -139,7 +139,7 @@ async fn preview_batch(
             Some(entry) if exposure.states.is_empty() => Some(clean_since(store, history, entry)),
             Some(_) | None => Some(store.tail()),
         };
-        let search = stale::find(projections, history, &exposure, clean_after, rebuild);
+        let search = stale::find(projections, history, &exposure, clean_after, None, rebuild);
         match tokio::time::timeout_at(deadline.into(), search).await {
             Ok(found) => {
                 let found = found?;
@@ -337,7 +337,8 @@ async fn erase_inputs(
     let mut erased = if has_settled_results {
         stale::find_dead_letters(projections, history, &exposure, clean_after).await?
     } else {
-        stale::find(projections, history, &exposure, clean_after, rebuild).await?
+        let among = unaccepted(projections, history, earlier).await?;
+        stale::find(projections, history, &exposure, clean_after, among, rebuild).await?
     };
     if is_reported(history, entry.as_deref()) {
         let CopyStatus { state, detail, .. } = &states;
@@ -348,6 +349,27 @@ async fn erase_inputs(
     let remaining = outputs::remaining(projections, history, &exposure, inputs, has_permission);
     erased.copies.extend(remaining.await?);
     Ok(erased)
+}
+
+/// Returns the results that an earlier run has left, or `None` if any result of a projection may be among them.
+async fn unaccepted(
+    projections: &Projections,
+    history: &History,
+    earlier: Option<&FinishedRun>,
+) -> Result<Option<Unaccepted>, Failure> {
+    let Some(run) = earlier else {
+        return Ok(None);
+    };
+    let Finding::Corrected(corrected) = run.finding(history.entry.name.as_str()) else {
+        return Ok(None);
+    };
+
+    // The run may have lacked the permission to search the results of a deleted projection.
+    if !history.has_outlasted(corrected.at) {
+        return Ok(None);
+    }
+    let run = run.clone();
+    with_store(projections, move |store| run.unaccepted(store)).await
 }
 
 /// True if there is a principal, and it may change a projection. A deleted one counts with its last owner.

@@ -17,8 +17,9 @@ pub struct Progress {
     pub emitted: Option<Actor>,
     /// The copies that the job has examined so far.
     pub copies: Vec<CopyStatus>,
-    /// The positions of derived events that stay, from which a report takes their names: one event for each stream,
-    /// and each event that names a partition. Set when the job has finished.
+    /// The positions of derived events that stay: the last one in each stream, and each event that names a
+    /// partition. A report takes their names from them, and a retry redacts no later result. Set when the job has
+    /// finished.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub staying: Vec<u64>,
     /// True if the row for all emitted events lists events that were kept, and neither counts others nor names a

@@ -9,18 +9,37 @@
 //!   discards the saved states that are older than the run.
 //! - A copy that a run has left in the log is not one of its events. The run that redacts it corrects its readers.
 //! - A run lists every stale result, also a scavenged one, so a restore brings back none that it has not reported.
+//! - A run records the last result that it leaves in each stream. It has accepted those that follow, and a later run
+//!   does not judge them again: a rebuild or a scavenge removes the evidence that they are clean.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use annals_core::Position;
 use annals_core::erasure::{CopyKind, CopyState, CopyStatus, Progress};
+use annals_log::Failure;
+use annals_store::{Record, Store};
 
 /// The outcome of a finished run for the events that it was the first to examine.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct FinishedRun {
     end: Position,
     /// By the name of the projection. `None` if its states are left to a person.
     listed: BTreeMap<String, Option<Corrected>>,
+    /// [`Progress::staying`] of this run, and of the later ones that have completed it.
+    staying: BTreeSet<u64>,
+}
+
+/// The results that a finished run has not accepted.
+pub(super) struct Unaccepted {
+    /// The position of the last one in each stream that has any.
+    last_in_stream: HashMap<String, Position>,
+}
+
+impl Unaccepted {
+    pub(super) fn may_include(&self, result: &Record) -> bool {
+        let last = self.last_in_stream.get(result.stream());
+        last.is_some_and(|last| result.position() <= *last)
+    }
 }
 
 /// A projection whose states a run has left free of the content.
@@ -83,7 +102,11 @@ impl FinishedRun {
             });
             listed.insert(name.to_owned(), corrected);
         }
-        Some(FinishedRun { end, listed })
+        Some(FinishedRun {
+            end,
+            listed,
+            staying: progress.staying.iter().copied().collect(),
+        })
     }
 
     /// Takes the outcome of a later run for whatever this one has left open.
@@ -99,6 +122,26 @@ impl FinishedRun {
             }
             true
         });
+
+        // A run is repeated any number of times, and a full list stays full.
+        if self.staying.len() < Progress::STAYING_MAX {
+            self.staying.extend(&later.staying);
+        }
+    }
+
+    /// Returns the results that it has left in the log, or `None` if its list of them may be incomplete. Blocking.
+    pub(super) fn unaccepted(&self, store: &Store) -> Result<Option<Unaccepted>, Failure> {
+        if self.staying.len() >= Progress::STAYING_MAX {
+            return Ok(None);
+        }
+        let mut last_in_stream = HashMap::new();
+        for position in self.staying.iter().copied().map(Position::new) {
+            let Some(record) = store.local_record(position)? else {
+                return Ok(None);
+            };
+            last_in_stream.insert(record.stream().to_owned(), position);
+        }
+        Ok(Some(Unaccepted { last_in_stream }))
     }
 
     /// Returns the position before which it had made all its redactions and corrections.

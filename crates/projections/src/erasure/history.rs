@@ -105,6 +105,12 @@ impl History {
         self.runs.iter().filter_map(|run| run.script.as_ref())
     }
 
+    /// True if the projection had not been deleted at a position.
+    pub(super) fn has_outlasted(&self, position: Position) -> bool {
+        let mut ends = self.runs.iter().map(|run| run.ended_at);
+        ends.any(|end| end.is_none_or(|end| end > position))
+    }
+
     pub(super) fn resolves_links(&self) -> bool {
         self.scripts().any(|script| script.filter.resolves_links())
     }

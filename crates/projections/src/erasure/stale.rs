@@ -25,6 +25,7 @@ use annals_store::{Author, Record, Store};
 use serde::Deserialize;
 
 use super::exposure::{Exposure, Reach};
+use super::finished::Unaccepted;
 use super::history::{History, Run, Script};
 use super::outputs::{self, visit_backwards};
 use super::scan::{Scanner, Visitor};
@@ -42,11 +43,14 @@ use crate::uncaused::{Origin, PartitionHash};
 ///
 /// What the projection has written after `clean_after` is free of the content. `None` means that its states
 /// are not corrected. Nothing is redacted then, because the next result would repeat the content.
+///
+/// `among` limits the search to the results that an earlier run has left.
 pub(super) async fn find(
     projections: &Projections,
     history: &Arc<History>,
     exposure: &Exposure,
     clean_after: Option<Position>,
+    among: Option<Unaccepted>,
     rebuild: bool,
 ) -> Result<Erased, Failure> {
     // A rebuild has written nothing yet, but it will once it is live.
@@ -65,6 +69,7 @@ pub(super) async fn find(
     let received = Arc::clone(&reach);
     let mut search = with_store(projections, move |store| {
         let mut search = StaleSearch::new(store, known, received, clean_after)?;
+        search.among = among;
         if search.is_corrected {
             search.add_dead_letters(store)?;
         }
@@ -160,7 +165,7 @@ struct Summary {
     scavenged: u64,
     /// The first and the last position.
     range: Option<(Position, Position)>,
-    /// One result for each stream, for up to [`Progress::STAYING_MAX`] streams.
+    /// The last result in each stream, for up to [`Progress::STAYING_MAX`] streams.
     streams: BTreeMap<String, Position>,
 }
 
@@ -171,7 +176,9 @@ impl Summary {
         self.range = Some((first.min(position), last.max(position)));
         self.count += 1;
         self.scavenged += u64::from(result.is_reclaimed());
-        if self.streams.len() < Progress::STAYING_MAX {
+        if let Some(last) = self.streams.get_mut(result.stream()) {
+            *last = position.max(*last);
+        } else if self.streams.len() < Progress::STAYING_MAX {
             self.streams.insert(result.stream().to_owned(), position);
         }
     }
@@ -196,6 +203,8 @@ struct StaleSearch {
     /// True if the states are free of the content.
     is_corrected: bool,
     clean_after: Position,
+    /// The only results that can have the content, if an earlier run has accepted the others.
+    among: Option<Unaccepted>,
     /// The outputs to redact.
     found: Vec<Position>,
     /// The stale results that stay until the states are corrected.
@@ -221,6 +230,7 @@ impl StaleSearch {
             current,
             is_corrected: clean_after.is_some(),
             clean_after: clean_after.unwrap_or_else(|| store.tail()),
+            among: None,
             found: Vec::new(),
             postponed: Summary::default(),
             uncertain: Summary::default(),
@@ -295,6 +305,12 @@ impl StaleSearch {
     }
 
     fn add(&mut self, store: &Store, result: &Record, verdict: Verdict) -> Result<(), Failure> {
+        if let Some(unaccepted) = &self.among
+            && !unaccepted.may_include(result)
+        {
+            return Ok(());
+        }
+
         // In a preview, nothing is redacted yet, so the stored state is not the clean one.
         let has_clean_state = self.is_corrected && self.reach.redacted_at != NO_END;
         if has_clean_state && self.is_current(store, result)? {
