@@ -23,6 +23,7 @@ use annals_log::Failure;
 use annals_projector::messages::{Partitions, Source};
 use annals_store::{Author, Record, Store};
 use serde::Deserialize;
+use sha2::{Digest as _, Sha256};
 
 use super::exposure::{Exposure, Reach};
 use super::finished::Unaccepted;
@@ -128,10 +129,11 @@ fn results_entry(
     }
     if let Some(mut results) = uncertain.describe() {
         // A restore can bring their content back. That changes this detail, and so undoes a confirmation.
-        if uncertain.scavenged > 0 {
+        let Stubs { count, checksum } = uncertain.scavenged;
+        if count > 0 {
             results += &format!(
-                ". A scavenge has removed {} of them, but their readers may still have the content",
-                uncertain.scavenged
+                ". A scavenge has removed {count} of them (checksum {checksum:08x}), but their readers may \
+                 still have the content"
             );
         }
         details.push(format!(
@@ -157,12 +159,26 @@ enum Verdict {
     Uncertain,
 }
 
+/// Identifies a set of scavenged results, whatever the order in which they were added.
+#[derive(Clone, Copy, Default)]
+struct Stubs {
+    count: u64,
+    checksum: u32,
+}
+
+impl Stubs {
+    fn add(&mut self, position: Position) {
+        let hash = Sha256::digest(position.get().to_be_bytes());
+        self.count += 1;
+        self.checksum ^= u32::from_be_bytes(*hash.first_chunk().expect("a hash is longer"));
+    }
+}
+
 /// A summary of results for the report.
 #[derive(Default)]
 struct Summary {
     count: u64,
-    /// The number of stubs among them.
-    scavenged: u64,
+    scavenged: Stubs,
     /// The first and the last position.
     range: Option<(Position, Position)>,
     /// The last result in each stream, for up to [`Progress::STAYING_MAX`] streams.
@@ -175,7 +191,9 @@ impl Summary {
         let (first, last) = self.range.unwrap_or((position, position));
         self.range = Some((first.min(position), last.max(position)));
         self.count += 1;
-        self.scavenged += u64::from(result.is_reclaimed());
+        if result.is_reclaimed() {
+            self.scavenged.add(position);
+        }
         if let Some(last) = self.streams.get_mut(result.stream()) {
             *last = position.max(*last);
         } else if self.streams.len() < Progress::STAYING_MAX {
@@ -596,7 +614,11 @@ mod tests {
     #[test]
     fn the_entry_for_uncertain_results_changes_if_a_restore_brings_one_back() {
         let history = history_of(&[fixtures::projection()]);
-        let entry = |scavenged: u64| {
+        let entry = |positions: &[u64]| {
+            let mut scavenged = Stubs::default();
+            for position in positions {
+                scavenged.add(Position::new(*position));
+            }
             let uncertain = Summary {
                 count: 2,
                 scavenged,
@@ -605,8 +627,10 @@ mod tests {
             };
             results_entry(&history, true, &Summary::default(), &uncertain)
         };
-        assert_ne!(entry(1), entry(0));
-        assert_ne!(entry(2), entry(1));
+        assert_ne!(entry(&[5]), entry(&[]));
+        assert_ne!(entry(&[5, 9]), entry(&[5]));
+        assert_ne!(entry(&[5]), entry(&[9]));
+        assert_eq!(entry(&[5, 9]), entry(&[9, 5]));
     }
 
     #[test]
