@@ -20,7 +20,7 @@ use annals_proto::event_store::client::{Uuid as WireUuid, uuid as wire_uuid};
 use bytes::{BufMut, Bytes};
 use prost::Message as _;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use uuid::Uuid;
 
 /// Larger than the window in which compression finds repetitions.

@@ -4,7 +4,7 @@
 # Contains the C++ runtime, which RocksDB needs, and no executables other than ours.
 ARG RUNTIME=gcr.io/distroless/cc-debian12:nonroot
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # The RocksDB bindings are generated with libclang. Any version in this Debian release works.
 # hadolint ignore=DL3008
 RUN apt-get update && apt-get install -y --no-install-recommends libclang-dev && rm -rf /var/lib/apt/lists/*

@@ -234,16 +234,15 @@ fn a_bucket_is_reached_over_tls_by_who_trusts_its_certificate() {
         .expect("a file")
         .map(|one| one.expect("PEM"))
         .collect();
-    let config =
-        ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("versions")
-            .with_no_client_auth()
-            .with_single_cert(
-                chain,
-                PrivateKeyDer::from_pem_file(&own.key).expect("a key"),
-            )
-            .expect("a certificate and its key");
+    let config = ServerConfig::builder_with_provider(crate::support::secure::crypto_provider())
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_no_client_auth()
+        .with_single_cert(
+            chain,
+            PrivateKeyDer::from_pem_file(&own.key).expect("a key"),
+        )
+        .expect("a certificate and its key");
     let (port, objects) = bucket(Some(Arc::new(config)));
     let endpoint = format!("https://127.0.0.1:{port}");
     let ca = certs.ca();

@@ -245,14 +245,13 @@ fn showing(own: &Identity) -> u16 {
         .map(|pem| pem.expect("PEM"))
         .collect();
     let key = PrivateKeyDer::from_pem_file(&own.key).expect("a key");
-    let config = rustls::ServerConfig::builder_with_provider(Arc::new(
-        rustls::crypto::ring::default_provider(),
-    ))
-    .with_safe_default_protocol_versions()
-    .expect("versions")
-    .with_no_client_auth()
-    .with_single_cert(chain, key)
-    .expect("a certificate");
+    let config =
+        rustls::ServerConfig::builder_with_provider(crate::support::secure::crypto_provider())
+            .with_safe_default_protocol_versions()
+            .expect("versions")
+            .with_no_client_auth()
+            .with_single_cert(chain, key)
+            .expect("a certificate");
     let mut config = config;
     config.alpn_protocols = vec![b"h2".to_vec()];
     let listener = TcpListener::bind(("127.0.0.1", 0)).expect("a port");

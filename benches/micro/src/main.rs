@@ -115,7 +115,7 @@ fn failures(rows: &[Row]) -> Vec<String> {
 
 fn table(rows: &[Row], reference: &Reference) -> Table {
     let mut table = Table::new();
-    table.load_preset(presets::ASCII_MARKDOWN).set_header([
+    table.load_style(presets::ASCII_MARKDOWN).set_header([
         "benchmark",
         "baseline",
         "now",

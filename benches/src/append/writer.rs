@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 
 use super::Expect;
@@ -29,7 +28,7 @@ impl Load {
             at: number,
             first: number,
             step: of,
-            random: SmallRng::from_os_rng(),
+            random: rand::make_rng::<SmallRng>(),
         }
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::bail;
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
 
 use crate::load::Worker;
 use crate::read::stream;
@@ -33,7 +33,7 @@ impl Reader {
             streams,
             events,
             consistency,
-            random: SmallRng::from_os_rng(),
+            random: rand::make_rng::<SmallRng>(),
         }
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::bail;
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
 
 use super::stream::read;
 use crate::load::Worker;
@@ -26,7 +26,7 @@ impl Single {
             connection,
             streams,
             events,
-            random: SmallRng::from_os_rng(),
+            random: rand::make_rng::<SmallRng>(),
         }
     }
 }

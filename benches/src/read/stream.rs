@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context as _, bail};
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
 
 use super::request;
 use crate::load::Worker;
@@ -97,7 +97,7 @@ impl Whole {
             connection,
             streams,
             events,
-            random: SmallRng::from_os_rng(),
+            random: rand::make_rng::<SmallRng>(),
         }
     }
 }

@@ -20,7 +20,8 @@ use std::sync::LazyLock;
 use annals_log::Failure;
 use annals_quota::table::{PASSWORD_CHECKS, PENDING_PASSWORDS};
 use annals_quota::{Key, Pool};
-use argon2::password_hash::{PasswordHash, PasswordHasher, PasswordVerifier, SaltString};
+use argon2::password_hash::phc::PasswordHash;
+use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use argon2::{Algorithm, Argon2, Params, Version};
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture, Shared, WeakShared};
@@ -231,8 +232,7 @@ pub(crate) fn hash(password: &str) -> Result<String, Failure> {
     }
     let mut salt = [0; 16];
     super::proofs::random(&mut salt);
-    let salt = SaltString::encode_b64(&salt).expect("16 bytes are a salt");
-    let hash = argon2().hash_password(password.as_bytes(), &salt);
+    let hash = argon2().hash_password_with_salt(password.as_bytes(), &salt);
     hash.map(|hash| hash.to_string())
         .map_err(|error| Failure::broken("hashing a password", &HashError(error.to_string())))
 }

@@ -138,6 +138,20 @@ impl Sources {
     }
 }
 
+/// A configuration file, which may be a pipe. `Toml::file` would take a pipe for an empty file.
+struct ConfigFile<'a>(&'a Path);
+
+impl Provider for ConfigFile<'_> {
+    fn metadata(&self) -> Metadata {
+        Toml::file(self.0).search(false).metadata()
+    }
+
+    fn data(&self) -> Result<Map<Profile, Dict>, figment::Error> {
+        let options: Dict = Toml::from_path(self.0).map_err(|error| error.to_string())?;
+        Ok(Profile::Default.collect(options))
+    }
+}
+
 /// Merges all layers. Later layers override earlier ones.
 pub(crate) fn layers(files: &[PathBuf], flags: Flags) -> Result<Figment, Failure> {
     let mut figment = Figment::from(Serialized::defaults(Config::defaults_within(
@@ -145,7 +159,7 @@ pub(crate) fn layers(files: &[PathBuf], flags: Flags) -> Result<Figment, Failure
     )));
     let default = Path::new(DEFAULT_FILE);
     if files.is_empty() && default.is_file() {
-        figment = figment.merge(Toml::file_exact(default));
+        figment = figment.merge(ConfigFile(default));
     }
     for file in files {
         if !file.exists() || file.is_dir() {
@@ -154,7 +168,7 @@ pub(crate) fn layers(files: &[PathBuf], flags: Flags) -> Result<Figment, Failure
                 file.display()
             )));
         }
-        figment = figment.merge(Toml::file_exact(file));
+        figment = figment.merge(ConfigFile(file));
     }
     let environment = Env::prefixed(VARIABLE_PREFIX).filter(|key| {
         let key = key.as_str().to_ascii_lowercase();
@@ -275,6 +289,23 @@ mod tests {
         assert_eq!(distance("listen", "lisen"), 1);
         assert_eq!(distance("", "abc"), 3);
         assert_eq!(distance("kitten", "sitting"), 3);
+    }
+
+    #[test]
+    fn a_configuration_file_may_be_a_pipe() {
+        use std::io::Write as _;
+        use std::os::fd::AsRawFd as _;
+
+        let (reader, mut writer) = std::io::pipe().expect("a pipe");
+        writer
+            .write_all(b"listen = '127.0.0.1:7'")
+            .expect("it fits");
+        drop(writer);
+
+        let path = PathBuf::from(format!("/dev/fd/{}", reader.as_raw_fd()));
+        let figment = layers(&[path], Flags::default()).expect("it is valid");
+        let listen: String = figment.extract_inner("listen").expect("it is set");
+        assert_eq!(listen, "127.0.0.1:7");
     }
 
     #[test]

@@ -28,6 +28,7 @@ const VALUE: &str = "of the average length";
 
 #[tokio::main]
 async fn main() -> Outcome {
+    #[expect(deprecated, reason = "the alternative, aws-lc-rs, is slow to compile")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let words: Vec<String> = std::env::args().skip(1).collect();
     let data: &'static str = format!(r#"{{"n": 1, "s": 1, "text": "{}"}}"#, "x".repeat(220)).leak();

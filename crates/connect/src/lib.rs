@@ -23,6 +23,7 @@ mod batch;
 mod bisection;
 mod checkpoint;
 mod columns;
+mod crypto;
 mod definition;
 mod erasure;
 mod expression;

@@ -148,7 +148,9 @@ fn acceptor((certificate, key): &(PathBuf, PathBuf)) -> io::Result<TlsAcceptor> 
         .and_then(Iterator::collect)
         .map_err(io::Error::other)?;
     let key = PrivateKeyDer::from_pem_file(key).map_err(io::Error::other)?;
-    let config = rustls::ServerConfig::builder()
+    let config = rustls::ServerConfig::builder_with_provider(crate::crypto::provider())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions of TLS")
         .with_no_client_auth()
         .with_single_cert(chain, key);
     Ok(Arc::new(config.map_err(io::Error::other)?).into())

@@ -37,7 +37,7 @@ impl<'a> ConnectorMonitor<'a> {
 
     /// Runs until it is dropped.
     pub(crate) async fn run(&mut self) {
-        for tick in 0u64.. {
+        for tick in 0..=u64::MAX {
             if self.progress.watchdog.is_stalled() {
                 self.progress.apply(Transition::Stalled);
             }

@@ -7,6 +7,8 @@ mod nats;
 mod postgres;
 mod rabbitmq;
 
+use std::sync::Arc;
+
 use annals_client::connectors::ConnectorMark;
 use async_trait::async_trait;
 
@@ -108,7 +110,7 @@ pub(crate) async fn connect<'a>(
     access: &'a ConnectorAccess,
 ) -> Result<Box<dyn SinkTarget + 'a>> {
     // Several libraries use the process-wide crypto provider. An error means that one is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = Arc::unwrap_or_clone(crate::crypto::provider()).install_default();
     Ok(match settings {
         TargetSettings::Postgres(settings) => Box::new(postgres::connect(settings, access).await?),
         TargetSettings::Files(settings) => Box::new(files::connect(settings, access).await?),

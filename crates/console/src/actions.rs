@@ -26,7 +26,7 @@ use std::time::Duration;
 use annals_client::Place;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(crate) use self::plan::CONFIRMATION_FIELDS;
 use self::plan::{ActionForm, ActionPlan, Planned, form_digest};
@@ -154,7 +154,7 @@ async fn execute(
     context: &RequestContext,
     name: &str,
     plan: &mut ActionPlan<'_>,
-) -> Result<Option<Markup>> {
+) -> Result<Option<Html>> {
     plan.check_confirmation(&context.params)?;
 
     // Record the action first, because it can take effect even if this request is cancelled.
@@ -179,7 +179,7 @@ fn render(
     form: &ActionForm,
     plan: Option<&ActionPlan<'_>>,
     problem: Option<&HttpProblem>,
-) -> Markup {
+) -> Html {
     html! {
         form.action.fields method="post" {
             input type="hidden" name="token" value=(context.csrf_token);
@@ -205,7 +205,7 @@ fn render(
     }
 }
 
-fn preview(plan: &ActionPlan<'_>, digest: &str, back: &str) -> Markup {
+fn preview(plan: &ActionPlan<'_>, digest: &str, back: &str) -> Html {
     html! {
         section #preview.card.fields.dangerous[plan.is_destructive] {
             h2 { "What will happen" }

@@ -137,7 +137,7 @@ async fn render_update(mut context: RequestContext, render: RenderPage) -> Resul
 
     let _slot = context.console.budget.response_slot(&context.client).await;
     let page = render(&context).await?;
-    let html = page.body.0 + &as_of(&context).0;
+    let html = page.body.into_string() + &as_of(&context).into_string();
     Ok(escape_bidi_controls(html))
 }
 

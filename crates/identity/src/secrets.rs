@@ -160,6 +160,7 @@ pub(crate) fn system_roots() -> RootCertStore {
 
 /// Returns TLS settings that trust only these certificates.
 pub(crate) fn trusting(roots: RootCertStore) -> ClientConfig {
+    #[expect(deprecated, reason = "the alternative, aws-lc-rs, is slow to compile")]
     let crypto = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(crypto)
         .with_safe_default_protocol_versions()

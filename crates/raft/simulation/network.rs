@@ -23,7 +23,7 @@ use openraft::network::{
     RaftNetworkFactory,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use tokio::sync::{mpsc, oneshot, watch};
@@ -334,7 +334,7 @@ impl NetStreamAppend<TypeConfig> for Peer {
         _option: RPCOption,
     ) -> openraft::base::BoxFuture<
         's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>,
+        Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>,
     >
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,

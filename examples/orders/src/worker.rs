@@ -40,7 +40,9 @@ pub(crate) async fn run(store: Annals) -> Result<(), BoxError> {
     });
     let seconds = env::var("PATIENCE_SECONDS").map_or(Ok(PATIENCE_SECONDS), |text| text.parse())?;
 
-    rustls::crypto::ring::default_provider()
+    #[expect(deprecated, reason = "the alternative, aws-lc-rs, is slow to compile")]
+    let provider = rustls::crypto::ring::default_provider();
+    provider
         .install_default()
         .map_err(|_| "TLS is set up already")?;
     let executor = Executor {

@@ -24,7 +24,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 const MAGIC: u64 = 0x006a_7366_7773_6872;
 const FLUSH: u64 = 1;
@@ -223,7 +223,7 @@ impl BlockLog {
             // have holes. They are taken for sectors that were not written.
             let holes = cut == self.entries.len() && number + IN_FLIGHT >= writes.len();
             loss.lost_sectors += entry.sectors - (data.len() / SECTOR) as u64;
-            for (offset, sector) in data.chunks_exact(SECTOR).enumerate() {
+            for (offset, sector) in data.as_chunks::<SECTOR>().0.iter().enumerate() {
                 let there = entry.is(FUA) || whole.unwrap_or_else(|| mode.sector(&mut random));
                 if there && !(holes && sector.iter().all(|byte| *byte == 0)) {
                     image.write_all_at(sector, (entry.sector + offset as u64) * SECTOR as u64)?;

@@ -15,7 +15,7 @@ use annals_testbed::{ProcessState, Testbed, nemesis};
 use anyhow::{Result, ensure};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::harness::{Harness, Job, READY, Report, Shape};
 use crate::power_loss::blocking;

@@ -8,7 +8,7 @@ use annals_testbed::network::Layer;
 use annals_testbed::{Cut, Partition, nemesis};
 use anyhow::Result;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::harness::{Harness, Job, Report, Shape};
 use crate::scenario::Amount;

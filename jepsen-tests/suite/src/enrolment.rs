@@ -11,7 +11,7 @@ use annals_testbed::nemesis::{self, Move, Target};
 use annals_workload::{EnrolmentLoad, start_enrolments};
 use anyhow::Result;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::harness::{Harness, Job, Report, Shape};
 use crate::revocation;

@@ -11,7 +11,7 @@ use annals_testbed::nemesis::{self, Move, Target};
 use annals_workload::{Copies, ERASED_PREFIX, ErasureLoad, KEPT_PREFIX, start_erasures};
 use anyhow::{Context as _, Result, bail};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::harness::{Harness, Job, Report, Shape};
 use crate::scenario::Amount;

@@ -17,7 +17,7 @@ use annals_testbed::{Testbed, nemesis};
 use annals_workload::{FinalOptions, Plan, Recorder, Subscriptions};
 use anyhow::{Context as _, Result};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::harness::{Harness, Job, READY, Report, Shape};
 

@@ -21,7 +21,7 @@ use annals_testbed::{Cut, Partition, Testbed, nemesis};
 use annals_workload::{Plan, ProjectionPlan, Recorder};
 use anyhow::{Result, ensure};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 
 use crate::harness::{Harness, Job, Report, Shape};

@@ -14,7 +14,7 @@ use annals_workload::{
 };
 use anyhow::Result;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::harness::{Harness, Job, Report, Shape};
 use crate::scenario::Amount;

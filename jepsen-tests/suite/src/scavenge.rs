@@ -12,7 +12,7 @@ use annals_testbed::{Cut, nemesis};
 use annals_workload::{ScavengeLoad, seen_digest, start_scavenges};
 use anyhow::{Context as _, Result, ensure};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use serde::Deserialize;
 
 use crate::harness::{Harness, Job, Report, Shape};

@@ -380,6 +380,6 @@ async fn run_to_its_end(job: Job, amount: Amount) -> Result<Report> {
 }
 
 /// The time between two faults: long enough for some progress, short enough for many faults.
-pub(crate) fn pause_between(rng: &mut impl rand::Rng) -> Duration {
+pub(crate) fn pause_between(rng: &mut impl rand::RngExt) -> Duration {
     Duration::from_millis(rng.random_range(700..2_500))
 }

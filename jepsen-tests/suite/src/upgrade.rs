@@ -12,7 +12,7 @@ use annals_checker::history::NodeNumber;
 use annals_testbed::nemesis::{self, Move, Target};
 use anyhow::{Context as _, Result};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::harness::{self, Harness, Job, READY, Report, Shape};
 

@@ -148,7 +148,7 @@ async fn run() -> Result<()> {
 /// Appends to one node after the other, and counts what was acknowledged.
 async fn write(testbed: Testbed, writer: u32, pause: Duration, acknowledged: Arc<AtomicU64>) {
     let mut clients = std::collections::BTreeMap::new();
-    for turn in 0_usize.. {
+    for turn in 0..=usize::MAX {
         let nodes = testbed.nodes();
         let node = nodes[turn % nodes.len()];
         let client = match clients.get(&node) {

@@ -255,7 +255,7 @@ fn wait(
     delays: &[Delay],
     node: NodeNumber,
     from: Ipv4Addr,
-    random: &mut impl rand::Rng,
+    random: &mut impl rand::RngExt,
 ) -> (Duration, bool) {
     let from = from.to_string();
     let mut sum = Duration::ZERO;

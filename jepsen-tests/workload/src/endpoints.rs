@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use annals_checker::history::NodeNumber;
 use parking_lot::{Mutex, RwLock};
-use rand::Rng;
+use rand::{Rng, RngExt as _};
 use tonic::transport::Certificate;
 
 /// A login and its password.

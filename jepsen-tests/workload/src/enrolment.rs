@@ -18,7 +18,7 @@ use annals_proto::event_store::client::streams::read_resp;
 use anyhow::Result;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tonic::metadata::MetadataMap;

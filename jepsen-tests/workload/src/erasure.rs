@@ -24,7 +24,7 @@ use annals_proto::annals::v1::{self, EventReference, StartErasureRequest};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;

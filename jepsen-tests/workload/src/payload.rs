@@ -11,7 +11,7 @@ use std::sync::Arc;
 use annals_checker::history::{Digest, EventId, Proposed, Retention};
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng as _, RngCore as _, SeedableRng as _};
+use rand::{Rng as _, RngExt as _, SeedableRng as _};
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 

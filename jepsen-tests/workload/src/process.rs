@@ -15,7 +15,7 @@ use annals_checker::history::{
 };
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 
 use crate::board::{Board, Moment};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use annals_checker::history::{Direction, Mode, NodeNumber, ReadOutcome, Target};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::board::{Class, Moment, PREFIXES};
 use crate::calls::{Query, Terms};

@@ -20,7 +20,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -186,7 +186,7 @@ impl Administrator {
         // A call that fails may still take effect later, so each round has new names. The administrator
         // changes its node only after a failure. It then finds the majority during a partition.
         let mut wire = self.connect().await;
-        for round in 0.. {
+        for round in 0..=u64::MAX {
             let Ok(issued) = issue(&wire, kind, round).await else {
                 wire = self.connect().await;
                 continue;

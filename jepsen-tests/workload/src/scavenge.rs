@@ -21,7 +21,7 @@ use annals_proto::event_store::client::streams::read_resp;
 use anyhow::{Context as _, Result, bail, ensure};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;

@@ -19,7 +19,7 @@ use annals_proto::event_store::client::streams::read_req::options::{
 };
 use annals_proto::event_store::client::streams::{ReadResp, read_resp};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

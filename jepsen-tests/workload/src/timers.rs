@@ -10,7 +10,7 @@ use annals_proto::annals::v1::{AppendRequest, NewEvent};
 use annals_proto::event_store::client::streams::read_resp::read_event::RecordedEvent;
 use anyhow::{Context as _, Result};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use annals_checker::history::{Expected, Outcome, Retention};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use crate::board::Class;
 use crate::calls::{Batches, Draft, How, Terms, append, delete};

@@ -31,7 +31,6 @@ pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
         .map_err(ParserError::from)?;
     lexical::check(sql, &tokens)?;
     let tokens = rewrite(tokens);
-    check_escape(&tokens)?;
     check_size(&tokens)?;
     check_as_of(&tokens)?;
     check_fetch(&tokens)?;
@@ -46,37 +45,6 @@ pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
         parser.expected::<()>("end of statement", parser.peek_token())?;
     }
     Ok(statement)
-}
-
-/// Rejects an operator after `ESCAPE '/'`, which the parser would apply to the result of `LIKE`.
-fn check_escape(tokens: &[TokenWithSpan]) -> Result<()> {
-    for [keyword, escape, next] in tokens.array_windows() {
-        let is_clause =
-            matches!(&keyword.token, Token::Word(word) if word.keyword == Keyword::ESCAPE);
-        let is_constant = matches!(
-            escape.token,
-            Token::SingleQuotedString(_)
-                | Token::EscapedStringLiteral(_)
-                | Token::UnicodeStringLiteral(_)
-                | Token::DollarQuotedString(_)
-                | Token::Placeholder(_)
-        ) || matches!(&escape.token, Token::Word(word) if word.keyword == Keyword::NULL);
-        if is_clause && is_constant && !ends_escape(&next.token) {
-            return Err(Error::unsupported("an expression after ESCAPE")
-                .with_hint("Write a string constant or a parameter."));
-        }
-    }
-    Ok(())
-}
-
-/// True unless the token is an operator that binds more tightly than `LIKE`.
-fn ends_escape(token: &Token) -> bool {
-    match token {
-        Token::Word(word) => !matches!(word.keyword, Keyword::AT | Keyword::OPERATOR),
-        Token::Eq | Token::Neq | Token::Lt | Token::LtEq | Token::Gt | Token::GtEq => true,
-        Token::Comma | Token::RParen | Token::RBracket | Token::SemiColon => true,
-        _ => false,
-    }
 }
 
 pub(crate) fn too_complex(reason: impl std::fmt::Display) -> Error {
@@ -328,6 +296,7 @@ impl Dialect for Grammar {
         fn supports_bitwise_shift_operators() -> bool;
         fn supports_comma_separated_trim() -> bool;
         fn supports_comment_on() -> bool;
+        fn supports_cte_materialization() -> bool;
         fn supports_empty_projections() -> bool;
         fn supports_explain_with_utility_options() -> bool;
         fn supports_filter_during_aggregation() -> bool;
@@ -338,6 +307,7 @@ impl Dialect for Grammar {
         fn supports_nested_comments() -> bool;
         fn supports_notnull_operator() -> bool;
         fn supports_string_escape_constant() -> bool;
+        fn supports_tilde_like_match_operator() -> bool;
         fn supports_unicode_string_literal() -> bool;
     }
 

@@ -96,6 +96,7 @@ impl Pem {
         let key = PrivateKeyDer::from_pem_slice(&self.key)
             .map_err(|_| "--tls-key contains no PEM private key")?;
 
+        #[expect(deprecated, reason = "the alternative, aws-lc-rs, is slow to compile")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -150,12 +150,11 @@ impl Certs {
         for root in CertificateDer::pem_file_iter(self.ca()).expect("a file") {
             roots.add(root.expect("PEM")).expect("a CA");
         }
-        let mut config =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()
-                .expect("versions")
-                .with_root_certificates(roots)
-                .with_no_client_auth();
+        let mut config = ClientConfig::builder_with_provider(crypto_provider())
+            .with_safe_default_protocol_versions()
+            .expect("versions")
+            .with_root_certificates(roots)
+            .with_no_client_auth();
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         let name = ServerName::try_from("127.0.0.1").expect("a name");
         let mut connection =
@@ -204,4 +203,10 @@ pub(crate) fn one_with(certs: &Certs, directory: &Path, arguments: &[&str]) -> R
     certs.wait_ready(port);
     Policy::OwnStreams.ensure_through(|| certs.connect(port));
     node
+}
+
+/// Returns the implementation of cryptography for the TLS clients and servers of tests.
+#[expect(deprecated, reason = "the alternative, aws-lc-rs, is slow to compile")]
+pub(crate) fn crypto_provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
 }

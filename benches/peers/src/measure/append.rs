@@ -2,8 +2,8 @@
 
 use annals_bench::load::Worker;
 use bytes::Bytes;
+use rand::Rng;
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
 use uuid::Uuid;
 
 use super::EVENT_BYTES;
@@ -93,7 +93,7 @@ pub(super) struct Events {
 impl Events {
     pub(super) fn new() -> Self {
         Self {
-            random: SmallRng::from_os_rng(),
+            random: rand::make_rng::<SmallRng>(),
         }
     }
 

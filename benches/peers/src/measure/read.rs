@@ -1,8 +1,8 @@
 //! Reads of what was written before.
 
 use annals_bench::load::Worker;
+use rand::RngExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
 
 use super::append::name;
 use crate::rows::Fill;
@@ -21,7 +21,7 @@ pub(super) fn stream_readers<C: Client>(clients: Vec<C>, fill: Fill) -> Vec<Stre
         .map(|client| StreamReader {
             client,
             fill,
-            random: SmallRng::from_os_rng(),
+            random: rand::make_rng::<SmallRng>(),
         })
         .collect()
 }
@@ -49,7 +49,7 @@ pub(super) fn event_readers<C: Client>(clients: Vec<C>, fill: Fill) -> Vec<Event
         .map(|client| EventReader {
             client,
             fill,
-            random: SmallRng::from_os_rng(),
+            random: rand::make_rng::<SmallRng>(),
         })
         .collect()
 }

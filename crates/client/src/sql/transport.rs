@@ -127,6 +127,7 @@ async fn start_tls(endpoint: &Endpoint, tcp: TcpStream) -> Result<Box<dyn Socket
     let roots = tokio::task::spawn_blocking(move || trusted_roots(ca_file.as_deref()));
     let roots = roots.await.map_err(|error| error.to_string())??;
 
+    #[expect(deprecated, reason = "the alternative, aws-lc-rs, is slow to compile")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

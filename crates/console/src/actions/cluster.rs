@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use annals_proto::annals::v1::Node;
 use futures::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::plan::{ActionForm, ActionPlan, Planned};
 use crate::context::RequestContext;
@@ -202,7 +202,7 @@ fn voters(context: &RequestContext) -> impl Iterator<Item = &Node> {
     context.status.nodes.iter().filter(|node| node.voter)
 }
 
-fn quorum(when: &str, voters: usize) -> Markup {
+fn quorum(when: &str, voters: usize) -> Html {
     let quorum = voters / 2 + 1;
     let tolerated_failures = voters.saturating_sub(quorum);
     html! {

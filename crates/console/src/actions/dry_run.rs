@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use annals_client::{ErrorCode, Place, QueryScript};
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::RequestContext;
 use crate::pages::projections::partition_name;
@@ -41,7 +41,7 @@ pub(super) async fn dry_run(
     context: &RequestContext,
     script: &str,
     projection: Option<&str>,
-) -> Result<Markup> {
+) -> Result<Html> {
     let last = context.params.number("last")?.unwrap_or(0);
     let new = match run_query(context, QueryScript::Text(script), last).await {
         Ok(result) => result,
@@ -133,7 +133,7 @@ fn compare<'a>(new: &'a States, old: Option<&'a States>) -> Vec<Row<'a>> {
     rows
 }
 
-fn comparison_table(rows: &[Row<'_>], show_old: bool) -> Markup {
+fn comparison_table(rows: &[Row<'_>], show_old: bool) -> Html {
     let mut columns = vec!["Partition", "With this script"];
     if show_old {
         columns.push("With the current script");
@@ -153,7 +153,7 @@ fn comparison_table(rows: &[Row<'_>], show_old: bool) -> Markup {
     table("Dry run", &columns, &body)
 }
 
-fn state_cell(state: Option<&Bytes>) -> Markup {
+fn state_cell(state: Option<&Bytes>) -> Html {
     html! {
         td.prose {
             code { @if let Some(state) = state { (excerpt(state, 600)) } @else { (NO_VALUE) } }

@@ -1,7 +1,7 @@
 //! Actions that erase events, and that place and lift legal holds.
 
 use annals_client::erasures::{EventReference, Hold, Preview, Request, Retry, Scope, Subject};
-use maud::{Markup, html};
+use maud::{Html, html};
 use uuid::Uuid;
 
 use super::plan::{ActionForm, ActionPlan, Planned};
@@ -117,7 +117,7 @@ fn erased_events(preview: &Preview) -> String {
     }
 }
 
-fn describe(request: &Request, preview: &Preview) -> Markup {
+fn describe(request: &Request, preview: &Preview) -> Html {
     let rows = html! {
         @for event in &preview.events {
             tr {

@@ -4,10 +4,11 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use annals_client::Error;
 use futures::future::BoxFuture;
-use maud::Markup;
+use maud::Html;
 
 use crate::parameters::Parameters;
 use crate::problem::{HttpProblem, Result};
+use crate::view::parts::is_blank;
 
 /// The fields that a preview adds to the form.
 pub(crate) const CONFIRMATION_FIELDS: [&str; 6] =
@@ -21,7 +22,7 @@ pub(super) struct ActionForm {
     pub(super) title: String,
     /// The URL of the page from which the action was started.
     pub(super) back: String,
-    pub(super) fields: Markup,
+    pub(super) fields: Html,
     pub(super) is_submitted: bool,
 }
 
@@ -32,14 +33,14 @@ pub(super) struct ActionPlan<'a> {
     /// The name of what it changes, for the audit trail and for the typed confirmation.
     pub(super) object: String,
     /// The description for the preview.
-    pub(super) effect: Markup,
+    pub(super) effect: Html,
     pub(super) is_destructive: bool,
     /// The state that the preview is based on. The action is rejected if it has changed since.
     pub(super) observed_state: String,
     /// The page to show afterwards, instead of [`ActionForm::back`].
     pub(super) next: Option<String>,
     /// Has no effect until it is polled. It may return a page to show instead of the next one.
-    pub(super) work: BoxFuture<'a, Result<Option<Markup>>>,
+    pub(super) work: BoxFuture<'a, Result<Option<Html>>>,
 }
 
 impl ActionForm {
@@ -47,7 +48,7 @@ impl ActionForm {
         ActionForm {
             title: String::new(),
             back: "/".to_owned(),
-            fields: Markup::default(),
+            fields: Html::default(),
             is_submitted,
         }
     }
@@ -58,7 +59,7 @@ impl ActionForm {
     }
 
     pub(super) fn has_fields(&self) -> bool {
-        !self.fields.0.is_empty()
+        !is_blank(&self.fields)
     }
 }
 
@@ -66,7 +67,7 @@ impl<'a> ActionPlan<'a> {
     pub(super) fn new<T>(
         button: &'static str,
         object: &str,
-        effect: Markup,
+        effect: Html,
         work: impl Future<Output = std::result::Result<T, Error>> + Send + 'a,
     ) -> Self {
         let work = async {
@@ -81,8 +82,8 @@ impl<'a> ActionPlan<'a> {
     pub(super) fn showing_result(
         button: &'static str,
         object: &str,
-        effect: Markup,
-        work: impl Future<Output = std::result::Result<Markup, Error>> + Send + 'a,
+        effect: Html,
+        work: impl Future<Output = std::result::Result<Html, Error>> + Send + 'a,
     ) -> Self {
         let work = async { Ok(Some(work.await?)) };
         ActionPlan::with_work(button, object, effect, Box::pin(work))
@@ -91,8 +92,8 @@ impl<'a> ActionPlan<'a> {
     fn with_work(
         button: &'static str,
         object: &str,
-        effect: Markup,
-        work: BoxFuture<'a, Result<Option<Markup>>>,
+        effect: Html,
+        work: BoxFuture<'a, Result<Option<Html>>>,
     ) -> Self {
         ActionPlan {
             button,
@@ -161,7 +162,7 @@ mod tests {
     use crate::testing::params;
 
     fn plan() -> ActionPlan<'static> {
-        ActionPlan::new("Delete", "order-1", Markup::default(), async { Ok(()) })
+        ActionPlan::new("Delete", "order-1", Html::default(), async { Ok(()) })
     }
 
     /// Returns true if `submitted` confirms a plan that was previewed for `stream=order-1`.
@@ -214,7 +215,7 @@ mod tests {
             has_run.store(true, Ordering::Relaxed);
             Ok(())
         };
-        let plan = ActionPlan::new("Run", "a", Markup::default(), work);
+        let plan = ActionPlan::new("Run", "a", Html::default(), work);
         assert!(!has_run.load(Ordering::Relaxed));
         assert!(matches!(plan.work.now_or_never(), Some(Ok(None))));
         assert!(has_run.load(Ordering::Relaxed));

@@ -1,7 +1,7 @@
 //! Actions on projections.
 
 use annals_client::{Error, Lifetime};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::dry_run::dry_run;
 use super::plan::{ActionForm, ActionPlan, Planned};
@@ -278,7 +278,7 @@ async fn requested_failure<'a>(context: &'a RequestContext, name: &str) -> Resul
     }
 }
 
-fn editor(context: &RequestContext, script: &str) -> Markup {
+fn editor(context: &RequestContext, script: &str) -> Html {
     let rows = script.lines().count().clamp(8, 30) + 1;
     let last = context.params.raw("last").unwrap_or("1000");
     html! {
@@ -288,7 +288,7 @@ fn editor(context: &RequestContext, script: &str) -> Markup {
 }
 
 /// Warns if the caller is editing another account's projection.
-fn owner_warning(context: &RequestContext, owner: &str) -> Markup {
+fn owner_warning(context: &RequestContext, owner: &str) -> Html {
     let is_owner = context.user.as_ref().is_some_and(|user| user.name == owner);
     html! {
         @if !owner.is_empty() && !is_owner {

@@ -2,7 +2,7 @@
 //!
 //! Passwords are entered in the preview, not in the form, so that they are never sent back in a page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::plan::{ActionForm, ActionPlan, Planned};
 use crate::context::RequestContext;
@@ -100,7 +100,7 @@ fn requested_account<'a>(
     Ok(login)
 }
 
-fn account_fields(context: &RequestContext) -> Markup {
+fn account_fields(context: &RequestContext) -> Html {
     html! {
         (param_field(context, "Login", "login"))
         (param_field(context, "Full name", "name"))
@@ -126,7 +126,7 @@ fn parse_groups(list: &str) -> Vec<String> {
         .collect()
 }
 
-fn password_field() -> Markup {
+fn password_field() -> Html {
     html! {
         label { "Password" input type="password" name="password" autocomplete="new-password" required; }
     }

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use annals_client::system_streams::names;
 use annals_client::{ApiKey, Direction, Recorded, User};
 use chrono::DateTime;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::event_list::{self, EventRange};
 use super::stream;
@@ -90,7 +90,7 @@ pub(crate) async fn keys(context: &RequestContext) -> Result<WebPage> {
     Ok(WebPage::new(&title, actions, body))
 }
 
-fn key_row(context: &RequestContext, login: &str, key: &ApiKey) -> Markup {
+fn key_row(context: &RequestContext, login: &str, key: &ApiKey) -> Html {
     let target = [("login", login), ("id", key.id.as_str())];
     html! {
         tr {
@@ -106,7 +106,7 @@ fn key_row(context: &RequestContext, login: &str, key: &ApiKey) -> Markup {
     }
 }
 
-fn user_row(context: &RequestContext, user: &User) -> Markup {
+fn user_row(context: &RequestContext, user: &User) -> Html {
     let target = [("login", user.login.as_str())];
     html! {
         tr {
@@ -154,7 +154,7 @@ pub(crate) async fn audit(context: &RequestContext) -> Result<WebPage> {
     Ok(WebPage::new("Audit trail", actions, body))
 }
 
-fn audit_row(event: &Recorded) -> Markup {
+fn audit_row(event: &Recorded) -> Html {
     let field = |name: &str| clip(&json_field(&event.data, name).unwrap_or_default(), 200);
     // During a migration, the event has an earlier time than the action that it records.
     let at = DateTime::parse_from_rfc3339(&field("at")).map_or(event.created, SystemTime::from);
@@ -174,7 +174,7 @@ fn audit_row(event: &Recorded) -> Markup {
     }
 }
 
-fn no_authentication_warning(context: &RequestContext) -> Markup {
+fn no_authentication_warning(context: &RequestContext) -> Html {
     html! {
         @if !context.console.options.has_accounts {
             p.notice.warning {

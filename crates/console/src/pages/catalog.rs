@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use annals_catalog::{Catalog, Consumer, ConsumerKind, Detail, EventType, Seen};
 use annals_client::system_streams::names;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::RequestContext;
 use crate::parameters::url;
@@ -132,23 +132,23 @@ fn consumer_url(consumer: &Consumer) -> String {
     }
 }
 
-fn time_of(seen: Option<Seen>) -> Markup {
+fn time_of(seen: Option<Seen>) -> Html {
     html! {
         @if let Some(seen) = seen { a href={ "/events/" (seen.position) } { (time(seen.created)) } } @else { "unknown" }
     }
 }
 
-fn producers(described: &EventType) -> Markup {
+fn producers(described: &EventType) -> Html {
     let names = described.producers.iter();
     cell(names.map(|name| html! { (clip(name, 40)) }).collect())
 }
 
-fn consumers(described: &EventType) -> Markup {
+fn consumers(described: &EventType) -> Html {
     let link = |consumer: &Consumer| html! { a href=(consumer_url(consumer)) { (clip(&consumer.name, 40)) } };
     cell(described.consumers.iter().map(link).collect())
 }
 
-fn cell(items: Vec<Markup>) -> Markup {
+fn cell(items: Vec<Html>) -> Html {
     html! {
         @for (index, item) in items.iter().take(CELL_NAMES_MAX).enumerate() {
             @if index > 0 { ", " }
@@ -160,7 +160,7 @@ fn cell(items: Vec<Markup>) -> Markup {
 }
 
 /// Draws three columns of boxes, with a curve from each producer to its types, and from each type to its consumers.
-fn diagram(types: &[EventType]) -> Markup {
+fn diagram(types: &[EventType]) -> Html {
     let all_producers = in_order_of_types(types.iter().flat_map(|described| &described.producers));
     let all_consumers = in_order_of_types(types.iter().flat_map(|described| &described.consumers));
     let producers = &all_producers[..all_producers.len().min(BOXES_MAX)];
@@ -224,7 +224,7 @@ fn curve(column: usize, from_row: usize, to_row: usize) -> String {
     format!("M{from_x} {from_y}C{middle} {from_y} {middle} {to_y} {to_x} {to_y}")
 }
 
-fn labelled_box(column: usize, row: usize, label: &str) -> Markup {
+fn labelled_box(column: usize, row: usize, label: &str) -> Html {
     let x = COLUMN_X[column];
     html! {
         g {

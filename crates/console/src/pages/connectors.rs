@@ -1,7 +1,7 @@
 //! `/connectors`: state, lag, last error and parked (dead-lettered) events.
 
 use annals_client::connectors::{self, ConnectorInfo, ConnectorState};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::groups;
 use crate::context::RequestContext;
@@ -114,7 +114,7 @@ fn kind(info: &ConnectorInfo) -> String {
     format!("{} {role}", info.entry.kind)
 }
 
-fn badge(info: &ConnectorInfo) -> Markup {
+fn badge(info: &ConnectorInfo) -> Html {
     let colour = match info.report.state {
         ConnectorState::Running => "good",
         ConnectorState::Waiting | ConnectorState::Retrying => "warning",
@@ -124,7 +124,7 @@ fn badge(info: &ConnectorInfo) -> Markup {
     html! { span.badge.(colour) { (info.report.state.name()) } }
 }
 
-fn statistics(info: &ConnectorInfo) -> [Markup; STATISTICS.len()] {
+fn statistics(info: &ConnectorInfo) -> [Html; STATISTICS.len()] {
     let parked = info.parked.count();
     [
         links::position(info.report.done.position),

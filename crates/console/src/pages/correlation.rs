@@ -11,7 +11,7 @@ use annals_client::printable::shell_word;
 use annals_client::system_streams::names;
 use annals_client::{Place, Query, Recorded};
 use axum::response::{IntoResponse as _, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use uuid::Uuid;
 
 use crate::context::RequestContext;
@@ -106,7 +106,10 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
 pub(crate) async fn export(context: &RequestContext) -> Result<Response> {
     let id = context.segment("id");
     let diagram = Flow::read(context, id).await?.diagram();
-    let body = context.console.budget.hold(&context.client, diagram.0)?;
+    let body = context
+        .console
+        .budget
+        .hold(&context.client, diagram.into_string())?;
     let headers = [
         ("content-type", "image/svg+xml"),
         ("content-disposition", "attachment"),
@@ -114,7 +117,7 @@ pub(crate) async fn export(context: &RequestContext) -> Result<Response> {
     Ok((headers, body).into_response())
 }
 
-fn empty_flow(key: &str, id: &str) -> Markup {
+fn empty_flow(key: &str, id: &str) -> Html {
     let metadata = serde_json::json!({ key: id }).to_string();
     let command = format!(
         "annals stream append order-1 --type Noted --metadata {}",
@@ -224,7 +227,7 @@ impl Flow {
     }
 
     /// The flow must not be empty.
-    fn summary(&self) -> Markup {
+    fn summary(&self) -> Html {
         let streams: HashSet<&String> = self.events.iter().map(|event| &event.stream).collect();
         let gaps = self.events.iter().filter(|event| event.is_orphan).count();
         html! {
@@ -242,7 +245,7 @@ impl Flow {
         }
     }
 
-    fn step_label(&self, event: &FlowEvent) -> Markup {
+    fn step_label(&self, event: &FlowEvent) -> Html {
         html! {
             @if event.cause.is_some() { "+" (duration(self.latency(event))) }
             @if event.is_orphan { "gap: cause missing" }
@@ -250,7 +253,7 @@ impl Flow {
     }
 
     /// Returns the rows of the diagram as a list, each with a bar for its latency.
-    fn list(&self) -> Markup {
+    fn list(&self) -> Html {
         let slowest = self.slowest();
         let slowest_position = slowest.map(|event| event.position);
         let latency_max = slowest.map_or(0.0, |event| self.latency(event));
@@ -276,7 +279,7 @@ impl Flow {
         }
     }
 
-    fn diagram(&self) -> Markup {
+    fn diagram(&self) -> Html {
         let rows = self.rows();
         let height = ROW_HEIGHT * (self.events.len() + 2);
         let seconds = self.total_seconds().max(0.001);
@@ -338,7 +341,7 @@ impl Flow {
 }
 
 /// Returns a labelled grid line for each quarter of the flow's duration.
-fn time_axis(seconds: f64, height: usize) -> Markup {
+fn time_axis(seconds: f64, height: usize) -> Html {
     html! {
         @for fraction in [0.0, 0.25, 0.5, 0.75, 1.0] {
             @let x = AXIS_X + AXIS_WIDTH * fraction;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use annals_client::erasures::{CopyStatus, Hold, Kept, Report, Scope, State};
 use annals_client::permissions::Question;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::api::erasures::parse_id;
 use crate::context::RequestContext;
@@ -111,7 +111,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
 }
 
 /// Returns a table of copies.
-pub(crate) fn copies(copies: &[CopyStatus]) -> Markup {
+pub(crate) fn copies(copies: &[CopyStatus]) -> Html {
     let mut sorted: Vec<&CopyStatus> = copies.iter().collect();
     sorted.sort_by_key(|copy| copy.state == State::Done);
     let rows = html! {
@@ -135,7 +135,7 @@ pub(crate) fn copies(copies: &[CopyStatus]) -> Markup {
 }
 
 /// Returns a table of the values that an erasure keeps.
-pub(crate) fn kept(kept: &Kept, is_filtered: bool) -> Markup {
+pub(crate) fn kept(kept: &Kept, is_filtered: bool) -> Html {
     let rows = html! {
         @for (kind, values) in kept.by_kind() {
             tr {
@@ -164,7 +164,7 @@ pub(crate) fn kept(kept: &Kept, is_filtered: bool) -> Markup {
     }
 }
 
-fn badge(state: State) -> Markup {
+fn badge(state: State) -> Html {
     let colour = match state {
         State::Done => "good",
         State::Pending => "warning",
@@ -173,7 +173,7 @@ fn badge(state: State) -> Markup {
     html! { span.badge.(colour) { (state.as_str()) } }
 }
 
-fn subject(report: &Report) -> Markup {
+fn subject(report: &Report) -> Html {
     html! { (clip(&report.subject(), 120)) }
 }
 
@@ -207,7 +207,7 @@ pub(crate) async fn holds(context: &RequestContext) -> Result<WebPage> {
 }
 
 /// Describes the streams that a hold covers.
-pub(crate) fn scope(hold: &Hold) -> Markup {
+pub(crate) fn scope(hold: &Hold) -> Html {
     match &hold.scope {
         Scope::Stream(stream) => html! { "the stream " (links::stream(stream)) },
         Scope::Prefix(prefix) => {
@@ -232,7 +232,7 @@ pub(super) async fn may_erase(context: &RequestContext, stream: &str) -> bool {
 }
 
 /// Returns a notice for each hold that covers a stream. Only administrators can list holds.
-pub(super) async fn hold_notices(context: &RequestContext, stream: &str) -> Markup {
+pub(super) async fn hold_notices(context: &RequestContext, stream: &str) -> Html {
     if !context.is_admin() {
         return html! {};
     }

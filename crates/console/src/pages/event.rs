@@ -7,7 +7,7 @@ use annals_client::scan::{Field, ScanQuery};
 use annals_client::system_streams::names;
 use annals_client::{Client, Direction, Error, Filter, Item, Place, Query, Recorded};
 use axum::response::{IntoResponse as _, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 use uuid::Uuid;
 
 use crate::api::json;
@@ -163,7 +163,7 @@ fn facts(
     conventions: &Conventions,
     correlation: Option<&str>,
     tags: &[String],
-) -> Markup {
+) -> Html {
     let position = event.position.to_string();
     let stream_url = url(&links::path("streams", &event.stream), &[("at", &position)]);
     let log_url = format!("/events?log=true&system=true&from={position}");
@@ -257,7 +257,7 @@ async fn neighbours(
     rule: CategoryRule,
     correlation: Option<&str>,
     tags: &[String],
-) -> Markup {
+) -> Html {
     let mut rows = Vec::new();
     for (kind, name, one_event) in lists(event, rule, correlation, tags) {
         let previous = ScanQuery {
@@ -289,14 +289,14 @@ async fn neighbours(
 }
 
 /// Links to the event that a scan with a limit of 1 finds.
-async fn neighbour_link(client: &Client, query: &ScanQuery) -> Markup {
+async fn neighbour_link(client: &Client, query: &ScanQuery) -> Html {
     match find_neighbour(client, query).await {
         Ok(link) => link,
         Err(error) => html! { span.quiet title=(error.to_string()) { "unknown" } },
     }
 }
 
-async fn find_neighbour(client: &Client, query: &ScanQuery) -> std::result::Result<Markup, Error> {
+async fn find_neighbour(client: &Client, query: &ScanQuery) -> std::result::Result<Html, Error> {
     let mut scanning = client.events().scan(query).await?;
     while let Some(page) = scanning.next().await? {
         if let Some(position) = page.positions.first()
@@ -315,7 +315,7 @@ async fn find_neighbour(client: &Client, query: &ScanQuery) -> std::result::Resu
 async fn incoming_links(
     context: &RequestContext,
     event: &Recorded,
-) -> std::result::Result<Markup, Error> {
+) -> std::result::Result<Html, Error> {
     // By default, only administrators may read the log.
     if !context.is_admin() {
         return Ok(html! {});

@@ -4,7 +4,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_client::Place;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::RequestContext;
 use crate::problem::Result;
@@ -40,7 +40,7 @@ impl<'a> EventRange<'a> {
     }
 
     /// Shows how the bounds were understood. A day is in UTC, and a year alone is a position.
-    pub(super) fn describe(&self) -> Markup {
+    pub(super) fn describe(&self) -> Html {
         let show = |place: Place| match place {
             Place::Time(at) => time(at),
             Place::Position(at) | Place::Revision(at) => html! { "position " (count(at)) },
@@ -119,8 +119,8 @@ pub(super) async fn listing(
     context: &RequestContext,
     range: &EventRange<'_>,
     page: &EventPage,
-    table: Markup,
-    nothing: Markup,
+    table: Html,
+    nothing: Html,
 ) -> Result<Listing> {
     let progress = match page.next {
         Some(next) if page.events.len() < ROWS => Some(range.progress(context, next).await?),
@@ -136,20 +136,20 @@ pub(super) async fn listing(
     })
 }
 
-pub(super) fn range_fields(context: &RequestContext) -> Markup {
+pub(super) fn range_fields(context: &RequestContext) -> Html {
     html! {
         (time_field(context, "Since", "since"))
         (time_field(context, "Until", "until"))
     }
 }
 
-pub(super) fn order_field(context: &RequestContext) -> Markup {
+pub(super) fn order_field(context: &RequestContext) -> Html {
     let selected = context.params.text("direction");
     select("Order", "direction", selected, &ORDERS)
 }
 
 /// Returns the button that downloads all pages of the list from `path`.
-pub(super) fn export_button(context: &RequestContext, path: &str) -> Markup {
+pub(super) fn export_button(context: &RequestContext, path: &str) -> Html {
     let href = context.params.url_with(path, &[("from", "")]);
     html! { a #export.button href=(href) { "Export CSV" } }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use annals_client::printable::shell_word;
 use annals_client::{Group, GroupInfo, Place, Query, Recorded, connectors};
 use annals_proto::event_store::client::persistent_subscriptions::SubscriptionInfo;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::RequestContext;
 use crate::metrics::Scraped;
@@ -125,7 +125,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     Ok(WebPage::new(name, actions, body))
 }
 
-fn consumers(context: &RequestContext, group: &Group, info: &SubscriptionInfo) -> Markup {
+fn consumers(context: &RequestContext, group: &Group, info: &SubscriptionInfo) -> Html {
     let (consumers, pager) = paged(context, &info.connections);
     if consumers.is_empty() {
         let command = format!(
@@ -165,8 +165,8 @@ pub(super) async fn parked_table(
     context: &RequestContext,
     stream: &str,
     removed: &BTreeSet<u64>,
-    buttons: &(dyn Fn(u64) -> Markup + Sync),
-) -> Markup {
+    buttons: &(dyn Fn(u64) -> Html + Sync),
+) -> Html {
     if let Some(problem) = context.parked_denied.get() {
         return parts::problem(problem);
     }
@@ -183,8 +183,8 @@ async fn parked_page(
     context: &RequestContext,
     stream: &str,
     removed: &BTreeSet<u64>,
-    buttons: &(dyn Fn(u64) -> Markup + Sync),
-) -> Result<Markup> {
+    buttons: &(dyn Fn(u64) -> Html + Sync),
+) -> Result<Html> {
     let query = Query {
         stream: Some(stream.to_owned()),
         after: context.params.number("after")?.map(Place::Revision),
@@ -243,7 +243,7 @@ fn parse_link(link: &[u8]) -> Option<(u64, &str)> {
 }
 
 /// `event` is the result of reading the parked event. A removed event looks like one that the caller may not read.
-fn parked_row(entry: &Recorded, event: &Result<Option<Recorded>>, buttons: &Markup) -> Markup {
+fn parked_row(entry: &Recorded, event: &Result<Option<Recorded>>, buttons: &Html) -> Html {
     html! {
         tr {
             td.name { (parked_link(entry)) }
@@ -264,7 +264,7 @@ fn parked_row(entry: &Recorded, event: &Result<Option<Recorded>>, buttons: &Mark
     }
 }
 
-fn parked_link(entry: &Recorded) -> Markup {
+fn parked_link(entry: &Recorded) -> Html {
     if entry.event_type == "$>" || entry.event_type == connectors::PARKED_EVENT {
         return links::target(&entry.data);
     }
@@ -273,7 +273,7 @@ fn parked_link(entry: &Recorded) -> Markup {
     links::event(entry.position, &origin)
 }
 
-fn statistics(info: &SubscriptionInfo, metrics: &Result<Scraped>) -> [Markup; STATISTICS.len()] {
+fn statistics(info: &SubscriptionInfo, metrics: &Result<Scraped>) -> [Html; STATISTICS.len()] {
     let labels = [
         ("source", info.event_source.as_str()),
         ("group", info.group_name.as_str()),
@@ -307,7 +307,7 @@ mod tests {
 
     fn row_after(error: Error) -> String {
         let entry = event("parked", connectors::PARKED_EVENT, "0@order-1");
-        parked_row(&entry, &Err(error.into()), &html! {}).0
+        parked_row(&entry, &Err(error.into()), &html! {}).into_string()
     }
 
     #[test]

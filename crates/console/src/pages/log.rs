@@ -11,7 +11,7 @@ use annals_client::{Direction, Item, Subscription};
 use axum::response::sse::Event;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use tokio::time::Instant;
 
 use super::event_list::{self, EventRange};
@@ -50,7 +50,7 @@ pub(super) fn selection(context: &RequestContext) -> Result<EventSelection> {
     EventSelection::parse(None, &context.params, Direction::Backwards)
 }
 
-pub(super) async fn results(context: &RequestContext) -> Result<Markup> {
+pub(super) async fn results(context: &RequestContext) -> Result<Html> {
     let selection = selection(context)?;
     let page = selection.page(&context.client, ROWS).await?;
     let range = EventRange::of(&selection);
@@ -169,7 +169,7 @@ impl RowSource {
 
 fn render_row(selected: &SelectedEvent) -> Vec<u8> {
     let row = parts::event_row(selected.event.revision, selected, true);
-    escape_bidi_controls(row.0).into_bytes()
+    escape_bidi_controls(row.into_string()).into_bytes()
 }
 
 struct Tail {
@@ -204,7 +204,7 @@ impl Tail {
         let data = serde_json::json!({
             "count": count,
             "rows": latest_rows,
-            "asOf": as_of(&self.context).0,
+            "asOf": as_of(&self.context).into_string(),
         });
         let event = Event::default()
             .event("rows")

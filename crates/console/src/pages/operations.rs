@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use annals_proto::annals::v1::LogLevelReply;
 use annals_proto::annals::v1::scavenge_reply::Phase;
 use futures::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::RequestContext;
 use crate::metrics::Scraped;
@@ -56,7 +56,7 @@ pub(crate) async fn page(context: &RequestContext, tab: &str) -> Result<WebPage>
     Ok(WebPage::new("Operations", tabs, content))
 }
 
-async fn maintenance(context: &RequestContext) -> Result<Markup> {
+async fn maintenance(context: &RequestContext) -> Result<Html> {
     let scavenge = context.client.cluster().scavenge_status().await?;
     let phase = scavenge.phase();
     let requests = context
@@ -95,7 +95,7 @@ async fn maintenance(context: &RequestContext) -> Result<Markup> {
 }
 
 /// Returns the sections that show the metrics of the members, after a notice for each failed request.
-fn from_metrics(this_node: u64, responses: Vec<(u64, Result<Scraped>)>) -> Markup {
+fn from_metrics(this_node: u64, responses: Vec<(u64, Result<Scraped>)>) -> Html {
     let mut members = Vec::new();
     let mut problems = Vec::new();
     let mut backups_section = unknown();
@@ -118,7 +118,7 @@ fn from_metrics(this_node: u64, responses: Vec<(u64, Result<Scraped>)>) -> Marku
     }
 }
 
-fn unknown() -> Markup {
+fn unknown() -> Html {
     html! { p.empty { "Unknown, because the metrics could not be read." } }
 }
 
@@ -131,7 +131,7 @@ fn timestamp(metrics: &Scraped, name: &str, labels: &[(&str, &str)]) -> Option<S
     Some(UNIX_EPOCH + Duration::from_secs_f64(seconds))
 }
 
-fn backups(metrics: &Scraped) -> Markup {
+fn backups(metrics: &Scraped) -> Html {
     let name = "annals_backup_last_success_timestamp_seconds";
     let Some(completed) = timestamp(metrics, name, &[]) else {
         return empty(
@@ -156,14 +156,14 @@ fn backups(metrics: &Scraped) -> Markup {
     )
 }
 
-fn certificates(members: &[(u64, Scraped)]) -> Markup {
+fn certificates(members: &[(u64, Scraped)]) -> Html {
     let rows = html! {
         @for (node, metrics) in members {
             (certificate_row(*node, metrics, "certificate", "node certificate"))
             (certificate_row(*node, metrics, "ca", "CA certificate"))
         }
     };
-    if rows.0.is_empty() {
+    if parts::is_blank(&rows) {
         return html! { p.empty { "This cluster runs without TLS." } };
     }
     table(
@@ -173,7 +173,7 @@ fn certificates(members: &[(u64, Scraped)]) -> Markup {
     )
 }
 
-fn certificate_row(node: u64, metrics: &Scraped, file: &str, label: &str) -> Markup {
+fn certificate_row(node: u64, metrics: &Scraped, file: &str, label: &str) -> Html {
     let metric = "annals_tls_certificate_expiry_timestamp_seconds";
     let Some(expiry) = timestamp(metrics, metric, &[("file", file)]) else {
         return html! {};
@@ -190,7 +190,7 @@ fn certificate_row(node: u64, metrics: &Scraped, file: &str, label: &str) -> Mar
     }
 }
 
-async fn node_log(context: &RequestContext, level: &LogLevelReply) -> Result<Markup> {
+async fn node_log(context: &RequestContext, level: &LogLevelReply) -> Result<Html> {
     let level_min = context.params.text("level");
     let search = context.params.text("text").to_lowercase();
 
@@ -235,7 +235,7 @@ async fn node_log(context: &RequestContext, level: &LogLevelReply) -> Result<Mar
     })
 }
 
-fn configuration(context: &RequestContext) -> Markup {
+fn configuration(context: &RequestContext) -> Html {
     // List the options that were set explicitly first.
     let mut options: Vec<_> = context.console.options.configuration.iter().collect();
     options.sort_by_key(|option| option.origin == "default");
@@ -269,10 +269,10 @@ mod tests {
     #[test]
     fn failed_metrics_are_not_shown_as_a_cluster_without_backups_and_tls() {
         let problem = HttpProblem::no_metrics(1, "no response");
-        let failed = from_metrics(1, vec![(1, Err(problem))]).0;
+        let failed = from_metrics(1, vec![(1, Err(problem))]).into_string();
         assert!(failed.contains("node 1 could not be read"), "{failed}");
 
-        let answered = from_metrics(1, vec![(1, Ok(Scraped::default()))]).0;
+        let answered = from_metrics(1, vec![(1, Ok(Scraped::default()))]).into_string();
         for claim in CLAIMS {
             assert!(!failed.contains(claim), "{failed}");
             assert!(answered.contains(claim), "{answered}");

@@ -3,7 +3,7 @@
 use annals_proto::KEEP_ALIVE_OPTIONS;
 use annals_proto::annals::v1::Node;
 use futures::future::{join, join_all};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::RequestContext;
 use crate::metrics::{CHARTS, SAMPLE_INTERVAL, SAMPLES_MAX, Scraped};
@@ -64,7 +64,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     Ok(WebPage::new("Overview", actions, body))
 }
 
-fn issue_notice(issue: &HealthIssue) -> Markup {
+fn issue_notice(issue: &HealthIssue) -> Html {
     let has_page = matches!(issue.check, "connectors" | "groups" | "projections");
     html! {
         p.notice.bad[issue.is_failure].warning[!issue.is_failure] {
@@ -83,7 +83,7 @@ fn position(metrics: &Scraped) -> Option<u64> {
 }
 
 /// `metrics` has one entry for each member, in the order of the cluster status.
-fn members(context: &RequestContext, metrics: &[Scraped]) -> Markup {
+fn members(context: &RequestContext, metrics: &[Scraped]) -> Html {
     let nodes = &context.status.nodes;
     assert_eq!(nodes.len(), metrics.len());
     let highest_position = metrics
@@ -123,7 +123,7 @@ fn member_card(
     node: &Node,
     metrics: &Scraped,
     highest_position: u64,
-) -> Markup {
+) -> Html {
     let status = &context.status;
     let position = position(metrics);
     let is_up = position.is_some();
@@ -182,7 +182,7 @@ fn member_card(
     }
 }
 
-fn load(context: &RequestContext) -> Markup {
+fn load(context: &RequestContext) -> Html {
     let samples = context.console.history.lock().samples.clone();
     let seconds = samples.len().max(1) as f64 * SAMPLE_INTERVAL.as_secs_f64();
     html! {
@@ -196,7 +196,7 @@ fn load(context: &RequestContext) -> Markup {
     }
 }
 
-fn chart(title: &str, unit: &str, values: &[f64]) -> Markup {
+fn chart(title: &str, unit: &str, values: &[f64]) -> Html {
     let peak = values.iter().copied().fold(0.0, f64::max);
     let latest = values.last().copied().unwrap_or_default();
 

@@ -2,7 +2,7 @@
 
 use annals_client::{Error, Lifetimes, ProjectionInfo};
 use annals_proto::annals::v1::{DescribeReply, failed_reply};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::RequestContext;
 use crate::metrics::Scraped;
@@ -106,9 +106,9 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
 /// The sections of a projection's page that require the permission to read it.
 #[derive(Default)]
 struct Contents {
-    failures: Markup,
-    states: Markup,
-    scripts: Markup,
+    failures: Html,
+    states: Html,
+    scripts: Html,
 }
 
 /// Returns the name of a partition for display.
@@ -120,7 +120,7 @@ pub(crate) fn partition_name(partition: &str) -> String {
     }
 }
 
-fn badge(info: &ProjectionInfo) -> Markup {
+fn badge(info: &ProjectionInfo) -> Html {
     // A running projection has a reason while it is halted or some of its partitions have failed.
     let has_failures = info.is_running() && !info.reason.is_empty();
     let needs_attention = has_failures || (info.is_running() && info.has_rejected_events());
@@ -138,7 +138,7 @@ fn badge(info: &ProjectionInfo) -> Markup {
     }
 }
 
-fn facts(name: &str, info: &ProjectionInfo, details: &DescribeReply, metrics: &Scraped) -> Markup {
+fn facts(name: &str, info: &ProjectionInfo, details: &DescribeReply, metrics: &Scraped) -> Html {
     let counter = |metric: &str| {
         metrics
             .sum(metric, &[("projection", name)])
@@ -165,7 +165,7 @@ fn facts(name: &str, info: &ProjectionInfo, details: &DescribeReply, metrics: &S
     }
 }
 
-fn rebuild_notice(context: &RequestContext, name: &str, details: &DescribeReply) -> Markup {
+fn rebuild_notice(context: &RequestContext, name: &str, details: &DescribeReply) -> Html {
     let Some(rebuild) = &details.rebuild else {
         return html! {};
     };
@@ -191,7 +191,7 @@ fn failures(
     info: &ProjectionInfo,
     details: &DescribeReply,
     failed: &[failed_reply::Failure],
-) -> Markup {
+) -> Html {
     let row = |partition: &str, position: u64, reason: &str| {
         let target = [("name", info.name.as_str()), ("partition", partition)];
         html! {
@@ -216,7 +216,7 @@ fn failures(
         @if info.is_faulted() { (row("", details.position + 1, &info.reason)) }
         @for failure in shown { (row(&failure.partition, failure.position, &failure.reason)) }
     };
-    if rows.0.is_empty() {
+    if !info.is_faulted() && shown.is_empty() {
         return html! {};
     }
     html! {
@@ -226,7 +226,7 @@ fn failures(
     }
 }
 
-async fn scripts(context: &RequestContext, name: &str) -> Result<Markup> {
+async fn scripts(context: &RequestContext, name: &str) -> Result<Html> {
     let versions = context.client.projections().versions(name).await?;
     let rows = html! {
         @for version in versions.iter().take(ROWS) {

@@ -1,7 +1,7 @@
 //! `/providers`: the identity providers. They are changed only with `annals auth provider`.
 
 use annals_client::identities::Provider;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::RequestContext;
 use crate::problem::Result;
@@ -24,7 +24,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     Ok(WebPage::new("Identity providers", html! {}, body))
 }
 
-fn row(provider: &Provider) -> Markup {
+fn row(provider: &Provider) -> Html {
     html! {
         tr {
             td.name { b { (provider.name) } }

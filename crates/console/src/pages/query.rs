@@ -13,7 +13,7 @@ mod tables;
 use annals_client::{ErrorCode, Place};
 use axum::response::{IntoResponse as _, Response};
 use http::{StatusCode, header};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub(super) use self::tables::preview_url;
 use crate::context::RequestContext;
@@ -110,7 +110,7 @@ fn download(context: &RequestContext, answer: &SqlAnswer) -> Result<Response> {
     Ok(super::as_download(response, "result"))
 }
 
-async fn editor(context: &RequestContext, result: Markup) -> WebPage {
+async fn editor(context: &RequestContext, result: Html) -> WebPage {
     if context.console.options.sql.is_none() {
         return WebPage::new("SQL", html! {}, how_to_get_sql());
     }
@@ -143,7 +143,7 @@ async fn editor(context: &RequestContext, result: Markup) -> WebPage {
     WebPage::new("SQL", html! {}, body)
 }
 
-fn how_to_get_sql() -> Markup {
+fn how_to_get_sql() -> Html {
     let code = ErrorCode::SqlUnavailable.as_str();
     html! {
         .card.narrow {

@@ -7,7 +7,7 @@ use annals_client::scan::{Plan, ScanQuery};
 use annals_client::system_streams::names;
 use axum::response::Response;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::event_list::{self, EventRange};
 use super::log;
@@ -54,7 +54,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     Ok(WebPage::new("Events", actions, body).with_status(status))
 }
 
-fn form(context: &RequestContext, is_log: bool) -> Markup {
+fn form(context: &RequestContext, is_log: bool) -> Html {
     let mut rare_filters = vec![("Stream prefix", "prefix")];
     let mut system_label = "Include system streams";
     if !is_log {
@@ -105,7 +105,7 @@ fn selection(context: &RequestContext) -> Result<ScanSelection> {
     Ok(selection)
 }
 
-async fn results(context: &RequestContext) -> Result<Markup> {
+async fn results(context: &RequestContext) -> Result<Html> {
     let selection = selection(context)?;
     let page = selection.page(&context.client, ROWS).await?;
 
@@ -136,7 +136,7 @@ async fn results(context: &RequestContext) -> Result<Markup> {
 }
 
 /// Says which indexes the node reads. It reports that only to callers who may read the log.
-fn describe_plan(plan: &Plan) -> Markup {
+fn describe_plan(plan: &Plan) -> Html {
     html! {
         @if !plan.lists.is_empty() {
             p #plan.quiet {

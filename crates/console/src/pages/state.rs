@@ -10,7 +10,7 @@ use annals_client::select::{Condition, Operator, StateQuery, Value};
 use annals_client::{ErrorCode, Place, QueryScript};
 use annals_proto::annals::v1::PartitionState;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::projections::partition_name;
 use crate::context::RequestContext;
@@ -116,7 +116,7 @@ impl StatePanel {
     }
 
     /// Returns the form field that selects the projection.
-    pub(super) fn field(&self) -> Markup {
+    pub(super) fn field(&self) -> Html {
         if self.readable.is_empty() {
             return html! {};
         }
@@ -130,11 +130,7 @@ impl StatePanel {
 
     /// Returns the panel, or `None` if no projection is selected. A failure is shown in the panel, so
     /// that the events stay readable.
-    pub(super) async fn render(
-        &self,
-        context: &RequestContext,
-        at: Option<Place>,
-    ) -> Option<Markup> {
+    pub(super) async fn render(&self, context: &RequestContext, at: Option<Place>) -> Option<Html> {
         let name = self.projection.as_deref()?;
         let content = match read(context, name, &self.partition, at).await {
             Ok(reading) => show(&reading, at),
@@ -237,7 +233,7 @@ async fn compute(
     Ok(reading)
 }
 
-fn show(reading: &StateReading, at: Option<Place>) -> Markup {
+fn show(reading: &StateReading, at: Option<Place>) -> Html {
     html! {
         @if reading.first_missing > 0 { (parts::incomplete_states(reading.first_missing)) }
         @if reading.is_not_updated {

@@ -13,7 +13,7 @@ use annals_proto::annals::v1::DescribeReply;
 use axum::response::Response;
 use chrono::DateTime;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::projections::partition_name;
 use crate::context::RequestContext;
@@ -34,7 +34,7 @@ const VALUE_CHARS_MAX: usize = 80;
 #[derive(Default)]
 struct StatesPage {
     /// The table. Empty if there are no rows.
-    table: Markup,
+    table: Html,
     rows: u64,
     /// The `after` of the next page.
     next: Option<String>,
@@ -42,7 +42,7 @@ struct StatesPage {
     /// True if the node had to sort the states, because no index has the requested order.
     is_sorted_by_node: bool,
     /// Advice that belongs above the table.
-    notes: Markup,
+    notes: Html,
 }
 
 pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
@@ -98,7 +98,7 @@ async fn results(
     context: &RequestContext,
     name: &str,
     details: &DescribeReply,
-) -> Result<(Markup, String)> {
+) -> Result<(Html, String)> {
     let params = &context.params;
     let query = states::query(params)?;
     let page = read_page(context, name, details, params).await?;
@@ -142,7 +142,7 @@ pub(super) async fn preview(
     context: &RequestContext,
     name: &str,
     details: &DescribeReply,
-) -> Result<Markup> {
+) -> Result<Html> {
     let no_params = Parameters::default();
     let page = read_page(context, name, details, &no_params).await?;
     let path = links::states(name);
@@ -170,7 +170,7 @@ pub(crate) async fn csv(context: &RequestContext) -> Result<Response> {
     Ok(super::as_download(response, name))
 }
 
-fn no_states() -> Markup {
+fn no_states() -> Html {
     html! { p.empty { "No states yet. They appear here as events are processed." } }
 }
 
@@ -196,14 +196,14 @@ async fn read_page(
 
     // A value can be as large as a state, so render the rows as they arrive instead of collecting them.
     let mut page = StatesPage::default();
-    let mut body = html! {};
+    let mut body = Vec::new();
     let mut starts_with_null = false;
     while let Some(rows) = selecting.next().await? {
         for row in &rows {
             if page.rows == 0 {
                 starts_with_null = sort_value(&query, &summary, row) == Some(&Value::Null);
             }
-            body.0.push_str(&state_row(name, &summary, row).0);
+            body.push(state_row(name, &summary, row));
             page.rows += 1;
         }
     }
@@ -236,7 +236,7 @@ fn sort_value<'a>(query: &StateQuery, summary: &Summary, row: &'a Row) -> Option
     row.values.get(index)
 }
 
-fn no_index_note(query: &StateQuery, examined: u64) -> Markup {
+fn no_index_note(query: &StateQuery, examined: u64) -> Html {
     html! {
         p.notice #unindexed {
             "No index supports this order, so the node examined " (counted(examined, "state"))
@@ -275,7 +275,7 @@ fn supporting_index(query: &StateQuery) -> Option<String> {
 }
 
 /// Returns the titles of the columns. Each is a link that sorts by the column, or reverses that order.
-fn header(name: &str, params: &Parameters, columns: &[Column], order: Option<&Order>) -> Markup {
+fn header(name: &str, params: &Parameters, columns: &[Column], order: Option<&Order>) -> Html {
     let title = |column: &str, is_number: bool| {
         let (current, next) = match order {
             Some(order) if order.column != column => (None, column.to_owned()),
@@ -294,7 +294,7 @@ fn header(name: &str, params: &Parameters, columns: &[Column], order: Option<&Or
     }
 }
 
-fn state_row(name: &str, summary: &Summary, row: &Row) -> Markup {
+fn state_row(name: &str, summary: &Summary, row: &Row) -> Html {
     html! {
         tr {
             (partition_cell(name, &row.partition, row.as_of < summary.as_of))
@@ -306,7 +306,7 @@ fn state_row(name: &str, summary: &Summary, row: &Row) -> Markup {
     }
 }
 
-fn partition_cell(name: &str, partition: &str, has_failed: bool) -> Markup {
+fn partition_cell(name: &str, partition: &str, has_failed: bool) -> Html {
     let path = links::path("projections", name) + "/state";
     html! {
         td.name {
@@ -316,7 +316,7 @@ fn partition_cell(name: &str, partition: &str, has_failed: bool) -> Markup {
     }
 }
 
-fn show_value(value: &Value) -> Markup {
+fn show_value(value: &Value) -> Html {
     if let Value::Timestamp(micros) = value
         && let Some(timestamp) = DateTime::from_timestamp_micros(*micros)
     {

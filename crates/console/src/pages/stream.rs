@@ -7,7 +7,7 @@ use annals_client::system_streams::{self, StreamKind, names};
 use annals_client::{Direction, Place, when};
 use axum::response::Response;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::value::RawValue;
 
 use super::event_list::{self, EventRange};
@@ -169,7 +169,7 @@ fn is_soft_deleted(metadata: &[u8]) -> bool {
 }
 
 /// Returns the filters, which are folded unless one of them is in use.
-fn filter_form(context: &RequestContext, state_field: &Markup) -> Markup {
+fn filter_form(context: &RequestContext, state_field: &Html) -> Html {
     let is_in_use = FILTERS
         .iter()
         .any(|name| context.params.get(name).is_some());
@@ -190,7 +190,7 @@ fn filter_form(context: &RequestContext, state_field: &Markup) -> Markup {
     }
 }
 
-async fn removal_actions(context: &RequestContext, name: &str) -> Markup {
+async fn removal_actions(context: &RequestContext, name: &str) -> Html {
     let mut actions = REMOVALS.to_vec();
     if !name.starts_with('$') && super::erasures::may_erase(context, name).await {
         actions.push((
@@ -271,7 +271,7 @@ fn requested_time(params: &Parameters) -> Result<Option<SystemTime>> {
     Ok(UNIX_EPOCH.checked_add(Duration::from_millis(millis)))
 }
 
-fn point_in_time_notice(context: &RequestContext, at: Place) -> Markup {
+fn point_in_time_notice(context: &RequestContext, at: Place) -> Html {
     let present = context.url_with(&[("at", ""), ("ms", ""), ("utc", ""), ("from", "")]);
     html! {
         p.notice.warning role="status" {
@@ -290,7 +290,7 @@ fn time_slider(
     first: SystemTime,
     last: SystemTime,
     at: Option<Place>,
-) -> Markup {
+) -> Html {
     // Round the range outwards to whole steps. Its end is after the last event, and means "now".
     let span = unix_millis(last).saturating_sub(unix_millis(first));
     let step = SLIDER_STEP_SIZES
@@ -340,7 +340,7 @@ fn unix_millis(time: SystemTime) -> u64 {
 }
 
 /// Describes the retention rules and the ACL in a stream's metadata.
-pub(crate) fn describe_metadata(metadata: &[u8]) -> Markup {
+pub(crate) fn describe_metadata(metadata: &[u8]) -> Html {
     if metadata.len() > TEXT_BYTES_MAX {
         return html! { p { "The metadata is too large to describe here." } };
     }
@@ -372,7 +372,7 @@ pub(crate) fn describe_metadata(metadata: &[u8]) -> Markup {
 }
 
 /// Describes an access control list. Returns `fallback` if there is none.
-pub(super) fn describe_acl(acl: Option<&RawValue>, fallback: &str) -> Markup {
+pub(super) fn describe_acl(acl: Option<&RawValue>, fallback: &str) -> Html {
     let Some(acl) = acl else {
         return html! { (fallback) };
     };

@@ -6,7 +6,7 @@ use annals_client::Place;
 use annals_client::system_streams::names;
 use annals_proto::annals::v1::SearchRequest;
 use axum::response::{IntoResponse as _, Redirect, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::RequestContext;
 use crate::parameters::url;
@@ -92,7 +92,7 @@ pub(crate) async fn page(context: &RequestContext) -> Result<WebPage> {
     Ok(WebPage::new("Streams", actions, body))
 }
 
-async fn categories(context: &RequestContext) -> Result<Markup> {
+async fn categories(context: &RequestContext) -> Result<Html> {
     let search = SearchRequest {
         after: context.params.text("category").to_owned(),
         limit: CATEGORY_ROWS,
@@ -120,7 +120,7 @@ async fn categories(context: &RequestContext) -> Result<Markup> {
     })
 }
 
-async fn recently_changed(context: &RequestContext) -> Markup {
+async fn recently_changed(context: &RequestContext) -> Html {
     // By default, only administrators may read the log. For others, each attempt would be an audited denial.
     if !context.is_admin() {
         return html! {};

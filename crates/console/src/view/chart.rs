@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format::{NO_VALUE, clip, count};
 
@@ -65,7 +65,7 @@ impl<'a> Chart<'a> {
     }
 
     /// Returns one horizontal bar for each row and series.
-    pub(crate) fn bars(&self) -> Markup {
+    pub(crate) fn bars(&self) -> Html {
         let zero = self.axis.percent(0.0);
         html! {
             (self.legend())
@@ -93,7 +93,7 @@ impl<'a> Chart<'a> {
     }
 
     /// Returns one line for each series. Numbers and times are placed to scale, other labels evenly.
-    pub(crate) fn lines(&self) -> Markup {
+    pub(crate) fn lines(&self) -> Html {
         let distinct: HashSet<&str> = self.labels.iter().copied().collect();
         if distinct.len() < self.labels.len() {
             return html! {
@@ -131,7 +131,7 @@ impl<'a> Chart<'a> {
         }
     }
 
-    fn legend(&self) -> Markup {
+    fn legend(&self) -> Html {
         html! {
             p.legend {
                 @for (index, series) in self.series.iter().enumerate() {
@@ -163,7 +163,7 @@ impl<'a> Chart<'a> {
     }
 
     /// Labels the first point, the last point, and as many between them as fit.
-    fn horizontal_labels(&self, points: &[(usize, f64)]) -> Markup {
+    fn horizontal_labels(&self, points: &[(usize, f64)]) -> Html {
         let mut labelled = Vec::new();
         let mut free_from = 0.0;
         for (index, &(row, x)) in points.iter().enumerate() {
@@ -362,7 +362,9 @@ mod tests {
 
     #[test]
     fn a_negative_bar_extends_to_the_left_of_zero() {
-        let html = chart(&[("a", Some("-10")), ("b", Some("30"))]).bars().0;
+        let html = chart(&[("a", Some("-10")), ("b", Some("30"))])
+            .bars()
+            .into_string();
         assert!(html.contains(r#"x="0.00%" width="25.00%""#), "{html}");
         assert!(html.contains(r#"x="25.00%" width="75.00%""#), "{html}");
     }
@@ -372,7 +374,7 @@ mod tests {
         for gap in [None, Some("NaN"), Some("-Infinity"), Some("1e308")] {
             let html = chart(&[("a", Some("0")), ("b", gap), ("c", Some("4"))])
                 .lines()
-                .0;
+                .into_string();
             assert!(
                 html.contains(r#"d="M0.00 100.00h0M100.00 0.00h0""#),
                 "{html}"
@@ -382,7 +384,9 @@ mod tests {
 
     #[test]
     fn repeated_labels_are_not_joined_by_a_line() {
-        let html = chart(&[("a", Some("1")), ("a", Some("2"))]).lines().0;
+        let html = chart(&[("a", Some("1")), ("a", Some("2"))])
+            .lines()
+            .into_string();
         assert!(!html.contains("<path"), "{html}");
     }
 }

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use annals_json::Parser;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserializer as _;
 use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -34,7 +34,7 @@ pub(crate) enum ContentView {
 }
 
 /// Displays the start of some content, with a note if there is more.
-pub(crate) fn show(bytes: &[u8], view: ContentView) -> Markup {
+pub(crate) fn show(bytes: &[u8], view: ContentView) -> Html {
     if bytes.is_empty() {
         return html! { p.quiet { "None." } };
     }
@@ -120,7 +120,7 @@ fn is_text(prefix: &[u8]) -> bool {
     is_utf8 && !prefix.contains(&0)
 }
 
-fn tree(name: &str, json: &RawValue, depth: usize, members_left: &mut usize) -> Markup {
+fn tree(name: &str, json: &RawValue, depth: usize, members_left: &mut usize) -> Html {
     let members = members(json.get().as_bytes());
     let label = html! { @if depth > 0 { span.key { (name) ": " } } };
     let is_leaf = members.is_empty() || members.len() > *members_left || depth == DEPTH_MAX;
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn markup_in_content_is_escaped_in_every_view() {
         for view in [ContentView::Auto, ContentView::Text, ContentView::Hex] {
-            let html = show(br#"{"<img>":["<img>"]}"#, view).0;
+            let html = show(br#"{"<img>":["<img>"]}"#, view).into_string();
             assert!(
                 html.contains("&lt;img&gt;") && !html.contains("<img"),
                 "{html}"
@@ -218,29 +218,29 @@ mod tests {
     fn the_view_follows_the_content() {
         assert!(
             show(b"{\"a\":1}", ContentView::Auto)
-                .0
+                .into_string()
                 .contains("class=\"tree\"")
         );
         assert!(
             show(b"plain", ContentView::Auto)
-                .0
+                .into_string()
                 .contains("class=\"long\"")
         );
         assert!(
             show(b"\x00\xff", ContentView::Auto)
-                .0
+                .into_string()
                 .contains("0000  00 ff")
         );
     }
 
     #[test]
     fn large_and_deep_content_is_bounded() {
-        let large = show(&vec![b'a'; 1 << 20], ContentView::Auto).0;
+        let large = show(&vec![b'a'; 1 << 20], ContentView::Auto).into_string();
         assert!(large.len() < TEXT_BYTES_MAX + 200);
         assert!(large.contains("the first 32 KiB of 1 MiB"));
 
         let deep = "[".repeat(1_000) + &"]".repeat(1_000);
-        let html = show(deep.as_bytes(), ContentView::Auto).0;
+        let html = show(deep.as_bytes(), ContentView::Auto).into_string();
         assert_eq!(html.matches("<details").count(), DEPTH_MAX - 1);
     }
 

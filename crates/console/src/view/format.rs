@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use annals_client::printable;
 use chrono::{DateTime, SecondsFormat, Utc};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Displayed in place of a value that is unknown or does not apply.
 pub(crate) const NO_VALUE: &str = "–";
@@ -79,7 +79,7 @@ pub(crate) fn utc(time: SystemTime) -> String {
 }
 
 /// Displays a time in UTC. The page's script converts it to the browser's time zone.
-pub(crate) fn time(time: SystemTime) -> Markup {
+pub(crate) fn time(time: SystemTime) -> Html {
     let utc = utc(time);
     html! { time datetime=(utc) title=(utc) { (utc.replace('T', " ")) } }
 }
@@ -144,7 +144,7 @@ mod tests {
         let name = "a\u{202e}>b";
         let page =
             html! { p { (name) } input value=(name); textarea rows="1" { (name) } i { (name) } };
-        let shown = escape_bidi_controls(page.0);
+        let shown = escape_bidi_controls(page.into_string());
         assert_eq!(shown.matches(r"a\u202e").count(), 2, "{shown}");
         assert_eq!(shown.matches("a\u{202e}").count(), 2, "{shown}");
     }

@@ -1,8 +1,8 @@
 //! The layout that surrounds every page: header, navigation and footer.
 
-use axum::response::{Html, IntoResponse as _, Redirect, Response};
+use axum::response::{IntoResponse as _, Redirect, Response};
 use http::StatusCode;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::format::{clip, escape_bidi_controls};
 use super::{links, parts};
@@ -13,8 +13,8 @@ use crate::problem::HttpProblem;
 pub(crate) struct WebPage {
     pub(crate) title: String,
     /// The buttons next to the title.
-    pub(crate) actions: Markup,
-    pub(crate) body: Markup,
+    pub(crate) actions: Html,
+    pub(crate) body: Html,
     /// 200, unless the page shows an error beside the form that has caused it.
     pub(crate) status: StatusCode,
     /// The URL to which the browser is sent instead of showing this page.
@@ -22,7 +22,7 @@ pub(crate) struct WebPage {
 }
 
 impl WebPage {
-    pub(crate) fn new(title: &str, actions: Markup, body: Markup) -> Self {
+    pub(crate) fn new(title: &str, actions: Html, body: Html) -> Self {
         WebPage {
             title: clip(title, 600),
             actions,
@@ -48,14 +48,14 @@ impl WebPage {
         if let Some(url) = &self.redirect {
             return Redirect::to(url).into_response();
         }
-        let html = escape_bidi_controls(self.document(context).0);
+        let html = escape_bidi_controls(self.document(context).into_string());
         match context.console.budget.hold(&context.client, html) {
-            Ok(body) => (self.status, Html(body)).into_response(),
+            Ok(body) => (self.status, axum::response::Html(body)).into_response(),
             Err(problem) => problem.into_response(),
         }
     }
 
-    fn document(&self, context: &RequestContext) -> Markup {
+    fn document(&self, context: &RequestContext) -> Html {
         let cluster_name = context.console.options.name.as_deref().unwrap_or("Annals");
         html! {
             (DOCTYPE)
@@ -94,7 +94,7 @@ impl WebPage {
 }
 
 /// Returns the footer line that names the serving node and the log position that the page reflects.
-pub(crate) fn as_of(context: &RequestContext) -> Markup {
+pub(crate) fn as_of(context: &RequestContext) -> Html {
     let status = &context.status;
     let role = match status.leader {
         0 => "no known leader",
@@ -119,7 +119,7 @@ pub(crate) fn failure(context: &RequestContext, problem: &HttpProblem) -> Respon
     page.with_status(problem.status()).respond(context)
 }
 
-fn header(context: &RequestContext) -> Markup {
+fn header(context: &RequestContext) -> Html {
     let options = &context.console.options;
     html! {
         header {
@@ -145,7 +145,7 @@ fn header(context: &RequestContext) -> Markup {
     }
 }
 
-fn navigation(context: &RequestContext) -> Markup {
+fn navigation(context: &RequestContext) -> Html {
     let sections = [
         ("", "Overview", true),
         ("streams", "Streams", true),
@@ -180,7 +180,7 @@ fn navigation(context: &RequestContext) -> Markup {
 }
 
 /// The script reveals this notice when live updates fail.
-fn offline_notice(context: &RequestContext) -> Markup {
+fn offline_notice(context: &RequestContext) -> Html {
     html! {
         p #offline.notice.warning role="status" hidden {
             "This page is not up to date. Updates resume automatically when the node is reachable again. "
@@ -194,7 +194,7 @@ fn offline_notice(context: &RequestContext) -> Markup {
     }
 }
 
-fn keyboard_shortcuts() -> Markup {
+fn keyboard_shortcuts() -> Html {
     html! {
         #keys popover {
             h2 { "Keyboard shortcuts" }

@@ -4,7 +4,7 @@
 //! script then requests the following pages and appends their rows, until the page is full, the search
 //! is complete or the reader stops it. Without the script, a link continues the search.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format::counted;
 use super::parts::{ROWS, pager};
@@ -13,7 +13,7 @@ use crate::context::RequestContext;
 /// One step of a search.
 pub(crate) struct Listing {
     /// The table of the rows that were found. It may be empty if there are none.
-    pub(crate) table: Markup,
+    pub(crate) table: Html,
     pub(crate) rows: usize,
     /// The parameter for the start of a page, and its value for the next page.
     pub(crate) param: &'static str,
@@ -21,7 +21,7 @@ pub(crate) struct Listing {
     /// `None` if the extent of the search is unknown.
     pub(crate) progress: Option<Progress>,
     /// Shown if a complete search has found nothing.
-    pub(crate) nothing: Markup,
+    pub(crate) nothing: Html,
 }
 
 /// The part of its range that a search has yet to examine.
@@ -34,7 +34,7 @@ pub(crate) struct Progress {
 }
 
 impl Listing {
-    pub(crate) fn render(&self, context: &RequestContext) -> Markup {
+    pub(crate) fn render(&self, context: &RequestContext) -> Html {
         let unfinished_at = if self.rows < ROWS {
             self.next.as_deref()
         } else {

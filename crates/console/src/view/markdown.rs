@@ -3,19 +3,19 @@
 //! The output contains no markup from the source. Raw HTML is escaped, images are reduced to their
 //! alternative text, and a link is kept only if [`link_target`] allows it.
 
-use maud::{Markup, PreEscaped};
+use maud::Html;
 use pulldown_cmark::{CowStr, Event, Options, Parser, Tag, TagEnd};
 
 use super::links;
 
 /// Splits a document into its title, which is its first line, and its rendered body.
-pub(crate) fn page(document: &str) -> (&str, Markup) {
+pub(crate) fn page(document: &str) -> (&str, Html) {
     let (first_line, body) = document.split_once('\n').unwrap_or_default();
     (first_line.trim_start_matches("# "), render(body))
 }
 
 /// Renders CommonMark with tables.
-pub(crate) fn render(markdown: &str) -> Markup {
+pub(crate) fn render(markdown: &str) -> Html {
     let mut events = Vec::new();
     // For each open link, whether its start tag was kept. An autolink can be nested in a link.
     let mut open_links = Vec::new();
@@ -61,7 +61,7 @@ pub(crate) fn render(markdown: &str) -> Markup {
 
     let mut html = String::new();
     pulldown_cmark::html::push_html(&mut html, events.into_iter());
-    PreEscaped(html)
+    Html::from_already_escaped(html)
 }
 
 /// Lets a table scroll horizontally, like those of [`super::parts::table`].
@@ -92,7 +92,7 @@ mod tests {
         let (title, body) = page("# ANN-1: failed\n\n## What to do\n1. Run `annals <NAME>`.\n");
         assert_eq!(title, "ANN-1: failed");
         assert_eq!(
-            body.0,
+            body.into_string(),
             "<h2>What to do</h2>\n<ol>\n<li>Run <code>annals &lt;NAME&gt;</code>.</li>\n</ol>\n"
         );
     }
@@ -105,7 +105,7 @@ mod tests {
             "| a |\n|---|\n| <img src=x> |",
             "```\"><img>\n<script>\n```",
         ] {
-            let html = render(source).0;
+            let html = render(source).into_string();
             assert!(html.contains("&lt;"), "{html}");
             assert!(
                 !html.contains("<script") && !html.contains("<img"),
@@ -125,14 +125,17 @@ mod tests {
             "[text][ref]\n\n[ref]: javascript:alert(1)",
             "![text](https://example.org/a.png)",
         ] {
-            assert_eq!(render(source).0, "<p>text</p>\n", "{source}");
+            assert_eq!(render(source).into_string(), "<p>text</p>\n", "{source}");
         }
-        assert_eq!(render("<javascript:x>").0, "<p>javascript:x</p>\n");
+        assert_eq!(
+            render("<javascript:x>").into_string(),
+            "<p>javascript:x</p>\n"
+        );
     }
 
     #[test]
     fn web_links_and_error_codes_stay_links() {
-        let html = render("[a](https://example.org/) [b](ANN-1008.md)").0;
+        let html = render("[a](https://example.org/) [b](ANN-1008.md)").into_string();
         assert!(
             html.contains(r#"<a href="https://example.org/">a</a>"#),
             "{html}"
@@ -145,7 +148,7 @@ mod tests {
 
     #[test]
     fn tables_have_no_inline_styles() {
-        let html = render("| a | b |\n|---|--:|\n| 1 | 2 |").0;
+        let html = render("| a | b |\n|---|--:|\n| 1 | 2 |").into_string();
         assert!(html.contains("<td>2</td>"), "{html}");
         assert!(!html.contains("style="), "{html}");
     }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use annals_proto::OMISSION_CAUSES;
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::format::{clip, count, excerpt, time};
 use super::links;
@@ -16,7 +16,7 @@ pub(crate) const ROWS: usize = 50;
 
 /// Returns a table that scrolls horizontally on a narrow screen. A `#` before a column title marks a
 /// numeric column, which is aligned to the right.
-pub(crate) fn table(label: &str, columns: &[&str], rows: &dyn Render) -> Markup {
+pub(crate) fn table(label: &str, columns: &[&str], rows: &dyn ToHtml) -> Html {
     html! {
         .scroll role="region" aria-label=(label) tabindex="0" {
             table {
@@ -33,20 +33,25 @@ pub(crate) fn table(label: &str, columns: &[&str], rows: &dyn Render) -> Markup 
     }
 }
 
+/// True if nothing was rendered. It copies the markup, because `Html` does not lend its text.
+pub(crate) fn is_blank(markup: &Html) -> bool {
+    markup.clone().into_string().is_empty()
+}
+
 /// Returns a table whose columns depend on the data. It keeps their titles on a narrow screen.
-pub(crate) fn data_table(label: &str, titles: &Markup, rows: &Markup) -> Markup {
+pub(crate) fn data_table(label: &str, titles: &Html, rows: &[Html]) -> Html {
     html! {
         .scroll role="region" aria-label=(label) tabindex="0" {
             table.data {
                 thead { tr { (titles) } }
-                tbody { (rows) }
+                tbody { @for row in rows { (row) } }
             }
         }
     }
 }
 
 /// Returns a table of events. `stream` is the stream or index that was read, or `None` for the log.
-pub(crate) fn events(stream: Option<&str>, events: &[SelectedEvent]) -> Markup {
+pub(crate) fn events(stream: Option<&str>, events: &[SelectedEvent]) -> Html {
     let show_stream = match stream {
         Some(stream) => events
             .iter()
@@ -69,7 +74,7 @@ pub(crate) fn events(stream: Option<&str>, events: &[SelectedEvent]) -> Markup {
     table("Events", &columns, &rows)
 }
 
-pub(crate) fn event_row(revision: u64, selected: &SelectedEvent, show_stream: bool) -> Markup {
+pub(crate) fn event_row(revision: u64, selected: &SelectedEvent, show_stream: bool) -> Html {
     let event = &selected.event;
 
     // A placeholder has no page.
@@ -100,7 +105,7 @@ pub(crate) fn event_row(revision: u64, selected: &SelectedEvent, show_stream: bo
 }
 
 /// Returns the links to the first and the next page. `param` is the parameter for the start of a page.
-pub(crate) fn pager(context: &RequestContext, param: &str, next: Option<impl ToString>) -> Markup {
+pub(crate) fn pager(context: &RequestContext, param: &str, next: Option<impl ToString>) -> Html {
     html! {
         .buttons.pager {
             @if context.params.get(param).is_some() {
@@ -114,7 +119,7 @@ pub(crate) fn pager(context: &RequestContext, param: &str, next: Option<impl ToS
 }
 
 /// Returns the items of a list that are on the requested page, and the pager.
-pub(crate) fn paged<'a, T>(context: &RequestContext, items: &'a [T]) -> (&'a [T], Markup) {
+pub(crate) fn paged<'a, T>(context: &RequestContext, items: &'a [T]) -> (&'a [T], Html) {
     paged_by(context, "skip", items)
 }
 
@@ -123,7 +128,7 @@ pub(crate) fn paged_by<'a, T>(
     context: &RequestContext,
     param: &str,
     items: &'a [T],
-) -> (&'a [T], Markup) {
+) -> (&'a [T], Html) {
     let range = page_range(context.params.text(param), items.len());
     let next = if range.end < items.len() {
         Some(range.end)
@@ -138,19 +143,19 @@ fn page_range(skip: &str, length: usize) -> Range<usize> {
     start..length.min(start + ROWS)
 }
 
-pub(crate) fn field(label: &str, name: &str, value: &str) -> Markup {
+pub(crate) fn field(label: &str, name: &str, value: &str) -> Html {
     html! {
         label { (label) input name=(name) value=(value) autocomplete="off" spellcheck="false"; }
     }
 }
 
 /// Returns a text field that is filled with the request's parameter of the same name.
-pub(crate) fn param_field(context: &RequestContext, label: &str, name: &str) -> Markup {
+pub(crate) fn param_field(context: &RequestContext, label: &str, name: &str) -> Html {
     field(label, name, context.params.text(name))
 }
 
 /// Returns a field for a point in time, in any form that `annals_client::when` accepts.
-pub(crate) fn time_field(context: &RequestContext, label: &str, name: &str) -> Markup {
+pub(crate) fn time_field(context: &RequestContext, label: &str, name: &str) -> Html {
     html! {
         label {
             (label)
@@ -163,7 +168,7 @@ pub(crate) fn time_field(context: &RequestContext, label: &str, name: &str) -> M
 }
 
 /// Preserves parameters of this request when a form is submitted.
-pub(crate) fn hidden_fields(context: &RequestContext, names: &[&str]) -> Markup {
+pub(crate) fn hidden_fields(context: &RequestContext, names: &[&str]) -> Html {
     html! {
         @for name in names {
             @if let Some(value) = context.params.get(name) { input type="hidden" name=(name) value=(value); }
@@ -172,13 +177,7 @@ pub(crate) fn hidden_fields(context: &RequestContext, names: &[&str]) -> Markup 
 }
 
 /// Returns a text area, which the script replaces by an editor for `language`: `js`, `json` or `sql`.
-pub(crate) fn text_area(
-    label: &str,
-    name: &str,
-    language: &str,
-    value: &str,
-    rows: usize,
-) -> Markup {
+pub(crate) fn text_area(label: &str, name: &str, language: &str, value: &str, rows: usize) -> Html {
     html! {
         label {
             (label)
@@ -189,7 +188,7 @@ pub(crate) fn text_area(
 }
 
 /// Returns a drop-down list. Each option is a value and its label.
-pub(crate) fn select(label: &str, name: &str, selected: &str, options: &[(&str, &str)]) -> Markup {
+pub(crate) fn select(label: &str, name: &str, selected: &str, options: &[(&str, &str)]) -> Html {
     html! {
         label {
             (label)
@@ -202,7 +201,7 @@ pub(crate) fn select(label: &str, name: &str, selected: &str, options: &[(&str, 
     }
 }
 
-pub(crate) fn checkbox(context: &RequestContext, label: &str, name: &str) -> Markup {
+pub(crate) fn checkbox(context: &RequestContext, label: &str, name: &str) -> Html {
     html! {
         label.check {
             input type="checkbox" name=(name) value="true" checked[context.params.flag(name)];
@@ -212,12 +211,12 @@ pub(crate) fn checkbox(context: &RequestContext, label: &str, name: &str) -> Mar
 }
 
 /// Returns one entry of a `dl.facts` list.
-pub(crate) fn fact(name: &str, value: impl Render) -> Markup {
+pub(crate) fn fact(name: &str, value: impl ToHtml) -> Html {
     html! { div { dt { (name) } dd { (value) } } }
 }
 
 /// Returns preformatted text with a button that copies it.
-pub(crate) fn copyable(text: &str) -> Markup {
+pub(crate) fn copyable(text: &str) -> Html {
     html! {
         .copyable {
             pre { (text) }
@@ -227,12 +226,12 @@ pub(crate) fn copyable(text: &str) -> Markup {
 }
 
 /// Returns the placeholder for an empty list, with a command that creates the first item.
-pub(crate) fn empty(text: &str, command: &str) -> Markup {
+pub(crate) fn empty(text: &str, command: &str) -> Html {
     html! { .empty { p { (text) } (copyable(command)) } }
 }
 
 /// Displays an error, with a link to the explanation of its code.
-pub(crate) fn problem(problem: &HttpProblem) -> Markup {
+pub(crate) fn problem(problem: &HttpProblem) -> Html {
     html! {
         p.notice.bad role="alert" {
             (clip(&problem.detail, 2_000))
@@ -244,7 +243,7 @@ pub(crate) fn problem(problem: &HttpProblem) -> Markup {
 }
 
 /// Warns that a result lacks events that were removed. `first_missing` is the position of the first one.
-pub(crate) fn incomplete(first_missing: u64) -> Markup {
+pub(crate) fn incomplete(first_missing: u64) -> Html {
     html! {
         p.notice.warning {
             "The history is incomplete: events were truncated, deleted, expired or scavenged, "
@@ -254,7 +253,7 @@ pub(crate) fn incomplete(first_missing: u64) -> Markup {
 }
 
 /// Warns that the states of a projection lack events. `first_missing` is the position of the first one.
-pub(crate) fn incomplete_states(first_missing: u64) -> Markup {
+pub(crate) fn incomplete_states(first_missing: u64) -> Html {
     html! {
         p.notice.warning {
             "The history is incomplete: events " (OMISSION_CAUSES) ", "
@@ -286,7 +285,7 @@ mod tests {
     fn a_placeholder_is_not_a_link() {
         let row = |event_type: &str| {
             let selected = SelectedEvent::new(1, event("order-1", event_type, "{}"));
-            event_row(1, &selected, false).0
+            event_row(1, &selected, false).into_string()
         };
         assert!(row("Placed").contains("/events/"));
         assert!(!row("$erased").contains("/events/"));
@@ -296,7 +295,7 @@ mod tests {
     fn markup_in_an_event_is_escaped() {
         let hostile = "\"><img src=x>";
         let selected = SelectedEvent::new(1, event(hostile, hostile, hostile));
-        let html = events(None, &[selected]).0;
+        let html = events(None, &[selected]).into_string();
         assert_eq!(html.matches("&lt;img").count(), 3, "{html}");
         assert!(!html.contains("<img"), "{html}");
     }

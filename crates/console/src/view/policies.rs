@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::format::clip;
@@ -46,7 +46,7 @@ struct Defaults {
     system_streams: String,
 }
 
-pub(crate) fn rules(context: &RequestContext, json: &[u8]) -> Markup {
+pub(crate) fn rules(context: &RequestContext, json: &[u8]) -> Html {
     let Ok(document) = annals_json::from_slice::<Document>(json) else {
         return html! { p.notice.warning { "This policy document cannot be shown as rules." } };
     };
@@ -84,7 +84,7 @@ pub(crate) fn rules(context: &RequestContext, json: &[u8]) -> Markup {
 
 impl Document {
     /// Returns the name of a policy, and the roles that it gives each permission.
-    fn cells(&self, name: &str) -> Markup {
+    fn cells(&self, name: &str) -> Html {
         let policy = self.stream_policies.get(name);
         html! {
             td.name { b { (clip(name, 128)) } }

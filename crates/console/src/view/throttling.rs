@@ -3,10 +3,10 @@
 //! All values come from the members' metrics. A member that is unreachable, or runs a version
 //! without these metrics, is shown as unknown and never as unlimited.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::format::{NO_VALUE, count, duration, measured};
-use super::parts::table;
+use super::parts::{is_blank, table};
 use crate::metrics::Scraped;
 
 /// The `kind` label and the title of each kind of background work.
@@ -21,7 +21,7 @@ const KINDS: [(&str, &str); 7] = [
 ];
 
 /// Returns a badge if the member is rejecting or delaying appends, and nothing otherwise.
-pub(crate) fn overload_badge(metrics: &Scraped) -> Markup {
+pub(crate) fn overload_badge(metrics: &Scraped) -> Html {
     html! {
         @if is_overloaded(metrics) == Some(true) { span.badge.bad { "overloaded" } }
     }
@@ -42,7 +42,7 @@ pub(crate) fn background_limit(metrics: &Scraped) -> String {
 }
 
 /// Returns a table with the limits of each member, and one with the work that it has done.
-pub(crate) fn details(members: &[(u64, Scraped)]) -> Markup {
+pub(crate) fn details(members: &[(u64, Scraped)]) -> Html {
     let limits = html! { @for (node, metrics) in members { (limits_row(*node, metrics)) } };
     let work = html! {
         @for (node, metrics) in members {
@@ -66,7 +66,7 @@ pub(crate) fn details(members: &[(u64, Scraped)]) -> Markup {
             code { "background_min_ms_per_second" } "."
         }
         (table("Limits of the members", &limit_columns, &limits))
-        @if !work.0.is_empty() {
+        @if !is_blank(&work) {
             p.quiet { "Times are summed over all tasks since the node started." }
             (table("Background work", &work_columns, &work))
         }
@@ -78,7 +78,7 @@ fn is_overloaded(metrics: &Scraped) -> Option<bool> {
     Some(overloaded > 0.0)
 }
 
-fn limits_row(node: u64, metrics: &Scraped) -> Markup {
+fn limits_row(node: u64, metrics: &Scraped) -> Html {
     let waiting = metrics.sum("annals_background_waiting_tasks", &[]);
     html! {
         tr {
@@ -99,7 +99,7 @@ fn limits_row(node: u64, metrics: &Scraped) -> Markup {
 }
 
 /// Returns nothing if the member has had no work of this kind.
-fn work_row(node: u64, metrics: &Scraped, kind: &str, title: &str) -> Markup {
+fn work_row(node: u64, metrics: &Scraped, kind: &str, title: &str) -> Html {
     let value = |name: &str| metrics.sum(name, &[("kind", kind)]).unwrap_or_default();
     let waiting = value("annals_background_waiting_tasks") as u64;
     let throttled = value("annals_background_throttled_seconds_total");
@@ -143,7 +143,7 @@ annals_background_share 0
 ";
 
     fn details_of(metrics: &str) -> String {
-        details(&[(1, Scraped(metrics.to_owned()))]).0
+        details(&[(1, Scraped(metrics.to_owned()))]).into_string()
     }
 
     #[test]

@@ -256,11 +256,13 @@ impl Scavenge {
             2 => Phase::Stopped,
             other => return Err(DecodeError::tag("scavenge phase", other)),
         };
+        let started = Timestamp::from_ticks(input.u64()?);
+        let ended = Timestamp::from_ticks(input.u64()?);
         Ok(Scavenge {
             id,
             phase,
-            started: Timestamp::from_ticks(input.u64()?),
-            ended: Some(Timestamp::from_ticks(input.u64()?)).filter(|_| phase != Phase::Running),
+            started,
+            ended: (phase != Phase::Running).then_some(ended),
             point: input.position()?,
             cursor: input.position()?,
             events: input.u64()?,

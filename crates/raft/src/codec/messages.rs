@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{CodecError, LogIdForm, VoteForm, decode, decode_entry, encode, encode_entry};
-use crate::types::{LogId, TypeConfig};
+use crate::types::{LogId, TypeConfig, Vote};
 
 #[derive(Serialize, Deserialize)]
 struct AppendHeader {
@@ -50,21 +50,25 @@ enum AppendResponseForm {
     HigherVote(VoteForm),
 }
 
-pub(crate) fn encode_append_response(result: &StreamAppendResult<TypeConfig>) -> Bytes {
+pub(crate) fn encode_append_response(result: &AppendResult<TypeConfig>) -> Bytes {
     encode(&match result {
         Ok(matched) => AppendResponseForm::Matched(matched.as_ref().map(LogIdForm::from)),
-        Err(StreamAppendError::Conflict(at)) => AppendResponseForm::Conflict(at.into()),
-        Err(StreamAppendError::HigherVote(vote)) => AppendResponseForm::HigherVote(vote.into()),
+        // Without the hint, the leader finds the matching entry by a binary search.
+        Err(AppendError::Conflict { log_id, hint: _ }) => {
+            AppendResponseForm::Conflict(log_id.into())
+        }
+        Err(AppendError::HigherVote(vote)) => AppendResponseForm::HigherVote(vote.into()),
     })
 }
 
-pub(crate) fn decode_append_response(
-    bytes: &[u8],
-) -> Result<StreamAppendResult<TypeConfig>, CodecError> {
+pub(crate) fn decode_append_response(bytes: &[u8]) -> Result<AppendResult<TypeConfig>, CodecError> {
     Ok(match decode(bytes)? {
         AppendResponseForm::Matched(matched) => Ok(matched.map(LogId::from)),
-        AppendResponseForm::Conflict(at) => Err(StreamAppendError::Conflict(at.into())),
-        AppendResponseForm::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+        AppendResponseForm::Conflict(at) => Err(AppendError::Conflict {
+            log_id: at.into(),
+            hint: None,
+        }),
+        AppendResponseForm::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
     })
 }
 
@@ -72,21 +76,25 @@ pub(crate) fn decode_append_response(
 struct VoteRequestForm {
     vote: VoteForm,
     last: Option<LogIdForm>,
-    transfer: bool,
+    /// The vote of the leader that has asked the candidate to take over.
+    transfer_from: Option<VoteForm>,
 }
 
 pub(crate) fn encode_vote_request(request: &VoteRequest<TypeConfig>) -> Bytes {
     encode(&VoteRequestForm {
         vote: (&request.vote).into(),
         last: request.last_log_id.as_ref().map(LogIdForm::from),
-        transfer: request.leadership_transfer,
+        transfer_from: request
+            .leadership_transfer_from
+            .as_ref()
+            .map(VoteForm::from),
     })
 }
 
 pub(crate) fn decode_vote_request(bytes: &[u8]) -> Result<VoteRequest<TypeConfig>, CodecError> {
     let form: VoteRequestForm = decode(bytes)?;
     let mut request = VoteRequest::new(form.vote.into(), form.last.map(LogId::from));
-    request.leadership_transfer = form.transfer;
+    request.leadership_transfer_from = form.transfer_from.map(Vote::from);
     Ok(request)
 }
 
@@ -195,7 +203,7 @@ pub(crate) fn decode_transfer_response(
 mod tests {
     use super::super::decode_vote;
     use super::*;
-    use crate::types::{LeaderId, Vote};
+    use crate::types::LeaderId;
 
     fn log_id(term: u64, node: u64, index: u64) -> LogId {
         LogId::new(
@@ -213,7 +221,7 @@ mod tests {
         let request = VoteRequest {
             vote,
             last_log_id: Some(log_id(3, 1, 5)),
-            leadership_transfer: true,
+            leadership_transfer_from: Some(Vote::new_committed(3, 1)),
         };
         assert_eq!(
             decode_vote_request(&encode_vote_request(&request)),
@@ -222,8 +230,11 @@ mod tests {
         for result in [
             Ok(None),
             Ok(Some(log_id(1, 2, 3))),
-            Err(StreamAppendError::Conflict(log_id(1, 2, 3))),
-            Err(StreamAppendError::HigherVote(vote)),
+            Err(AppendError::Conflict {
+                log_id: log_id(1, 2, 3),
+                hint: None,
+            }),
+            Err(AppendError::HigherVote(vote)),
         ] {
             assert_eq!(
                 decode_append_response(&encode_append_response(&result)),

@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 use annals_proto::annals::internal::v1 as pb;
 use backon::{BackoffBuilder as _, ExponentialBuilder};
 use futures::future::join_all;
-use rand::Rng as _;
+use rand::RngExt as _;
 use uuid::Uuid;
 
 use crate::membership::admin;

@@ -19,7 +19,7 @@ use std::time::Instant;
 
 use annals_proto::annals::internal::v1 as pb;
 use parking_lot::Mutex;
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::sync::watch;
 use uuid::Uuid;
 

@@ -10,8 +10,9 @@ use annals_core::Outcome;
 use annals_store::Store;
 use bytes::Bytes;
 use futures::FutureExt;
+use openraft::ConfigError;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::Fatal;
+use openraft::errors::{Fatal, RaftError};
 use openraft::network::{NetSnapshot, RaftNetworkFactory};
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use tokio::sync::{OnceCell, watch};
@@ -85,7 +86,7 @@ impl<S: EventStore, L: SnapshotStorage + RaftLogStorage<TypeConfig>> Running<S, 
         parts: Parts<S, L, N>,
         deps: impl FnOnce(Raft<StateMachine<S, L>>) -> Deps<StateMachine<S, L>>,
         tasks: &impl Spawn,
-    ) -> Result<Self, Fatal<TypeConfig>>
+    ) -> Result<Self, RaftError<TypeConfig, ConfigError>>
     where
         N: RaftNetworkFactory<TypeConfig>,
         N::Network: NetSnapshot<

@@ -45,6 +45,7 @@ impl Bucket {
 
         // The clients use the process's default crypto provider, and panic without one. An
         // error only means that one is already installed.
+        #[expect(deprecated, reason = "the alternative, aws-lc-rs, is slow to compile")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let store = connect(scheme, bucket).map_err(|error| {
             Error::Invalid(format!("{text} cannot be used: {}", with_causes(&error)))

@@ -36,7 +36,7 @@ impl Bucket {
         let now = self.now();
         let taken = self
             .full_at
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |full_at| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |full_at| {
                 let next = full_at.max(now).saturating_add(self.refill_nanos);
                 // With a rate below one per second, the bucket holds a single token.
                 (next <= now + SECOND.max(self.refill_nanos)).then_some(next)

@@ -477,6 +477,7 @@ pub(super) fn format_time(seconds: i64) -> String {
 }
 
 /// Returns the only implementation of cryptography in this program.
+#[expect(deprecated, reason = "the alternative, aws-lc-rs, is slow to compile")]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -219,9 +219,8 @@ pub(crate) fn read_registry<'a>(
         key,
         source: Corruption::Invalid(reason),
     };
-    let mut numbers = list
-        .chunks_exact(4)
-        .map(|number| u32::from_le_bytes(number.try_into().expect("four bytes")));
+    let (words, _) = list.as_chunks();
+    let mut numbers = words.iter().copied().map(u32::from_le_bytes);
     let last_id = numbers
         .next()
         .ok_or_else(|| corrupt(Key::Projections, "it is empty"))?;

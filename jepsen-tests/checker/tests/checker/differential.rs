@@ -14,7 +14,7 @@ use annals_checker::history::{
 };
 use annals_checker::{Settings, Verdict, check};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 const HISTORIES: u64 = 100_000;
 const THREADS: u64 = 2;

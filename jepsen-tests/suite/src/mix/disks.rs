@@ -14,7 +14,7 @@ use annals_testbed::{Clock, ProcessState, Testbed};
 use anyhow::{Context as _, Result, bail};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::Instant;
 
 use crate::corruption::{self, Damaged};

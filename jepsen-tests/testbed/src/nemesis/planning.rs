@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::{Changing, Move, Party, Region, Shape, Target, Weather, WrongDisk};
 use crate::network::Cut;

@@ -21,7 +21,7 @@ use annals_proto::event_store::client::streams::read_resp::ReadEvent;
 use annals_proto::event_store::client::streams::read_resp::read_event::RecordedEvent;
 use annals_proto::event_store::client::{Empty, Uuid as WireUuid};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;

@@ -11,7 +11,7 @@ use annals_checker::history::{
 use annals_proto::event_store::client::streams::read_resp::read_event::RecordedEvent;
 use anyhow::{Context as _, Result, bail};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

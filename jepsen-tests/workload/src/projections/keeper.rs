@@ -9,7 +9,7 @@ use annals_checker::history::{
 };
 use anyhow::{Context as _, Result};
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -32,13 +32,17 @@ const CONDITIONALS: [&str; 5] = ["coalesce", "greatest", "least", "nullif", "gro
 pub(crate) fn direction(item: &ast::OrderByExpr) -> Result<(&ast::Expr, Direction)> {
     let ast::OrderByExpr {
         expr,
-        options: ast::OrderByOptions { asc, nulls_first },
+        options: ast::OrderByOptions { sort, nulls_first },
         with_fill: None,
     } = item
     else {
         return Err(unsupported(item));
     };
-    let descending = *asc == Some(false);
+    let descending = match sort {
+        None | Some(ast::OrderBySort::Asc) => false,
+        Some(ast::OrderBySort::Desc) => true,
+        Some(ast::OrderBySort::Using(_)) => return Err(unsupported(item)),
+    };
     let nulls_first = nulls_first.unwrap_or(descending);
     Ok((
         expr,

@@ -135,7 +135,6 @@ impl Binder<'_> {
                 kind: ast::CastKind::Cast | ast::CastKind::DoubleColon,
                 expr,
                 data_type,
-                array: false,
                 format: None,
             } => self.written_cast(expr, data_type),
             E::Collate { expr, collation } => self.collate(expr, collation),

@@ -109,6 +109,7 @@ fn shared_names(constraint: &JoinConstraint, left: &Scope, right: &Scope) -> Res
     match constraint {
         JoinConstraint::None | JoinConstraint::On(_) => Ok(Vec::new()),
         JoinConstraint::Using(written) => using_names(written),
+        JoinConstraint::UsingAlias(..) => Err(Error::unsupported("an alias after USING")),
         JoinConstraint::Natural => Ok(natural_names(left, right)),
     }
 }
@@ -380,8 +381,9 @@ impl Binder<'_> {
                 partitions,
                 json_path: None,
                 sample: None,
-                index_hints,
-            } if with_hints.is_empty() && partitions.is_empty() && index_hints.is_empty() => {
+                index_directives,
+                inheritance: None,
+            } if with_hints.is_empty() && partitions.is_empty() && index_directives.is_empty() => {
                 let alias = alias.as_ref();
                 match args {
                     None if !with_ordinality => {

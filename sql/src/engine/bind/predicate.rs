@@ -17,7 +17,7 @@ struct Like<'q> {
     is_any: bool,
     operand: &'q ast::Expr,
     pattern: &'q ast::Expr,
-    escape: Option<&'q ast::ValueWithSpan>,
+    escape: Option<&'q ast::Expr>,
 }
 
 impl<'q> Like<'q> {
@@ -45,7 +45,7 @@ impl<'q> Like<'q> {
             is_any: *any,
             operand,
             pattern,
-            escape: escape.as_ref(),
+            escape: escape.as_deref(),
         })
     }
 
@@ -86,15 +86,17 @@ impl Binder<'_> {
                 low,
                 high,
             } => (self.between(expr, low, high), *negated),
-            E::InList {
+            E::In {
                 expr,
-                list,
+                target: ast::InTarget::List(list),
                 negated,
+                global: false,
             } => (self.in_list(expr, list), *negated),
-            E::InSubquery {
+            E::In {
                 expr,
-                subquery,
+                target: ast::InTarget::Subquery(subquery),
                 negated,
+                global: false,
             } => (self.in_subquery(expr, subquery), *negated),
             E::Exists { subquery, negated } => (self.exists(subquery), *negated),
             // SOME is another word for ANY.
@@ -158,8 +160,8 @@ impl Binder<'_> {
 
         let operand = self.expr(like.operand)?;
         let mut pattern = self.expr(like.pattern)?;
-        if let Some(ast::ValueWithSpan { value, span: _ }) = like.escape {
-            let escape = self.literal(value)?;
+        if let Some(escape) = like.escape {
+            let escape = self.expr(escape)?;
             pattern = self.call("like_escape", vec![pattern, escape])?;
         }
         let matches = self.call(like.operator, vec![operand, pattern])?;

@@ -232,10 +232,11 @@ impl Binder<'_> {
 
     /// Here `IN (SELECT ...)` can be a join, because NULL and false mean the same.
     fn where_condition(&mut self, condition: &ast::Expr) -> Result<Expr> {
-        if let ast::Expr::InSubquery {
+        if let ast::Expr::In {
             expr,
-            subquery,
+            target: ast::InTarget::Subquery(subquery),
             negated: false,
+            global: false,
         } = condition
         {
             let bound = self.nested(|binder| binder.in_condition(expr, subquery))?;

@@ -171,6 +171,7 @@ async fn fetch_certificates(
     name: &str,
     roots: Arc<RootCertStore>,
 ) -> anyhow::Result<Presented> {
+    #[expect(deprecated, reason = "the alternative, aws-lc-rs, is slow to compile")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let inner =
         WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider)).build()?;

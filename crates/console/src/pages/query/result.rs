@@ -3,7 +3,7 @@
 //! The page contains the table and both charts, and the style sheet shows the selected one. Switching
 //! between them therefore does not run the statement again.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::CSV_DESPITE_WARNINGS;
 use crate::context::RequestContext;
@@ -39,7 +39,7 @@ pub(super) fn view(context: &RequestContext) -> &'static str {
     known.map_or("table", |(name, _)| name)
 }
 
-pub(super) fn show(context: &RequestContext, answer: &SqlAnswer) -> Markup {
+pub(super) fn show(context: &RequestContext, answer: &SqlAnswer) -> Html {
     let (table, shown_rows) = table(answer);
     let chart = chart(answer, shown_rows);
     let selected = view(context);
@@ -105,13 +105,14 @@ pub(super) fn show(context: &RequestContext, answer: &SqlAnswer) -> Markup {
 }
 
 /// Returns the table, and the number of rows that fit into it.
-fn table(answer: &SqlAnswer) -> (Markup, usize) {
+fn table(answer: &SqlAnswer) -> (Html, usize) {
     let head = html! {
         @for column in &answer.columns {
             th.name.number[column.is_number()] title=(column.type_name()) { (clip(&column.name, 80)) }
         }
     };
-    let mut body = html! {};
+    let mut body = Vec::new();
+    let mut shown_bytes = 0;
     let mut shown_rows = 0;
     for row in answer.rows.iter().take(SHOWN_ROWS_MAX) {
         let markup = html! {
@@ -124,9 +125,11 @@ fn table(answer: &SqlAnswer) -> (Markup, usize) {
                 }
             }
         };
-        body.0.push_str(&markup.0);
+        let text = markup.into_string();
+        shown_bytes += text.len();
+        body.push(Html::from_already_escaped(text));
         shown_rows += 1;
-        if body.0.len() > SHOWN_BYTES_MAX {
+        if shown_bytes > SHOWN_BYTES_MAX {
             break;
         }
     }
@@ -162,7 +165,7 @@ fn chart(answer: &SqlAnswer, rows: usize) -> Option<Chart<'_>> {
     Some(Chart::new(labels.collect(), series))
 }
 
-pub(super) fn failure(problem: &HttpProblem, statement: &str) -> Markup {
+pub(super) fn failure(problem: &HttpProblem, statement: &str) -> Html {
     let Some(details) = &problem.sql else {
         return parts::problem(problem);
     };

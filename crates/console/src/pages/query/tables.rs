@@ -1,6 +1,6 @@
 //! The list of the tables that the caller may query, from the catalog of `annals-sql`.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::context::RequestContext;
 use crate::parameters::url;
@@ -22,7 +22,7 @@ struct CatalogColumn<'a> {
     data_type: &'a str,
 }
 
-pub(super) async fn list(context: &RequestContext) -> Markup {
+pub(super) async fn list(context: &RequestContext) -> Html {
     let content = match super::ask(context, CATALOG_STATEMENT, None).await {
         Ok(answer) => tables(&answer.rows, answer.truncated),
         Err(problem) => parts::problem(&problem),
@@ -35,7 +35,7 @@ pub(super) async fn list(context: &RequestContext) -> Markup {
     }
 }
 
-fn tables(rows: &[Vec<Option<String>>], is_truncated: bool) -> Markup {
+fn tables(rows: &[Vec<Option<String>>], is_truncated: bool) -> Html {
     let mut columns = Vec::new();
     for row in rows {
         let [Some(schema), Some(table), Some(name), Some(data_type)] = &row[..] else {
@@ -71,7 +71,7 @@ fn tables(rows: &[Vec<Option<String>>], is_truncated: bool) -> Markup {
     }
 }
 
-fn table(columns: &[CatalogColumn<'_>]) -> Markup {
+fn table(columns: &[CatalogColumn<'_>]) -> Html {
     let CatalogColumn { schema, table, .. } = columns[0];
     html! {
         details {

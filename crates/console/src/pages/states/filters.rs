@@ -4,7 +4,7 @@
 //! parameter `where`, so that each view has one URL, with the syntax of the HTTP API.
 
 use annals_client::select::{Column, Condition, Value};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::parameters::{Parameters, url};
 use crate::view::format::clip;
@@ -25,7 +25,7 @@ const OPERATORS: [(&str, &str); 10] = [
     ("is not null", "is present"),
 ];
 
-pub(super) fn form(name: &str, params: &Parameters, columns: &[Column]) -> Markup {
+pub(super) fn form(name: &str, params: &Parameters, columns: &[Column]) -> Html {
     let conditions: Vec<&str> = params.all("where").collect();
     let mut options = Vec::new();
     for column in columns {

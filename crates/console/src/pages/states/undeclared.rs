@@ -4,7 +4,7 @@
 //! the node cannot filter or sort by these fields, and another page can have other fields.
 
 use annals_proto::annals::v1::PartitionState;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::value::RawValue;
 
 use super::{StatesPage, VALUE_CHARS_MAX, partition_cell};
@@ -137,7 +137,7 @@ pub(super) async fn read_page(
                 }
             }
         };
-        data_table("States", &head, &rows)
+        data_table("States", &head, &[rows])
     } else {
         let rows = html! {
             @for state in &page.partitions {
@@ -147,7 +147,7 @@ pub(super) async fn read_page(
         data_table(
             "States",
             &html! { th { "partition" } th { "state" } },
-            &rows,
+            &[rows],
         )
     };
 
@@ -167,7 +167,7 @@ fn value<'a>(fields: &Fields<'a>, name: &str) -> Option<&'a RawValue> {
     Some(*value)
 }
 
-fn show_field(value: Option<&RawValue>) -> Markup {
+fn show_field(value: Option<&RawValue>) -> Html {
     let json = value.map_or("null", RawValue::get);
     html! {
         @if json == "null" { span.quiet { (NO_VALUE) } }
@@ -188,7 +188,7 @@ fn is_column_name(name: &str) -> bool {
         && !RESERVED_NAMES.contains(&name)
 }
 
-fn how_to_declare(records: Option<&Records<'_>>) -> Markup {
+fn how_to_declare(records: Option<&Records<'_>>) -> Html {
     let declarations = records.map(Records::declarations).unwrap_or_default();
     let columns = if declarations.is_empty() {
         r#"status: "text", delay: "bigint""#.to_owned()

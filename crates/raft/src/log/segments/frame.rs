@@ -255,7 +255,7 @@ fn u32_at(bytes: &[u8], at: usize) -> u32 {
 mod tests {
     use bytes::Bytes;
     use rand::rngs::StdRng;
-    use rand::{Rng, RngCore, SeedableRng};
+    use rand::{Rng, RngExt, SeedableRng};
 
     use super::super::record::{Record, take};
     use super::*;

@@ -33,7 +33,7 @@ pub(super) fn is_off_by_one_bit(difference: u32, bytes: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use rand::rngs::StdRng;
-    use rand::{Rng, RngCore, SeedableRng};
+    use rand::{Rng, RngExt, SeedableRng};
 
     use super::*;
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use openraft::EntryPayload;
 use rand::rngs::StdRng;
-use rand::{Rng, RngCore, SeedableRng};
+use rand::{Rng, RngExt, SeedableRng};
 
 use super::*;
 use crate::codec::LogIdForm;

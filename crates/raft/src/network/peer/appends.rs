@@ -8,7 +8,7 @@ use annals_proto::annals::internal::v1 as pb;
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt};
 use openraft::base::BoxStream;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -34,7 +34,7 @@ pub(crate) async fn append_stream<'s, S, A>(
     calls: &'s impl PeerRequests,
     mut input: S,
     open: impl AsyncFnOnce(ReceiverStream<pb::AppendRequest>) -> Result<A, RpcError>,
-) -> Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>
+) -> Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     A: Stream<Item = Result<pb::AppendResponse, Status>> + Send + Unpin + 's,
@@ -109,7 +109,7 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
     A: Stream<Item = Result<pb::AppendResponse, Status>> + Unpin,
 {
-    async fn next_response(&mut self) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
+    async fn next_response(&mut self) -> Option<Result<AppendResult<TypeConfig>, RpcError>> {
         loop {
             let late = self.waiting_since + RESPONSE_TIMEOUT;
             let has_room = self.next.is_none() && self.requested_bytes < WINDOW_BYTES;
@@ -151,7 +151,7 @@ where
     fn responded(
         &mut self,
         response: Option<Result<pb::AppendResponse, Status>>,
-    ) -> Option<Result<StreamAppendResult<TypeConfig>, RpcError>> {
+    ) -> Option<Result<AppendResult<TypeConfig>, RpcError>> {
         match response {
             Some(Ok(response)) => {
                 self.calls.responded(self.waiting_since.elapsed());
@@ -200,22 +200,24 @@ impl<C: PeerRequests, S, A> Session<'_, C, S, A> {
     /// was sent.
     fn check_for_loss(
         &self,
-        response: StreamAppendResult<TypeConfig>,
+        response: AppendResult<TypeConfig>,
         acknowledged: Option<u64>,
-    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         match &response {
             Ok(Some(matched)) => {
                 let (acks, peer) = self.calls.acks();
                 acks.note(peer, &self.leadership, matched.index());
             }
-            Err(StreamAppendError::Conflict(missing)) => {
+            Err(AppendError::Conflict {
+                log_id: missing, ..
+            }) => {
                 if let Some(acknowledged) =
                     acknowledged.filter(|acknowledged| missing.index() <= *acknowledged)
                 {
                     return Err(self.calls.lost(missing.index(), acknowledged));
                 }
             }
-            Ok(None) | Err(StreamAppendError::HigherVote(_)) => {}
+            Ok(None) | Err(AppendError::HigherVote(_)) => {}
         }
         Ok(response)
     }
@@ -290,7 +292,7 @@ mod tests {
         }
     }
 
-    fn response(response: &StreamAppendResult<TypeConfig>) -> Result<pb::AppendResponse, Status> {
+    fn response(response: &AppendResult<TypeConfig>) -> Result<pb::AppendResponse, Status> {
         Ok(pb::AppendResponse {
             body: codec::encode_append_response(response),
         })
@@ -299,9 +301,9 @@ mod tests {
     /// Sends one request, runs `before`, and then responds with `given`.
     async fn responded(
         follower: &Follower,
-        given: StreamAppendResult<TypeConfig>,
+        given: AppendResult<TypeConfig>,
         before: impl FnOnce(),
-    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let (responses, coming) = mpsc::channel(1);
         let (sent, mut arrived) = mpsc::channel(1);
         let input = stream::iter([after(5)]).chain(stream::pending());
@@ -338,8 +340,15 @@ mod tests {
         let follower = Follower::default();
         let matched = responded(&follower, Ok(Some(entry(7))), || {}).await;
         assert_eq!(matched.expect("a plain answer"), Ok(Some(entry(7))));
-        let conflict =
-            responded(&follower, Err(StreamAppendError::Conflict(entry(5))), || {}).await;
+        let conflict = responded(
+            &follower,
+            Err(AppendError::Conflict {
+                log_id: entry(5),
+                hint: None,
+            }),
+            || {},
+        )
+        .await;
         assert!(conflict.is_err(), "{conflict:?}");
         assert_eq!(*follower.lost.lock(), Some((5, 7)));
     }
@@ -452,13 +461,19 @@ mod tests {
         let meanwhile = || follower.acks.note(FOLLOWER, &leadership(), 9);
         let conflict = responded(
             &follower,
-            Err(StreamAppendError::Conflict(entry(5))),
+            Err(AppendError::Conflict {
+                log_id: entry(5),
+                hint: None,
+            }),
             meanwhile,
         )
         .await;
         assert_eq!(
             conflict.expect("a plain answer"),
-            Err(StreamAppendError::Conflict(entry(5)))
+            Err(AppendError::Conflict {
+                log_id: entry(5),
+                hint: None
+            })
         );
         assert_eq!(*follower.lost.lock(), None);
     }

@@ -6,7 +6,7 @@ use annals_checker::history::{
     Append, Delete, Digest, Direction, EventId, Expected, Mode, Nanos, Outcome, Proposed, Read,
     ReadOutcome, Reason, Record, Retention, Target, Write,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::rules::{self, Command, Decision};
 use super::{Action, Bug, MILLI, World};

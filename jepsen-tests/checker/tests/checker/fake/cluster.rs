@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use annals_checker::history::{Fault, Hash, Installed, Nanos, Outcome, Record, Seen};
-use rand::Rng;
+use rand::RngExt;
 
 use super::clients::{Op, Reply};
 use super::rules::{Command, Decision, Log, Stored};

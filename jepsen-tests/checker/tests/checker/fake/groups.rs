@@ -12,7 +12,7 @@ use annals_checker::history::{
     Answer, Answered, Checkpoint, Defined, Group, GroupEnded, GroupSource, GroupStep, Handed,
     Joined, Left, Parked, ParkedMessage, Record, Replay, Seen,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Action, Bug, MICRO, World};
 

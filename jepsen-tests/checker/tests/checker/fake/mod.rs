@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use annals_checker::history::{Nanos, Record, Run};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 pub(crate) use bugs::Bug;
 use clients::{Call, Process, Reply};

@@ -3,7 +3,7 @@
 use annals_checker::history::{
     CaughtUp, Closed, Delivered, Dropped, Opened, Record, Seen, Subscription, Target,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::rules::selects;
 use super::{Action, Bug, World};
