@@ -181,7 +181,7 @@ class HttpCall:
                 seen.add(page)
             while (to_the_end or not seen.found) and (piece := response.read1(1 << 20)):
                 seen.add(piece)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return CLOSED
         finally:
             if to_the_end:

@@ -16,8 +16,6 @@ How it goes on, in the order of the functions: `Source` reads the table and tell
 events of each stream; `Importer` appends them; `Verifier` reads everything back.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import importlib.util

@@ -163,7 +163,7 @@ class App(Program):
                 connection.request(method, path, None if body is None else json.dumps(body), headers)
                 response = connection.getresponse()
                 text = response.read().decode()
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return connection.close()
             if response.status == 503 and patient:
                 return None

@@ -13,10 +13,10 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import tomllib
 import unittest
 from pathlib import Path
 
-import tomllib
 import yaml
 
 ROOT = Path(sys.argv.pop(1))

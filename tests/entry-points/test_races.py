@@ -365,7 +365,7 @@ def csv_around(node, path, change, **parameters):
         change()
         try:
             body = response.read()
-        except (http.client.IncompleteRead, OSError):
+        except http.client.IncompleteRead, OSError:
             return None
     return csv_rows(body)
 

@@ -5,9 +5,8 @@ import fnmatch
 import re
 import subprocess
 import textwrap
-from pathlib import Path
-
 import tomllib
+from pathlib import Path
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

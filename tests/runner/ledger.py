@@ -7,10 +7,9 @@ import dataclasses
 import datetime
 import os
 import subprocess
+import tomllib
 from dataclasses import dataclass
 from pathlib import Path
-
-import tomllib
 
 from .steps import ROOT, STEPS_PATH
 
@@ -53,7 +52,7 @@ class Ledger:
         return {row[0]: Entry(*row) for row in rows[1:]}
 
     def record(self, run, commit, seconds, result):
-        date = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%MZ")
+        date = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%MZ")
         entries = self.entries()
         entries[run] = Entry(run, commit, date, f"{seconds:.0f}", result)
         rows = [[field.name for field in dataclasses.fields(Entry)]]

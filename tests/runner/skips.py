@@ -2,10 +2,9 @@
 
 import os
 import re
+import tomllib
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-
-import tomllib
 
 from .steps import ROOT
 

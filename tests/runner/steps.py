@@ -1,10 +1,9 @@
 """The steps of tests/steps.toml, and their selection. That file describes each field."""
 
 import dataclasses
+import tomllib
 from dataclasses import dataclass, field
 from pathlib import Path
-
-import tomllib
 
 ROOT = Path(__file__).resolve().parents[2]
 STEPS_PATH = "tests/steps.toml"

@@ -30,7 +30,7 @@ SCRIPT = """
 
 
 def placed(number):
-    return datetime.datetime(2025, 12, 1 + number, 12, tzinfo=datetime.timezone.utc)
+    return datetime.datetime(2025, 12, 1 + number, 12, tzinfo=datetime.UTC)
 
 
 def order(number):

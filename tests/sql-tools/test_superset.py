@@ -24,7 +24,7 @@ TALISMAN_ENABLED = False
 
 
 def test_superset(url, tmp_path):
-    python = install("python", "sql-tools-superset", HERE / "superset.txt") / "bin" / "python"
+    python = install("python", "sql-tools-superset", HERE / "superset" / "requirements.txt") / "bin" / "python"
     configuration = tmp_path / "superset_config.py"
     configuration.write_text(CONFIGURATION)
     environment = os.environ | {"SUPERSET_HOME": str(tmp_path), "SUPERSET_CONFIG_PATH": str(configuration)}

@@ -93,7 +93,7 @@ def test_asyncpg(sql):
             assert [tuple(row) for row in await pool.fetch(LONGEST)] == LONGEST_ROWS
             # An array of bigint makes the driver look its type up in the catalog.
             statement = "SELECT id, data FROM events WHERE stream = $1 AND revision = ANY($2) AND created < $3"
-            (row,) = await pool.fetch(statement, "departure-1", [3, 999], datetime.datetime.now(datetime.timezone.utc))
+            (row,) = await pool.fetch(statement, "departure-1", [3, 999], datetime.datetime.now(datetime.UTC))
             assert isinstance(row["id"], uuid.UUID) and json.loads(row["data"]) == {"delay": 103}
 
             async with pool.acquire() as connection, connection.transaction(isolation="repeatable_read"):

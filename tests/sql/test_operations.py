@@ -23,7 +23,7 @@ def has_exited(pid):
     """An orphan stays a zombie until the machine's first process reaps it."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rsplit(") ", 1)[1].startswith("Z")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return True
 
 

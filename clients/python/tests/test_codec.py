@@ -1,7 +1,7 @@
 """Tests of encoding and upcasting. They need no server."""
 
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
 from typing import Any, ClassVar
 from uuid import uuid4
@@ -30,7 +30,7 @@ def recorded(event_type: str, data: bytes, metadata: bytes = b"") -> RecordedEve
     return RecordedEvent(event_type, data, metadata, "application/json", uuid4(), "s-1", 0, 1, 1)
 
 
-PAID = Paid(Decimal("0.10"), datetime(2026, 1, 31, tzinfo=timezone.utc))
+PAID = Paid(Decimal("0.10"), datetime(2026, 1, 31, tzinfo=UTC))
 CODEC = Codec[Any](Paid, Noted, Booked)
 
 
@@ -111,7 +111,7 @@ class Lent:
 
 def test_a_time_without_a_zone_is_rejected() -> None:
     codec = Codec(Lent)
-    codec.encode(Lent([datetime.now(timezone.utc)]))
+    codec.encode(Lent([datetime.now(UTC)]))
     with pytest.raises(CodecError, match="no zone"):
         codec.encode(Lent([datetime.now()]))
 

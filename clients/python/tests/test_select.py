@@ -1,7 +1,7 @@
 """Tests of selects and erasures."""
 
 import json
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from uuid import uuid4
 
 import grpc
@@ -18,7 +18,7 @@ STATES = [
     {"text": "adele", "whole": 2, "real": 2, "flag": True},
     {"text": "bob", "whole": 3},
 ]
-AT = datetime(2026, 1, 31, 10, 15, 0, 1, timezone.utc)
+AT = datetime(2026, 1, 31, 10, 15, 0, 1, UTC)
 
 
 def append_states(annals: Annals, name: str) -> None:

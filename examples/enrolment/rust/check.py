@@ -4,10 +4,10 @@ import os
 import re
 import subprocess
 import tempfile
+import tomllib
 from collections import Counter
 from pathlib import Path
 
-import tomllib
 from harness import HERE, App, annals, check, main, parallel
 
 PAGE = HERE.parents[2] / "docs/tutorials/first-application.md"

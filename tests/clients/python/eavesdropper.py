@@ -1,7 +1,5 @@
 """A caller that uses every entry point of a cluster, and keeps each byte that it receives (see test_canary.py)."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import http.client

@@ -4,8 +4,6 @@ Every scenario uses stream names nobody used before, so the suite can run again
 and again on one server, beside the other suites, and `$all` may hold anything.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

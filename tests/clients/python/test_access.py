@@ -4,8 +4,6 @@ Over TLS: this client sends no credentials over clear text. The accounts are mad
 the command line, because this client has no calls for them.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

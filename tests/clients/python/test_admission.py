@@ -1,7 +1,5 @@
 """The admission gate and the table of system streams (docs/reference/access.md#system-streams), as an official client sees them."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """`$all`: one order of everything, in both directions, and filters over it (docs/reference/protocol.md#filters)."""
 
-from __future__ import annotations
-
 import pytest
 from kurrentdbclient.exceptions import KurrentDBClientError
 from support import ANY, NO_STREAM, event, events, fresh, fresh_word, ids, make_live

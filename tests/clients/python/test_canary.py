@@ -12,8 +12,6 @@ permissions runs the probes for the secrets and for names that do not exist, and
 To cover a new feature, hide a marker in `Scene.hide_secrets` and add its calls to the probes of each entry point.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import copy

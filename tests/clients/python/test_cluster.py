@@ -4,8 +4,6 @@ Runs only when ANNALS_CLUSTER_URL names the nodes. The scenarios that kill need 
 harness's ANNALS_KILL_LEADER_CMD and ANNALS_RESTART_CMD.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 import time
@@ -51,7 +49,7 @@ def eventually(check, timeout=15.0):
     while True:
         try:
             return check()
-        except (AssertionError, KurrentDBClientError):
+        except AssertionError, KurrentDBClientError:
             if time.monotonic() > deadline:
                 raise
             time.sleep(0.05)

@@ -1,7 +1,5 @@
 """Many writers at once: dense revisions, nothing lost, nothing twice."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from uuid import UUID

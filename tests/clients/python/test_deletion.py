@@ -1,7 +1,5 @@
 """Soft delete, coming back, and the tombstone that nothing comes back from (docs/reference/protocol.md#deleted-streams)."""
 
-from __future__ import annotations
-
 import pytest
 from kurrentdbclient.exceptions import (
     FailedPreconditionError,

@@ -5,8 +5,6 @@ the append is accepted, at which revision the event must stand afterwards: a rej
 that wrote something would be worse than a wrong message.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

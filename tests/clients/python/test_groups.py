@@ -1,7 +1,5 @@
 """Consumer groups: everybody gets something, nobody forgets anything (docs/reference/protocol.md#persistent-subscriptions)."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

@@ -6,8 +6,6 @@ ANNALS_GROUP_EVENTS says how many events (10,000 without it). The leader is kill
 milliseconds for an event: without that it would be over before the second kill.
 """
 
-from __future__ import annotations
-
 import itertools
 import multiprocessing
 import os

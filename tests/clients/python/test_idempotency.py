@@ -4,8 +4,6 @@ Two regimes (2.2). Under an exact expectation the ids are compared with what sta
 at those revisions, for ever. Under "any" or "exists" the server remembers recent ids.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest

@@ -3,8 +3,6 @@
 That is the node's fault and not theirs. Whatever else goes over their connection goes on.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """Links, resolved and not, and the built-in indexes that read as streams of links (docs/reference/protocol.md#links)."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Stream metadata and what it hides (docs/reference/protocol.md#stream-metadata)."""
 
-from __future__ import annotations
-
 import json
 import time
 

@@ -1,7 +1,5 @@
 """One append over several streams: entirely or not at all (docs/reference/protocol.md#appends-to-several-streams)."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -3,8 +3,6 @@
 Trailers are ASCII, so an error about such a stream is where a server gives itself away.
 """
 
-from __future__ import annotations
-
 import json
 from uuid import uuid4
 

@@ -1,9 +1,7 @@
 """The log as it was, by names alone: what every official client can send."""
 
-from __future__ import annotations
-
 import time
-from datetime import timedelta, timezone
+from datetime import UTC, timedelta
 
 import pytest
 from kurrentdbclient import NewEvent
@@ -35,7 +33,7 @@ def test_a_stream_is_read_as_of_a_position(client, flight):
 
 def test_a_stream_is_read_as_of_a_time(client, flight):
     stream, events = flight
-    boarding = events[1].recorded_at.astimezone(timezone.utc)
+    boarding = events[1].recorded_at.astimezone(UTC)
     then = client.get_stream(at(boarding.isoformat(timespec="microseconds"), stream))
     # The client cuts the last digit of the time, so that the event itself may be a moment later.
     assert then[0].type == "Scheduled" and len(then) in (1, 2)
@@ -66,7 +64,7 @@ def test_a_range_of_positions_excludes_its_lower_bound_and_includes_its_upper_bo
 def test_a_range_of_times_applies_to_streams_indexes_and_the_log(client, flight):
     stream, events = flight
     # The events are at least 10 ms apart, so these times are between them.
-    after, until = ((e.recorded_at + timedelta(milliseconds=2)).astimezone(timezone.utc) for e in events[:2])
+    after, until = ((e.recorded_at + timedelta(milliseconds=2)).astimezone(UTC) for e in events[:2])
     period = f"{after.isoformat()}..{until.isoformat()}"
     for source in (stream, f"$ce-{stream.split('-')[0]}", "$all"):
         found = client.get_stream(at(period, source), resolve_links=True)

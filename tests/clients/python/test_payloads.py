@@ -1,7 +1,5 @@
 """Payloads of every kind: binary, empty, and as large as a message may be (docs/reference/protocol.md#append)."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 

@@ -1,7 +1,5 @@
 """Projections with the official client. The numbers are those of docs/reference/projection-behaviours.md."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Projections among accounts that do not trust each other: permissions, links and hostile events."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,8 +1,6 @@
 """Counted reads of one stream: both directions, limits, every place to start."""
 
-from __future__ import annotations
-
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from kurrentdbclient.exceptions import NotFoundError
@@ -64,7 +62,7 @@ def test_a_read_can_be_abandoned_midway(client, stream):
 
 def test_an_event_comes_back_as_it_was_written(client):
     stream = fresh()
-    before = datetime.now(timezone.utc) - timedelta(minutes=5)
+    before = datetime.now(UTC) - timedelta(minutes=5)
     written = [
         event("Ordered", {"ä": "ö"}, metadata=b'{"by": "test"}'),
         event("Imaged", bytes(range(256)), metadata=b"\x00\x01", content_type="application/octet-stream"),
@@ -82,7 +80,7 @@ def test_an_event_comes_back_as_it_was_written(client):
         )
         assert got.stream_name == stream
         assert got.commit_position == got.prepare_position > 0
-        assert before < got.recorded_at < datetime.now(timezone.utc) + timedelta(minutes=5)
+        assert before < got.recorded_at < datetime.now(UTC) + timedelta(minutes=5)
         assert got.link is None
 
 

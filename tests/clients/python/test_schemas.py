@@ -1,12 +1,10 @@
 """The catalog and the schemas of event types, as an ordinary account meets them (docs/guides/catalog.md)."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
 import subprocess
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from uuid import uuid4
 
@@ -36,7 +34,7 @@ def apply(url, type, *options, schema=SCHEMA, code=0):
 
 
 def timer(type, data, seconds):
-    due = datetime.now(timezone.utc) + timedelta(seconds=seconds)
+    due = datetime.now(UTC) + timedelta(seconds=seconds)
     return event(type, data, metadata=json.dumps({"$due": due.isoformat()}).encode())
 
 

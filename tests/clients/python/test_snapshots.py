@@ -1,7 +1,5 @@
 """Snapshots, by names alone: what every official client can send."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

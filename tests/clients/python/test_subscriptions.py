@@ -1,7 +1,5 @@
 """Catch-up subscriptions: nothing missed, nothing repeated, in order (docs/reference/protocol.md#subscriptions)."""
 
-from __future__ import annotations
-
 import threading
 import time
 

@@ -1,7 +1,5 @@
 """Rules that span streams, with nothing but tags and checks (docs/concepts/consistency-boundaries.md)."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor

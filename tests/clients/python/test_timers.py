@@ -1,9 +1,7 @@
 """Timers through the official client (docs/concepts/consumer-groups.md#timers)."""
 
-from __future__ import annotations
-
 import json
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from eavesdropper import Eavesdropper
@@ -17,7 +15,7 @@ from test_projections import p, with_users  # noqa: F401
 
 
 def timer(type, seconds, **metadata):
-    due = datetime.now(timezone.utc) + timedelta(seconds=seconds)
+    due = datetime.now(UTC) + timedelta(seconds=seconds)
     return event(type, metadata=json.dumps({"$due": due.isoformat(), **metadata}).encode())
 
 

@@ -130,7 +130,7 @@ def _subject(spec):
 
 def _describe(spec, key):
     """Everything in a certificate that does not depend on its issuer."""
-    now = datetime.datetime.now(datetime.timezone.utc)
+    now = datetime.datetime.now(datetime.UTC)
     parts = re.findall(r"(\d+)([hms])", spec.get("duration", "2160h"))
     lifetime = datetime.timedelta(seconds=sum(int(number) * UNIT_SECONDS[unit] for number, unit in parts))
     is_ca = spec.get("isCA", False)

@@ -103,7 +103,7 @@ def _start_api_server():
         require(server.poll() is None, f"the API server has exited:\n{log_path('kube-apiserver').read_text()[-2000:]}")
         try:
             return kube.request("GET", "/readyz")
-        except (OSError, Failure):
+        except OSError, Failure:
             return False
 
     wait_for("the API server", is_ready)

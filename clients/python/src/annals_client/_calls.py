@@ -13,8 +13,8 @@ import time
 from collections.abc import Generator, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
-from typing import Any, Generic, TypeVar
+from datetime import UTC, datetime, timedelta
+from typing import Any
 from urllib.parse import unquote
 
 import grpc
@@ -26,10 +26,7 @@ from kurrentdbclient.exceptions import ConsistencyChecksFailedError, DiscoveryFa
 from ._queues import TakeTurn
 from .errors import AnnalsError, ConflictError, RequestError, UnavailableError
 
-M = TypeVar("M", bound=Message)
-T = TypeVar("T")
-
-EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 _CONFLICT_CODES = {"ANN-2002", "ANN-2026"}
 _UNAVAILABLE_CODE = "ANN-2001"
@@ -58,7 +55,7 @@ _DEFAULT_CHANNEL_OPTIONS: dict[str, int | str] = {
 
 
 @dataclass(frozen=True)
-class Call(Generic[M]):
+class Call[M: Message]:
     """One request, with any number of responses."""
 
     method: str
@@ -76,7 +73,7 @@ class Sleep:
 
 
 @dataclass(frozen=True)
-class Reply(Generic[M]):
+class Reply[M: Message]:
     """All responses of a call that ended with OK."""
 
     messages: list[M]
@@ -86,10 +83,10 @@ class Reply(Generic[M]):
         return _number(self.headers, header)
 
 
-Operation = Generator[Call[Any] | Sleep | TakeTurn, Any, T]
+type Operation[T] = Generator[Call[Any] | Sleep | TakeTurn, Any, T]
 
 
-def send(call: Call[M]) -> Operation[Reply[M]]:
+def send[M: Message](call: Call[M]) -> Operation[Reply[M]]:
     """Yields a call, and gives its reply a type."""
     reply: Reply[M] = yield call
     return reply

@@ -17,8 +17,8 @@ import logging
 from collections.abc import Hashable, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta, timezone
-from typing import Any, Generic, TypeVar, cast
+from datetime import UTC, datetime, timedelta
+from typing import Any, cast
 from uuid import NAMESPACE_URL, UUID, uuid4, uuid5
 
 from kurrentdbclient import NewRecord, RecordedEvent, StreamState
@@ -41,10 +41,6 @@ from .errors import (
 from .events import Condition, Query, QueryItem, TaggedRecord, tags_of
 from .timers import TimerChange
 
-S = TypeVar("S")
-C = TypeVar("C")
-E = TypeVar("E")
-
 # The type of the placeholder of a redacted event. It has no content, but its id and revision count.
 _ERASED_TYPE = "$erased"
 
@@ -60,27 +56,27 @@ _SNAPSHOTS_PAUSED_CODE = "ANN-2018"
 
 
 @dataclass(frozen=True)
-class _Entity(Generic[S]):
+class _Entity[S]:
     loaded: Loaded[S]
     folded: Folded[S]
 
 
 @dataclass(frozen=True)
-class _Matches(Generic[S]):
+class _Matches[S]:
     state: S
     as_of: int
     executed_at: int | None
     """The position of the event with the command's tag, if it was read."""
 
 
-def load(
+def load[S, C, E](
     decider: Decider[S, C, E], entity_id: str, *, as_of: int | datetime | None, min_position: int | None
 ) -> Operation[Loaded[S]]:
     entity = yield from _load_entity(decider, decider.stream(entity_id), as_of, min_position)
     return entity.loaded
 
 
-def execute(
+def execute[S, C, E](
     decider: Decider[S, C, E],
     entity_id: str,
     command: C,
@@ -147,7 +143,7 @@ def execute(
     raise BusyError(f"a command on {stream} had {ATTEMPTS_MAX} concurrency conflicts")
 
 
-def load_by_query(
+def load_by_query[S, C, E](
     decider: QueryDecider[S, C, E], query: Query, *, as_of: int | datetime | None, min_position: int | None
 ) -> Operation[S]:
     history = yield from _log.read(decider.codec.resolve(query), as_of=as_of, min_position=min_position)
@@ -157,7 +153,7 @@ def load_by_query(
     return state
 
 
-def execute_by_query(
+def execute_by_query[S, C, E](
     decider: QueryDecider[S, C, E],
     command: C,
     *,
@@ -226,7 +222,7 @@ def _scoped_id(command_id: UUID | str, scope: str) -> UUID:
     return uuid5(uuid5(NAMESPACE_URL, command_id), scope)
 
 
-def _record(codec: Codec[E], event: E, stream: str, metadata: Mapping[str, Any] | None) -> TaggedRecord:
+def _record[E](codec: Codec[E], event: E, stream: str, metadata: Mapping[str, Any] | None) -> TaggedRecord:
     # Metadata that is copied from an event has its tags, which would make this one count in other decisions.
     if metadata and "$tags" in metadata:
         raise ValueError("the metadata of a command must not have $tags, because the fields of its events set the tags")
@@ -236,19 +232,19 @@ def _record(codec: Codec[E], event: E, stream: str, metadata: Mapping[str, Any] 
     return TaggedRecord(stream, event_type, body, encoded_metadata, tags=codec.tags(event))
 
 
-def _timer_record(
+def _timer_record[S, C, E](
     decider: Decider[S, C, E], change: TimerChange[E], stream: str, metadata: Mapping[str, Any] | None
 ) -> TaggedRecord:
     own_stream = f"$timer-{stream}@{change.name}"
     if change.due is None:
         return TaggedRecord(own_stream, "$timerCancelled", b"{}", tags=())
     event = cast(E, change.event)
-    due = datetime.now(timezone.utc) + change.due if isinstance(change.due, timedelta) else change.due
-    with_due = {**(metadata or {}), "$due": due.astimezone(timezone.utc).isoformat()}
+    due = datetime.now(UTC) + change.due if isinstance(change.due, timedelta) else change.due
+    with_due = {**(metadata or {}), "$due": due.astimezone(UTC).isoformat()}
     return _record(decider.codec, event, own_stream, with_due)
 
 
-def _load_entity(
+def _load_entity[S, C, E](
     decider: Decider[S, C, E], stream: str, as_of: int | datetime | None = None, min_position: int | None = None
 ) -> Operation[_Entity[S]]:
     request = _log.read_request(stream, as_of)
@@ -295,7 +291,7 @@ def _load_entity(
     return _Entity(Loaded(folded.state, revision, history.as_of, len(events), folded.incomplete), folded)
 
 
-def _fold(decider: Decider[S, C, E], folded: Folded[S], events: Sequence[RecordedEvent]) -> None:
+def _fold[S, C, E](decider: Decider[S, C, E], folded: Folded[S], events: Sequence[RecordedEvent]) -> None:
     for event in events:
         if event.type != _ERASED_TYPE:
             folded.state = _rules.evolve(decider, folded.state, decider.codec.decode(event))
@@ -305,7 +301,7 @@ def _fold(decider: Decider[S, C, E], folded: Folded[S], events: Sequence[Recorde
             folded.commands[event.id] = folded.last
 
 
-def _snapshot_if_due(decider: Decider[S, C, E], stream: str, entity: _Entity[S]) -> NewRecord | None:
+def _snapshot_if_due[S, C, E](decider: Decider[S, C, E], stream: str, entity: _Entity[S]) -> NewRecord | None:
     snapshots = decider.snapshots
     if snapshots is None or entity.folded.last is None or entity.loaded.replayed <= snapshots.every:
         return None
@@ -327,7 +323,7 @@ def _save_snapshot(snapshot: NewRecord) -> Operation[None]:
         logger.log(level, "cannot save %s: %s", snapshot.stream_name, error)
 
 
-def _load_matches(decider: QueryDecider[S, C, E], query: Query, command_tag: str) -> Operation[_Matches[S]]:
+def _load_matches[S, C, E](decider: QueryDecider[S, C, E], query: Query, command_tag: str) -> Operation[_Matches[S]]:
     history = yield from _log.read(Query(*query.items, QueryItem(tags=[command_tag])))
 
     state = decider.initial()
@@ -343,7 +339,7 @@ def _load_matches(decider: QueryDecider[S, C, E], query: Query, command_tag: str
     return _Matches(state, history.as_of, executed_at)
 
 
-def _prepare_by_query(
+def _prepare_by_query[S, C, E](
     decider: QueryDecider[S, C, E], query: Query, state: S, events: Sequence[E], metadata: Mapping[str, Any] | None
 ) -> tuple[list[TaggedRecord], S]:
     """Returns the records of some events, and the state as a later read of the query would build it."""

@@ -12,7 +12,7 @@ import logging
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import grpc
 from kurrentdbclient.protos.v1 import persistent_pb2 as pb
@@ -22,8 +22,6 @@ from . import _causes, _log
 from ._calls import Attempts, Call, Nodes, Operation, send
 from .errors import AnnalsError, RequestError
 from .handlers import Delivery, Handler
-
-E = TypeVar("E")
 
 logger = logging.getLogger("annals_client")
 
@@ -134,7 +132,7 @@ class Reconnects:
         return Attempts(Call(READ_METHOD, self.first_request, pb.ReadResp), self._nodes, math.inf)
 
 
-class Received(Generic[E]):
+class Received[E]:
     """One message of a group, and the response to it."""
 
     def __init__(self, handler: Handler[E], message: pb.ReadResp.ReadEvent) -> None:

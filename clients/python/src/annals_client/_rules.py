@@ -3,18 +3,12 @@
 import inspect
 from collections.abc import Callable
 from copy import deepcopy
-from typing import TypeVar
 
 from .deciders import Decider, QueryDecider
 from .timers import TimerChange
 
-S = TypeVar("S")
-C = TypeVar("C")
-E = TypeVar("E")
-T = TypeVar("T")
 
-
-def evolve(decider: Decider[S, C, E] | QueryDecider[S, C, E], state: S, event: E) -> S:
+def evolve[S, C, E](decider: Decider[S, C, E] | QueryDecider[S, C, E], state: S, event: E) -> S:
     """Returns the state after an event. Raises `TypeError` if `evolve` returns no state."""
     evolved = _call(f"evolve of {decider.name}", lambda: decider.evolve(state, event))
     if evolved is None and decider.initial() is not None:
@@ -22,7 +16,7 @@ def evolve(decider: Decider[S, C, E] | QueryDecider[S, C, E], state: S, event: E
     return evolved
 
 
-def decide(
+def decide[S, C, E](
     decider: Decider[S, C, E] | QueryDecider[S, C, E], state: S, command: C
 ) -> tuple[tuple[E, ...], list[TimerChange[E]]]:
     """Returns copies of the events of a command and of its changes of timers, which share no objects with the state."""
@@ -45,7 +39,7 @@ def decide(
     return tuple(events), timers
 
 
-def _call(what: str, function: Callable[[], T]) -> T:
+def _call[T](what: str, function: Callable[[], T]) -> T:
     try:
         result = function()
     except StopIteration as error:

@@ -6,15 +6,13 @@ than the one that was saved is neither written nor used.
 
 import json
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import Any
 from uuid import UUID
 
 from kurrentdbclient import NewRecord, RecordedEvent
 
 from . import _json
 from .deciders import Snapshots
-
-S = TypeVar("S")
 
 # The number of commands with ids that a snapshot remembers.
 COMMANDS_MAX = 256
@@ -29,7 +27,7 @@ class Place:
 
 
 @dataclass
-class Folded(Generic[S]):
+class Folded[S]:
     """The state of an entity after some of its events, with everything that a snapshot stores."""
 
     state: S
@@ -39,11 +37,11 @@ class Folded(Generic[S]):
     incomplete: bool = False
 
 
-def snapshot_name(decider_name: str, snapshots: Snapshots[S]) -> str:
+def snapshot_name[S](decider_name: str, snapshots: Snapshots[S]) -> str:
     return f"{decider_name}.v{snapshots.version}"
 
 
-def encode(snapshots: Snapshots[S], name: str, stream: str, folded: Folded[S]) -> NewRecord:
+def encode[S](snapshots: Snapshots[S], name: str, stream: str, folded: Folded[S]) -> NewRecord:
     """Raises `ValueError` if the state does not survive the conversion to JSON and back."""
     assert folded.last is not None, "a snapshot covers at least one event"
     state = snapshots.adapter.dump_json(folded.state, by_alias=True, warnings="error")
@@ -66,7 +64,7 @@ def encode(snapshots: Snapshots[S], name: str, stream: str, folded: Folded[S]) -
     )
 
 
-def decode(snapshots: Snapshots[S], snapshot: RecordedEvent) -> Folded[S]:
+def decode[S](snapshots: Snapshots[S], snapshot: RecordedEvent) -> Folded[S]:
     """Raises `ValueError`, `KeyError` or `TypeError` if the snapshot has another format."""
     body = _json.parse(snapshot.data)
     state = snapshots.adapter.validate_json(json.dumps(body["state"]), strict=True)

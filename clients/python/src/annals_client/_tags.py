@@ -46,7 +46,7 @@ class _Place:
     json_name: str = ""
     is_nested: bool = False
 
-    def enter(self, field: str, schema: Mapping[str, Any]) -> "_Place":
+    def enter(self, field: str, schema: Mapping[str, Any]) -> _Place:
         if self.field is not None:
             return replace(self, is_nested=True)
         return replace(self, field=field, json_name=schema.get("serialization_alias") or field)

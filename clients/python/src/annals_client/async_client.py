@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack, suppress
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 import grpc
@@ -21,11 +21,6 @@ from .errors import AnnalsError, UnavailableError
 from .events import Appended, Condition, History, Query
 from .handlers import Handler
 from .states import Selection, Where
-
-S = TypeVar("S")
-C = TypeVar("C")
-E = TypeVar("E")
-T = TypeVar("T")
 
 # One is almost always enough, but gRPC does not guarantee it.
 _REPETITIONS_FOR_HEADERS = 3
@@ -57,7 +52,7 @@ class AsyncAnnals:
         self._channels: dict[str, grpc.aio.Channel] = {}
         self._is_closed = False
 
-    async def execute(
+    async def execute[S, C, E](
         self,
         decider: Decider[S, C, E],
         entity_id: str,
@@ -75,7 +70,7 @@ class AsyncAnnals:
             )
         )
 
-    async def execute_by_query(
+    async def execute_by_query[S, C, E](
         self,
         decider: QueryDecider[S, C, E],
         command: C,
@@ -87,7 +82,7 @@ class AsyncAnnals:
         self._declarations.add(decider.name, decider.codec._declared)
         return await self._run(_commands.execute_by_query(decider, command, command_id=command_id, metadata=metadata))
 
-    async def load(
+    async def load[S, C, E](
         self,
         decider: Decider[S, C, E],
         entity_id: str,
@@ -98,7 +93,7 @@ class AsyncAnnals:
         """See `Annals.load`."""
         return await self._run(_commands.load(decider, entity_id, as_of=as_of, min_position=min_position))
 
-    async def load_by_query(
+    async def load_by_query[S, C, E](
         self,
         decider: QueryDecider[S, C, E],
         query: Query,
@@ -135,7 +130,7 @@ class AsyncAnnals:
         """See `Annals.append`."""
         return await self._run(_log.append(records, checks=checks, condition=condition))
 
-    async def consume(self, handler: Handler[E], *, stop: asyncio.Event | None = None) -> None:
+    async def consume[E](self, handler: Handler[E], *, stop: asyncio.Event | None = None) -> None:
         """See `Annals.consume`. The handler may be async. If this task is cancelled, its event is handled again."""
         stop = stop or asyncio.Event()
         await self._run(_groups.prepare(handler))
@@ -231,14 +226,14 @@ class AsyncAnnals:
             with suppress(ProgrammingError):
                 await self.official.close()
 
-    async def __aenter__(self) -> "AsyncAnnals":
+    async def __aenter__(self) -> AsyncAnnals:
         await self._connect()
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    async def _run(self, operation: Operation[T]) -> T:
+    async def _run[T](self, operation: Operation[T]) -> T:
         """Performs the steps of an operation, and returns its result."""
         reply: object = None
         failure: AnnalsError | None = None
@@ -270,7 +265,7 @@ class AsyncAnnals:
         if self._queues.join(ticket):
             return False
 
-        # Before Python 3.12, `asyncio.wait_for` can lose a cancellation that coincides with the turn.
+        # The turn and the timeout may coincide, so the queues decide which of them came first.
         timer = asyncio.get_running_loop().call_later(self._timeout, woken.set)
         at_end.callback(timer.cancel)
         await woken.wait()

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 import grpc
@@ -21,11 +21,6 @@ from .errors import AnnalsError
 from .events import Appended, Condition, History, Query
 from .handlers import Handler
 from .states import Selection, Where
-
-S = TypeVar("S")
-C = TypeVar("C")
-E = TypeVar("E")
-T = TypeVar("T")
 
 
 def default_url() -> str:
@@ -70,7 +65,7 @@ class Annals:
         self._channels_lock = threading.Lock()
         self._is_closed = False
 
-    def execute(
+    def execute[S, C, E](
         self,
         decider: Decider[S, C, E],
         entity_id: str,
@@ -95,7 +90,7 @@ class Annals:
             )
         )
 
-    def execute_by_query(
+    def execute_by_query[S, C, E](
         self,
         decider: QueryDecider[S, C, E],
         command: C,
@@ -112,7 +107,7 @@ class Annals:
         self._declarations.add(decider.name, decider.codec._declared)
         return self._run(_commands.execute_by_query(decider, command, command_id=command_id, metadata=metadata))
 
-    def load(
+    def load[S, C, E](
         self,
         decider: Decider[S, C, E],
         entity_id: str,
@@ -123,7 +118,7 @@ class Annals:
         """Loads an entity: now, or as of a position or time. Raises `IncompleteHistoryError` and `CodecError`."""
         return self._run(_commands.load(decider, entity_id, as_of=as_of, min_position=min_position))
 
-    def load_by_query(
+    def load_by_query[S, C, E](
         self,
         decider: QueryDecider[S, C, E],
         query: Query,
@@ -168,7 +163,7 @@ class Annals:
         """
         return self._run(_log.append(records, checks=checks, condition=condition))
 
-    def consume(self, handler: Handler[E], *, stop: threading.Event | None = None) -> None:
+    def consume[E](self, handler: Handler[E], *, stop: threading.Event | None = None) -> None:
         """Runs a handler until `stop` is set, and then finishes the current event.
 
         It creates the handler's consumer group if that is missing, which needs `$manage` on the source. A new group
@@ -285,13 +280,13 @@ class Annals:
         if self._owns_official:
             self.official.close()
 
-    def __enter__(self) -> "Annals":
+    def __enter__(self) -> Annals:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _run(self, operation: Operation[T]) -> T:
+    def _run[T](self, operation: Operation[T]) -> T:
         """Performs the steps of an operation, and returns its result."""
         reply: object = None
         failure: AnnalsError | None = None

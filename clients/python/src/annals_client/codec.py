@@ -9,7 +9,7 @@ from dataclasses import dataclass, fields, is_dataclass
 from datetime import datetime
 from enum import Flag
 from functools import cached_property
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from kurrentdbclient import RecordedEvent
 from pydantic import BaseModel, TypeAdapter
@@ -17,8 +17,6 @@ from pydantic import BaseModel, TypeAdapter
 from . import _json, _tags
 from .errors import CodecError
 from .events import Query, QueryItem, event_type_of
-
-E = TypeVar("E")
 
 
 @dataclass(frozen=True)
@@ -34,7 +32,7 @@ class Upcast:
     convert: Callable[[Any], Any]
 
 
-class Codec(Generic[E]):
+class Codec[E]:
     """The event classes of a program: dataclasses or Pydantic models.
 
     The type of an event in the log is the name of its class, unless the class variable `event_type` gives another.

@@ -7,7 +7,6 @@ so the command must carry any external data that the decision needs.
 import string
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from pydantic import TypeAdapter
 
@@ -15,13 +14,9 @@ from .codec import Codec
 from .events import Query
 from .timers import TimerChange
 
-S = TypeVar("S")
-C = TypeVar("C")
-E = TypeVar("E")
-
 
 @dataclass(frozen=True)
-class Snapshots(Generic[S]):
+class Snapshots[S]:
     """Saves the state after a command that had to read more than `every` events."""
 
     state_type: type[S]
@@ -35,7 +30,7 @@ class Snapshots(Generic[S]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Decider(Generic[S, C, E]):
+class Decider[S, C, E]:
     """The rules of one kind of entity, each of which has its own stream."""
 
     name: str
@@ -69,7 +64,7 @@ class Decider(Generic[S, C, E]):
 
 
 @dataclass(frozen=True, kw_only=True)
-class QueryDecider(Generic[S, C, E]):
+class QueryDecider[S, C, E]:
     """Rules that span streams (a dynamic consistency boundary).
 
     A command is decided on the events that match its query. Its events are appended only if no other matching event
@@ -92,7 +87,7 @@ class QueryDecider(Generic[S, C, E]):
 
 
 @dataclass(frozen=True)
-class Loaded(Generic[S]):
+class Loaded[S]:
     """An entity that was loaded."""
 
     state: S
@@ -107,7 +102,7 @@ class Loaded(Generic[S]):
 
 
 @dataclass(frozen=True)
-class Done(Generic[S, E]):
+class Done[S, E]:
     """The result of a command. Its events are durable."""
 
     state: S

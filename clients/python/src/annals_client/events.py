@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import date, datetime
 from enum import Enum
-from typing import Any, TypeVar
+from typing import Any
 from uuid import UUID
 
 from kurrentdbclient import NewRecord, RecordedEvent
@@ -12,8 +12,6 @@ from pydantic import GetCoreSchemaHandler, RootModel
 from pydantic_core import core_schema, to_jsonable_python
 
 from . import _json
-
-_T = TypeVar("_T")
 
 
 @dataclass(frozen=True)
@@ -35,7 +33,7 @@ class Tag:
         """Marks the schema, so that the codec finds the tag through aliases and forward references as Pydantic does."""
         return core_schema.no_info_after_validator_function(self._unchanged, handler(source))
 
-    def _unchanged(self, value: _T) -> _T:
+    def _unchanged[T](self, value: T) -> T:
         return value
 
 
@@ -166,7 +164,7 @@ def event_type_of(event_class: type) -> str:
     return name if isinstance(name, str) else event_class.__name__
 
 
-def as_tuple(values: Iterable[_T], what: str) -> tuple[_T, ...]:
+def as_tuple[T](values: Iterable[T], what: str) -> tuple[T, ...]:
     """Rejects a single string, which type checkers accept and which would be split into its characters."""
     if isinstance(values, str):
         raise TypeError(f"{what} must be a list, not the string {values!r}")

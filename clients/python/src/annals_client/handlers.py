@@ -3,13 +3,10 @@
 import inspect
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from kurrentdbclient import RecordedEvent
 
 from .codec import Codec
-
-E = TypeVar("E")
 
 
 @dataclass(frozen=True)
@@ -28,7 +25,7 @@ class Delivery:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Handler(Generic[E]):
+class Handler[E]:
     """Reacts to the events of a source: at least once, and in order within each stream."""
 
     name: str

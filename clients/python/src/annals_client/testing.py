@@ -12,15 +12,11 @@ from collections.abc import Iterable
 from copy import deepcopy
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Generic, TypeVar, cast
+from typing import cast
 
 from . import _rules, _tags
 from .deciders import Decider, QueryDecider
 from .timers import TimerChange
-
-S = TypeVar("S")
-C = TypeVar("C")
-E = TypeVar("E")
 
 _HOST = "127.0.0.1"
 
@@ -28,9 +24,9 @@ _HOST = "127.0.0.1"
 _START_ATTEMPTS = 3
 
 
-def given(
+def given[S, C, E](
     decider: Decider[S, C, E] | QueryDecider[S, C, E], history: Iterable[E | TimerChange[E]]
-) -> "Scenario[S, C, E]":
+) -> Scenario[S, C, E]:
     """Tests a decider without a server: `given(decider, history).when(command)`.
 
     No timer fires: to test that case, add its event to the history.
@@ -39,7 +35,7 @@ def given(
 
 
 @dataclass(frozen=True)
-class Scenario(Generic[S, C, E]):
+class Scenario[S, C, E]:
     """A decider with the events that have already happened."""
 
     decider: Decider[S, C, E] | QueryDecider[S, C, E]
@@ -120,7 +116,7 @@ class TemporaryServer:
             self._process.wait()
         self._directory.cleanup()
 
-    def __enter__(self) -> "TemporaryServer":
+    def __enter__(self) -> TemporaryServer:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -167,7 +163,7 @@ def _is_ready(port: int) -> bool:
     try:
         connection.request("GET", "/readyz")
         return 200 <= connection.getresponse().status < 300
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return False
     finally:
         connection.close()

@@ -2,29 +2,24 @@
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Generic, TypeVar
-
-E_co = TypeVar("E_co", covariant=True)
+from typing import Any
 
 
 @dataclass(frozen=True)
-class TimerChange(Generic[E_co]):
+class TimerChange[E]:
     """A change of one of the entity's timers. `set_timer` and `cancel_timer` create it."""
 
     name: str
     due: datetime | timedelta | None
     """None if the timer is cancelled."""
-    event: E_co | None
+    event: E | None
 
     def __post_init__(self) -> None:
         if not isinstance(self.name, str) or not self.name or "@" in self.name:
             raise ValueError(f"the name of a timer must be a string without @, and not empty: {self.name!r}")
 
 
-E = TypeVar("E")
-
-
-def set_timer(name: str, due: datetime | timedelta, event: E) -> TimerChange[E]:
+def set_timer[E](name: str, due: datetime | timedelta, event: E) -> TimerChange[E]:
     """In a decision: has the server append `event` to the entity's stream. It replaces a timer with this name.
 
     `due` is a time with a zone, or a delay from the execution of the command.

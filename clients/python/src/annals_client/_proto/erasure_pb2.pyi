@@ -23,7 +23,7 @@ class StartErasureRequest(_message.Message):
     events: _containers.RepeatedCompositeFieldContainer[EventReference]
     streams: _containers.RepeatedScalarFieldContainer[str]
     tombstone: bool
-    def __init__(self, id: _Optional[str] = ..., reason: _Optional[str] = ..., rebuild: bool = ..., emitted: bool = ..., events: _Optional[_Iterable[_Union[EventReference, _Mapping]]] = ..., streams: _Optional[_Iterable[str]] = ..., tombstone: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., reason: _Optional[str] = ..., rebuild: _Optional[bool] = ..., emitted: _Optional[bool] = ..., events: _Optional[_Iterable[_Union[EventReference, _Mapping]]] = ..., streams: _Optional[_Iterable[str]] = ..., tombstone: _Optional[bool] = ...) -> None: ...
 
 class EventReference(_message.Message):
     __slots__ = ("position", "stream", "revision")
@@ -49,7 +49,7 @@ class ErasurePreview(_message.Message):
     as_of: int
     kept: ErasureKept
     filtered: bool
-    def __init__(self, event_count: _Optional[int] = ..., events: _Optional[_Iterable[_Union[ErasedEvent, _Mapping]]] = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., as_of: _Optional[int] = ..., kept: _Optional[_Union[ErasureKept, _Mapping]] = ..., filtered: bool = ...) -> None: ...
+    def __init__(self, event_count: _Optional[int] = ..., events: _Optional[_Iterable[_Union[ErasedEvent, _Mapping]]] = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., as_of: _Optional[int] = ..., kept: _Optional[_Union[ErasureKept, _Mapping]] = ..., filtered: _Optional[bool] = ...) -> None: ...
 
 class ErasureKept(_message.Message):
     __slots__ = ("entries", "truncated")
@@ -64,7 +64,7 @@ class ErasureKept(_message.Message):
     TRUNCATED_FIELD_NUMBER: _ClassVar[int]
     entries: _containers.RepeatedCompositeFieldContainer[ErasureKept.Entry]
     truncated: bool
-    def __init__(self, entries: _Optional[_Iterable[_Union[ErasureKept.Entry, _Mapping]]] = ..., truncated: bool = ...) -> None: ...
+    def __init__(self, entries: _Optional[_Iterable[_Union[ErasureKept.Entry, _Mapping]]] = ..., truncated: _Optional[bool] = ...) -> None: ...
 
 class ErasedEvent(_message.Message):
     __slots__ = ("position", "stream", "revision", "id", "type", "correlation_id")
@@ -116,7 +116,7 @@ class Erasure(_message.Message):
     completed_at: int
     kept: ErasureKept
     filtered: bool
-    def __init__(self, id: _Optional[str] = ..., reason: _Optional[str] = ..., requested_by: _Optional[str] = ..., requested_at: _Optional[int] = ..., position: _Optional[int] = ..., rebuild: bool = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Iterable[str]] = ..., emitted: bool = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., job_finished: bool = ..., as_of: _Optional[int] = ..., state: _Optional[_Union[ErasureCopy.State, str]] = ..., completed_at: _Optional[int] = ..., kept: _Optional[_Union[ErasureKept, _Mapping]] = ..., filtered: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., reason: _Optional[str] = ..., requested_by: _Optional[str] = ..., requested_at: _Optional[int] = ..., position: _Optional[int] = ..., rebuild: _Optional[bool] = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Iterable[str]] = ..., emitted: _Optional[bool] = ..., copies: _Optional[_Iterable[_Union[ErasureCopy, _Mapping]]] = ..., job_finished: _Optional[bool] = ..., as_of: _Optional[int] = ..., state: _Optional[_Union[ErasureCopy.State, str]] = ..., completed_at: _Optional[int] = ..., kept: _Optional[_Union[ErasureKept, _Mapping]] = ..., filtered: _Optional[bool] = ...) -> None: ...
 
 class ErasureCopy(_message.Message):
     __slots__ = ("kind", "name", "state", "detail", "key", "shared")
@@ -142,7 +142,7 @@ class ErasureCopy(_message.Message):
     detail: str
     key: str
     shared: bool
-    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., state: _Optional[_Union[ErasureCopy.State, str]] = ..., detail: _Optional[str] = ..., key: _Optional[str] = ..., shared: bool = ...) -> None: ...
+    def __init__(self, kind: _Optional[str] = ..., name: _Optional[str] = ..., state: _Optional[_Union[ErasureCopy.State, str]] = ..., detail: _Optional[str] = ..., key: _Optional[str] = ..., shared: _Optional[bool] = ...) -> None: ...
 
 class GetErasureRequest(_message.Message):
     __slots__ = ("id",)
@@ -158,7 +158,7 @@ class ListErasuresRequest(_message.Message):
     limit: int
     before: int
     open: bool
-    def __init__(self, limit: _Optional[int] = ..., before: _Optional[int] = ..., open: bool = ...) -> None: ...
+    def __init__(self, limit: _Optional[int] = ..., before: _Optional[int] = ..., open: _Optional[bool] = ...) -> None: ...
 
 class ListErasuresReply(_message.Message):
     __slots__ = ("erasures", "next", "as_of")
@@ -178,7 +178,7 @@ class RetryErasureRequest(_message.Message):
     id: str
     rebuild: bool
     emitted: bool
-    def __init__(self, id: _Optional[str] = ..., rebuild: bool = ..., emitted: bool = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., rebuild: _Optional[bool] = ..., emitted: _Optional[bool] = ...) -> None: ...
 
 class DescribeRedactedRequest(_message.Message):
     __slots__ = ("positions",)
@@ -227,7 +227,7 @@ class LegalHold(_message.Message):
     prefix: str
     reason: str
     immutable: bool
-    def __init__(self, name: _Optional[str] = ..., stream: _Optional[str] = ..., prefix: _Optional[str] = ..., reason: _Optional[str] = ..., immutable: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., stream: _Optional[str] = ..., prefix: _Optional[str] = ..., reason: _Optional[str] = ..., immutable: _Optional[bool] = ...) -> None: ...
 
 class LiftHoldRequest(_message.Message):
     __slots__ = ("name",)

@@ -48,7 +48,7 @@ class NewEvent(_message.Message):
     is_json: bool
     metadata: bytes
     tags: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, id: _Optional[str] = ..., stream: _Optional[str] = ..., type: _Optional[str] = ..., data: _Optional[bytes] = ..., is_json: bool = ..., metadata: _Optional[bytes] = ..., tags: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, id: _Optional[str] = ..., stream: _Optional[str] = ..., type: _Optional[str] = ..., data: _Optional[bytes] = ..., is_json: _Optional[bool] = ..., metadata: _Optional[bytes] = ..., tags: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class StreamCheck(_message.Message):
     __slots__ = ("stream", "expected")
@@ -81,7 +81,7 @@ class AppendReply(_message.Message):
     position: int
     revisions: _containers.RepeatedCompositeFieldContainer[AppendReply.StreamRevision]
     repeated: bool
-    def __init__(self, position: _Optional[int] = ..., revisions: _Optional[_Iterable[_Union[AppendReply.StreamRevision, _Mapping]]] = ..., repeated: bool = ...) -> None: ...
+    def __init__(self, position: _Optional[int] = ..., revisions: _Optional[_Iterable[_Union[AppendReply.StreamRevision, _Mapping]]] = ..., repeated: _Optional[bool] = ...) -> None: ...
 
 class Place(_message.Message):
     __slots__ = ("position", "revision", "time")
@@ -119,7 +119,7 @@ class EventsRequest(_message.Message):
     snapshot: str
     query: Query
     skip_unreadable: bool
-    def __init__(self, stream: _Optional[str] = ..., filter: _Optional[_Union[_streams_pb2.ReadReq.Options.FilterOptions, _Mapping]] = ..., as_of: _Optional[_Union[Place, _Mapping]] = ..., after: _Optional[_Union[Place, _Mapping]] = ..., until: _Optional[_Union[Place, _Mapping]] = ..., backwards: bool = ..., limit: _Optional[int] = ..., resolve_links: bool = ..., hidden: bool = ..., snapshot: _Optional[str] = ..., query: _Optional[_Union[Query, _Mapping]] = ..., skip_unreadable: bool = ...) -> None: ...
+    def __init__(self, stream: _Optional[str] = ..., filter: _Optional[_Union[_streams_pb2.ReadReq.Options.FilterOptions, _Mapping]] = ..., as_of: _Optional[_Union[Place, _Mapping]] = ..., after: _Optional[_Union[Place, _Mapping]] = ..., until: _Optional[_Union[Place, _Mapping]] = ..., backwards: _Optional[bool] = ..., limit: _Optional[int] = ..., resolve_links: _Optional[bool] = ..., hidden: _Optional[bool] = ..., snapshot: _Optional[str] = ..., query: _Optional[_Union[Query, _Mapping]] = ..., skip_unreadable: _Optional[bool] = ...) -> None: ...
 
 class LocateRequest(_message.Message):
     __slots__ = ("at", "stream")
@@ -152,7 +152,7 @@ class LocateReply(_message.Message):
     scavenged: int
     cut: LocateReply.Cut
     imported: bool
-    def __init__(self, position: _Optional[int] = ..., created: _Optional[int] = ..., final: bool = ..., revision: _Optional[int] = ..., scavenged: _Optional[int] = ..., cut: _Optional[_Union[LocateReply.Cut, _Mapping]] = ..., imported: bool = ...) -> None: ...
+    def __init__(self, position: _Optional[int] = ..., created: _Optional[int] = ..., final: _Optional[bool] = ..., revision: _Optional[int] = ..., scavenged: _Optional[int] = ..., cut: _Optional[_Union[LocateReply.Cut, _Mapping]] = ..., imported: _Optional[bool] = ...) -> None: ...
 
 class GetConventionsRequest(_message.Message):
     __slots__ = ()
@@ -218,7 +218,7 @@ class SearchRequest(_message.Message):
     categories: bool
     snapshot: ScanSnapshot
     types: bool
-    def __init__(self, prefix: _Optional[str] = ..., contains: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., categories: bool = ..., snapshot: _Optional[_Union[ScanSnapshot, _Mapping]] = ..., types: bool = ...) -> None: ...
+    def __init__(self, prefix: _Optional[str] = ..., contains: _Optional[str] = ..., after: _Optional[str] = ..., limit: _Optional[int] = ..., categories: _Optional[bool] = ..., snapshot: _Optional[_Union[ScanSnapshot, _Mapping]] = ..., types: _Optional[bool] = ...) -> None: ...
 
 class SearchReply(_message.Message):
     __slots__ = ("matches", "next")
@@ -234,7 +234,7 @@ class SearchReply(_message.Message):
         last: EventHeader
         tombstoned: bool
         category: str
-        def __init__(self, name: _Optional[str] = ..., events: _Optional[int] = ..., last: _Optional[_Union[EventHeader, _Mapping]] = ..., tombstoned: bool = ..., category: _Optional[str] = ...) -> None: ...
+        def __init__(self, name: _Optional[str] = ..., events: _Optional[int] = ..., last: _Optional[_Union[EventHeader, _Mapping]] = ..., tombstoned: _Optional[bool] = ..., category: _Optional[str] = ...) -> None: ...
     MATCHES_FIELD_NUMBER: _ClassVar[int]
     NEXT_FIELD_NUMBER: _ClassVar[int]
     matches: _containers.RepeatedCompositeFieldContainer[SearchReply.Match]
@@ -326,7 +326,7 @@ class ScanRequest(_message.Message):
     created_by: _containers.RepeatedScalarFieldContainer[str]
     tags: _containers.RepeatedScalarFieldContainer[str]
     snapshot: ScanSnapshot
-    def __init__(self, streams: _Optional[_Iterable[str]] = ..., categories: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., correlations: _Optional[_Iterable[str]] = ..., stream_prefix: _Optional[str] = ..., after: _Optional[_Union[Place, _Mapping]] = ..., until: _Optional[_Union[Place, _Mapping]] = ..., revisions: _Optional[_Union[ScanRequest.Revisions, _Mapping]] = ..., as_of: _Optional[_Union[Place, _Mapping]] = ..., backwards: bool = ..., limit: _Optional[int] = ..., system: bool = ..., fields: _Optional[_Iterable[_Union[ScanRequest.Field, str]]] = ..., explain: bool = ..., hidden: bool = ..., created_by: _Optional[_Iterable[str]] = ..., tags: _Optional[_Iterable[str]] = ..., snapshot: _Optional[_Union[ScanSnapshot, _Mapping]] = ...) -> None: ...
+    def __init__(self, streams: _Optional[_Iterable[str]] = ..., categories: _Optional[_Iterable[str]] = ..., types: _Optional[_Iterable[str]] = ..., correlations: _Optional[_Iterable[str]] = ..., stream_prefix: _Optional[str] = ..., after: _Optional[_Union[Place, _Mapping]] = ..., until: _Optional[_Union[Place, _Mapping]] = ..., revisions: _Optional[_Union[ScanRequest.Revisions, _Mapping]] = ..., as_of: _Optional[_Union[Place, _Mapping]] = ..., backwards: _Optional[bool] = ..., limit: _Optional[int] = ..., system: _Optional[bool] = ..., fields: _Optional[_Iterable[_Union[ScanRequest.Field, str]]] = ..., explain: _Optional[bool] = ..., hidden: _Optional[bool] = ..., created_by: _Optional[_Iterable[str]] = ..., tags: _Optional[_Iterable[str]] = ..., snapshot: _Optional[_Union[ScanSnapshot, _Mapping]] = ...) -> None: ...
 
 class ScanPage(_message.Message):
     __slots__ = ("as_of", "after", "until", "through", "done", "rows", "examined", "plan", "omits_unreadable", "snapshot", "positions", "streams", "categories", "revisions", "types", "ids", "created", "correlations", "is_json", "data", "metadata", "created_by", "tags")
@@ -390,7 +390,7 @@ class ScanPage(_message.Message):
     metadata: ScanPage.Values
     created_by: ScanPage.Values
     tags: ScanPage.Values
-    def __init__(self, as_of: _Optional[int] = ..., after: _Optional[int] = ..., until: _Optional[int] = ..., through: _Optional[int] = ..., done: bool = ..., rows: _Optional[int] = ..., examined: _Optional[int] = ..., plan: _Optional[_Union[ScanPage.Plan, _Mapping]] = ..., omits_unreadable: bool = ..., snapshot: _Optional[_Union[ScanSnapshot, _Mapping]] = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., categories: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., revisions: _Optional[_Iterable[int]] = ..., types: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., ids: _Optional[bytes] = ..., created: _Optional[_Iterable[int]] = ..., correlations: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., is_json: _Optional[_Iterable[bool]] = ..., data: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., metadata: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., created_by: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., tags: _Optional[_Union[ScanPage.Values, _Mapping]] = ...) -> None: ...
+    def __init__(self, as_of: _Optional[int] = ..., after: _Optional[int] = ..., until: _Optional[int] = ..., through: _Optional[int] = ..., done: _Optional[bool] = ..., rows: _Optional[int] = ..., examined: _Optional[int] = ..., plan: _Optional[_Union[ScanPage.Plan, _Mapping]] = ..., omits_unreadable: _Optional[bool] = ..., snapshot: _Optional[_Union[ScanSnapshot, _Mapping]] = ..., positions: _Optional[_Iterable[int]] = ..., streams: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., categories: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., revisions: _Optional[_Iterable[int]] = ..., types: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., ids: _Optional[bytes] = ..., created: _Optional[_Iterable[int]] = ..., correlations: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., is_json: _Optional[_Iterable[bool]] = ..., data: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., metadata: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., created_by: _Optional[_Union[ScanPage.Values, _Mapping]] = ..., tags: _Optional[_Union[ScanPage.Values, _Mapping]] = ...) -> None: ...
 
 class CheckHeldRequest(_message.Message):
     __slots__ = ("scan", "projection", "after", "until", "read_since", "checked")
@@ -416,4 +416,4 @@ class CheckHeldReply(_message.Message):
     erased: bool
     checked: int
     more: bool
-    def __init__(self, erased: bool = ..., checked: _Optional[int] = ..., more: bool = ...) -> None: ...
+    def __init__(self, erased: _Optional[bool] = ..., checked: _Optional[int] = ..., more: _Optional[bool] = ...) -> None: ...

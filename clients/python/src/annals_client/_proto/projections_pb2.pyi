@@ -28,7 +28,7 @@ class DescribeReply(_message.Message):
         categories: _containers.RepeatedScalarFieldContainer[str]
         all_types: bool
         types: _containers.RepeatedScalarFieldContainer[str]
-        def __init__(self, all: bool = ..., streams: _Optional[_Iterable[str]] = ..., categories: _Optional[_Iterable[str]] = ..., all_types: bool = ..., types: _Optional[_Iterable[str]] = ...) -> None: ...
+        def __init__(self, all: _Optional[bool] = ..., streams: _Optional[_Iterable[str]] = ..., categories: _Optional[_Iterable[str]] = ..., all_types: _Optional[bool] = ..., types: _Optional[_Iterable[str]] = ...) -> None: ...
     class Rebuilding(_message.Message):
         __slots__ = ("generation", "position", "events", "fault", "first_missing", "needs_confirmation")
         GENERATION_FIELD_NUMBER: _ClassVar[int]
@@ -43,7 +43,7 @@ class DescribeReply(_message.Message):
         fault: str
         first_missing: int
         needs_confirmation: bool
-        def __init__(self, generation: _Optional[int] = ..., position: _Optional[int] = ..., events: _Optional[int] = ..., fault: _Optional[str] = ..., first_missing: _Optional[int] = ..., needs_confirmation: bool = ...) -> None: ...
+        def __init__(self, generation: _Optional[int] = ..., position: _Optional[int] = ..., events: _Optional[int] = ..., fault: _Optional[str] = ..., first_missing: _Optional[int] = ..., needs_confirmation: _Optional[bool] = ...) -> None: ...
     NODE_FIELD_NUMBER: _ClassVar[int]
     INLINE_FIELD_NUMBER: _ClassVar[int]
     GENERATION_FIELD_NUMBER: _ClassVar[int]
@@ -68,7 +68,7 @@ class DescribeReply(_message.Message):
     columns: _containers.RepeatedCompositeFieldContainer[Column]
     indexes: _containers.RepeatedCompositeFieldContainer[Index]
     selection: DescribeReply.Selection
-    def __init__(self, node: _Optional[int] = ..., inline: bool = ..., generation: _Optional[int] = ..., position: _Optional[int] = ..., tail: _Optional[int] = ..., lag_ms: _Optional[int] = ..., failed_partitions: _Optional[int] = ..., rebuild: _Optional[_Union[DescribeReply.Rebuilding, _Mapping]] = ..., first_missing: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., selection: _Optional[_Union[DescribeReply.Selection, _Mapping]] = ...) -> None: ...
+    def __init__(self, node: _Optional[int] = ..., inline: _Optional[bool] = ..., generation: _Optional[int] = ..., position: _Optional[int] = ..., tail: _Optional[int] = ..., lag_ms: _Optional[int] = ..., failed_partitions: _Optional[int] = ..., rebuild: _Optional[_Union[DescribeReply.Rebuilding, _Mapping]] = ..., first_missing: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., indexes: _Optional[_Iterable[_Union[Index, _Mapping]]] = ..., selection: _Optional[_Union[DescribeReply.Selection, _Mapping]] = ...) -> None: ...
 
 class PartitionsRequest(_message.Message):
     __slots__ = ("name", "prefix", "after", "limit")
@@ -96,7 +96,7 @@ class PartitionsReply(_message.Message):
     first_missing: int
     running: bool
     failed_partitions: int
-    def __init__(self, partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., as_of: _Optional[int] = ..., next: _Optional[str] = ..., first_missing: _Optional[int] = ..., running: bool = ..., failed_partitions: _Optional[int] = ...) -> None: ...
+    def __init__(self, partitions: _Optional[_Iterable[_Union[PartitionState, _Mapping]]] = ..., as_of: _Optional[int] = ..., next: _Optional[str] = ..., first_missing: _Optional[int] = ..., running: _Optional[bool] = ..., failed_partitions: _Optional[int] = ...) -> None: ...
 
 class PartitionState(_message.Message):
     __slots__ = ("partition", "state", "result", "as_of", "values")
@@ -156,7 +156,7 @@ class Value(_message.Message):
     boolean: bool
     timestamptz: int
     literal: str
-    def __init__(self, text: _Optional[str] = ..., bigint: _Optional[int] = ..., double: _Optional[float] = ..., boolean: bool = ..., timestamptz: _Optional[int] = ..., literal: _Optional[str] = ...) -> None: ...
+    def __init__(self, text: _Optional[str] = ..., bigint: _Optional[int] = ..., double: _Optional[float] = ..., boolean: _Optional[bool] = ..., timestamptz: _Optional[int] = ..., literal: _Optional[str] = ...) -> None: ...
 
 class TablesRequest(_message.Message):
     __slots__ = ()
@@ -196,7 +196,7 @@ class SelectRequest(_message.Message):
     count_only: bool
     explain: bool
     allow_stalled: bool
-    def __init__(self, name: _Optional[str] = ..., conditions: _Optional[_Iterable[_Union[Condition, _Mapping]]] = ..., order: _Optional[_Iterable[_Union[Order, _Mapping]]] = ..., limit: _Optional[int] = ..., after: _Optional[bytes] = ..., columns: _Optional[_Iterable[str]] = ..., with_state: bool = ..., all_columns: bool = ..., count_only: bool = ..., explain: bool = ..., allow_stalled: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., conditions: _Optional[_Iterable[_Union[Condition, _Mapping]]] = ..., order: _Optional[_Iterable[_Union[Order, _Mapping]]] = ..., limit: _Optional[int] = ..., after: _Optional[bytes] = ..., columns: _Optional[_Iterable[str]] = ..., with_state: _Optional[bool] = ..., all_columns: _Optional[bool] = ..., count_only: _Optional[bool] = ..., explain: _Optional[bool] = ..., allow_stalled: _Optional[bool] = ...) -> None: ...
 
 class Condition(_message.Message):
     __slots__ = ("column", "operator", "values")
@@ -238,7 +238,7 @@ class Order(_message.Message):
     DESCENDING_FIELD_NUMBER: _ClassVar[int]
     column: str
     descending: bool
-    def __init__(self, column: _Optional[str] = ..., descending: bool = ...) -> None: ...
+    def __init__(self, column: _Optional[str] = ..., descending: _Optional[bool] = ...) -> None: ...
 
 class SelectReply(_message.Message):
     __slots__ = ("rows", "as_of", "next", "index", "examined", "count", "columns", "sorts", "stalled", "running", "failed_partitions", "first_missing", "generation", "projection_id", "digest")
@@ -272,7 +272,7 @@ class SelectReply(_message.Message):
     generation: int
     projection_id: int
     digest: int
-    def __init__(self, rows: _Optional[_Iterable[_Union[Row, _Mapping]]] = ..., as_of: _Optional[int] = ..., next: _Optional[bytes] = ..., index: _Optional[str] = ..., examined: _Optional[int] = ..., count: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., sorts: bool = ..., stalled: _Optional[str] = ..., running: bool = ..., failed_partitions: _Optional[int] = ..., first_missing: _Optional[int] = ..., generation: _Optional[int] = ..., projection_id: _Optional[int] = ..., digest: _Optional[int] = ...) -> None: ...
+    def __init__(self, rows: _Optional[_Iterable[_Union[Row, _Mapping]]] = ..., as_of: _Optional[int] = ..., next: _Optional[bytes] = ..., index: _Optional[str] = ..., examined: _Optional[int] = ..., count: _Optional[int] = ..., columns: _Optional[_Iterable[_Union[Column, _Mapping]]] = ..., sorts: _Optional[bool] = ..., stalled: _Optional[str] = ..., running: _Optional[bool] = ..., failed_partitions: _Optional[int] = ..., first_missing: _Optional[int] = ..., generation: _Optional[int] = ..., projection_id: _Optional[int] = ..., digest: _Optional[int] = ...) -> None: ...
 
 class Row(_message.Message):
     __slots__ = ("partition", "values", "state", "as_of")
@@ -310,7 +310,7 @@ class FailedReply(_message.Message):
         position: int
         reason: str
         retried: bool
-        def __init__(self, partition: _Optional[str] = ..., position: _Optional[int] = ..., reason: _Optional[str] = ..., retried: bool = ...) -> None: ...
+        def __init__(self, partition: _Optional[str] = ..., position: _Optional[int] = ..., reason: _Optional[str] = ..., retried: _Optional[bool] = ...) -> None: ...
     FAILURES_FIELD_NUMBER: _ClassVar[int]
     failures: _containers.RepeatedCompositeFieldContainer[FailedReply.Failure]
     def __init__(self, failures: _Optional[_Iterable[_Union[FailedReply.Failure, _Mapping]]] = ...) -> None: ...
@@ -329,7 +329,7 @@ class QueryRequest(_message.Message):
     as_of: _events_pb2.Place
     last: int
     with_columns: bool
-    def __init__(self, script: _Optional[str] = ..., name: _Optional[str] = ..., partition: _Optional[str] = ..., as_of: _Optional[_Union[_events_pb2.Place, _Mapping]] = ..., last: _Optional[int] = ..., with_columns: bool = ...) -> None: ...
+    def __init__(self, script: _Optional[str] = ..., name: _Optional[str] = ..., partition: _Optional[str] = ..., as_of: _Optional[_Union[_events_pb2.Place, _Mapping]] = ..., last: _Optional[int] = ..., with_columns: _Optional[bool] = ...) -> None: ...
 
 class QueryReply(_message.Message):
     __slots__ = ("as_of", "position", "partitions", "first_missing", "columns", "projection_id", "generation", "caveats")
@@ -361,7 +361,7 @@ class CreateAsRequest(_message.Message):
         name: str
         emit: bool
         track_emitted_streams: bool
-        def __init__(self, name: _Optional[str] = ..., emit: bool = ..., track_emitted_streams: bool = ...) -> None: ...
+        def __init__(self, name: _Optional[str] = ..., emit: _Optional[bool] = ..., track_emitted_streams: _Optional[bool] = ...) -> None: ...
     class Transient(_message.Message):
         __slots__ = ("name",)
         NAME_FIELD_NUMBER: _ClassVar[int]
@@ -396,7 +396,7 @@ class UpdateAsRequest(_message.Message):
     run_as: str
     script: str
     emit: bool
-    def __init__(self, name: _Optional[str] = ..., run_as: _Optional[str] = ..., script: _Optional[str] = ..., emit: bool = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., run_as: _Optional[str] = ..., script: _Optional[str] = ..., emit: _Optional[bool] = ...) -> None: ...
 
 class UpdateAsReply(_message.Message):
     __slots__ = ()
@@ -456,7 +456,7 @@ class VersionsReply(_message.Message):
         script: str
         current: bool
         has_earlier_states: bool
-        def __init__(self, revision: _Optional[int] = ..., created: _Optional[int] = ..., user: _Optional[str] = ..., script: _Optional[str] = ..., current: bool = ..., has_earlier_states: bool = ...) -> None: ...
+        def __init__(self, revision: _Optional[int] = ..., created: _Optional[int] = ..., user: _Optional[str] = ..., script: _Optional[str] = ..., current: _Optional[bool] = ..., has_earlier_states: _Optional[bool] = ...) -> None: ...
     VERSIONS_FIELD_NUMBER: _ClassVar[int]
     versions: _containers.RepeatedCompositeFieldContainer[VersionsReply.Version]
     def __init__(self, versions: _Optional[_Iterable[_Union[VersionsReply.Version, _Mapping]]] = ...) -> None: ...
