@@ -27,6 +27,10 @@ jobs:
           fetch-depth: 0 # The entries name earlier commits.
           persist-credentials: false
 
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+
       - name: Check that every long run has passed on this code
         run: scripts/test --ledger
 
@@ -44,7 +48,7 @@ jobs:
       contents: read
     container:
       # Debian 12 determines the oldest glibc that the programs support.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # mmdebstrap and buildah mount file systems.
       options: --privileged
     steps:
@@ -61,6 +65,15 @@ jobs:
           grep -Fx "appVersion: $version" deploy/helm/annals/Chart.yaml
           grep -Fx "version = \"$version\"" clients/python/pyproject.toml
           grep -Fx "  \"version\": \"$version\"," clients/typescript/package.json
+
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+
+      - name: Install Python and Node.js
+        run: |
+          micromamba create --yes --prefix /opt/languages --channel conda-forge python=3.15 nodejs=26
+          echo /opt/languages/bin >>"$GITHUB_PATH"
 
       - name: Build the packages and the image
         run: |
@@ -84,6 +97,15 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+          package-manager-cache: false
 
       - name: Build the client packages and the manual
         run: |

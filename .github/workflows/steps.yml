@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 350
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The fault suite creates network namespaces, loop devices and mounts.
       options: --privileged --init --volume /dev:/dev
     env:
@@ -32,6 +32,28 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+
+      - name: Install Python
+        run: |
+          for version in 3.14 3.15; do # The last one becomes python3.
+            micromamba create --yes --prefix "/opt/python$version" --channel conda-forge "python=$version"
+            echo "/opt/python$version/bin" >>"$GITHUB_PATH"
+          done
+
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+          package-manager-cache: false
+
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+          cache: false
+
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
 
       # The cache includes the copy of the source with its modification times, so unchanged crates stay built.
       - uses: actions/cache@v4
