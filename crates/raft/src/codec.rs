@@ -142,10 +142,12 @@ impl TryFrom<MembershipForm> for Membership {
     type Error = CodecError;
 
     fn try_from(form: MembershipForm) -> Result<Self, CodecError> {
-        // The membership of a node that never had one is empty, which the
-        // checked constructor rejects.
+        // The membership of a node that never had one is empty.
         if form.configs.is_empty() && form.nodes.is_empty() {
             return Ok(Membership::default());
+        }
+        if form.configs.is_empty() || form.configs.iter().any(BTreeSet::is_empty) {
+            return Err(CodecError::Invalid("a membership has no voters".to_owned()));
         }
         Membership::new(form.configs, form.nodes)
             .map_err(|error| CodecError::Invalid(error.to_string()))
