@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
 use tokio::sync::watch;
 
 use super::Node;
@@ -10,6 +12,7 @@ use crate::error::OpenError;
 use crate::identity;
 use crate::state::machine::Raft;
 use crate::status::{Phase, Role};
+use crate::types::TypeConfig;
 
 /// How often the status is refreshed even if nothing is known to have changed.
 const STATUS_INTERVAL: Duration = Duration::from_millis(500);
@@ -119,6 +122,27 @@ impl Node {
     }
 }
 
+/// Returns when the vote, the role, the leader or the membership differs from `seen`, and updates that.
+async fn role_changes(
+    changes: &mut WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    seen: &mut Option<RaftServerMetrics<TypeConfig>>,
+) {
+    loop {
+        // A removed node's replication has ended, so no more changes will arrive.
+        if changes.changed().await.is_err() {
+            return std::future::pending().await;
+        }
+
+        // The time of the leader's last request changes with every append, which must not wake all watchers.
+        let mut latest = changes.borrow_watched().clone();
+        latest.last_leader_contact = None;
+        if seen.as_ref() != Some(&latest) {
+            *seen = Some(latest);
+            return;
+        }
+    }
+}
+
 pub(crate) async fn keep_status(node: Node) {
     let stopping = node.stopping().clone();
     let mut phase = node.inner.phase.subscribe();
@@ -126,6 +150,7 @@ pub(crate) async fn keep_status(node: Node) {
     let mut before = node.make_status();
     // Reuse one receiver, because a new one immediately reports a change.
     let mut changes = None;
+    let mut seen = None;
     loop {
         if changes.is_none() {
             changes = node
@@ -138,13 +163,9 @@ pub(crate) async fn keep_status(node: Node) {
             () = tokio::time::sleep(STATUS_INTERVAL) => {}
             _ = phase.changed() => {}
             () = async {
-                let changed = match changes.as_mut() {
-                    Some(changes) => changes.changed().await.is_ok(),
-                    None => false,
-                };
-                // A removed node's replication has ended, so no more changes will arrive.
-                if !changed {
-                    std::future::pending::<()>().await;
+                match changes.as_mut() {
+                    Some(changes) => role_changes(changes, &mut seen).await,
+                    None => std::future::pending().await,
                 }
             } => {}
             () = stopping.cancelled() => return,
