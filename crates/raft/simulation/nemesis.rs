@@ -392,9 +392,12 @@ fn next_request(
                 world.wipe(host, random);
             }
             world.start(host);
+
+            // Only a replacement passes through a joint membership.
+            let is_down = |voter: &u64| world.node(members[voter].0).is_none();
             Some(AdminRequest::AddNode {
                 address: address(host),
-                replaces: None,
+                replaces: voters.iter().copied().find(is_down),
             })
         }
         _ => None,

@@ -21,7 +21,7 @@ use openraft::storage::RaftStateMachine;
 use uuid::Uuid;
 
 use crate::error::{AdminError, AppendError};
-use crate::membership::admin::{Actor, AdminRequest};
+use crate::membership::admin::{Actor, AdminRequest, is_committed, is_joint};
 use crate::node::Node;
 use crate::node::routing::Route;
 use crate::request::proposer::CommandKind;
@@ -102,7 +102,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
                 request.node
             )));
         }
-        if metrics.membership_config.get_joint_config().len() > 1 {
+        if is_joint(&metrics) || !is_committed(&metrics) {
             return Err(AdminError::Rejected(
                 "a membership change is in progress".into(),
             ));

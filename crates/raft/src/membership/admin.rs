@@ -16,10 +16,11 @@
 //! - *Raise*: a new cluster version takes effect, because all members support it
 //!   ([`annals_core::cluster_version`]).
 //!
-//! A change of the voters takes two entries (joint consensus): first a membership in which both the
-//! old and the new voters decide, then the new membership alone. If the leader that wrote the first
-//! entry did not write the second, the current leader does. Otherwise the cluster would continue to
-//! depend on machines that were being removed.
+//! A change of the voters takes one entry if every old majority overlaps every new one. Otherwise, as
+//! in the replacement of one of three voters, it takes two (joint consensus): first a membership in
+//! which both the old and the new voters decide, then the new membership alone. If the leader that
+//! wrote the first entry did not write the second, the current leader does. Otherwise the cluster
+//! would continue to depend on machines that were being removed.
 
 mod message;
 mod peers;
@@ -208,15 +209,42 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
         }
         match request {
             AdminRequest::AddNode { address, replaces } => {
+                self.await_committed_membership(deadline).await?;
                 self.add(address, *replaces, deadline).await
             }
-            AdminRequest::Promote { node } => self.promote(*node, deadline).await,
-            AdminRequest::Remove { node, force } => self.remove(*node, *force, deadline).await,
+            AdminRequest::Promote { node } => {
+                self.await_committed_membership(deadline).await?;
+                self.promote(*node, deadline).await
+            }
+            AdminRequest::Remove { node, force } => {
+                self.await_committed_membership(deadline).await?;
+                self.remove(*node, *force, deadline).await
+            }
             AdminRequest::TransferLeadership { to } => self.transfer(*to, deadline).await,
             AdminRequest::AcquireLease(acquire, condition) => {
                 self.acquire_lease(*acquire, *condition, deadline).await
             }
             AdminRequest::RaiseClusterVersion => self.raise_cluster_version(deadline).await,
+        }
+    }
+
+    /// Waits until the membership in this leader's log is committed. Before that, another leader can undo it, so
+    /// a retry must not conclude from it that its change is done.
+    async fn await_committed_membership(&self, deadline: Instant) -> Result<(), AdminError> {
+        loop {
+            let metrics = self.metrics();
+            if metrics.current_leader != Some(self.identity.node) {
+                return Err(AdminError::NoLeader);
+            }
+            if is_committed(&metrics) {
+                return Ok(());
+            }
+            if tokio::time::Instant::now() >= deadline.into() {
+                return Err(AdminError::Unknown(
+                    "the last change of the membership is not committed yet".into(),
+                ));
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
@@ -816,16 +844,14 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
     /// Completes a change of the voters that was interrupted in the joint membership.
     async fn complete_joint_change(&self) {
         let metrics = self.metrics();
-        let is_committed =
-            metrics.committed_membership_config.log_id() == metrics.membership_config.log_id();
         if metrics.current_leader != Some(self.identity.node)
             || !is_joint(&metrics)
-            || !is_committed
+            || !is_committed(&metrics)
         {
             return;
         }
         tracing::info!(membership = %metrics.membership_config, "completing an interrupted membership change");
-        // Any change to a joint membership ends with the new voters alone.
+        // Any change to the voters of a joint membership ends with the new voters alone.
         let nothing_more = ChangeMembers::AddVoterIds(BTreeSet::new());
         if let Err(error) = self
             .change(nothing_more, Instant::now() + JOINT_CHANGE_TIMEOUT)
@@ -867,6 +893,11 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
     }
 }
 
+/// True if the latest membership in the log is committed.
+pub(crate) fn is_committed(metrics: &Metrics) -> bool {
+    metrics.committed_membership_config.log_id() == metrics.membership_config.log_id()
+}
+
 /// How the command line refers to a member: by its name, or by its id if the name is ambiguous.
 fn handle(id: u64, node: &NodeInfo, members: &BTreeMap<u64, NodeInfo>) -> String {
     let is_only = members
@@ -888,7 +919,7 @@ fn is_voter(metrics: &Metrics, node: u64) -> bool {
         .any(|voter| voter == node)
 }
 
-fn is_joint(metrics: &Metrics) -> bool {
+pub(crate) fn is_joint(metrics: &Metrics) -> bool {
     metrics.membership_config.get_joint_config().len() > 1
 }
 

@@ -654,26 +654,26 @@ fn the_leader_completes_an_interrupted_membership_change() {
     let others: Vec<usize> = (0..3).filter(|place| *place != leader).collect();
     let away = others[0];
     let removed = others[1];
-    // Both the old and the new voters have to agree to the first step, and of
-    // the new ones half is away, which the leader has not noticed yet.
+    // The new voters have to commit the change, and half of them is away, which the leader has not
+    // noticed yet.
     cluster.kill(away);
     let request = AdminRequest::Remove {
         node: removed as u64 + 1,
         force: false,
     };
     let server = cluster.server(leader);
-    let result = server.run(
-        server
-            .node
-            .administer(request, Instant::now() + Duration::from_millis(1_500)),
-    );
-    assert!(
-        matches!(
-            result,
-            Err(annals_raft::AdminError::Unknown(_) | annals_raft::AdminError::NoLeader)
-        ),
-        "{result:?}"
-    );
+    // Another leader could still undo the change, so the retry must not say that the node is gone.
+    for attempt in ["the request", "its retry"] {
+        let deadline = Instant::now() + Duration::from_millis(1_500);
+        let result = server.run(server.node.administer(request.clone(), deadline));
+        assert!(
+            matches!(
+                result,
+                Err(annals_raft::AdminError::Unknown(_) | annals_raft::AdminError::NoLeader)
+            ),
+            "{attempt}: {result:?}"
+        );
+    }
 
     cluster.start_node(away);
     eventually("the change is ended", || {
