@@ -395,7 +395,7 @@ pub(crate) fn is_running() -> bool {
 
 /// True if a panic is a known problem of a dependency. The run is then abandoned without a verdict.
 fn is_known(panic: &str) -> bool {
-    // openraft 0.10.0-alpha.37, `membership_state::truncate`. Installing a snapshot over a
+    // openraft 0.10, `membership_state::truncate`. Installing a snapshot over a
     // conflicting log truncates everything that this node does not *know* to be committed, which
     // may include a membership that is in fact committed. Nothing is lost: the snapshot includes
     // it, and a quorum has it without this node (checked by `World::verify_truncation`). Release

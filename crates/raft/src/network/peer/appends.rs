@@ -39,8 +39,7 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
     A: Stream<Item = Result<pb::AppendResponse, Status>> + Send + Unpin + 's,
 {
-    // The library's backoff is part of `input`. A session that failed before it polled for a
-    // request would restart immediately, thousands of times per second.
+    // The first request names the leadership. Without one, no stream is opened.
     let Some(first) = input.next().await else {
         return Ok(stream::empty().boxed());
     };
@@ -78,15 +77,13 @@ struct RequestedRange {
 
 /// One stream of appends to one peer.
 ///
-/// The consensus library attributes a response to every request that it covers, even to requests
-/// made after the response was sent, such as an empty request right after one with entries. The
-/// response says nothing about such a request. But the library dates its last confirmation by the
-/// request, so it would believe that the peer still followed it then, and a leader that was
-/// replaced meanwhile could serve a stale read. A response is therefore dropped if it would also
-/// seem to cover a later request that is in flight. The response to that request covers both.
+/// A response names only a log id, so it can seem to cover a request that was made after it was
+/// sent, such as an empty request right after one with entries. If the consensus library dated its
+/// last confirmation by that request, a leader that was replaced meanwhile could serve a stale read.
+/// The library's releases differ in this. A response is therefore dropped if it would also seem to
+/// cover a later request that is in flight. The response to that request covers both.
 ///
 /// The input is polled here rather than by a separate task, so that it is dropped with the session.
-/// The next session waits for a lock that the input holds.
 struct Session<'s, C, S, A> {
     calls: &'s C,
     input: Option<S>,
