@@ -347,6 +347,14 @@ impl RaftLogReader<TypeConfig> for SimulatedLog {
         }
     }
 
+    async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: RB,
+    ) -> impl futures::Stream<Item = Result<Entry, io::Error>> + OptionalSend {
+        let entries = self.read(&range).into_iter();
+        futures::stream::iter(entries.map(crate::log::placeholder::of).map(Ok))
+    }
+
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
         Ok(self.vote())
     }

@@ -34,6 +34,7 @@ use crate::blocking;
 use crate::codec::{LogIdForm, VoteForm};
 use crate::error::OpenError;
 use crate::log::cache::{self, Tail};
+use crate::log::placeholder;
 use crate::log::segments::{self, ScanError, Values, Writer};
 use crate::log::state::{Log, Shared, can_hold};
 use crate::log::witness::{Acknowledged, Witness};
@@ -366,14 +367,14 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        // Read in pieces, because a restart may have to reapply much of the log.
+        // The library collects this stream, however long it is, before it applies the entries.
         let (start, end) = bounds(&range);
         let pieces = stream::unfold(Some((self.clone(), start)), move |state| async move {
             let (store, start) = state?;
             match store.read(start, end, READ_BYTES).await {
                 Ok(entries) => {
                     let last = entries.last()?.log_id.index();
-                    let items: Vec<_> = entries.into_iter().map(Ok).collect();
+                    let items: Vec<_> = entries.into_iter().map(placeholder::of).map(Ok).collect();
                     Some((
                         stream::iter(items),
                         (last + 1 < end).then_some((store, last + 1)),

@@ -10,8 +10,10 @@ use annals_core::cluster_version::ClusterVersions;
 use annals_core::{Batch, Outcome, Position};
 use annals_store::{Direction, Durable, Mark, PageLimit, Record, StoredViews};
 use bytes::Bytes;
+use openraft::storage::RaftLogReader;
 
 use crate::log::store::LogStore;
+use crate::types::TypeConfig;
 
 /// An event store to which the replicated log is applied. Every method but `try_apply` may block.
 /// Each behaves like the method of the same name of [`annals_store::Store`].
@@ -47,8 +49,10 @@ pub(crate) trait CatchUp: Sized + Send + 'static {
     fn finish(self, mark: Mark, residue: &[u8]) -> Result<(), Self::Error>;
 }
 
-/// Storage for the current snapshot, beside the log.
-pub(crate) trait SnapshotStorage: Clone + Send + Sync + 'static {
+/// The log as the state machine sees it: its entries, and storage for the current snapshot beside them.
+pub(crate) trait SnapshotStorage:
+    RaftLogReader<TypeConfig> + Clone + Send + Sync + 'static
+{
     /// The current snapshot, encoded.
     fn snapshot(&self) -> Option<Bytes>;
     /// Stores a snapshot. Durable on return.

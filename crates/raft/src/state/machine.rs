@@ -19,13 +19,14 @@ use annals_core::{Batch, Command, Outcome};
 use annals_store::{Mark, Store};
 use bytes::Bytes;
 use futures::stream::{Stream, StreamExt};
-use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, alias};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::blocking;
 use crate::codec::{self, EncodedMembership};
+use crate::log::placeholder;
 use crate::log::store::LogStore;
 use crate::observer::Observer;
 use crate::state::event_store::{CatchUp, EventStore, SnapshotStorage};
@@ -149,6 +150,34 @@ impl<S: EventStore, L: SnapshotStorage> StateMachine<S, L> {
             self.clone().build_snapshot().await?;
         }
         Ok(())
+    }
+
+    /// Applies entries that have their batches, and responds to whoever waits for them.
+    async fn apply_and_respond(
+        &self,
+        mut entries: Vec<EntryResponder<TypeConfig>>,
+    ) -> io::Result<()> {
+        // Fast path: apply a single small entry inline.
+        if let [(entry, responder)] = &mut entries[..]
+            && let Some(outcomes) = self.shared.try_apply(entry)
+        {
+            if let Some(responder) = responder.take() {
+                responder.send(Applied(outcomes));
+            }
+            return Ok(());
+        }
+
+        // The store blocks; the runtime's threads must not.
+        let shared = self.shared.clone();
+        let apply = move || {
+            for (entry, responder) in entries {
+                let outcomes = shared.apply(entry);
+                if let Some(responder) = responder {
+                    responder.send(Applied(outcomes));
+                }
+            }
+        };
+        blocking::run(apply).await.map_err(io::Error::other)
     }
 
     /// The store to which entries are applied.
@@ -355,31 +384,14 @@ impl<S: EventStore, L: SnapshotStorage> RaftStateMachine<TypeConfig> for StateMa
     where
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
     {
+        let mut log = self.shared.log.clone();
         let mut chunks = entries.ready_chunks(CHUNK);
         while let Some(chunk) = chunks.next().await {
-            let mut chunk: Vec<(Entry, Option<ApplyResponder<TypeConfig>>)> =
-                chunk.into_iter().collect::<Result<_, _>>()?;
-
-            // Fast path: apply a single small entry inline.
-            if let [(entry, responder)] = &mut chunk[..]
-                && let Some(outcomes) = self.shared.try_apply(entry)
-            {
-                if let Some(responder) = responder.take() {
-                    responder.send(Applied(outcomes));
-                }
-                continue;
+            let mut pending: Vec<_> = chunk.into_iter().collect::<Result<_, _>>()?;
+            while !pending.is_empty() {
+                let real = placeholder::take_real(&mut pending, &mut log).await?;
+                self.apply_and_respond(real).await?;
             }
-            let shared = self.shared.clone();
-            // The store blocks; the runtime's threads must not.
-            let apply = move || {
-                for (entry, responder) in chunk {
-                    let outcomes = shared.apply(entry);
-                    if let Some(responder) = responder {
-                        responder.send(Applied(outcomes));
-                    }
-                }
-            };
-            blocking::run(apply).await.map_err(io::Error::other)?;
         }
         Ok(())
     }

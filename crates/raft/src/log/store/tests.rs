@@ -299,16 +299,47 @@ async fn entries_that_left_memory_are_read_from_disk() {
         some,
         (8..12).map(|index| entry(1, index)).collect::<Vec<_>>()
     );
-    let streamed: Vec<Entry> = store
-        .entries_stream(3..12)
-        .await
-        .try_collect()
-        .await
-        .expect("readable");
-    assert_eq!(
-        streamed,
-        (3..12).map(|index| entry(1, index)).collect::<Vec<_>>()
-    );
+    store.close().await;
+}
+
+#[tokio::test]
+async fn a_backlog_to_apply_is_in_memory_only_piece_by_piece() {
+    let large = |index: u64| {
+        let batch = Bytes::from(vec![index as u8; READ_BYTES / 3]);
+        Entry {
+            log_id: log_id(1, index),
+            payload: EntryPayload::Normal(EncodedBatch::new(batch)),
+        }
+    };
+    let batch_bytes = |entry: &Entry| match &entry.payload {
+        EntryPayload::Normal(payload) => payload.batch.len(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+    };
+
+    // After reopening, the first ten entries are only on disk.
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut store = open(dir.path());
+    append(&mut store, (0..10).map(large)).await;
+    store.close().await;
+    let mut store = open(dir.path());
+    append(&mut store, (10..15).map(large)).await;
+
+    // This is what the consensus library holds.
+    let stream = store.entries_stream(3..15).await;
+    let backlog: Vec<Entry> = stream.try_collect().await.expect("readable");
+    assert_eq!(backlog.iter().map(batch_bytes).sum::<usize>(), 0);
+
+    let mut pending: Vec<_> = backlog.into_iter().zip(3..).collect();
+    let mut applied = Vec::new();
+    while !pending.is_empty() {
+        let piece = placeholder::take_real(&mut pending, &mut store).await;
+        let piece = piece.expect("readable");
+        let bytes: usize = piece.iter().map(|(entry, _)| batch_bytes(entry)).sum();
+        assert!(bytes <= 2 * READ_BYTES, "{bytes} bytes");
+        applied.extend(piece);
+    }
+    let expected: Vec<_> = (3..15).map(|index| (large(index), index)).collect();
+    assert_eq!(applied, expected);
     store.close().await;
 }
 
