@@ -30,12 +30,12 @@ const UNEVALUATED_FACTOR: usize = 4;
 pub const DIALECT: &str = "https://json-schema.org/draft/2020-12/schema";
 
 /// The keywords whose value is a subschema, a list of them, or an object of them.
-const SUBSCHEMA: &str = "additionalProperties contains else if items not propertyNames then unevaluatedItems \
+pub(crate) const SUBSCHEMA: &str = "additionalProperties contains else if items not propertyNames then unevaluatedItems \
                          unevaluatedProperties";
-const SUBSCHEMA_LIST: &str = "allOf anyOf oneOf prefixItems";
-const SUBSCHEMA_OBJECT: &str = "dependentSchemas patternProperties properties";
+pub(crate) const SUBSCHEMA_LIST: &str = "allOf anyOf oneOf prefixItems";
+pub(crate) const SUBSCHEMA_OBJECT: &str = "dependentSchemas patternProperties properties";
 /// The keywords whose subschemas count only where a reference leads to them.
-const DEFINITIONS: &str = "$defs definitions";
+pub(crate) const DEFINITIONS: &str = "$defs definitions";
 /// The other assertions, and the annotations.
 const PLAIN: &str = "const dependentRequired enum exclusiveMaximum exclusiveMinimum format maxContains maxItems \
                      maxLength maxProperties maximum minContains minItems minLength minProperties minimum \
@@ -99,6 +99,8 @@ pub(crate) struct Expansion {
     pub(crate) bytes: usize,
     /// True if it has `anyOf` or `oneOf`.
     pub(crate) has_alternatives: bool,
+    /// True if it has `$ref`.
+    pub(crate) has_references: bool,
 }
 
 /// Expands a schema, in a time that its limit bounds.
@@ -111,7 +113,7 @@ pub(crate) fn expand(root: &Value) -> Result<Expansion, InvalidSchema> {
     Ok(walk.expansion)
 }
 
-fn is_among(keywords: &str, keyword: &str) -> bool {
+pub(crate) fn is_among(keywords: &str, keyword: &str) -> bool {
     keywords.split_whitespace().any(|known| known == keyword)
 }
 
@@ -171,6 +173,7 @@ impl Walk<'_> {
             // Further down, it would change the meaning of the references there.
             "$id" if depth == 0 => Ok(()),
             "$ref" => {
+                self.expansion.has_references = true;
                 let target = resolve(self.root, value)?;
                 self.subschema(target, depth + 1, times)
             }
@@ -225,7 +228,7 @@ impl Walk<'_> {
 
 /// Returns the target of a reference, which must be one of the definitions at the root. No `$id` can be on the way
 /// there, so the compiler resolves it in the same way.
-fn resolve<'a>(root: &'a Value, reference: &Value) -> Result<&'a Value, InvalidSchema> {
+pub(crate) fn resolve<'a>(root: &'a Value, reference: &Value) -> Result<&'a Value, InvalidSchema> {
     let invalid = || InvalidSchema::Reference(reference.to_string());
     let fragment = reference.as_str().and_then(|text| text.strip_prefix('#'));
     let pointer = percent_decode_str(fragment.ok_or_else(invalid)?).decode_utf8_lossy();

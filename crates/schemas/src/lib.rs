@@ -12,6 +12,7 @@
 
 mod bounds;
 mod formats;
+mod inlining;
 #[cfg(test)]
 mod tests;
 mod validator;

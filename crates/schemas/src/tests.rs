@@ -218,3 +218,29 @@ fn a_document_has_valid_schemas_of_application_types() {
         Err(InvalidDocument::Schema(..))
     ));
 }
+
+#[test]
+fn references_are_inlined_without_a_change_of_meaning() {
+    let schema = json!({
+        "$defs": {
+            "named": {"properties": {"name": {"$ref": "#/$defs/short"}}},
+            "short": {"maxLength": 2},
+        },
+        "$ref": "#/$defs/named",
+        "allOf": [{"properties": {"$ref": {"const": {"$ref": "data"}}}}],
+        "unevaluatedProperties": false,
+    });
+    let expected = json!({
+        "allOf": [
+            {"properties": {"$ref": {"const": {"$ref": "data"}}}},
+            {"properties": {"name": {"allOf": [{"maxLength": 2}]}}},
+        ],
+        "unevaluatedProperties": false,
+    });
+    assert_eq!(inlining::inline_references(&schema), expected);
+
+    let validator = Validator::new(&schema).expect("a valid schema");
+    assert!(validator.matches(true, br#"{"name": "ab", "$ref": {"$ref": "data"}}"#));
+    assert!(!validator.matches(true, br#"{"other": 1}"#));
+    assert_eq!(violation(&schema, r#"{"name": "abc"}"#).pointer, "/name");
+}

@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::bounds::{self, Expansion, InvalidSchema};
 use crate::formats;
+use crate::inlining::inline_references;
 
 /// The memory of one compiled pattern, in bytes. Each repetition of `\p{L}` takes about 50 kB.
 const PATTERN_MEMORY_MAX: usize = 10 * 1024 * 1024;
@@ -45,20 +46,12 @@ impl Validator {
     /// [`InvalidSchema`].
     pub fn new(schema: &Value) -> Result<Validator, InvalidSchema> {
         let expansion = bounds::expand(schema)?;
-        let linear_patterns = PatternOptions::regex().size_limit(PATTERN_MEMORY_MAX);
-        let compiled = jsonschema::options()
-            .with_draft(Draft::Draft202012)
-            .offline()
-            .with_pattern_options(linear_patterns)
-            .should_validate_formats(true)
-            .with_format("date", formats::is_date)
-            .with_format("time", formats::is_time)
-            .with_format("date-time", formats::is_date_time)
-            .build(schema)
-            .map_err(|error| InvalidSchema::Malformed {
-                pointer: error.instance_path().to_string(),
-                why: clip(&error.to_string()),
-            })?;
+
+        // The original comes first, so that an error points into it.
+        let mut compiled = compile(schema)?;
+        if expansion.has_references {
+            compiled = compile(&inline_references(schema))?;
+        }
         Ok(Validator {
             compiled,
             expansion,
@@ -107,6 +100,23 @@ impl Validator {
             reason: clip(&cause.masked_with("the value").to_string()),
         })
     }
+}
+
+fn compile(schema: &Value) -> Result<jsonschema::Validator, InvalidSchema> {
+    let linear_patterns = PatternOptions::regex().size_limit(PATTERN_MEMORY_MAX);
+    jsonschema::options()
+        .with_draft(Draft::Draft202012)
+        .offline()
+        .with_pattern_options(linear_patterns)
+        .should_validate_formats(true)
+        .with_format("date", formats::is_date)
+        .with_format("time", formats::is_time)
+        .with_format("date-time", formats::is_date_time)
+        .build(schema)
+        .map_err(|error| InvalidSchema::Malformed {
+            pointer: error.instance_path().to_string(),
+            why: clip(&error.to_string()),
+        })
 }
 
 /// Parses data or a schema.
