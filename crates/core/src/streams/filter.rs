@@ -8,10 +8,12 @@
 //! neither. [`dotnet`] translates the syntax first.
 
 mod dotnet;
+mod rereads;
 mod units;
 
 use std::sync::Arc;
 
+use self::rereads::Rereads;
 use crate::limits::{
     FILTER_COMPILED_BYTES_MAX, FILTER_PREFIX_BYTES_MAX, FILTER_PREFIXES_MAX,
     FILTER_REGEX_BYTES_MAX, FILTER_STEPS_MAX,
@@ -133,16 +135,21 @@ impl Filter {
     /// [`Invalid`] when it is too long or cannot be compiled.
     pub fn regex(subject: Subject, expression: &str) -> Result<Self, Invalid> {
         check_length(expression)?;
-        let translated =
+        let (translated, rereads) =
             dotnet::translate(expression).map_err(|why| Invalid::Regex(why.to_string()))?;
-        Self::compiled(subject, &translated)
+        Self::compiled(subject, &translated, rereads)
     }
 
-    fn compiled(subject: Subject, expression: &str) -> Result<Self, Invalid> {
+    fn compiled(subject: Subject, expression: &str, rereads: Rereads) -> Result<Self, Invalid> {
         let matcher = match compile(expression) {
             Ok(linear) => Matcher::Linear(linear.into()),
             Err(_) => match negated(expression).map(|inner| compile(&inner)) {
                 Some(Ok(inner)) => Matcher::Not(inner.into()),
+                Some(Err(_)) | None if rereads.is_excessive() => {
+                    let why = "a loop around a look-around, or around what may be empty, would read the same \
+                               characters too often";
+                    return Err(Invalid::Regex(why.to_owned()));
+                }
                 Some(Err(_)) | None => {
                     let mut builder = fancy_regex::RegexBuilder::new(expression);
                     builder
@@ -306,6 +313,30 @@ mod tests {
         let filter =
             Filter::regex(Subject::EventType, r"(?!x)(a|a)*(?<!b)c\z(?!d)").expect("compiles");
         let _ = filter.passes("", &"a".repeat(2000));
+    }
+
+    #[test]
+    fn loops_that_multiply_the_work_without_backtracking_are_rejected() {
+        for expression in [
+            "^(?:(?=(?:(?=(?:(?=a)a){70})a){70})a){70}",
+            "^(?:(?=(?:(?=a*)a)*)a)*",
+            "^(?:(?:(?:(?=a)|b){9}){9}){9}",
+            "^(?:(?:(?=a)|b){60,}){60,}",
+        ] {
+            let rejected = Filter::regex(Subject::EventType, expression);
+            let is_explained =
+                matches!(&rejected, Err(Invalid::Regex(why)) if why.contains("too often"));
+            assert!(is_explained, "{expression}: {rejected:?}");
+        }
+
+        // These consume what they read, or need no backtracking.
+        for expression in [
+            "^(?:(?!Snapshot).)*$",
+            "^(?!.*Snapshot)(?:(?:[a-z]+-)+/?)+(?<!x)",
+            "^(?:(?:a?){9}){9}",
+        ] {
+            assert!(passes(expression, "order-placed"), "{expression}");
+        }
     }
 
     #[test]

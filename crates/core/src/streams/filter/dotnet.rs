@@ -10,6 +10,7 @@
 
 use std::fmt::Write as _;
 
+use super::rereads::Rereads;
 use super::units::{self, Units, is_word_character, unit};
 
 /// The deepest nesting of groups and class subtractions. It bounds the recursion.
@@ -64,11 +65,11 @@ pub(super) enum Untranslatable {
     TooComplex,
 }
 
-/// Returns an expression that matches what `expression` matches in .NET.
+/// Returns an expression that matches what `expression` matches in .NET, and how often it reads a position.
 ///
 /// # Errors
 /// [`Untranslatable`].
-pub(super) fn translate(expression: &str) -> Result<String, Untranslatable> {
+pub(super) fn translate(expression: &str) -> Result<(String, Rereads), Untranslatable> {
     let encoded = units::encode(expression);
     let has_backreference = encoded
         .match_indices('\\')
@@ -84,7 +85,7 @@ pub(super) fn translate(expression: &str) -> Result<String, Untranslatable> {
     }
     translator.check_backreferences()?;
     translator.simplify_anchors(whole.final_anchors);
-    Ok(translator.output)
+    Ok((translator.output, whole.rereads))
 }
 
 #[derive(Default)]
@@ -121,6 +122,7 @@ struct Part {
     may_be_empty: bool,
     /// The offset in the output of each `$` that nothing in the part can follow.
     final_anchors: Vec<usize>,
+    rereads: Rereads,
 }
 
 impl Scope {
@@ -147,10 +149,11 @@ impl Scope {
 }
 
 impl Part {
-    fn zero_width() -> Self {
+    fn zero_width(rereads: Rereads) -> Self {
         Part {
             may_be_empty: true,
             final_anchors: Vec::new(),
+            rereads,
         }
     }
 }
@@ -162,6 +165,7 @@ impl Translator<'_> {
         loop {
             let branch = self.sequence(&mut scope)?;
             whole.may_be_empty |= branch.may_be_empty;
+            whole.rereads = whole.rereads.with(branch.rereads);
             whole.final_anchors.extend(branch.final_anchors);
             if !self.input.skip("|") {
                 return Ok(whole);
@@ -178,7 +182,7 @@ impl Translator<'_> {
 
     /// Translates one alternative. A change of options also applies to the later ones.
     fn sequence(&mut self, scope: &mut Scope) -> Result<Part, Untranslatable> {
-        let mut whole = Part::zero_width();
+        let mut whole = Part::zero_width(Rereads::default());
         loop {
             self.input.skip_comments(scope);
             if self.input.0.is_empty() || self.input.0.starts_with(['|', ')']) {
@@ -190,6 +194,7 @@ impl Translator<'_> {
             }
             let part = self.quantified(scope)?;
             whole.may_be_empty &= part.may_be_empty;
+            whole.rereads = whole.rereads.with(part.rereads);
             whole.final_anchors = part.final_anchors;
             if self.output.len() > OUTPUT_BYTES_MAX {
                 return Err(Untranslatable::TooComplex);
@@ -220,6 +225,11 @@ impl Translator<'_> {
         // `fancy-regex` merges adjacent and nested quantifiers, and then `a+b?a+` matches `a`. This
         // empty string separates them.
         self.output.push_str("x{0}");
+        part.rereads = part.rereads.repeated(
+            minimum.unsigned_abs(),
+            maximum.parse().ok(),
+            part.may_be_empty,
+        );
         part.may_be_empty |= minimum == 0;
         part.final_anchors.clear();
         Ok(part)
@@ -237,7 +247,7 @@ impl Translator<'_> {
             if scope.is_look_behind && matches!(anchor, END | r"\b" | r"\B") {
                 return Err(Untranslatable::LookBehind);
             }
-            let mut part = Part::zero_width();
+            let mut part = Part::zero_width(Rereads::SINGLE);
             if anchor == END {
                 part.final_anchors.push(self.output.len());
             }
@@ -245,7 +255,10 @@ impl Translator<'_> {
             return Ok(part);
         }
         self.input.set(scope)?.write(&mut self.output);
-        Ok(Part::default())
+        Ok(Part {
+            rereads: Rereads::SINGLE,
+            ..Part::default()
+        })
     }
 
     /// Translates a group whose `(` has been read.
@@ -270,7 +283,7 @@ impl Translator<'_> {
             });
         }
 
-        // Unlike .NET, `fancy-regex` backtracks into a look-ahead that has matched.
+        // .NET never backtracks into a look-ahead that has matched. Some releases of `fancy-regex` do.
         let (open, close) = match kind {
             "?=" if self.depends_on_order => ("?=(?>", "))"),
             _ => (kind, ")"),
@@ -293,7 +306,7 @@ impl Translator<'_> {
         if !self.depends_on_order {
             self.simplify_anchors(part.final_anchors);
         }
-        Ok(Part::zero_width())
+        Ok(Part::zero_width(part.rereads.looked_at()))
     }
 
     /// Lets each `$` that nothing follows consume the final line feed, which needs no backtracking.
@@ -314,7 +327,7 @@ impl Translator<'_> {
         match target {
             Some((number, _)) if !scope.has('i') => {
                 let _ = write!(self.output, r"\{number}");
-                Ok(Part::zero_width())
+                Ok(Part::zero_width(Rereads::BACKREFERENCE))
             }
             Some(_) | None => Err(Untranslatable::Backreference),
         }
