@@ -23,6 +23,8 @@ const OPERATORS_MAX: usize = 10_000;
 const BRACKETS_MAX: usize = 64;
 const RECURSION_MAX: usize = 256;
 
+const LIMIT_HINT: &str = "Write either FETCH FIRST 10 ROWS ONLY or LIMIT 10.";
+
 /// Parses exactly one statement, which may end with semicolons.
 pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
     let dialect = Grammar::default();
@@ -34,6 +36,7 @@ pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
     check_size(&tokens)?;
     check_as_of(&tokens)?;
     check_fetch(&tokens)?;
+    check_one_limit(&tokens)?;
     check_only(&tokens)?;
 
     let mut parser = Parser::new(&dialect)
@@ -112,27 +115,45 @@ fn check_fetch(tokens: &[TokenWithSpan]) -> Result<()> {
         if keywords[index] == Keyword::FETCH && !is_name && !is_fetch_clause(&keywords, index) {
             return Err(
                 Error::new(code::SYNTAX_ERROR, "syntax error at or near \"FETCH\"")
-                    .with_hint("Write either FETCH FIRST 10 ROWS ONLY or LIMIT 10."),
+                    .with_hint(LIMIT_HINT),
             );
         }
     }
     Ok(())
 }
 
-/// True if a complete `FETCH` clause starts at this index. The parser would ignore a `LIMIT ALL` before it.
-fn is_fetch_clause(keywords: &[Keyword], start: usize) -> bool {
-    use Keyword::{ALL, FIRST, LIMIT, NEXT, OFFSET, ONLY, ROW, ROWS, WITH};
+/// Rejects a query with two of `LIMIT` and `FETCH`. The parser would ignore a `LIMIT ALL` among them.
+fn check_one_limit(tokens: &[TokenWithSpan]) -> Result<()> {
+    let mut has_limit = false;
+    let mut enclosing = Vec::new();
+    for pair in tokens.windows(2) {
+        let [previous, token] = [&pair[0].token, &pair[1].token];
+        let is_name = keyword_of(previous) == Keyword::AS || *previous == Token::Period;
+        match (token, keyword_of(token)) {
+            (Token::LParen, _) => enclosing.push(std::mem::take(&mut has_limit)),
+            (Token::RParen, _) => has_limit = enclosing.pop().unwrap_or_default(),
+            (_, Keyword::LIMIT | Keyword::FETCH) if !is_name => {
+                if has_limit {
+                    let message = format!("syntax error at or near \"{token}\"");
+                    return Err(Error::new(code::SYNTAX_ERROR, message).with_hint(LIMIT_HINT));
+                }
+                has_limit = true;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
 
-    let follows_limit = matches!(
-        keywords[..start],
-        [.., LIMIT, ALL] | [.., LIMIT, ALL, OFFSET, _] | [.., LIMIT, ALL, OFFSET, _, ROW | ROWS]
-    );
-    let is_complete = matches!(
+/// True if a complete `FETCH` clause starts at this index.
+fn is_fetch_clause(keywords: &[Keyword], start: usize) -> bool {
+    use Keyword::{FIRST, NEXT, ONLY, ROW, ROWS, WITH};
+
+    matches!(
         keywords[start + 1..],
         [FIRST | NEXT, ROW | ROWS, ONLY | WITH, ..]
             | [FIRST | NEXT, _, ROW | ROWS, ONLY | WITH, ..]
-    );
-    is_complete && !follows_limit
+    )
 }
 
 fn keyword_of(token: &Token) -> Keyword {
@@ -403,8 +424,7 @@ impl Dialect for Grammar {
 impl Grammar {
     /// True if an operator of this precedence may take `left` as its operand, without brackets.
     ///
-    /// PostgreSQL does not chain these tests. An operator that binds more tightly than `LIKE` is only
-    /// left over after `ESCAPE`, where the parser reads a literal instead of an expression.
+    /// PostgreSQL does not chain these tests.
     fn may_follow(&self, left: &Expr, precedence: u8) -> bool {
         let limit = match left {
             Expr::IsDistinctFrom(_, _) | Expr::IsNotDistinctFrom(_, _) => Precedence::Is,

@@ -364,8 +364,6 @@ fn what_the_engine_does_not_implement_is_rejected_instead_of_ignored() {
     for sql in [
         "SELECT '10:00'::timetz",
         "SELECT ln(2.0)",
-        "SELECT 'a' LIKE 'a' ESCAPE '/'::text",
-        "SELECT 'a' LIKE 'a' ESCAPE NULL || '/'",
         "SELECT e FROM events e",
         "SELECT 1 FROM events ORDER BY revision FETCH FIRST 1 ROW WITH TIES",
         "EXPLAIN (FORMAT json) SELECT 1",

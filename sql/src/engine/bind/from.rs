@@ -109,7 +109,7 @@ fn shared_names(constraint: &JoinConstraint, left: &Scope, right: &Scope) -> Res
     match constraint {
         JoinConstraint::None | JoinConstraint::On(_) => Ok(Vec::new()),
         JoinConstraint::Using(written) => using_names(written),
-        JoinConstraint::UsingAlias(..) => Err(Error::unsupported("an alias after USING")),
+        JoinConstraint::UsingAlias(_, _) => Err(Error::unsupported("an alias after USING")),
         JoinConstraint::Natural => Ok(natural_names(left, right)),
     }
 }
