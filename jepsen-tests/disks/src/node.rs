@@ -34,7 +34,7 @@ pub fn binary() -> Result<PathBuf> {
     let beside = this
         .ancestors()
         .skip(1)
-        .take(3)
+        .take(5) // Cargo puts a test into debug/build/PACKAGE/HASH/out.
         .map(|directory| directory.join("annals"));
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target");
     let built = ["debug", "release"].map(|profile| workspace.join(profile).join("annals"));
