@@ -7,7 +7,7 @@
 mod accounts;
 mod sql;
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -142,12 +142,28 @@ pub(crate) async fn run(mut arguments: Arguments) -> Result<(), Failure> {
     result
 }
 
+/// Returns the addresses that the nodes advertise.
 fn node_addresses(arguments: &Arguments) -> Result<Vec<String>, Failure> {
     let Some(last_port) = arguments.port.checked_add(arguments.nodes - 1) else {
         return Err(Failure::usage("the last node's port would exceed 65535"));
     };
+
+    // The official Node client cannot use TLS with an IP address.
+    let host = if arguments.accounts {
+        "localhost"
+    } else {
+        "127.0.0.1"
+    };
     let ports = arguments.port..=last_port;
-    Ok(ports.map(|port| format!("127.0.0.1:{port}")).collect())
+    Ok(ports.map(|port| format!("{host}:{port}")).collect())
+}
+
+/// Returns where the node with one of the [`node_addresses`] listens.
+fn listen_address(address: &str) -> SocketAddr {
+    let port = address
+        .rsplit_once(':')
+        .and_then(|(_, port)| port.parse().ok());
+    SocketAddr::from((Ipv4Addr::LOCALHOST, port.expect("it ends with a port")))
 }
 
 /// Returns the data directory of one of several nodes.
@@ -236,7 +252,8 @@ async fn run_single(
     banner: Option<Banner>,
 ) -> Result<(), Failure> {
     let mut flags = arguments.node.flags()?;
-    flags.set("listen", address);
+    flags.set("listen", listen_address(address).to_string());
+    flags.set_default("node_address", address);
     flags.set("bootstrap", vec![address]);
     flags.set_default("bootstrap_wait_heartbeats", 0);
     flags.set("data", data.display().to_string());
@@ -273,7 +290,7 @@ async fn run_cluster(
     for address in addresses {
         // Check the ports first. A node would report a conflict too, but the error would be buried
         // in the output of the others while they wait for it.
-        let listen: SocketAddr = address.parse().expect("an address and a port");
+        let listen = listen_address(address);
         std::net::TcpListener::bind(listen).map_err(|source| {
             serve::rejected(RunError::Listen {
                 address: listen,
@@ -337,9 +354,12 @@ fn spawn(
 ) -> Result<Node, Failure> {
     let program = std::env::current_exe()?;
     let data = node_directory(data, number).display().to_string();
+    let listen = listen_address(address).to_string();
     let mut flags: Vec<&str> = vec![
         "serve",
         "--listen",
+        &listen,
+        "--node-address",
         address,
         "--bootstrap",
         all,
