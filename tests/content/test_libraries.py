@@ -87,8 +87,9 @@ def test_typescript(nodes, directory, written):
         "events": [{"id": str(event.id), "name": event.name, "stream": event.stream} for event in written.events],
         "snapshotVersions": snapshot_versions(written),
     }
+    workaround = REPOSITORY / "examples/support/tls-to-ip-addresses.cjs"
     result = subprocess.run(
-        ["node", "--no-deprecation", "--import", loader, "consumer.js"],
+        ["node", "--require", workaround, "--import", loader, "consumer.js"],
         cwd=package,
         input=json.dumps(expected),
         capture_output=True,
