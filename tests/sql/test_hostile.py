@@ -148,7 +148,9 @@ def test_an_expensive_statement_ends(name, server):
 
 
 def test_the_memory_of_a_failed_statement_is_reused_and_then_released(server):
-    statement, _ = EXPENSIVE["cross join"]
+    # Unlike a cross join, this one cannot spill.
+    side = "(SELECT a.revision AS one, b.revision AS other FROM events a, events b OFFSET 0)"
+    statement = f"SELECT count(*) FROM {side} x JOIN {side} y ON x.one = y.one AND x.other = y.other"
     with server.connect() as connection:
         # Together, these would exceed the session's memory and end it.
         for _ in range(6):

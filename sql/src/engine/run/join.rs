@@ -1,6 +1,6 @@
 //! Joins and correlated subqueries, on DataFusion's hash and nested loop joins or on [our own](super::lookup_join).
 //!
-//! One side is kept in memory. It is read completely before the other one starts.
+//! One side is read completely before the other one starts. Only the nested loop join can spill it to a file.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
