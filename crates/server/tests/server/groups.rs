@@ -18,6 +18,7 @@ use annals_proto::event_store::client::persistent_subscriptions::{
 use annals_raft::Route;
 use annals_server::{Config, Server};
 use bytes::Bytes;
+use tokio::runtime::Runtime;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::running::{check_first_event, listen};
@@ -104,16 +105,25 @@ async fn status(channel: &Channel) -> Option<String> {
     Some(response.into_inner().subscription_info?.status)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_group_whose_source_cannot_be_opened_says_so_and_can_be_deleted() -> anyhow::Result<()> {
+#[test]
+fn a_group_whose_source_cannot_be_opened_says_so_and_can_be_deleted() -> anyhow::Result<()> {
     let data = tempfile::tempdir()?;
     let listener = listen();
-    let (server, channel) = start(&listener, data.path()).await?;
-    define_invalid_group(&server.context().log).await?;
-    drop(channel);
-    server.stop().await;
 
-    let (server, channel) = start(&listener, data.path()).await?;
+    // Each start has its own runtime, as in a process. Tasks can hold the store until their runtime ends.
+    Runtime::new()?.block_on(async {
+        let (server, channel) = start(&listener, data.path()).await?;
+        define_invalid_group(&server.context().log).await?;
+        drop(channel);
+        server.stop().await;
+        anyhow::Ok(())
+    })?;
+    Runtime::new()?.block_on(delete_invalid_group(&listener, data.path()))
+}
+
+/// Starts a node, waits until it reports the group as not ready, and deletes that.
+async fn delete_invalid_group(listener: &std::net::TcpListener, data: &Path) -> anyhow::Result<()> {
+    let (server, channel) = start(listener, data).await?;
     let is_reported = async {
         while status(&channel).await.as_deref() != Some("NotReady") {
             tokio::time::sleep(POLL_INTERVAL).await;
