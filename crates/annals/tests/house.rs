@@ -426,7 +426,8 @@ fn every_clippy_configuration_has_the_shared_rules() {
 fn the_main_workspace_has_no_sql_engine() {
     let lock_file = std::fs::read_to_string(root().join("Cargo.lock")).expect("a lock file");
     assert!(lock_file.contains("name = \"rocksdb"));
-    for prefix in ["annals-sql", "arrow", "datafusion", "sqlparser"] {
+    // `parquet` needs the small `arrow-bit-utils`, but none of Arrow's arrays.
+    for prefix in ["annals-sql", "arrow-array", "datafusion", "sqlparser"] {
         assert!(
             !lock_file.contains(&format!("name = \"{prefix}")),
             "{prefix} belongs only in sql/Cargo.lock"
