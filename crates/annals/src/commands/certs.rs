@@ -120,7 +120,7 @@ pub(crate) fn create_for_loopback(out: &Path) -> Result<(), Failure> {
         days: CA_DAYS,
     };
     let (issuer, mut files) = ca(out, &arguments.cluster_name)?;
-    files.extend(leaf(out, "node", node(&arguments, "127.0.0.1")?, &issuer)?);
+    files.extend(leaf(out, "node", node(&arguments, "localhost")?, &issuer)?);
     write(out, &files)
 }
 
@@ -191,7 +191,7 @@ fn ca(out: &Path, cluster: &str) -> anyhow::Result<(Issuer<'static, KeyPair>, Ve
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     valid_for(&mut params, CA_DAYS);
-    let ca_key = KeyPair::generate()?;
+    let ca_key = new_key()?;
     let pem = params.self_signed(&ca_key)?.pem();
     let files = vec![
         Pem {
@@ -252,7 +252,7 @@ fn leaf(
 ) -> anyhow::Result<[Pem; 2]> {
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.use_authority_key_identifier_extension = true;
-    let key = KeyPair::generate()?;
+    let key = new_key()?;
     let certificate = params.signed_by(&key, issuer)?;
     Ok([
         Pem {
@@ -266,6 +266,11 @@ fn leaf(
             secret: true,
         },
     ])
+}
+
+/// Generates a key on the curve P-256. The library's default, P-384, makes each handshake several times as slow.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 fn host_name(host: &str) -> anyhow::Result<SanType> {

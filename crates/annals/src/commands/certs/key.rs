@@ -113,7 +113,7 @@ mod tests {
             &pem("EC PRIVATE KEY", P384_KEY),
             &rcgen::PKCS_ECDSA_P384_SHA384,
         );
-        let generated = KeyPair::generate().expect("a key").serialize_pem();
+        let generated = super::super::new_key().expect("a key").serialize_pem();
         assert_signs(&generated, &rcgen::PKCS_ECDSA_P256_SHA256);
     }
 
