@@ -788,18 +788,20 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
                 AdminError::Rejected("there is no other voter that could take over".into())
             })?,
         };
-        self.raft
-            .trigger()
-            .transfer_leader(to)
-            .await
-            .map_err(|_| AdminError::ShuttingDown)?;
 
-        // Wait until another node leads.
+        // Wait until another node leads. If the target is too slow to take over, this node can win the
+        // election that follows, and then asks again.
         let mut changes = self.raft.server_metrics();
+        let mut asked_under = None;
         loop {
-            let leader = changes.borrow_watched().current_leader;
-            if leader.is_some_and(|leader| leader != me) {
+            let server = changes.borrow_watched().clone();
+            if server.current_leader.is_some_and(|leader| leader != me) {
                 return Ok(to);
+            }
+            if server.current_leader == Some(me) && asked_under != Some(server.vote) {
+                asked_under = Some(server.vote);
+                let transfer = self.raft.trigger().transfer_leader(to).await;
+                transfer.map_err(|_| AdminError::ShuttingDown)?;
             }
             match tokio::time::timeout_at(deadline.into(), changes.changed()).await {
                 Ok(Ok(())) => {}
