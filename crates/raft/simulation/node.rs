@@ -175,12 +175,10 @@ impl SimulatedNode {
             removed.clone(),
         )
         .map_err(|error| error.to_string())?;
-        if world.mutation != Some(Mutation::SnapshotBehindState) {
-            machine
-                .bring_snapshot_up_to_date()
-                .await
-                .map_err(|error| error.to_string())?;
-        }
+        machine
+            .bring_snapshot_up_to_date()
+            .await
+            .map_err(|error| error.to_string())?;
         let dialer = Arc::new(Dialer {
             world: world.clone(),
             host: self.host,

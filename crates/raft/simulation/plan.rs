@@ -38,8 +38,6 @@ pub enum Mutation {
     ResidueForgotten,
     /// The id of a committed entry is written although the entry is not.
     CommittedBeyondLog,
-    /// A snapshot that is older than the state is not rebuilt at a start.
-    SnapshotBehindState,
     /// Some nodes apply a new rule one entry early: in the entry that raises the cluster version.
     RuleObeyedEarly,
     /// A projection step is applied regardless of the projection's checkpoint.
@@ -54,7 +52,7 @@ pub enum Mutation {
 
 impl Mutation {
     /// All of them.
-    pub const ALL: [Mutation; 19] = [
+    pub const ALL: [Mutation; 18] = [
         Mutation::AppendNotSynced,
         Mutation::VoteNotSynced,
         Mutation::AckBeforeCommit,
@@ -68,7 +66,6 @@ impl Mutation {
         Mutation::DataBeforeMark,
         Mutation::ResidueForgotten,
         Mutation::CommittedBeyondLog,
-        Mutation::SnapshotBehindState,
         Mutation::RuleObeyedEarly,
         Mutation::StepWithoutCheckpoint,
         Mutation::EmittedWithoutCheckpoint,

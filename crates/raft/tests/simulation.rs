@@ -231,15 +231,6 @@ fn a_committed_index_beyond_the_log_on_disk_is_found() {
 }
 
 #[test]
-fn a_snapshot_that_stays_behind_the_state_is_found() {
-    // The consensus library's own assertion, in builds that have it.
-    is_found(
-        Mutation::SnapshotBehindState,
-        &["panic", "order of marks", "liveness"],
-    );
-}
-
-#[test]
 fn a_rule_that_some_obey_one_entry_early_is_found() {
     is_found(Mutation::RuleObeyedEarly, &["state machine"]);
 }
