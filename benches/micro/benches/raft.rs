@@ -18,7 +18,7 @@ fn entry(appends: u64) -> LogEntry {
     LogEntry::new(encoded(&batch(0, single_appends(appends))))
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("encodes_entry"))]
 #[bench::appends_1(entry(1))]
 #[bench::appends_64(entry(64))]
 fn encodes_entry(entry: LogEntry) -> LogEntry {
@@ -26,7 +26,7 @@ fn encodes_entry(entry: LogEntry) -> LogEntry {
     entry
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("decodes_entry"))]
 #[bench::appends_1(entry(1).encode())]
 #[bench::appends_64(entry(64).encode())]
 fn decodes_entry(bytes: Bytes) -> Bytes {
@@ -34,7 +34,7 @@ fn decodes_entry(bytes: Bytes) -> Bytes {
     bytes
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("encodes_mark"))]
 #[bench::voters_3(Applied::new(3))]
 fn encodes_mark(applied: Applied) -> Applied {
     repeat(|| black_box(&applied).encode());

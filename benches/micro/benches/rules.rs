@@ -105,7 +105,7 @@ fn again(count: u64) -> (OneStream, Proposal) {
     )
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("decides"))]
 #[bench::append_1(next(1))]
 #[bench::append_10(next(10))]
 #[bench::repeated_10(again(10))]
@@ -118,7 +118,7 @@ fn command(count: u64) -> Proposal {
     proposal(append(stream(0), BEFORE, events(0, count)))
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("encodes_command"))]
 #[bench::events_1(command(1))]
 #[bench::events_10(command(10))]
 fn encodes_command(proposal: Proposal) -> Proposal {
@@ -126,7 +126,7 @@ fn encodes_command(proposal: Proposal) -> Proposal {
     proposal
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("decodes_command"))]
 #[bench::events_1(command(1).encode())]
 #[bench::events_10(command(10).encode())]
 fn decodes_command(bytes: Bytes) -> Bytes {
@@ -134,21 +134,21 @@ fn decodes_command(bytes: Bytes) -> Bytes {
     bytes
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("encodes_batch"))]
 #[bench::appends_64(batch(0, single_appends(64)).proposals.iter().map(Proposal::encode).collect())]
 fn encodes_batch(proposals: Vec<Bytes>) -> Vec<Bytes> {
     repeat(|| Batch::encode(Timestamp::from_ticks(1), black_box(&proposals)));
     proposals
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("decodes_batch"))]
 #[bench::appends_64(encoded(&batch(0, single_appends(64))))]
 fn decodes_batch(bytes: Bytes) -> Bytes {
     repeat(|| Batch::decode(black_box(&bytes).clone()).expect("valid"));
     bytes
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("finds_correlation"))]
 #[bench::none(&br#"{"user":"u-000000000001","source":"shop"}"#[..])]
 #[bench::present(&br#"{"user":"u-000000000001","$correlationId":"c-000000000001"}"#[..])]
 fn finds_correlation(json: &[u8]) {
@@ -179,7 +179,7 @@ fn regex(expression: &str) -> Filter {
     Filter::regex(Subject::Stream, expression).expect("valid")
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("filters_100"))]
 #[bench::prefixes(warm(prefixes()))]
 #[bench::no_system_events(warm(regex(r"^[^\$].*")))]
 #[bench::negated(warm(regex(r"^(?!(\$.+$|PersistentConfig\d+$|Result$))")))]

@@ -48,7 +48,7 @@ fn messages(count: u64) -> Vec<Bytes> {
     (0..count).map(message).collect()
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("receives_100_events"))]
 #[bench::one_size(messages(100))]
 fn receives_100_events(messages: Vec<Bytes>) -> Vec<Event> {
     let stream = stream(0);
@@ -84,7 +84,7 @@ fn page(count: u64) -> (Store, TempDir, Vec<Record>) {
     (store, dir, records)
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("answers_1000_records"))]
 #[bench::one_size(page(1_000))]
 fn answers_1000_records(
     (store, dir, records): (Store, TempDir, Vec<Record>),

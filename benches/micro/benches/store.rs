@@ -172,7 +172,7 @@ fn tagged_events(count: u64) -> Command {
     )
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("applies_to_8"))]
 #[bench::appends_1(to_apply(&appends(1)))]
 #[bench::appends_64(to_apply(&appends(64)))]
 #[bench::first_appends_64(to_apply(&first_appends(64)))]
@@ -200,7 +200,7 @@ fn page_of_all(store: &Store) -> Vec<Record> {
     page
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("reads_1000_of_all"))]
 #[bench::memory(Filled::new(EVENTS_EACH).after(page_of_all))]
 #[bench::disk(Filled::new(EVENTS_EACH).reopened().after(page_of_all))]
 fn reads_1000_of_all(filled: Filled) -> (Vec<Record>, Filled) {
@@ -220,7 +220,7 @@ fn whole_stream(store: &Store) -> Vec<Record> {
     page.records
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("reads_20_of_stream"))]
 #[bench::memory(Filled::new(EVENTS_EACH).after(whole_stream))]
 #[bench::disk(Filled::new(EVENTS_EACH).reopened().after(whole_stream))]
 fn reads_20_of_stream(filled: Filled) -> (Vec<Record>, Filled) {
@@ -246,13 +246,13 @@ fn encode(placed: &[Placed]) -> Vec<Record> {
         .collect()
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("encodes_100_records"))]
 #[bench::one_size(placed(100))]
 fn encodes_100_records(placed: Vec<Placed>) -> (Vec<Record>, Vec<Placed>) {
     (encode(black_box(&placed)), placed)
 }
 
-#[library_benchmark]
+#[library_benchmark(config = fixtures::counting("decodes_100_records"))]
 #[bench::one_size(encode(&placed(100)))]
 fn decodes_100_records(records: Vec<Record>) -> (Vec<Record>, Vec<Record>) {
     let read = |record: &Record| Record::from_slice(black_box(record.encoded())).expect("valid");
