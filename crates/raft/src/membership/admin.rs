@@ -67,6 +67,9 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for completing such a change.
 const JOINT_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The most attempts of one transfer. Each that fails blocks appends for an election.
+const TRANSFER_ATTEMPTS_MAX: u32 = 5;
+
 /// A voter that has responded within this time counts as reachable.
 const REACHABLE_WITHIN: Duration = Duration::from_secs(3);
 
@@ -778,6 +781,7 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
         let metrics = self.metrics();
         let me = self.identity.node;
         let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
+        let is_named = to.is_some();
         let to = match to {
             Some(to) if to == me => return Ok(me),
             Some(to) if !voters.contains(&to) => {
@@ -793,12 +797,24 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
         // election that follows, and then asks again.
         let mut changes = self.raft.server_metrics();
         let mut asked_under = None;
+        let mut attempts = 0;
         loop {
             let server = changes.borrow_watched().clone();
-            if server.current_leader.is_some_and(|leader| leader != me) {
-                return Ok(to);
+            if let Some(leader) = server.current_leader.filter(|leader| *leader != me) {
+                if is_named && leader != to {
+                    return Err(AdminError::Rejected(format!(
+                        "node {to} has not taken over: node {leader} has won the election"
+                    )));
+                }
+                return Ok(leader);
             }
             if server.current_leader == Some(me) && asked_under != Some(server.vote) {
+                if attempts == TRANSFER_ATTEMPTS_MAX || !self.becomes_present(to).await {
+                    return Err(AdminError::Rejected(format!(
+                        "node {to} cannot be reached, or is too slow to take over"
+                    )));
+                }
+                attempts += 1;
                 asked_under = Some(server.vote);
                 let transfer = self.raft.trigger().transfer_leader(to).await;
                 transfer.map_err(|_| AdminError::ShuttingDown)?;
@@ -813,6 +829,18 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
                 }
             }
         }
+    }
+
+    /// True if a member responds soon. A leader that was just elected has not heard from anyone yet.
+    async fn becomes_present(&self, node: u64) -> bool {
+        let wait_until = tokio::time::Instant::now() + REACHABLE_WITHIN;
+        while !self.is_present(&self.metrics(), node) {
+            if tokio::time::Instant::now() >= wait_until {
+                return false;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        true
     }
 
     pub(crate) fn is_present(&self, metrics: &Metrics, node: u64) -> bool {

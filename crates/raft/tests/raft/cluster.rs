@@ -647,6 +647,26 @@ fn the_highest_id_of_the_first_members_is_not_given_again() {
 }
 
 #[test]
+fn a_transfer_to_a_dead_voter_fails() {
+    let mut cluster = Cluster::start(3, |_| {});
+    cluster.server(0).append("a-1", 1).expect("appended");
+    let leader = cluster.await_leader();
+    let dead = (leader + 1) % 3;
+    cluster.kill(dead);
+
+    let request = AdminRequest::TransferLeadership {
+        to: Some(dead as u64 + 1),
+    };
+    let server = cluster.server(leader);
+    let deadline = Instant::now() + Duration::from_secs(30);
+    let result = server.run(server.node.administer(request, deadline));
+    assert!(
+        matches!(result, Err(annals_raft::AdminError::Rejected(_))),
+        "{result:?}"
+    );
+}
+
+#[test]
 fn the_leader_completes_an_interrupted_membership_change() {
     let mut cluster = Cluster::start(3, |_| {});
     cluster.server(0).append("a-1", 1).expect("appended");
