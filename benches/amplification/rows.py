@@ -26,6 +26,8 @@ ABSENT_ID = "11111111-1111-1111-1111-111111111111"
 OLDEST_ID = "22222222-2222-2222-2222-222222222222"
 NEWEST_ID = "33333333-3333-3333-3333-333333333333"
 COSTLY_REGEX = r"^(?:\w{1,9}a)*(?:[ab]*a[ab]{14})c$"
+# It hardly backtracks, but each look-ahead reads the rest of the name.
+LOOKING_REGEX = ".{0,9}(?:" + "(?=.*$)" * 140 + "a){64}(?=b)"
 
 # The services whose messages have another limit than 4 MiB.
 MESSAGE_BYTES_MAX = {
@@ -795,6 +797,7 @@ MANY_STREAMS = Scene(
     ],
     rows=[
         stalled(read(live=True, regex=COSTLY_REGEX), "subscribed with a costly filter", 100, ""),
+        heavy(read(regex=LOOKING_REGEX), "with 140 look-aheads", 200, expect="INVALID_ARGUMENT", shows="many steps"),
         heavy(Rpc("Events/Search", {"contains": "z", "limit": 1_000}), "without a match", 200),
         stalled(Rpc("Cluster/ListStreams", {"prefix": "b", "limit": 10_000}), "10,000 names", 600, SHORT_PREFIX),
         heavy(Rpc("Events/Read", {"query": COSTLY_QUERY}), "64 items that never match", 8, cpu_seconds=REREADING),

@@ -302,7 +302,9 @@ fn filter(bytes: &[u8]) -> String {
     match filter {
         Ok(filter) => format!(
             "{:?}",
-            filter.passes(subject, "T").map_err(|_| "too costly")
+            filter
+                .passes(subject, "T", &mut 0)
+                .map_err(|_| "too costly")
         ),
         // Only the kind of the error: its text repeats the expression.
         Err(invalid) => format!("{:?}", std::mem::discriminant(&invalid)),

@@ -161,7 +161,7 @@ fn warm(filter: Filter) -> (Filter, Vec<String>) {
         .map(|number| stream(number).as_str().to_owned())
         .collect();
     assert!(
-        filter.passes(&streams[0], "OrderPlaced").is_ok(),
+        filter.passes(&streams[0], "OrderPlaced", &mut 0).is_ok(),
         "a cheap filter"
     );
     (filter, streams)
@@ -186,7 +186,7 @@ fn regex(expression: &str) -> Filter {
 fn filters_100((filter, streams): (Filter, Vec<String>)) -> (usize, Filter, Vec<String>) {
     let passed = streams
         .iter()
-        .filter(|stream| filter.passes(black_box(stream), "OrderPlaced") == Ok(true))
+        .filter(|stream| filter.passes(black_box(stream), "OrderPlaced", &mut 0) == Ok(true))
         .count();
     (passed, filter, streams)
 }

@@ -297,9 +297,13 @@ impl Cursor {
         }
     }
 
-    /// True if new events can be delivered without reading older ones.
-    pub fn stays_in_memory(&self, resolve_links: bool) -> bool {
-        match self.list {
+    /// True if new events can be delivered on an async thread: without reading older ones, and without a costly filter.
+    pub fn is_quick_when_live(&self, resolve_links: bool) -> bool {
+        match &self.list {
+            List::All {
+                by: Some(SelectedBy::Filter(filter)),
+                ..
+            } if !filter.is_cheap() => false,
             // A link event can point to any event.
             List::Stream { .. } | List::All { .. } | List::Selected { .. } => !resolve_links,
             List::Index { .. } => true,
@@ -842,7 +846,7 @@ impl Cursor {
                     return Ok(false);
                 }
             }
-            List::All { by: Some(by), .. } => match by.selects(record) {
+            List::All { by: Some(by), .. } => match page.apply_selection(by, record) {
                 Ok(true) => {}
                 Ok(false) => return Ok(false),
                 Err(costly) => page.undecided(record, costly)?,

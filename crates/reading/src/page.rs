@@ -8,13 +8,15 @@ use std::collections::HashMap;
 
 use annals_core::filter::TooCostly;
 use annals_core::tag::Tag;
-use annals_core::{EventType, Position, Revision, StreamName, Timestamp, access, query};
+use annals_core::{EventType, Position, Revision, StreamName, Timestamp, access, limits, query};
 use annals_store::{Direction, IndexName, Link, PageLimit, Record, Store, StreamView};
 
 use crate::event::{Entry, reported_deletion};
 use crate::scan::Moment;
 use crate::view::{self, view};
-use crate::{Error, ReadScope, RecordedEvent, ResolvedEvent, failing, is_erased, link_target};
+use crate::{
+    Error, ReadScope, RecordedEvent, ResolvedEvent, SelectedBy, failing, is_erased, link_target,
+};
 
 /// The most that is reserved beyond the limit of a page for its last event, in bytes. Without it,
 /// the last event would make the sink double its buffer.
@@ -90,6 +92,10 @@ pub struct ReadOptions {
 /// nothing does not monopolise a thread.
 const EXAMINED_MAX: usize = 10_000;
 
+/// The steps of a filter after which a page ends, for the same reason. Between two pages, a read yields to other
+/// work and notices that its client has gone.
+const FILTER_STEPS_PER_PAGE: usize = 2 * limits::FILTER_STEPS_MAX;
+
 /// A page being filled. Blocking: it reads the targets of links.
 pub struct Page<'a, S> {
     pub(crate) store: &'a Store,
@@ -101,6 +107,7 @@ pub struct Page<'a, S> {
     views: HashMap<StreamName, Option<StreamView>>,
     limit: PageLimit,
     examined_max: usize,
+    filter_steps: usize,
     /// The number of the entry before which the page of a [fork](crate::Fork) ends.
     end: Option<u64>,
     events: usize,
@@ -171,6 +178,7 @@ impl<'a, S: Sink> Page<'a, S> {
             views: HashMap::new(),
             limit,
             examined_max: EXAMINED_MAX,
+            filter_steps: 0,
             end: None,
             events: 0,
             tally: Tally::default(),
@@ -329,6 +337,19 @@ impl<'a, S: Sink> Page<'a, S> {
     /// Notifies the sink of hidden events.
     pub(crate) fn hidden(&mut self, first: Position) {
         self.sink.hidden(first);
+    }
+
+    /// True if a selection delivers this record. If its filter has used up the page's steps, no other record follows.
+    pub(crate) fn apply_selection(
+        &mut self,
+        by: &SelectedBy,
+        record: &Record,
+    ) -> Result<bool, TooCostly> {
+        let is_selected = by.selects(record, &mut self.filter_steps);
+        if self.filter_steps >= FILTER_STEPS_PER_PAGE {
+            self.limit.records = self.events;
+        }
+        is_selected
     }
 
     /// Notifies the sink that the filter cannot decide on a record.

@@ -129,16 +129,18 @@ pub enum SelectedBy {
 }
 
 impl SelectedBy {
-    /// True if a read of the log delivers this record.
+    /// True if a read of the log delivers this record. Adds the steps of a filter to `steps`.
     ///
     /// # Errors
     /// [`TooCostly`]: the filter cannot decide.
-    pub(crate) fn selects(&self, record: &Record) -> Result<bool, TooCostly> {
+    pub(crate) fn selects(&self, record: &Record, steps: &mut usize) -> Result<bool, TooCostly> {
         if is_bookkeeping(record.stream()) {
             return Ok(false);
         }
         match self {
-            SelectedBy::Filter(filter) => filter.passes(record.stream(), record.event_type()),
+            SelectedBy::Filter(filter) => {
+                filter.passes(record.stream(), record.event_type(), steps)
+            }
             SelectedBy::Everything => Ok(true),
             SelectedBy::NotSystem => Ok(!record.stream().starts_with('$')),
             // It is read from the index, which holds nothing else.

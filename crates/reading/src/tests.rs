@@ -1305,6 +1305,35 @@ fn a_name_that_a_filter_cannot_decide_ends_a_read_after_the_earlier_events() {
 }
 
 #[test]
+fn a_costly_filter_ends_each_page_early_and_skips_nothing() {
+    let long = "a".repeat(400);
+    let names: Vec<_> = (0..40).map(|number| format!("{long}-{number}")).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    let (_directory, store) = store(&names);
+
+    // The first needs backtracking, and the second a large automaton.
+    for expression in ["(?!x)a*b|-39$", "a[ab]{900}c|-39$"] {
+        let filter = Filter::regex(Subject::Stream, expression).expect("valid");
+        let mut cursor =
+            Cursor::subscription(&store, log(SelectedBy::Filter(filter))).expect("begun");
+        assert!(!cursor.is_quick_when_live(false));
+
+        let mut pages = 0;
+        let mut positions = Vec::new();
+        loop {
+            let (kept, step) = read(&mut cursor, &store, LIMIT).expect("within the limit");
+            pages += 1;
+            positions.extend(kept.positions());
+            if step.at_end {
+                break;
+            }
+        }
+        assert!(pages >= 7, "{expression}: {pages}");
+        assert_eq!(positions, [40], "{expression}");
+    }
+}
+
+#[test]
 fn a_name_that_a_filter_cannot_decide_is_reported_to_a_sink_that_continues() {
     let (_directory, store) = store(&["X-a", "b", &endless(), "X-aa"]);
     let mut cursor = Cursor::subscription(&store, log(exploding())).expect("begun");

@@ -2,22 +2,25 @@
 //!
 //! The protocol's filters are prefixes or a regular expression in .NET's
 //! dialect, applied to the stream's name or the event's type (docs/reference/protocol.md#filters).
-//! Negative look-ahead is in everyday use, so expressions that the linear-time
-//! engine cannot run go to one with backtracking under a step limit; the
-//! shape that Python's client sends by default is recognised and needs
-//! neither. [`dotnet`] translates the syntax first.
+//! [`dotnet`] parses an expression. The [`linear`] engine runs it if it can, and otherwise the [`backtracking`] one.
+//!
+//! Neither takes more than [`FILTER_STEPS_MAX`](crate::limits::FILTER_STEPS_MAX) steps for a name. Both report their
+//! steps, so that a reader can bound the work of a page too.
 
+mod backtracking;
 mod dotnet;
-mod rereads;
+mod linear;
+mod tree;
 mod units;
 
 use std::sync::Arc;
 
-use self::rereads::Rereads;
-use crate::limits::{
-    FILTER_COMPILED_BYTES_MAX, FILTER_PREFIX_BYTES_MAX, FILTER_PREFIXES_MAX,
-    FILTER_REGEX_BYTES_MAX, FILTER_STEPS_MAX,
-};
+use self::backtracking::{Exhausted, Program};
+use self::linear::Linear;
+use crate::limits::{FILTER_PREFIX_BYTES_MAX, FILTER_PREFIXES_MAX, FILTER_REGEX_BYTES_MAX};
+
+/// The most steps for each byte of a name in a [cheap](Filter::is_cheap) filter. Python's default takes about 40.
+const CHEAP_STEPS_PER_BYTE: usize = 64;
 
 /// The field that a filter is applied to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,11 +42,8 @@ pub struct Filter {
 #[derive(Clone, Debug)]
 enum Matcher {
     Prefixes(Arc<[String]>),
-    Linear(Arc<regex::Regex>),
-    Backtracking(Arc<fancy_regex::Regex>),
-    /// `^(?!(a|b|…)$)` and the like: everything that the inner one, anchored,
-    /// does not match.
-    Not(Arc<regex::Regex>),
+    Linear(Arc<Linear>),
+    Backtracking(Arc<Program>),
 }
 
 /// The reason why a filter cannot be used.
@@ -135,69 +135,51 @@ impl Filter {
     /// [`Invalid`] when it is too long or cannot be compiled.
     pub fn regex(subject: Subject, expression: &str) -> Result<Self, Invalid> {
         check_length(expression)?;
-        let (translated, rereads) =
-            dotnet::translate(expression).map_err(|why| Invalid::Regex(why.to_string()))?;
-        Self::compiled(subject, &translated, rereads)
-    }
-
-    fn compiled(subject: Subject, expression: &str, rereads: Rereads) -> Result<Self, Invalid> {
-        let matcher = match compile(expression) {
-            Ok(linear) => Matcher::Linear(linear.into()),
-            Err(_) => match negated(expression).map(|inner| compile(&inner)) {
-                Some(Ok(inner)) => Matcher::Not(inner.into()),
-                Some(Err(_)) | None if rereads.is_excessive() => {
-                    let why = "a loop around a look-around, or around what may be empty, would read the same \
-                               characters too often";
-                    return Err(Invalid::Regex(why.to_owned()));
-                }
-                Some(Err(_)) | None => {
-                    let mut builder = fancy_regex::RegexBuilder::new(expression);
-                    builder
-                        .backtrack_limit(FILTER_STEPS_MAX)
-                        .delegate_size_limit(FILTER_COMPILED_BYTES_MAX)
-                        .delegate_dfa_size_limit(FILTER_COMPILED_BYTES_MAX);
-                    let compiled = builder
-                        .build()
-                        .map_err(|why| Invalid::Regex(why.to_string()))?;
-                    Matcher::Backtracking(compiled.into())
-                }
-            },
+        let tree = dotnet::parse(expression).map_err(|why| Invalid::Regex(why.to_string()))?;
+        let matcher = match Linear::compile(&tree) {
+            Some(linear) => Matcher::Linear(linear.into()),
+            None => Matcher::Backtracking(Program::compile(tree).into()),
         };
         Ok(Filter { subject, matcher })
     }
 
-    /// Returns true if an event of this stream with this type passes.
+    /// Returns true if even the longest name takes so few steps that the filter may run on an async thread.
+    pub fn is_cheap(&self) -> bool {
+        match &self.matcher {
+            Matcher::Prefixes(_) => true,
+            Matcher::Linear(linear) => linear.steps_per_byte() <= CHEAP_STEPS_PER_BYTE,
+            Matcher::Backtracking(_) => false,
+        }
+    }
+
+    /// Returns true if an event of this stream with this type passes. Adds the steps that this may have taken to
+    /// `steps`, also if it fails. A step is a few nanoseconds.
     ///
     /// # Errors
     /// [`TooCostly`]: the expression needs too many steps. Ends the read.
-    pub fn passes(&self, stream: &str, event_type: &str) -> Result<bool, TooCostly> {
+    pub fn passes(
+        &self,
+        stream: &str,
+        event_type: &str,
+        steps: &mut usize,
+    ) -> Result<bool, TooCostly> {
         let text = match self.subject {
             Subject::Stream => stream,
             Subject::EventType => event_type,
         };
         match &self.matcher {
-            Matcher::Prefixes(prefixes) => Ok(has_prefix(text, prefixes)),
-            // An ASCII name is its own encoding.
-            Matcher::Linear(regex) if units::is_short_ascii(text) => Ok(regex.is_match(text)),
-            Matcher::Not(regex) if units::is_short_ascii(text) => Ok(!regex.is_match(text)),
-            matcher => matcher.matches(text),
-        }
-    }
-}
-
-impl Matcher {
-    #[inline(never)] // Its registers and stack would burden the common cases.
-    fn matches(&self, text: &str) -> Result<bool, TooCostly> {
-        match self {
-            Matcher::Prefixes(prefixes) => Ok(has_prefix(text, prefixes)),
-            Matcher::Linear(regex) => Ok(regex.is_match(&units::encode(text))),
-            Matcher::Not(regex) => Ok(!regex.is_match(&units::encode(text))),
-            Matcher::Backtracking(regex) => {
-                regex
-                    .is_match(&*units::encode(text))
-                    .map_err(|_| TooCostly {
-                        subject: text.to_owned(),
-                    })
+            Matcher::Prefixes(prefixes) => {
+                *steps += prefixes.len();
+                Ok(has_prefix(text, prefixes))
+            }
+            Matcher::Linear(linear) => {
+                *steps += linear.steps_per_byte() * text.len();
+                Ok(linear.matches(text))
+            }
+            Matcher::Backtracking(program) => {
+                program.matches(text, steps).map_err(|Exhausted| TooCostly {
+                    subject: text.to_owned(),
+                })
             }
         }
     }
@@ -219,39 +201,19 @@ fn check_length(expression: &str) -> Result<(), Invalid> {
     Ok(())
 }
 
-fn compile(expression: &str) -> Result<regex::Regex, regex::Error> {
-    let mut builder = regex::RegexBuilder::new(expression);
-    builder
-        .size_limit(FILTER_COMPILED_BYTES_MAX)
-        .dfa_size_limit(FILTER_COMPILED_BYTES_MAX)
-        .build()
-}
-
-/// The `inner` of `^(?!inner)`, which says "does not start with inner". Only when that one group is
-/// the whole expression.
-fn negated(expression: &str) -> Option<String> {
-    let inner = expression.strip_prefix("^(?!")?.strip_suffix(')')?;
-    let mut depth = 0usize;
-    // The translation writes a literal parenthesis as its code.
-    for character in inner.chars() {
-        match character {
-            '(' => depth += 1,
-            // An unmatched `)`: the final parenthesis belongs to another group.
-            ')' => depth = depth.checked_sub(1)?,
-            _ => {}
-        }
-    }
-    Some(format!("^(?:{inner})"))
-}
-
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
     use super::*;
+    use crate::limits::{EVENT_TYPE_BYTES_MAX, FILTER_STEPS_MAX};
 
     fn passes(expression: &str, text: &str) -> bool {
         Filter::regex(Subject::EventType, expression)
             .expect("compiles")
-            .passes("", text)
+            .passes("", text, &mut 0)
             .expect("cheap")
     }
 
@@ -259,10 +221,7 @@ mod tests {
     fn the_default_of_the_python_client_excludes_system_events() {
         let default = r"^(?!(\$.+$|PersistentConfig\d+$|Result$))";
         let filter = Filter::regex(Subject::EventType, default).expect("compiles");
-        assert!(
-            matches!(filter.matcher, Matcher::Not(_)),
-            "it needs no backtracking"
-        );
+        assert!(filter.is_cheap());
         for (event_type, expected) in [
             ("OrderPlaced", true),
             ("$metadata", false),
@@ -303,39 +262,89 @@ mod tests {
     }
 
     #[test]
-    fn an_expression_that_explodes_is_stopped() {
-        let filter =
-            Filter::regex(Subject::EventType, r"^(?=((a+)+)+$)\1b(?!c)").expect("compiles");
-        assert!(
-            filter.passes("", &"a".repeat(64)).is_err()
-                || !filter.passes("", &"a".repeat(64)).expect("cheap")
-        );
-        let filter =
-            Filter::regex(Subject::EventType, r"(?!x)(a|a)*(?<!b)c\z(?!d)").expect("compiles");
-        let _ = filter.passes("", &"a".repeat(2000));
+    fn any_expression_stays_within_the_step_limit() {
+        let look_aheads = format!(".{{0,9}}(?:{}a){{64}}(?=b)", "(?=.*$)".repeat(140));
+        let longest = "a".repeat(EVENT_TYPE_BYTES_MAX);
+        for expression in [
+            // Backtracking.
+            r"^(?=((a+)+)+b)\1",
+            r"(?!x)(a|a)*c",
+            // Reading the same units again, without backtracking.
+            &look_aheads,
+            "^(?:(?=(?:(?=(?:(?=a)a){70})a){70})a){70}b",
+            "^(?:(?=(?:(?=a*)a)*)a)*",
+            r"^(a{500})(?:(?=\1)){9999}",
+            // Loops that consume nothing, and one that would unroll into a large automaton.
+            "(?:(?:(?:){2000000000}){2000000000}){2000000000}",
+            "(?:.?){5000}b",
+        ] {
+            let filter = Filter::regex(Subject::EventType, expression).expect(expression);
+            let mut steps = 0;
+            let result = filter.passes("", &longest, &mut steps);
+            assert!(result.is_err(), "{expression}: {result:?}");
+            assert!(steps < FILTER_STEPS_MAX + 100_000, "{expression}: {steps}");
+            assert!(!filter.is_cheap(), "{expression}");
+        }
     }
 
     #[test]
-    fn loops_that_multiply_the_work_without_backtracking_are_rejected() {
-        for expression in [
-            "^(?:(?=(?:(?=(?:(?=a)a){70})a){70})a){70}",
-            "^(?:(?=(?:(?=a*)a)*)a)*",
-            "^(?:(?:(?:(?=a)|b){9}){9}){9}",
-            "^(?:(?:(?=a)|b){60,}){60,}",
+    fn common_expressions_decide_on_the_longest_name() {
+        let longest = "a".repeat(EVENT_TYPE_BYTES_MAX);
+        let many_types: Vec<_> = (0..80).map(|number| format!("Order{number:03}")).collect();
+        for (expression, expected) in [
+            ("^(?:(?!Snapshot).)*$", true),
+            ("^(?!.*Snapshot)(?!\\$).*a$", true),
+            ("^(?:[a-z]|-)+(?<!x)$", true),
+            ("Order(?!Placed)", false),
+            (".*Order.*Placed", false),
+            (r"^\w{1,200}$", false),
+            (&many_types.join("|"), false),
         ] {
-            let rejected = Filter::regex(Subject::EventType, expression);
-            let is_explained =
-                matches!(&rejected, Err(Invalid::Regex(why)) if why.contains("too often"));
-            assert!(is_explained, "{expression}: {rejected:?}");
+            assert_eq!(passes(expression, &longest), expected, "{expression}");
         }
+    }
 
-        // These consume what they read, or need no backtracking.
-        for expression in [
-            "^(?:(?!Snapshot).)*$",
-            "^(?!.*Snapshot)(?:(?:[a-z]+-)+/?)+(?<!x)",
-            "^(?:(?:a?){9}){9}",
-        ] {
-            assert!(passes(expression, "order-placed"), "{expression}");
+    #[test]
+    fn a_large_automaton_reports_its_steps_and_is_not_cheap() {
+        let filter = Filter::regex(Subject::EventType, "a[ab]{900}c").expect("compiles");
+        let mut steps = 0;
+        assert_eq!(filter.passes("", &"a".repeat(1_000), &mut steps), Ok(false));
+        assert!(steps > 900_000, "{steps}");
+        assert!(!filter.is_cheap());
+    }
+
+    /// Returns expressions that both engines can run.
+    fn any_linear_expression() -> impl Strategy<Value = String> {
+        let atoms = [
+            "a", "b", ".", "[^a]", "Ⅳ", "😀", "^", r"\z", r"\b", r"\B", "(?m:$)", "(?m:^)", "(?:)",
+        ];
+        let quantifiers = ["*", "+", "?", "*?", "{2}", "{0,2}", "{2,}?", "{0}"];
+        let atom = select(atoms.to_vec()).prop_map(str::to_owned);
+        atom.prop_recursive(3, 12, 3, move |part| {
+            prop_oneof![
+                vec(part.clone(), 2..4).prop_map(|parts| parts.concat()),
+                vec(part.clone(), 2..4).prop_map(|parts| format!("({})", parts.join("|"))),
+                (part, select(quantifiers.to_vec()))
+                    .prop_map(|(body, quantifier)| format!("(?:{body}){quantifier}")),
+            ]
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn the_engines_agree(
+            body in any_linear_expression(),
+            end in select(vec!["", "$"]),
+            texts in vec("[ab\nⅣ😀]{0,4}", 8),
+        ) {
+            let tree = dotnet::parse(&format!("{body}{end}")).expect("valid");
+            let linear = Linear::compile(&tree).expect("it needs no backtracking");
+            let program = Program::compile(tree);
+            for text in texts {
+                if let Ok(found) = program.matches(&text, &mut 0) {
+                    prop_assert_eq!(found, linear.matches(&text), "{:?}", text);
+                }
+            }
         }
     }
 
@@ -373,8 +382,8 @@ mod tests {
     fn prefixes_are_compared_byte_for_byte() {
         let filter =
             Filter::prefixes(Subject::Stream, vec!["order-".into(), "Ö".into()]).expect("valid");
-        assert_eq!(filter.passes("order-1", ""), Ok(true));
-        assert_eq!(filter.passes("Order-1", ""), Ok(false));
-        assert_eq!(filter.passes("Öl", ""), Ok(true));
+        assert_eq!(filter.passes("order-1", "", &mut 0), Ok(true));
+        assert_eq!(filter.passes("Order-1", "", &mut 0), Ok(false));
+        assert_eq!(filter.passes("Öl", "", &mut 0), Ok(true));
     }
 }

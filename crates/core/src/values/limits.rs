@@ -66,15 +66,14 @@ pub const REMEMBERED_IDS: u64 = 1_000_000;
 /// Limit (reads): INVALID_ARGUMENT.
 pub const FILTER_REGEX_BYTES_MAX: usize = 1024;
 
-/// The maximum size of a compiled regular expression, and of its cache while it runs, in bytes. A short one
-/// can stand for a large one.
-/// Limit (reads): INVALID_ARGUMENT.
+/// The maximum size of the automaton of a regular expression, and of its cache while it runs, in bytes. A short
+/// expression can stand for a large automaton, and is then matched by backtracking.
 pub const FILTER_COMPILED_BYTES_MAX: usize = 1024 * 1024;
 
-/// The maximum number of matching steps per name, for a regular expression with look-around. Python's
-/// default filter takes a few dozen; a nested quantifier that explodes passes this within a millisecond.
+/// The maximum number of matching steps per name, for a regular expression that needs backtracking. They take about
+/// ten milliseconds.
 /// Limit (reads): INVALID_ARGUMENT.
-pub const FILTER_STEPS_MAX: usize = 10_000;
+pub const FILTER_STEPS_MAX: usize = 1024 * 1024;
 
 /// The maximum number of prefixes in a filter.
 /// Limit (reads): INVALID_ARGUMENT.

@@ -377,7 +377,7 @@ impl Subscription {
         // A live subscription that is close to the tail reads from memory on this thread.
         let is_near_tail = page.tail.get().saturating_sub(self.seen.get()) <= IN_MEMORY;
         let is_quick = self.live && is_near_tail && !has_large_event;
-        if is_quick && self.cursor.stays_in_memory(self.options.resolve_links) {
+        if is_quick && self.cursor.is_quick_when_live(self.options.resolve_links) {
             return page
                 .read(&mut self.cursor, &self.store, &self.options)
                 .map(Some);

@@ -1,30 +1,23 @@
-//! Translation of .NET regular expressions, which the protocol's filters use, into the syntax of
-//! the `regex` and `fancy-regex` crates.
+//! The parser for .NET's regular expressions, which the protocol's filters use.
 //!
-//! The dialects look alike but differ in many details, so nothing is passed through. The output has
-//! no options and no names, and each literal, dot and class becomes an explicit set of [`Units`]. It
-//! is applied to subjects from [`units::encode`]. The model is .NET 7 and later, with the invariant
-//! culture.
+//! Dialects look alike but differ in many details, so no library sees the original expression. The model is .NET 7
+//! and later, with the invariant culture.
 //!
-//! What is invalid in .NET, or would match something else here, is rejected ([`Untranslatable`]).
+//! What is invalid in .NET, or would match something else here, is rejected ([`SyntaxError`]).
 
-use std::fmt::Write as _;
-
-use super::rereads::Rereads;
+use super::tree::{Anchor, Atomic, Direction, Node, Repetition};
 use super::units::{self, Units, is_word_character, unit};
 
-/// The deepest nesting of groups and class subtractions. It bounds the recursion.
+/// The deepest nesting of groups and class subtractions. It bounds the recursion, also in the engines.
 const DEPTH_MAX: usize = 60;
 
-/// The maximum size of the output, which bounds the cost of compiling it. A `\w` takes 8 KiB.
-const OUTPUT_BYTES_MAX: usize = 512 * 1024;
-
-/// The translation of `$`: the end, or before a final line feed.
-const END: &str = r"(?=\n?\z)";
+/// The most ranges in all sets of an expression, which bounds its memory and the cost of compiling it. A `\w` has
+/// about 500.
+const RANGES_MAX: usize = 32 * 1024;
 
 /// The reason why an expression is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Untranslatable {
+pub(super) enum SyntaxError {
     #[error("conditionals such as (?(a)b|c) are not supported; use (?=a)b|(?!a)c")]
     Conditional,
     /// The versions of .NET read it in different ways, and none as a named set.
@@ -37,18 +30,8 @@ pub(super) enum Untranslatable {
     /// .NET numbers named groups after all others, and merges those with the same name.
     #[error("with named groups, a backreference must use a name, and the names must be unique")]
     AmbiguousBackreference,
-    #[error(
-        "a backreference needs an earlier group outside of any look-behind, and cannot ignore case"
-    )]
+    #[error("a backreference needs an earlier group, and cannot ignore case")]
     Backreference,
-    /// .NET matches a look-behind from right to left, and `fancy-regex` cannot with these constructs.
-    #[error(r"a look-behind cannot contain a look-around, $, \b, \B, an atomic group or a backreference")]
-    LookBehind,
-    /// The engines leave such a loop at other points than .NET.
-    #[error(
-        "beside a backreference or an atomic group, a quantifier cannot apply to what may be empty"
-    )]
-    EmptyLoop,
     #[error(
         "a group must start with (, (?:, (?=, (?!, (?<=, (?<!, (?>, (?<name> or the options i, m, s and x"
     )]
@@ -65,46 +48,38 @@ pub(super) enum Untranslatable {
     TooComplex,
 }
 
-/// Returns an expression that matches what `expression` matches in .NET, and how often it reads a position.
+/// Returns the syntax tree of an expression.
 ///
 /// # Errors
-/// [`Untranslatable`].
-pub(super) fn translate(expression: &str) -> Result<(String, Rereads), Untranslatable> {
+/// [`SyntaxError`].
+pub(super) fn parse(expression: &str) -> Result<Node, SyntaxError> {
     let encoded = units::encode(expression);
-    let has_backreference = encoded
-        .match_indices('\\')
-        .any(|(offset, _)| Input(&encoded[offset..]).backreference_name().is_some());
-    let mut translator = Translator {
+    let mut parser = Parser {
         input: Input(&encoded),
-        depends_on_order: has_backreference || encoded.contains("(?>"),
-        ..Translator::default()
+        ..Parser::default()
     };
-    let whole = translator.alternatives(Scope::default())?;
-    if !translator.input.0.is_empty() {
-        return Err(Untranslatable::Parentheses);
+    let whole = parser.alternatives(Scope::default())?;
+    if !parser.input.0.is_empty() {
+        return Err(SyntaxError::Parentheses);
     }
-    translator.check_backreferences()?;
-    translator.simplify_anchors(whole.final_anchors);
-    Ok((translator.output, whole.rereads))
+    parser.check_backreferences()?;
+    Ok(whole)
 }
 
 #[derive(Default)]
-struct Translator<'a> {
+struct Parser<'a> {
     input: Input<'a>,
-    output: String,
     /// The capturing groups, in the order of their starts.
     captures: Vec<Capture<'a>>,
     /// The name or the number in each backreference.
     references: Vec<&'a str>,
-    /// True if the expression may have a backreference or an atomic group. Only these can observe
-    /// which of several possible matches is found first.
-    depends_on_order: bool,
+    /// The number of ranges in the sets so far.
+    ranges: usize,
 }
 
 struct Capture<'a> {
     name: Option<&'a str>,
-    /// True once the group has ended, unless it is in a look-behind.
-    is_referable: bool,
+    has_ended: bool,
 }
 
 /// The state that ends with the enclosing group.
@@ -113,16 +88,6 @@ struct Scope {
     /// The letters of the options that are on.
     options: String,
     depth: usize,
-    is_look_behind: bool,
-}
-
-/// The properties of a translated part of the expression.
-#[derive(Default)]
-struct Part {
-    may_be_empty: bool,
-    /// The offset in the output of each `$` that nothing in the part can follow.
-    final_anchors: Vec<usize>,
-    rereads: Rereads,
 }
 
 impl Scope {
@@ -137,9 +102,9 @@ impl Scope {
         self.options.retain(|option| !off.contains(option));
     }
 
-    fn nested(&self) -> Result<Self, Untranslatable> {
+    fn nested(&self) -> Result<Self, SyntaxError> {
         if self.depth == DEPTH_MAX {
-            return Err(Untranslatable::TooComplex);
+            return Err(SyntaxError::TooComplex);
         }
         Ok(Scope {
             depth: self.depth + 1,
@@ -148,94 +113,56 @@ impl Scope {
     }
 }
 
-impl Part {
-    fn zero_width(rereads: Rereads) -> Self {
-        Part {
-            may_be_empty: true,
-            final_anchors: Vec::new(),
-            rereads,
+impl Parser<'_> {
+    /// Parses up to the `)` of the enclosing group, or the end.
+    fn alternatives(&mut self, mut scope: Scope) -> Result<Node, SyntaxError> {
+        let first = self.sequence(&mut scope)?;
+        if !self.input.0.starts_with('|') {
+            return Ok(first);
         }
-    }
-}
-
-impl Translator<'_> {
-    /// Translates up to the `)` of the enclosing group, or the end.
-    fn alternatives(&mut self, mut scope: Scope) -> Result<Part, Untranslatable> {
-        let mut whole = Part::default();
-        loop {
-            let branch = self.sequence(&mut scope)?;
-            whole.may_be_empty |= branch.may_be_empty;
-            whole.rereads = whole.rereads.with(branch.rereads);
-            whole.final_anchors.extend(branch.final_anchors);
-            if !self.input.skip("|") {
-                return Ok(whole);
-            }
-            self.output.push('|');
-            // The engines would factor out a prefix that all alternatives share, which reorders their
-            // matches. This alternative shares none, and never matches.
-            if self.depends_on_order {
-                Units::empty().write(&mut self.output);
-                self.output.push('|');
-            }
+        let mut branches = vec![first];
+        while self.input.skip("|") {
+            branches.push(self.sequence(&mut scope)?);
         }
+        Ok(Node::Alternatives(branches))
     }
 
-    /// Translates one alternative. A change of options also applies to the later ones.
-    fn sequence(&mut self, scope: &mut Scope) -> Result<Part, Untranslatable> {
-        let mut whole = Part::zero_width(Rereads::default());
+    /// Parses one alternative. A change of options also applies to the later ones.
+    fn sequence(&mut self, scope: &mut Scope) -> Result<Node, SyntaxError> {
+        let mut parts = Vec::new();
         loop {
             self.input.skip_comments(scope);
             if self.input.0.is_empty() || self.input.0.starts_with(['|', ')']) {
-                return Ok(whole);
+                return Ok(Node::Sequence(parts));
             }
-            if let Some(change) = self.input.options("(?", ")") {
-                scope.change_options(change);
-                continue;
-            }
-            let part = self.quantified(scope)?;
-            whole.may_be_empty &= part.may_be_empty;
-            whole.rereads = whole.rereads.with(part.rereads);
-            whole.final_anchors = part.final_anchors;
-            if self.output.len() > OUTPUT_BYTES_MAX {
-                return Err(Untranslatable::TooComplex);
+            match self.input.options("(?", ")") {
+                Some(change) => scope.change_options(change),
+                None => parts.push(self.quantified(scope)?),
             }
         }
     }
 
-    /// Translates an atom and its quantifier, if it has one.
-    fn quantified(&mut self, scope: &Scope) -> Result<Part, Untranslatable> {
+    /// Parses an atom and its quantifier, if it has one.
+    fn quantified(&mut self, scope: &Scope) -> Result<Node, SyntaxError> {
         if self.input.quantifier().is_some() {
-            return Err(Untranslatable::Quantifier);
+            return Err(SyntaxError::Quantifier);
         }
-        let mut part = self.atom(scope)?;
+        let atom = self.atom(scope)?;
         self.input.skip_comments(scope);
         let Some(quantifier) = self.input.quantifier() else {
-            return Ok(part);
+            return Ok(atom);
         };
-        if part.may_be_empty && self.depends_on_order {
-            return Err(Untranslatable::EmptyLoop);
-        }
-        let (minimum, maximum) = bounds(quantifier).ok_or(Untranslatable::Quantifier)?;
-        let _ = write!(self.output, "{{{minimum},{maximum}}}");
+        let (minimum, maximum) = bounds(quantifier).ok_or(SyntaxError::Quantifier)?;
         self.input.skip_comments(scope);
-        if self.input.skip("?") {
-            self.output.push('?');
-        }
-
-        // `fancy-regex` merges adjacent and nested quantifiers, and then `a+b?a+` matches `a`. This
-        // empty string separates them.
-        self.output.push_str("x{0}");
-        part.rereads = part.rereads.repeated(
-            minimum.unsigned_abs(),
-            maximum.parse().ok(),
-            part.may_be_empty,
-        );
-        part.may_be_empty |= minimum == 0;
-        part.final_anchors.clear();
-        Ok(part)
+        let repetition = Repetition {
+            minimum,
+            maximum,
+            is_lazy: self.input.skip("?"),
+        };
+        Ok(Node::Loop(repetition, Box::new(atom)))
     }
 
-    fn atom(&mut self, scope: &Scope) -> Result<Part, Untranslatable> {
+    fn atom(&mut self, scope: &Scope) -> Result<Node, SyntaxError> {
         if self.input.skip("(") {
             return self.group(scope.nested()?);
         }
@@ -244,97 +171,58 @@ impl Translator<'_> {
             return self.backreference(name, scope);
         }
         if let Some(anchor) = self.input.anchor(scope) {
-            if scope.is_look_behind && matches!(anchor, END | r"\b" | r"\B") {
-                return Err(Untranslatable::LookBehind);
-            }
-            let mut part = Part::zero_width(Rereads::SINGLE);
-            if anchor == END {
-                part.final_anchors.push(self.output.len());
-            }
-            self.output.push_str(anchor);
-            return Ok(part);
+            return Ok(Node::Anchor(anchor));
         }
-        self.input.set(scope)?.write(&mut self.output);
-        Ok(Part {
-            rereads: Rereads::SINGLE,
-            ..Part::default()
-        })
+        let set = self.input.set(scope)?;
+        self.ranges += set.range_count();
+        if self.ranges > RANGES_MAX {
+            return Err(SyntaxError::TooComplex);
+        }
+        Ok(Node::Set(set))
     }
 
-    /// Translates a group whose `(` has been read.
-    fn group(&mut self, mut scope: Scope) -> Result<Part, Untranslatable> {
-        const SPECIAL: [&str; 5] = ["?=", "?!", "?<=", "?<!", "?>"];
-        let mut kind = "";
-        let mut capture = None;
-        if let Some(special) = SPECIAL.into_iter().find(|start| self.input.skip(start)) {
-            if scope.is_look_behind {
-                return Err(Untranslatable::LookBehind);
-            }
-            kind = special;
-            scope.is_look_behind = kind.starts_with("?<");
-        } else if let Some(change) = self.input.options("?", ":") {
-            kind = "?:";
+    /// Parses a group whose `(` has been read.
+    fn group(&mut self, mut scope: Scope) -> Result<Node, SyntaxError> {
+        if let Some(kind) = self.input.atomic_kind() {
+            let body = self.group_body(scope)?;
+            return Ok(Node::Atomic(kind, Box::new(body)));
+        }
+        if let Some(change) = self.input.options("?", ":") {
             scope.change_options(change);
-        } else {
-            capture = Some(self.captures.len());
-            self.captures.push(Capture {
-                name: self.input.group_name()?,
-                is_referable: false,
-            });
+            return self.group_body(scope);
         }
 
-        // .NET never backtracks into a look-ahead that has matched. Some releases of `fancy-regex` do.
-        let (open, close) = match kind {
-            "?=" if self.depends_on_order => ("?=(?>", "))"),
-            _ => (kind, ")"),
-        };
-        let is_look_behind = scope.is_look_behind;
-        let _ = write!(self.output, "({open}");
-        let part = self.alternatives(scope)?;
+        let number = self.captures.len();
+        self.captures.push(Capture {
+            name: self.input.group_name()?,
+            has_ended: false,
+        });
+        let body = self.group_body(scope)?;
+        self.captures[number].has_ended = true;
+        Ok(Node::Capture(number, Box::new(body)))
+    }
+
+    /// Parses the content of a group, and its `)`.
+    fn group_body(&mut self, scope: Scope) -> Result<Node, SyntaxError> {
+        let body = self.alternatives(scope)?;
         if !self.input.skip(")") {
-            return Err(Untranslatable::Parentheses);
+            return Err(SyntaxError::Parentheses);
         }
-        self.output.push_str(close);
-
-        if let Some(index) = capture {
-            self.captures[index].is_referable = !is_look_behind;
-        }
-        if !kind.ends_with(['=', '!']) {
-            return Ok(part);
-        }
-        // What comes after a look-around does not follow its content.
-        if !self.depends_on_order {
-            self.simplify_anchors(part.final_anchors);
-        }
-        Ok(Part::zero_width(part.rereads.looked_at()))
+        Ok(body)
     }
 
-    /// Lets each `$` that nothing follows consume the final line feed, which needs no backtracking.
-    fn simplify_anchors(&mut self, offsets: Vec<usize>) {
-        for offset in offsets {
-            self.output
-                .replace_range(offset..offset + "(?=".len(), "(?:");
-        }
-    }
-
-    fn backreference(&mut self, name: &str, scope: &Scope) -> Result<Part, Untranslatable> {
-        if scope.is_look_behind {
-            return Err(Untranslatable::LookBehind);
-        }
-        let target = (1_usize..).zip(&self.captures).find(|(number, capture)| {
-            capture.is_referable && (capture.name == Some(name) || name.parse() == Ok(*number))
+    fn backreference(&self, name: &str, scope: &Scope) -> Result<Node, SyntaxError> {
+        let target = self.captures.iter().enumerate().find(|(index, capture)| {
+            capture.has_ended && (capture.name == Some(name) || name.parse() == Ok(index + 1))
         });
         match target {
-            Some((number, _)) if !scope.has('i') => {
-                let _ = write!(self.output, r"\{number}");
-                Ok(Part::zero_width(Rereads::BACKREFERENCE))
-            }
-            Some(_) | None => Err(Untranslatable::Backreference),
+            Some((index, _)) if !scope.has('i') => Ok(Node::Backreference(index)),
+            Some(_) | None => Err(SyntaxError::Backreference),
         }
     }
 
-    /// Checks that each backreference means the same group in both dialects.
-    fn check_backreferences(&self) -> Result<(), Untranslatable> {
+    /// Checks that each backreference means the group that .NET would choose.
+    fn check_backreferences(&self) -> Result<(), SyntaxError> {
         for reference in &self.references {
             let mut names = self.captures.iter().filter_map(|capture| capture.name);
             let is_ambiguous = if is_number(reference) {
@@ -343,23 +231,32 @@ impl Translator<'_> {
                 names.filter(|name| name == reference).count() > 1
             };
             if is_ambiguous {
-                return Err(Untranslatable::AmbiguousBackreference);
+                return Err(SyntaxError::AmbiguousBackreference);
             }
         }
         Ok(())
     }
 }
 
-/// Returns the minimum and the maximum of a quantifier, if they are valid. No limit is an empty maximum.
-fn bounds(quantifier: &str) -> Option<(i32, &str)> {
+/// Returns the minimum and the maximum of a quantifier, if they are valid.
+fn bounds(quantifier: &str) -> Option<(u32, Option<u32>)> {
     let (minimum, maximum) = match quantifier {
         "*" => ("0", ""),
         "+" => ("1", ""),
         "?" => ("0", "1"),
         counts => counts.split_once(',').unwrap_or((counts, counts)),
     };
-    let minimum = minimum.parse().ok()?;
-    (maximum.is_empty() || minimum <= maximum.parse().ok()?).then_some((minimum, maximum))
+    // .NET reads them as signed numbers.
+    let count = |digits: &str| digits.parse().ok().map(i32::unsigned_abs);
+    let minimum = count(minimum)?;
+    if maximum.is_empty() {
+        return Some((minimum, None));
+    }
+    let maximum = count(maximum)?;
+    if minimum > maximum {
+        return None;
+    }
+    Some((minimum, Some(maximum)))
 }
 
 /// True if the name of a group is a number. No other name starts with a digit.
@@ -373,9 +270,9 @@ fn category(name: &str, scope: &Scope) -> Option<Units> {
         b"Lu" | b"Ll" | b"Lt" if scope.has('i') => Units::parse(r"\p{Lu}\p{Ll}\p{Lt}"),
         b"Cs" => Some(Units::surrogates()),
         b"C" => Some(Units::parse(r"\P{C}")?.negated()),
-        // The engines know this one, but .NET does not.
+        // `regex` knows this one, but .NET does not.
         b"Lc" => None,
-        // They would read a block, such as `IsGreek`, as the script of that name.
+        // It would read a block, such as `IsGreek`, as the script of that name.
         [b'A'..=b'Z'] | [b'A'..=b'Z', b'a'..=b'z'] => Units::parse(&format!(r"\p{{gc={name}}}")),
         _ => None,
     }
@@ -464,20 +361,39 @@ impl<'a> Input<'a> {
         self.take_while(|digit| digit.is_ascii_digit())
     }
 
-    /// Reads an anchor if it comes next, and returns its translation.
-    fn anchor(&mut self, scope: &Scope) -> Option<&'static str> {
+    /// Reads an anchor if it comes next.
+    fn anchor(&mut self, scope: &Scope) -> Option<Anchor> {
+        let mut caret = Anchor::Start;
+        let mut dollar = Anchor::EndOrFinalLineFeed;
+        if scope.has('m') {
+            caret = Anchor::LineStart;
+            dollar = Anchor::LineEnd;
+        }
         let anchors = [
-            ("^", if scope.has('m') { "(?m:^)" } else { "^" }),
-            ("$", if scope.has('m') { "(?m:$)" } else { END }),
-            (r"\A", "^"),
-            (r"\G", "^"),
-            (r"\Z", END),
-            (r"\z", r"\z"),
-            (r"\b", r"\b"),
-            (r"\B", r"\B"),
+            ("^", caret),
+            ("$", dollar),
+            (r"\A", Anchor::Start),
+            (r"\G", Anchor::Start),
+            (r"\Z", Anchor::EndOrFinalLineFeed),
+            (r"\z", Anchor::End),
+            (r"\b", Anchor::WordBoundary),
+            (r"\B", Anchor::NoWordBoundary),
         ];
-        let (_, translation) = anchors.into_iter().find(|(anchor, _)| self.skip(anchor))?;
-        Some(translation)
+        let (_, anchor) = anchors.into_iter().find(|(syntax, _)| self.skip(syntax))?;
+        Some(anchor)
+    }
+
+    /// Reads the start of a look-around or an atomic group if it comes next. The parenthesis has been read.
+    fn atomic_kind(&mut self) -> Option<Atomic> {
+        let kinds = [
+            ("?>", Atomic::Group),
+            ("?=", Atomic::Look(Direction::Forward)),
+            ("?<=", Atomic::Look(Direction::Backward)),
+            ("?!", Atomic::NegativeLook(Direction::Forward)),
+            ("?<!", Atomic::NegativeLook(Direction::Backward)),
+        ];
+        let (_, kind) = kinds.into_iter().find(|(syntax, _)| self.skip(syntax))?;
+        Some(kind)
     }
 
     /// Reads `<name>` or `'name'` after `prefix` if they come next, and returns the name.
@@ -494,12 +410,12 @@ impl<'a> Input<'a> {
     }
 
     /// Reads the name of a capturing group, if it has one. The parenthesis has been read.
-    fn group_name(&mut self) -> Result<Option<&'a str>, Untranslatable> {
+    fn group_name(&mut self) -> Result<Option<&'a str>, SyntaxError> {
         match self.name("?") {
             Some(name) if !is_number(name) => Ok(Some(name)),
-            None if self.0.starts_with("?(") => Err(Untranslatable::Conditional),
+            None if self.0.starts_with("?(") => Err(SyntaxError::Conditional),
             None if !self.0.starts_with('?') => Ok(None),
-            Some(_) | None => Err(Untranslatable::Group),
+            Some(_) | None => Err(SyntaxError::Group),
         }
     }
 
@@ -515,7 +431,7 @@ impl<'a> Input<'a> {
     }
 
     /// Reads an atom that matches one unit.
-    fn set(&mut self, scope: &Scope) -> Result<Units, Untranslatable> {
+    fn set(&mut self, scope: &Scope) -> Result<Units, SyntaxError> {
         if self.skip("[") {
             return self.class(scope);
         }
@@ -538,7 +454,7 @@ impl<'a> Input<'a> {
     }
 
     /// Reads a character class whose `[` has been read.
-    fn class(&mut self, scope: &Scope) -> Result<Units, Untranslatable> {
+    fn class(&mut self, scope: &Scope) -> Result<Units, SyntaxError> {
         let is_negated = self.skip("^");
         let mut members = Units::empty();
         let mut named = Units::empty();
@@ -565,16 +481,16 @@ impl<'a> Input<'a> {
             members.remove(&self.class(&scope.nested()?)?);
         }
         if !self.skip("]") {
-            return Err(Untranslatable::Class);
+            return Err(SyntaxError::Class);
         }
         Ok(members)
     }
 
     /// Reads a range or a single character in a class.
-    fn range(&mut self) -> Result<Units, Untranslatable> {
+    fn range(&mut self) -> Result<Units, SyntaxError> {
         let mut ahead = Input(self.0);
         if ahead.skip("[:") && !ahead.take_while(is_word_character).is_empty() && ahead.skip(":]") {
-            return Err(Untranslatable::PosixClass);
+            return Err(SyntaxError::PosixClass);
         }
         let can_start_range = !self.0.starts_with(r"\-");
         let first = self.literal()?;
@@ -587,13 +503,13 @@ impl<'a> Input<'a> {
             last = self.literal()?;
         }
         if last < first {
-            return Err(Untranslatable::Class);
+            return Err(SyntaxError::Class);
         }
         Ok(Units::range(first, last))
     }
 
     /// Reads a set such as `\w` or `\p{L}` if it comes next.
-    fn named_set(&mut self, scope: &Scope) -> Result<Option<Units>, Untranslatable> {
+    fn named_set(&mut self, scope: &Scope) -> Result<Option<Units>, SyntaxError> {
         let mut ahead = Input(self.0);
         let (Some('\\'), Some(letter)) = (ahead.next(), ahead.next()) else {
             return Ok(None);
@@ -607,7 +523,7 @@ impl<'a> Input<'a> {
                 .and_then(|name| category(name, scope)),
             _ => return Ok(None),
         };
-        let set = set.ok_or(Untranslatable::Property)?;
+        let set = set.ok_or(SyntaxError::Property)?;
         self.0 = ahead.0;
         if letter.is_ascii_uppercase() {
             return Ok(Some(set.negated()));
@@ -616,11 +532,11 @@ impl<'a> Input<'a> {
     }
 
     /// Reads one unit, which may be escaped. Only a class can reach the end of the input here.
-    fn literal(&mut self) -> Result<u16, Untranslatable> {
-        match self.next().ok_or(Untranslatable::Class)? {
+    fn literal(&mut self) -> Result<u16, SyntaxError> {
+        match self.next().ok_or(SyntaxError::Class)? {
             '\\' => {
                 let letter = self.0.chars().next().unwrap_or(' ');
-                self.escaped().ok_or(Untranslatable::Escape(letter))
+                self.escaped().ok_or(SyntaxError::Escape(letter))
             }
             plain => Ok(unit(plain)),
         }
@@ -662,7 +578,7 @@ impl<'a> Input<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Untranslatable, translate};
+    use super::{SyntaxError, parse};
     use crate::filter::{Filter, Subject};
 
     #[test]
@@ -721,25 +637,38 @@ mod tests {
             (r"(?i)^[ksσⅣ]$", &["\u{212A}", "S", "Σ", "ⅳ"], &["ſ", "ς"]),
             (r"(?i)^\p{Lu}$", &["a", "ĸ"], &["1"]),
             ("(?x)^[ #]\u{A0}$", &[" \u{A0}", "#\u{A0}"], &["#"]),
-            // The engines' optimizations must not change the result.
+            // Quantifiers and alternatives keep their order.
             (r"^(?!x)a+b?a+$", &["aa", "aba"], &["a"]),
             (r"^(a+)+\1$", &["aaa"], &["a"]),
             (r"^(?>a?a|a?b)$", &["aa", "b"], &["ab"]),
             (r"^(?=((?!x)a+))\1a", &[], &["aa"]),
             (r"^(a)?b\1", &["aba"], &["b"]),
+            // A look-behind is matched from right to left.
+            (r"(?<=(a+))b\1$", &["aabaa"], &["aaba"]),
+            (r"(a)b(?<=\1b)", &["ab"], &["bb"]),
+            (r"(?<=\bb*?)a", &["bba", "a"], &["cba"]),
+            (r"(?<=a(?>a*))b", &[], &["aab"]),
+            (r"(?<!(?=a).)b", &["cb", "b"], &["ab"]),
+            // An empty iteration ends a loop, but only after its minimum.
+            (r"^(a|)*\1$", &["a", ""], &["b"]),
+            (r"^(?>(?:|a)*)$", &[""], &["a"]),
+            (r"^(?:(?=a)|b){3}a", &["a", "bbba"], &["bbbba"]),
+            // A failure undoes what a look-around has captured.
+            (r"^(?:(?=(a))b|a)\1", &[], &["aa"]),
+            (r"^(?:(?!(a))|a)\1", &[], &["aa"]),
         ];
         for (expression, matching, others) in cases {
             let filter = Filter::regex(Subject::Stream, expression).expect(expression);
             for text in *matching {
                 assert_eq!(
-                    filter.passes(text, ""),
+                    filter.passes(text, "", &mut 0),
                     Ok(true),
                     "{expression} on {text:?}"
                 );
             }
             for text in *others {
                 assert_eq!(
-                    filter.passes(text, ""),
+                    filter.passes(text, "", &mut 0),
                     Ok(false),
                     "{expression} on {text:?}"
                 );
@@ -750,34 +679,30 @@ mod tests {
     #[test]
     fn expressions_that_would_match_other_names_are_rejected() {
         for (expression, reason) in [
-            (r"^(?(O)Order|Shop)", Untranslatable::Conditional),
-            (r"^(a)?(?(1)b|c)", Untranslatable::Conditional),
-            (r"[[:alpha:]]", Untranslatable::PosixClass),
-            (r"[^a[:digit:]_]", Untranslatable::PosixClass),
-            (r"\p{IsGreek}", Untranslatable::Property),
-            (r"[\P{IsCyrillic}]", Untranslatable::Property),
-            (r"(?<n>a)(b)\1", Untranslatable::AmbiguousBackreference),
+            (r"^(?(O)Order|Shop)", SyntaxError::Conditional),
+            (r"^(a)?(?(1)b|c)", SyntaxError::Conditional),
+            (r"[[:alpha:]]", SyntaxError::PosixClass),
+            (r"[^a[:digit:]_]", SyntaxError::PosixClass),
+            (r"\p{IsGreek}", SyntaxError::Property),
+            (r"[\P{IsCyrillic}]", SyntaxError::Property),
+            (r"(?<n>a)(b)\1", SyntaxError::AmbiguousBackreference),
             (
                 r"(?:(?<n>a)|(?<n>b))\k<n>",
-                Untranslatable::AmbiguousBackreference,
+                SyntaxError::AmbiguousBackreference,
             ),
-            (r"(?<2>a)", Untranslatable::Group),
-            (r"(?<a>x)(?<b-a>y)", Untranslatable::Group),
-            (r"(?n)(a)", Untranslatable::Group),
-            (r"(?U)a*", Untranslatable::Group),
-            (r"\h", Untranslatable::Escape('h')),
-            (r"\x{41}", Untranslatable::Escape('x')),
-            (r"a*+", Untranslatable::Quantifier),
-            (r"(a\1?)+", Untranslatable::Backreference),
-            (r"(?i)(a)\1", Untranslatable::Backreference),
-            (r"(?<=(a+))\1", Untranslatable::Backreference),
-            (r"(a)(?<=\1)", Untranslatable::LookBehind),
-            (r"(?<=\bb*?)a", Untranslatable::LookBehind),
-            (r"(a|)*\1", Untranslatable::EmptyLoop),
-            (&r"\w".repeat(500), Untranslatable::TooComplex),
-            (&"(".repeat(1_000), Untranslatable::TooComplex),
+            (r"(?<2>a)", SyntaxError::Group),
+            (r"(?<a>x)(?<b-a>y)", SyntaxError::Group),
+            (r"(?n)(a)", SyntaxError::Group),
+            (r"(?U)a*", SyntaxError::Group),
+            (r"\h", SyntaxError::Escape('h')),
+            (r"\x{41}", SyntaxError::Escape('x')),
+            (r"a*+", SyntaxError::Quantifier),
+            (r"(a\1?)+", SyntaxError::Backreference),
+            (r"(?i)(a)\1", SyntaxError::Backreference),
+            (&r"\w".repeat(500), SyntaxError::TooComplex),
+            (&"(".repeat(1_000), SyntaxError::TooComplex),
         ] {
-            assert_eq!(translate(expression), Err(reason), "{expression}");
+            assert_eq!(parse(expression).err(), Some(reason), "{expression}");
             assert!(Filter::regex(Subject::Stream, expression).is_err());
         }
     }

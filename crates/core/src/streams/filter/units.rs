@@ -1,10 +1,10 @@
 //! UTF-16 code units, over which .NET matches, and sets of them.
 //!
-//! The engines match over characters. Each unit therefore has a *stand-in* in plane 16, which is for
+//! The `regex` crate matches over characters. Each unit therefore has a *stand-in* in plane 16, which is for
 //! private use, and [`encode`] replaces two kinds of units by theirs:
 //!
 //! - Surrogates, so that a character above U+FFFF counts as two.
-//! - Those that are part of a word for the engines but not for .NET, such as `Ⅳ`. No stand-in is part
+//! - Those that are part of a word for that crate but not for .NET, such as `Ⅳ`. No stand-in is part
 //!   of a word, so `\b` is exact without look-around, and thus without a step limit.
 
 use std::borrow::Cow;
@@ -28,7 +28,7 @@ static REPLACED: LazyLock<Units> = LazyLock::new(|| {
 });
 
 /// Each unit that has a lower case, and that lower case. .NET equates nothing else, whereas the
-/// engines would also equate `s` and `ſ`.
+/// `regex` crate would also equate `s` and `ſ`.
 static CASE_PAIRS: LazyLock<Vec<(u16, u16)>> = LazyLock::new(|| {
     let candidates = known(r"[\p{Lu}\p{Lt}\p{Nl}\p{So}]");
     let units = candidates.ranges().flat_map(|(first, last)| first..=last);
@@ -41,6 +41,7 @@ static CASE_PAIRS: LazyLock<Vec<(u16, u16)>> = LazyLock::new(|| {
 });
 
 /// A set of units, stored as their stand-ins.
+#[derive(Debug)]
 pub(super) struct Units(ClassUnicode);
 
 /// Returns true if a text has 8 to 16 bytes, as most event types have, and all are ASCII. [`str::is_ascii`] would
@@ -79,7 +80,12 @@ pub(super) fn unit(character: char) -> u16 {
 
 /// Returns true if .NET takes a character of an encoded string for part of a word or a group's name.
 pub(super) fn is_word_character(character: char) -> bool {
-    WORD.contains(unit(character))
+    is_word_unit(unit(character))
+}
+
+/// Returns true if `\b` takes a unit for part of a word.
+pub(super) fn is_word_unit(unit: u16) -> bool {
+    WORD.contains(unit)
 }
 
 impl Units {
@@ -97,7 +103,7 @@ impl Units {
         Self::range(0xD800, 0xDFFF)
     }
 
-    /// Returns the characters up to U+FFFF of a class in the engines' syntax, or `None` if it is invalid.
+    /// Returns the characters up to U+FFFF of a class in the syntax of `regex`, or `None` if it is invalid.
     pub(super) fn parse(class: &str) -> Option<Self> {
         // A class of one character, such as `\p{Zl}`, would be parsed as a literal.
         let parsed = regex_syntax::parse(&format!(r"[{class}\x{{10FFFF}}]")).ok()?;
@@ -159,7 +165,7 @@ impl Units {
             }
         }
 
-        // The engines have no syntax for an empty class, but no encoded string has this character.
+        // `regex` has no syntax for an empty class, but no encoded string has this character.
         if self.0.ranges().is_empty() {
             output.push(stand_in(0));
         }
@@ -172,7 +178,11 @@ impl Units {
             .map(|range| (unit(range.start()), unit(range.end())))
     }
 
-    fn contains(&self, unit: u16) -> bool {
+    pub(super) fn range_count(&self) -> usize {
+        self.0.ranges().len()
+    }
+
+    pub(super) fn contains(&self, unit: u16) -> bool {
         self.overlaps(unit, unit)
     }
 

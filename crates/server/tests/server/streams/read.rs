@@ -190,11 +190,11 @@ async fn a_malformed_read_is_an_invalid_argument() {
 async fn an_expression_that_explodes_ends_the_read_and_nothing_else() {
     let (_node, channel) = serving().await;
     must_append(&channel, &fresh("x"), &[event(&"a".repeat(500))]).await;
-    let filter = by_type(r"^(?=((a+)+)+$)\1b(?!c)");
+    let filter = by_type(r"^(?=((a+)+)+b)");
     let all = options(of_all(AllOption::Start(Empty {})));
-    if let Err(status) = read(&channel, filtered(all, filter)).await {
-        assert_eq!(status.code(), Code::InvalidArgument, "{status}");
-    }
+    let result = read(&channel, filtered(all, filter)).await;
+    let status = result.expect_err("it takes too many steps");
+    assert_eq!(status.code(), Code::InvalidArgument, "{status}");
     assert_serving(&channel).await;
 }
 
