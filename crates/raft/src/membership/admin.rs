@@ -67,7 +67,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for completing such a change.
 const JOINT_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The most attempts of one transfer. Each that fails blocks appends for an election.
+/// The most attempts of one transfer of leadership. Each that fails blocks appends for an election.
+/// Limit (internal): the transfer fails.
 const TRANSFER_ATTEMPTS_MAX: u32 = 5;
 
 /// A voter that has responded within this time counts as reachable.
