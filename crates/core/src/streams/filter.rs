@@ -7,6 +7,7 @@
 //! Neither takes more than [`FILTER_STEPS_MAX`](crate::limits::FILTER_STEPS_MAX) steps for a name. Both report their
 //! steps, so that a reader can bound the work of a page too.
 
+mod alphabet;
 mod backtracking;
 mod dotnet;
 mod linear;
@@ -18,9 +19,6 @@ use std::sync::Arc;
 use self::backtracking::{Exhausted, Program};
 use self::linear::Linear;
 use crate::limits::{FILTER_PREFIX_BYTES_MAX, FILTER_PREFIXES_MAX, FILTER_REGEX_BYTES_MAX};
-
-/// The most steps for each byte of a name in a [cheap](Filter::is_cheap) filter. Python's default takes about 40.
-const CHEAP_STEPS_PER_BYTE: usize = 64;
 
 /// The field that a filter is applied to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +36,6 @@ pub struct Filter {
     matcher: Matcher,
 }
 
-/// Shared by `Arc`: a clone of a [`regex::Regex`] itself would start with empty caches.
 #[derive(Clone, Debug)]
 enum Matcher {
     Prefixes(Arc<[String]>),
@@ -147,7 +144,7 @@ impl Filter {
     pub fn is_cheap(&self) -> bool {
         match &self.matcher {
             Matcher::Prefixes(_) => true,
-            Matcher::Linear(linear) => linear.steps_per_byte() <= CHEAP_STEPS_PER_BYTE,
+            Matcher::Linear(linear) => linear.is_deterministic(),
             Matcher::Backtracking(_) => false,
         }
     }
@@ -172,10 +169,7 @@ impl Filter {
                 *steps += prefixes.len();
                 Ok(has_prefix(text, prefixes))
             }
-            Matcher::Linear(linear) => {
-                *steps += linear.steps_per_byte() * text.len();
-                Ok(linear.matches(text))
-            }
+            Matcher::Linear(linear) => Ok(linear.matches(text, steps)),
             Matcher::Backtracking(program) => {
                 program.matches(text, steps).map_err(|Exhausted| TooCostly {
                     subject: text.to_owned(),
@@ -249,7 +243,7 @@ mod tests {
             r"^(a$|\w+\Z)",
         ] {
             let filter = Filter::regex(Subject::EventType, expression).expect("compiles");
-            assert!(matches!(filter.matcher, Matcher::Linear(_)), "{expression}");
+            assert!(filter.is_cheap(), "{expression}");
         }
     }
 
@@ -298,6 +292,8 @@ mod tests {
             ("Order(?!Placed)", false),
             (".*Order.*Placed", false),
             (r"^\w{1,200}$", false),
+            (r"^(?:\w{1,40}-?)+!$", false),
+            (r".*\w{1,40}-x", false),
             (&many_types.join("|"), false),
         ] {
             assert_eq!(passes(expression, &longest), expected, "{expression}");
@@ -311,6 +307,18 @@ mod tests {
         assert_eq!(filter.passes("", &"a".repeat(1_000), &mut steps), Ok(false));
         assert!(steps > 900_000, "{steps}");
         assert!(!filter.is_cheap());
+        assert!(passes("a[ab]{900}c", &format!("é{}c", "a".repeat(901))));
+    }
+
+    #[test]
+    fn an_expression_with_more_distinct_units_than_symbols_still_matches() {
+        let ideographs: String = ('一'..).take(300).collect();
+        assert!(passes(&ideographs, &ideographs));
+        assert!(!passes(&ideographs, &ideographs.replace('丁', "一")));
+
+        let word: String = ideographs.chars().take(70).collect();
+        assert!(passes(&format!(r"\b{word}\b"), &format!("-{word}")));
+        assert!(!passes(&format!(r"\b{word}\b"), &format!("a{word}")));
     }
 
     /// Returns expressions that both engines can run.
@@ -342,7 +350,7 @@ mod tests {
             let program = Program::compile(tree);
             for text in texts {
                 if let Ok(found) = program.matches(&text, &mut 0) {
-                    prop_assert_eq!(found, linear.matches(&text), "{:?}", text);
+                    prop_assert_eq!(found, linear.matches(&text, &mut 0), "{:?}", text);
                 }
             }
         }

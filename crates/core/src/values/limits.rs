@@ -66,9 +66,9 @@ pub const REMEMBERED_IDS: u64 = 1_000_000;
 /// Limit (reads): INVALID_ARGUMENT.
 pub const FILTER_REGEX_BYTES_MAX: usize = 1024;
 
-/// The maximum size of the automaton of a regular expression, and of its cache while it runs, in bytes. A short
-/// expression can stand for a large automaton, and is then matched by backtracking.
-pub const FILTER_COMPILED_BYTES_MAX: usize = 1024 * 1024;
+/// The maximum size of the deterministic automaton of a regular expression, in bytes. It is kept as long as its
+/// subscription. An expression that would need more gets a slower, nondeterministic one.
+pub const FILTER_DFA_BYTES_MAX: usize = 128 * 1024;
 
 /// The maximum number of matching steps per name, for a regular expression that needs backtracking. They take about
 /// ten milliseconds.

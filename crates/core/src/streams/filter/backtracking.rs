@@ -9,7 +9,7 @@
 use std::ops::Range;
 
 use super::tree::{Anchor, Atomic, Direction, Node, Repetition};
-use super::units::{self, Units};
+use super::units::{self, LINE_FEED, Units};
 use crate::limits::FILTER_STEPS_MAX;
 
 /// The most frames on the stack, which bounds the memory of a match to about a MiB and a half.
@@ -17,8 +17,6 @@ const FRAMES_MAX: usize = 64 * 1024;
 
 /// The value of a register that holds no position.
 const UNSET: usize = usize::MAX;
-
-const LINE_FEED: u16 = b'\n' as u16;
 
 /// A compiled expression. Its size is proportional to that of the tree, because loops are not unrolled.
 #[derive(Debug, Default)]
@@ -101,7 +99,7 @@ impl Program {
             steps: 0,
         };
         let found = machine.search();
-        *steps += machine.steps;
+        *steps += text.len() + machine.steps;
         found
     }
 
@@ -370,7 +368,8 @@ impl Machine<'_> {
         let base = self.stack.len();
         let end = self.run(body)?;
 
-        // Discard the other matches of the body. What it has captured must still be undone by a later failure.
+        // Discard the other matches of the body. Keep what undoes its captures: a later failure needs that, and so
+        // does the failure of a negative look-around below.
         self.steps += self.stack.len() - base;
         let is_other_match = |frame: &mut Frame| matches!(frame, Frame::Resume(_));
         self.stack.extract_if(base.., is_other_match).for_each(drop);

@@ -1,7 +1,7 @@
 //! The parser for .NET's regular expressions, which the protocol's filters use.
 //!
 //! Dialects look alike but differ in many details, so no library sees the original expression. The model is .NET 7
-//! and later, with the invariant culture.
+//! and later, with the invariant culture, but without the few results that its optimizer changes by mistake.
 //!
 //! What is invalid in .NET, or would match something else here, is rejected ([`SyntaxError`]).
 
@@ -270,7 +270,7 @@ fn category(name: &str, scope: &Scope) -> Option<Units> {
         b"Lu" | b"Ll" | b"Lt" if scope.has('i') => Units::parse(r"\p{Lu}\p{Ll}\p{Lt}"),
         b"Cs" => Some(Units::surrogates()),
         b"C" => Some(Units::parse(r"\P{C}")?.negated()),
-        // `regex` knows this one, but .NET does not.
+        // `regex-syntax` knows this one, but .NET does not.
         b"Lc" => None,
         // It would read a block, such as `IsGreek`, as the script of that name.
         [b'A'..=b'Z'] | [b'A'..=b'Z', b'a'..=b'z'] => Units::parse(&format!(r"\p{{gc={name}}}")),
@@ -515,9 +515,9 @@ impl<'a> Input<'a> {
             return Ok(None);
         };
         let set = match letter.to_ascii_lowercase() {
-            'd' => Units::parse(r"\p{Nd}"),
-            's' => Units::parse(r"\t-\r\x85\p{Z}"),
-            'w' => Units::parse(r"\p{L}\p{Mn}\p{Nd}\p{Pc}"),
+            'd' => Some(units::DIGITS.clone()),
+            's' => Some(units::SPACES.clone()),
+            'w' => Some(units::ALPHANUMERICS.clone()),
             'p' => ahead
                 .delimited("{", '}')
                 .and_then(|name| category(name, scope)),

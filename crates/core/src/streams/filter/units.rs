@@ -1,14 +1,8 @@
 //! UTF-16 code units, over which .NET matches, and sets of them.
 //!
-//! The `regex` crate matches over characters. Each unit therefore has a *stand-in* in plane 16, which is for
-//! private use, and [`encode`] replaces two kinds of units by theirs:
-//!
-//! - Surrogates, so that a character above U+FFFF counts as two.
-//! - Those that are part of a word for that crate but not for .NET, such as `Ⅳ`. No stand-in is part
-//!   of a word, so `\b` is exact without look-around, and thus without a step limit.
+//! A surrogate is not a Rust character. Each unit therefore has a *stand-in* in plane 16, which is for
+//! private use. The sets hold stand-ins, and the parser reads those of surrogates.
 
-use std::borrow::Cow;
-use std::fmt::Write as _;
 use std::sync::LazyLock;
 
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
@@ -16,19 +10,23 @@ use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, HirKind};
 /// The stand-in of the unit 0.
 const STAND_INS: u32 = 0x10_0000;
 
-/// What `\b` takes for a word in .NET: `\w` and the two joiners.
-static WORD: LazyLock<Units> = LazyLock::new(|| known(r"[\p{L}\p{Mn}\p{Nd}\p{Pc}\u200C\u200D]"));
+pub(super) const LINE_FEED: u16 = b'\n' as u16;
 
-/// The units that [`encode`] replaces.
-static REPLACED: LazyLock<Units> = LazyLock::new(|| {
-    let mut replaced = known(r"\w");
-    replaced.remove(&WORD);
-    replaced.add(&Units::surrogates());
-    replaced
+/// `\d`, `\s` and `\w`.
+pub(super) static DIGITS: LazyLock<Units> = LazyLock::new(|| known(r"\p{Nd}"));
+pub(super) static SPACES: LazyLock<Units> = LazyLock::new(|| known(r"\t-\r\x85\p{Z}"));
+pub(super) static ALPHANUMERICS: LazyLock<Units> =
+    LazyLock::new(|| known(r"\p{L}\p{Mn}\p{Nd}\p{Pc}"));
+
+/// What `\b` takes for a word in .NET: `\w` and the two joiners.
+pub(super) static WORD: LazyLock<Units> = LazyLock::new(|| {
+    let mut word = ALPHANUMERICS.clone();
+    word.add(&Units::range(0x200C, 0x200D));
+    word
 });
 
-/// Each unit that has a lower case, and that lower case. .NET equates nothing else, whereas the
-/// `regex` crate would also equate `s` and `ſ`.
+/// Each unit that has a lower case, and that lower case. .NET equates nothing else, whereas
+/// `regex-syntax` would also equate `s` and `ſ`.
 static CASE_PAIRS: LazyLock<Vec<(u16, u16)>> = LazyLock::new(|| {
     let candidates = known(r"[\p{Lu}\p{Lt}\p{Nl}\p{So}]");
     let units = candidates.ranges().flat_map(|(first, last)| first..=last);
@@ -41,35 +39,13 @@ static CASE_PAIRS: LazyLock<Vec<(u16, u16)>> = LazyLock::new(|| {
 });
 
 /// A set of units, stored as their stand-ins.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Units(ClassUnicode);
 
-/// Returns true if a text has 8 to 16 bytes, as most event types have, and all are ASCII. [`str::is_ascii`] would
-/// check them one by one.
-#[inline(always)]
-pub(super) fn is_short_ascii(text: &str) -> bool {
-    const HIGH_BITS: u64 = 0x8080_8080_8080_8080;
-    let bytes = text.as_bytes();
-    match (bytes.len(), bytes.first_chunk(), bytes.last_chunk()) {
-        (8..=16, Some(first), Some(last)) => {
-            (u64::from_ne_bytes(*first) | u64::from_ne_bytes(*last)) & HIGH_BITS == 0
-        }
-        _ => false,
-    }
-}
-
 /// Returns a string with one character for each unit of `text`.
-pub(super) fn encode(text: &str) -> Cow<'_, str> {
-    if text.is_ascii() || !text.encode_utf16().any(|unit| REPLACED.contains(unit)) {
-        return Cow::Borrowed(text);
-    }
-    let characters = text
-        .encode_utf16()
-        .map(|unit| match char::from_u32(unit.into()) {
-            Some(character) if !REPLACED.contains(unit) => character,
-            Some(_) | None => stand_in(unit),
-        });
-    Cow::Owned(characters.collect())
+pub(super) fn encode(text: &str) -> String {
+    let character = |unit: u16| char::from_u32(unit.into()).unwrap_or_else(|| stand_in(unit));
+    text.encode_utf16().map(character).collect()
 }
 
 /// Returns the unit that a character of an encoded string represents.
@@ -85,7 +61,10 @@ pub(super) fn is_word_character(character: char) -> bool {
 
 /// Returns true if `\b` takes a unit for part of a word.
 pub(super) fn is_word_unit(unit: u16) -> bool {
-    WORD.contains(unit)
+    match u8::try_from(unit) {
+        Ok(byte) if byte.is_ascii() => regex_syntax::is_word_byte(byte),
+        Ok(_) | Err(_) => WORD.contains(unit),
+    }
 }
 
 impl Units {
@@ -103,7 +82,7 @@ impl Units {
         Self::range(0xD800, 0xDFFF)
     }
 
-    /// Returns the characters up to U+FFFF of a class in the syntax of `regex`, or `None` if it is invalid.
+    /// Returns the characters up to U+FFFF of a class in the syntax of `regex-syntax`, or `None` if it is invalid.
     pub(super) fn parse(class: &str) -> Option<Self> {
         // A class of one character, such as `\p{Zl}`, would be parsed as a literal.
         let parsed = regex_syntax::parse(&format!(r"[{class}\x{{10FFFF}}]")).ok()?;
@@ -149,30 +128,7 @@ impl Units {
         }
     }
 
-    /// Writes a class that matches these units in an encoded string.
-    pub(super) fn write(&self, output: &mut String) {
-        output.push('[');
-        let mut plain = Units(self.0.clone());
-        plain.remove(&Self::surrogates());
-        for (first, last) in plain.ranges() {
-            let _ = write!(output, r"\x{{{first:X}}}-\x{{{last:X}}}");
-        }
-
-        // A range stays whole, and thus small: a form that `encode` never produces does no harm.
-        for (first, last) in self.ranges() {
-            if last > 0x7F && REPLACED.overlaps(first, last) {
-                let _ = write!(output, "{}-{}", stand_in(first), stand_in(last));
-            }
-        }
-
-        // `regex` has no syntax for an empty class, but no encoded string has this character.
-        if self.0.ranges().is_empty() {
-            output.push(stand_in(0));
-        }
-        output.push(']');
-    }
-
-    fn ranges(&self) -> impl Iterator<Item = (u16, u16)> {
+    pub(super) fn ranges(&self) -> impl Iterator<Item = (u16, u16)> {
         self.0
             .iter()
             .map(|range| (unit(range.start()), unit(range.end())))
@@ -183,15 +139,12 @@ impl Units {
     }
 
     pub(super) fn contains(&self, unit: u16) -> bool {
-        self.overlaps(unit, unit)
-    }
-
-    fn overlaps(&self, first: u16, last: u16) -> bool {
+        let member = stand_in(unit);
         let ranges = self.0.ranges();
-        let index = ranges.partition_point(|range| unit(range.end()) < first);
+        let index = ranges.partition_point(|range| range.end() < member);
         ranges
             .get(index)
-            .is_some_and(|range| unit(range.start()) <= last)
+            .is_some_and(|range| range.start() <= member)
     }
 }
 
@@ -201,20 +154,4 @@ fn known(class: &str) -> Units {
 
 fn stand_in(unit: u16) -> char {
     char::from_u32(STAND_INS + u32::from(unit)).expect("all of plane 16 are characters")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::is_short_ascii;
-
-    #[test]
-    fn another_character_is_found_at_any_place() {
-        assert!(is_short_ascii("OrderPlaced"));
-        for before in 0..30 {
-            for after in 0..30 {
-                let text = format!("{}é{}", "a".repeat(before), "a".repeat(after));
-                assert!(!is_short_ascii(&text), "{text}");
-            }
-        }
-    }
 }
