@@ -26,6 +26,7 @@ mod message;
 mod peers;
 mod removal_record;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -779,45 +780,53 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
     }
 
     async fn transfer(&self, to: Option<u64>, deadline: Instant) -> Result<u64, AdminError> {
-        let metrics = self.metrics();
         let me = self.identity.node;
-        let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
-        let is_named = to.is_some();
-        let to = match to {
+        let mut candidates = other_voters(&self.metrics(), me);
+        match to {
             Some(to) if to == me => return Ok(me),
-            Some(to) if !voters.contains(&to) => {
+            Some(to) if !candidates.contains(&to) => {
                 return Err(AdminError::NotFound(format!("there is no voter {to}")));
             }
-            Some(to) => to,
-            None => most_advanced(&metrics, me, &voters).ok_or_else(|| {
-                AdminError::Rejected("there is no other voter that could take over".into())
-            })?,
+            Some(to) => candidates = vec![to],
+            None if candidates.is_empty() => {
+                let why = "there is no other voter that could take over";
+                return Err(AdminError::Rejected(why.into()));
+            }
+            None => {}
+        }
+        let target = match to {
+            Some(to) => format!("node {to}"),
+            None => "another voter".to_owned(),
         };
 
         // Wait until another node leads. If the target is too slow to take over, this node can win the
-        // election that follows, and then asks again.
+        // election that follows, and then chooses and asks again.
         let mut changes = self.raft.server_metrics();
         let mut asked_under = None;
         let mut attempts = 0;
         loop {
             let server = changes.borrow_watched().clone();
             if let Some(leader) = server.current_leader.filter(|leader| *leader != me) {
-                if is_named && leader != to {
+                if to.is_some_and(|to| to != leader) {
                     return Err(AdminError::Rejected(format!(
-                        "node {to} has not taken over: node {leader} has won the election"
+                        "{target} has not taken over: node {leader} has won the election"
                     )));
                 }
                 return Ok(leader);
             }
             if server.current_leader == Some(me) && asked_under != Some(server.vote) {
-                if attempts == TRANSFER_ATTEMPTS_MAX || !self.becomes_present(to).await {
-                    return Err(AdminError::Rejected(format!(
-                        "node {to} cannot be reached, or is too slow to take over"
-                    )));
+                let mut chosen = None;
+                if attempts < TRANSFER_ATTEMPTS_MAX {
+                    chosen = self.await_successor(&candidates).await;
                 }
+                let Some(chosen) = chosen else {
+                    return Err(AdminError::Rejected(format!(
+                        "{target} cannot be reached, or is too slow to take over"
+                    )));
+                };
                 attempts += 1;
                 asked_under = Some(server.vote);
-                let transfer = self.raft.trigger().transfer_leader(to).await;
+                let transfer = self.raft.trigger().transfer_leader(chosen).await;
                 transfer.map_err(|_| AdminError::ShuttingDown)?;
             }
             match tokio::time::timeout_at(deadline.into(), changes.changed()).await {
@@ -825,32 +834,28 @@ impl<M: RaftStateMachine<TypeConfig>> Actor<M> {
                 Ok(Err(_)) => return Err(AdminError::ShuttingDown),
                 Err(_) => {
                     return Err(AdminError::Unknown(format!(
-                        "node {to} has not taken over before the deadline"
+                        "{target} has not taken over before the deadline"
                     )));
                 }
             }
         }
     }
 
-    /// True if a member responds soon. A leader that was just elected has not heard from anyone yet.
-    async fn becomes_present(&self, node: u64) -> bool {
+    /// Returns the [`successor`], if a candidate responds soon. A leader that was just elected has not heard from
+    /// anyone yet.
+    async fn await_successor(&self, candidates: &[u64]) -> Option<u64> {
         let wait_until = tokio::time::Instant::now() + REACHABLE_WITHIN;
-        while !self.is_present(&self.metrics(), node) {
-            if tokio::time::Instant::now() >= wait_until {
-                return false;
+        loop {
+            let chosen = successor(&self.metrics(), candidates);
+            if chosen.is_some() || tokio::time::Instant::now() >= wait_until {
+                return chosen;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        true
     }
 
     pub(crate) fn is_present(&self, metrics: &Metrics, node: u64) -> bool {
-        node == self.identity.node
-            || metrics
-                .heartbeat
-                .as_ref()
-                .and_then(|heartbeat| heartbeat.get(&node).cloned().flatten())
-                .is_some_and(|heard| heard.elapsed() < REACHABLE_WITHIN)
+        node == self.identity.node || recent_silence(metrics, node).is_some()
     }
 
     async fn probe(&self, address: &str) -> Result<pb::ProbeReply, AdminError> {
@@ -954,16 +959,27 @@ pub(crate) fn is_joint(metrics: &Metrics) -> bool {
     metrics.membership_config.get_joint_config().len() > 1
 }
 
-/// Returns the other voter with the longest log.
-pub(crate) fn most_advanced(metrics: &Metrics, me: u64, voters: &BTreeSet<u64>) -> Option<u64> {
+/// Returns the time since the leader has heard from a member, or `None` if that member counts as unreachable.
+fn recent_silence(metrics: &Metrics, node: u64) -> Option<Duration> {
+    let heard = metrics.heartbeat.as_ref()?.get(&node)?.as_ref()?;
+    Some(heard.elapsed()).filter(|silence| *silence < REACHABLE_WITHIN)
+}
+
+pub(crate) fn other_voters(metrics: &Metrics, me: u64) -> Vec<u64> {
+    let voters = metrics.membership_config.voter_ids();
+    voters.filter(|id| *id != me).collect()
+}
+
+/// Returns the reachable candidate with the longest log. In an idle cluster all logs are equal, so the one that has
+/// responded last is preferred: another may just have failed.
+pub(crate) fn successor(metrics: &Metrics, candidates: &[u64]) -> Option<u64> {
     let replication = metrics.replication.as_ref()?;
-    voters
-        .iter()
-        .copied()
-        .filter(|id| *id != me)
-        .filter_map(|id| Some((replication.get(&id)?.as_ref()?.index(), id)))
-        .max()
-        .map(|(_, id)| id)
+    let ranked = candidates.iter().filter_map(|id| {
+        let silence = recent_silence(metrics, *id)?;
+        let matched = replication.get(id)?.as_ref().map(|last| last.index());
+        Some((matched, Reverse(silence), *id))
+    });
+    ranked.max().map(|(_, _, id)| id)
 }
 
 fn unreachable_error(address: &str, status: &Status) -> AdminError {

@@ -99,8 +99,8 @@ impl Node {
         if metrics.state != ServerState::Leader {
             return;
         }
-        let voters = metrics.membership_config.voter_ids().collect();
-        let Some(to) = admin::most_advanced(&metrics, running.identity.node, &voters) else {
+        let candidates = admin::other_voters(&metrics, running.identity.node);
+        let Some(to) = admin::successor(&metrics, &candidates) else {
             return;
         };
         if running.raft.trigger().transfer_leader(to).await.is_err() {

@@ -667,6 +667,33 @@ fn a_transfer_to_a_dead_voter_fails() {
 }
 
 #[test]
+fn a_transfer_without_a_target_avoids_a_dead_voter() {
+    let mut cluster = Cluster::start(3, |_| {});
+    let leader = cluster.await_leader();
+    let others: Vec<usize> = (0..3).filter(|place| *place != leader).collect();
+    let alive = others[0];
+    let dead = others[1];
+
+    // The cluster is idle, so the log of the dead voter stays as long as the others.
+    eventually("all logs are equal", || {
+        let members = cluster.server(leader).status().members;
+        let lengths: BTreeSet<_> = members.iter().map(|member| member.matched).collect();
+        lengths.len() == 1
+    });
+    cluster.kill(dead);
+    let server = cluster.server(leader);
+    eventually("the leader misses a voter", || {
+        let members = server.status().members;
+        members.iter().any(|member| !member.reachable)
+    });
+
+    let request = AdminRequest::TransferLeadership { to: None };
+    let deadline = Instant::now() + Duration::from_secs(30);
+    let result = server.run(server.node.administer(request, deadline));
+    assert_eq!(result.expect("transferred"), alive as u64 + 1);
+}
+
+#[test]
 fn the_leader_completes_an_interrupted_membership_change() {
     let mut cluster = Cluster::start(3, |_| {});
     cluster.server(0).append("a-1", 1).expect("appended");
