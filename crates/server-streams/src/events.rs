@@ -241,6 +241,7 @@ fn query(
     amount: Amount,
     scope: ReadScope,
 ) -> Result<Query, Failure> {
+    let mut uncompiled = None;
     let source = if let Some(query) = request.query {
         if !request.stream.is_empty() || request.filter.is_some() {
             let why = "a query cannot be combined with a stream or a filter";
@@ -256,10 +257,7 @@ fn query(
         return Err(Failure::invalid("skip_unreadable", why));
     } else if request.stream.is_empty() {
         let start = start_of(amount);
-        let selection = request
-            .filter
-            .map(|filter| selection(filter, amount))
-            .transpose()?;
+        let selection = selection(request.filter, amount, &mut uncompiled)?;
         Source::All { start, selection }
     } else if request.filter.is_some() {
         return Err(Failure::invalid(
@@ -281,6 +279,7 @@ fn query(
     };
     Ok(Query {
         source,
+        uncompiled,
         span,
         amount,
         options,

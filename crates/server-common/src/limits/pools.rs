@@ -36,7 +36,7 @@ pub struct Pools {
     pub(crate) subscriptions: Pool,
     pub(crate) reads: Pool,
     pub(crate) waiting_reads: Pool,
-    pub(crate) page_reads: Pool,
+    pub page_reads: Pool,
     pub pages: Pool,
     pub page_pieces: Pool,
     pub large_events: Pool,

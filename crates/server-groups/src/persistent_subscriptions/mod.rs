@@ -345,7 +345,7 @@ impl PersistentSubscriptions for Service {
             let retry_delay = parse::retry_delay(request.metadata())?;
             let requested = parse::create(request.into_inner())?;
             self.permit_manager(&caller, "subscriptions:create", &requested.name)?;
-            let mut definition = requested.resolve(&self.context).await?;
+            let mut definition = requested.resolve(&self.context, &caller).await?;
             definition.settings.retry_delay = retry_delay.unwrap_or(self.context.config.group_retry_delay);
             let name = definition.name.clone();
             leading.create(&caller, definition).await?;
@@ -361,7 +361,7 @@ impl PersistentSubscriptions for Service {
             self.permit_manager(&caller, "subscriptions:update", &requested.name)?;
             // "No such group" is reported before errors in the new start.
             leading.group(&requested.name)?;
-            let definition = requested.resolve(&self.context).await?;
+            let definition = requested.resolve(&self.context, &caller).await?;
             let name = definition.name.clone();
             leading.update(&caller, &name, |before| before.updated(definition, retry_delay)).await?;
             self.audit_operation(&caller, "subscriptions:update", &name).await;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use annals_server_common::limits::pools::key_of;
 use annals_server_common::records::convert::{self, Ids};
 use annals_server_common::records::span;
 use annals_core::group::{GroupName, InvalidRetryDelay, RetryDelay, Settings, Strategy};
@@ -13,7 +14,7 @@ use annals_core::system_streams::names;
 use annals_core::tag::Tag;
 use annals_core::{EventId, PointInTime, Position, Revision, StreamName};
 use annals_groups::{Definition, Selection};
-use annals_log::{Failure, blocking};
+use annals_log::{Caller, Failure, blocking, blocking_in_turn};
 use annals_proto::event_store::client::persistent_subscriptions::create_req::all_options::FilterOptions;
 use annals_proto::event_store::client::persistent_subscriptions::create_req::all_options::filter_options::{
     Expression, Filter,
@@ -86,14 +87,28 @@ async fn check_start_revision(
 
 impl RequestedGroup {
     /// Resolves the start and returns the definition. "The end" becomes the current end of the
-    /// source, and a point in time becomes the last revision or position before it.
-    pub(super) async fn resolve(self, context: &Arc<Context>) -> Result<Definition, Failure> {
+    /// source, and a point in time becomes the last revision or position before it. The caller must have the
+    /// permission to define the group.
+    pub(super) async fn resolve(
+        self,
+        context: &Arc<Context>,
+        caller: &Caller,
+    ) -> Result<Definition, Failure> {
         let RequestedGroup {
             name,
             start,
             selection,
             settings,
         } = self;
+
+        // A filter that cannot be compiled later would stop the group. Compiling one can take 10 ms.
+        if let Some(selection) = selection.clone() {
+            let compile = move || annals_groups::selected(&selection);
+            let compiled =
+                blocking_in_turn(&context.pools.page_reads, &key_of(caller), compile).await;
+            compiled.map_err(|failure| failed(&name, failure.message()))?;
+        }
+
         let source = StreamName::new(name.source.clone())?;
         if let Some(problem) = span::source_problem(context, &source).await? {
             return Err(failed(&name, problem));
@@ -423,14 +438,11 @@ fn selection(name: &GroupName, filter: FilterOptions) -> Result<Selection, Failu
                    such as $ce-order";
         return Err(failed(name, why));
     }
-    let selection = Selection {
+    Ok(Selection {
         by_stream,
         prefixes: prefix,
         regex,
-    };
-    // A filter that cannot be compiled later would stop the group.
-    annals_groups::selected(&selection).map_err(|failure| failed(name, failure.message()))?;
-    Ok(selection)
+    })
 }
 
 /// A time in one of the units of the protocol.

@@ -132,7 +132,7 @@ async fn open<T>(
     let wants_placeholders = is_set(PLACEHOLDERS);
     let is_batched = is_set(annals_proto::batch::HEADER);
     let strict = Strict::from_headers(request.metadata())?;
-    // Take a read slot before parsing, because a compiled filter is larger than its source.
+    // The read slot also covers the compiled filter, which is larger than its source.
     let memory = ReadMemory::open(context, &caller).await?;
     let mut query = parse(request.into_inner(), context.log.read_scope(&caller)?)?;
     if strict.is_some() && query.amount == Amount::Subscription {
@@ -147,6 +147,7 @@ async fn open<T>(
     let guarded = subscribe::Guarded::of(&query.source);
     let stamp = wanted.reach(context).await?;
     guarded.permit(&context.log, &caller)?;
+    query.compile_filter(&memory).await?;
     if let Some(checkpoint) = checkpoint {
         check_checkpoint(checkpoint, stamp.as_of)?;
     }

@@ -19,6 +19,7 @@ use annals_proto::event_store::client::streams::read_req::options::{
 };
 use annals_reading::{ReadOptions, ReadScope, SelectedBy, Selection, Source, Start};
 use annals_server_common::records::convert::{self, Ids};
+use annals_server_common::records::read_memory::ReadMemory;
 use annals_server_common::records::span::{RequestedPlace, RequestedSpan};
 use annals_store::{Direction, IndexName};
 
@@ -31,6 +32,8 @@ const WINDOW_DEFAULT: u32 = 32;
 #[derive(Debug)]
 pub(crate) struct Query {
     pub(crate) source: Source,
+    /// The filter of a read of the log, until [`Query::compile_filter`] has moved it into `source`.
+    pub(crate) uncompiled: Option<UncompiledFilter>,
     /// The part of the source that is wanted.
     pub(crate) span: RequestedSpan,
     pub(crate) amount: Amount,
@@ -43,6 +46,14 @@ pub(crate) struct Query {
     pub(crate) strict: Option<Strict>,
     /// True if the client accepts [batches](annals_proto::batch). Also set from the headers.
     pub(crate) is_batched: bool,
+}
+
+/// A filter with a regular expression. Compiling one can take 10 ms, so parsing a request does not.
+#[derive(Debug)]
+pub(crate) struct UncompiledFilter {
+    subject: Subject,
+    expression: Expression,
+    checkpoint_every: u64,
 }
 
 /// The number of events to read.
@@ -77,6 +88,7 @@ impl Query {
             FilterOption::NoFilter(_) => None,
         };
         let mut span = RequestedSpan::default();
+        let mut uncompiled = None;
         let source = match (
             options
                 .stream_option
@@ -91,7 +103,7 @@ impl Query {
                 ));
             }
             (StreamOption::All(all), filter) => {
-                let selection = filter.map(|filter| selection(filter, amount)).transpose()?;
+                let selection = selection(filter, amount, &mut uncompiled)?;
                 Source::All {
                     start: all_start(all)?,
                     selection,
@@ -100,6 +112,7 @@ impl Query {
         };
         Ok(Query {
             source,
+            uncompiled,
             span,
             amount,
             options: ReadOptions {
@@ -111,6 +124,22 @@ impl Query {
             strict: None,
             is_batched: false,
         })
+    }
+
+    /// Compiles the regular expression of the filter, if there is one, in a turn of the reader's account. The reader must
+    /// have the permission for the source.
+    ///
+    /// # Errors
+    /// [`Failure::Invalid`]: the expression is invalid.
+    pub(super) async fn compile_filter(&mut self, memory: &ReadMemory) -> Result<(), Failure> {
+        let Some(uncompiled) = self.uncompiled.take() else {
+            return Ok(());
+        };
+        let Source::All { selection, .. } = &mut self.source else {
+            unreachable!("only a read of the log has a filter");
+        };
+        *selection = Some(memory.in_turn(|| uncompiled.compile()).await?);
+        Ok(())
     }
 
     /// Returns the position of the log after which a subscription starts, if the request names one.
@@ -161,6 +190,17 @@ impl Query {
             (None, Start::At(revision)) => Some(revision.get()),
             (Some(RequestedPlace::Moment(_)), _) | (None, Start::Beginning | Start::End) => None,
         }
+    }
+}
+
+impl UncompiledFilter {
+    fn compile(self) -> Result<Selection, Failure> {
+        let Expression { regex, prefix } = self.expression;
+        let filter = Filter::new(self.subject, &regex, prefix)?;
+        Ok(Selection {
+            by: SelectedBy::Filter(filter),
+            checkpoint_every: self.checkpoint_every,
+        })
     }
 }
 
@@ -337,7 +377,18 @@ fn all_start(options: AllOptions) -> Result<Start<Position>, Failure> {
     }
 }
 
-pub(crate) fn selection(options: FilterOptions, amount: Amount) -> Result<Selection, Failure> {
+/// Returns the selection of a read of the log. A filter with a regular expression goes into `uncompiled` instead.
+///
+/// # Errors
+/// [`Failure::Invalid`] or [`Failure::IndexNotFound`].
+pub(crate) fn selection(
+    options: Option<FilterOptions>,
+    amount: Amount,
+    uncompiled: &mut Option<UncompiledFilter>,
+) -> Result<Option<Selection>, Failure> {
+    let Some(options) = options else {
+        return Ok(None);
+    };
     let window = match options.window.ok_or_else(|| missing("window"))? {
         Window::Max(max) => max.max(1),
         Window::Count(_) => WINDOW_DEFAULT,
@@ -352,24 +403,30 @@ pub(crate) fn selection(options: FilterOptions, amount: Amount) -> Result<Select
         // .NET sends 0 in counted reads, which have no checkpoints.
         (multiplier, Amount::Subscription | Amount::Count { .. }) => multiplier.max(1),
     };
-    let by = match options.filter.ok_or_else(|| missing("filter"))? {
-        filter_options::Filter::StreamIdentifier(expression) => match index_name(&expression)? {
-            Some(by) => by,
-            None => SelectedBy::Filter(filter(Subject::Stream, expression)?),
-        },
-        filter_options::Filter::EventType(expression) => {
-            SelectedBy::Filter(filter(Subject::EventType, expression)?)
-        }
-    };
     let checkpoint_every = u64::from(window) * u64::from(multiplier);
-    Ok(Selection {
-        by,
-        checkpoint_every,
-    })
-}
 
-fn filter(subject: Subject, expression: Expression) -> Result<Filter, Failure> {
-    Ok(Filter::new(subject, &expression.regex, expression.prefix)?)
+    let (subject, expression) = match options.filter.ok_or_else(|| missing("filter"))? {
+        filter_options::Filter::StreamIdentifier(expression) => (Subject::Stream, expression),
+        filter_options::Filter::EventType(expression) => (Subject::EventType, expression),
+    };
+    if subject == Subject::Stream
+        && let Some(by) = index_name(&expression)?
+    {
+        return Ok(Some(Selection {
+            by,
+            checkpoint_every,
+        }));
+    }
+    let filter = UncompiledFilter {
+        subject,
+        expression,
+        checkpoint_every,
+    };
+    if filter.expression.regex.is_empty() {
+        return filter.compile().map(Some);
+    }
+    *uncompiled = Some(filter);
+    Ok(None)
 }
 
 /// Returns the secondary index that an expression names. It does if its single prefix starts with
