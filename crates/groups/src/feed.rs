@@ -4,11 +4,12 @@
 //! read is retried from the same place after a delay. The source is abandoned only if it is found
 //! tombstoned when it is opened.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use annals_core::group::GroupName;
-use annals_log::{Failure, Log, blocking};
+use annals_log::{Failure, Log, blocking, blocking_in_turn};
+use annals_quota::{Key, Pool, table};
 use annals_reading::Wakeup;
 use annals_store::Store;
 use futures::future::Either;
@@ -21,6 +22,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The approximate size limit of one batch.
 pub(crate) const READ_BYTES: usize = 1024 * 1024;
+
+/// The turns in which groups read. Like the blocking threads that they protect, they belong to the process.
+static READS: LazyLock<Pool> = LazyLock::new(|| Pool::new(&table::GROUP_READS));
 
 /// The source of a group, and how far it is read.
 pub(crate) struct Feed {
@@ -104,13 +108,14 @@ impl Feed {
             return None;
         }
         let log = log.clone();
+        let account = definition.account.clone();
         match std::mem::replace(&mut self.state, FeedState::Busy) {
             FeedState::Closed(after) => {
                 let definition = definition.clone();
                 let open = move || {
                     Attempt::Opened(after, GroupSource::open(log.store(), &definition, after))
                 };
-                Some(Either::Left(blocking(open)))
+                Some(Either::Left(in_turn_of(account, open)))
             }
             FeedState::Open(mut source) => {
                 if let Some(wakeup) = &mut self.wakeup {
@@ -118,8 +123,8 @@ impl Feed {
                 }
                 let events = definition.settings.read_batch;
                 Some(Either::Right(async move {
-                    let permit = source.admit(&log).await;
-                    blocking(move || {
+                    let permit = source.admit(&log, account.as_deref()).await;
+                    in_turn_of(account, move || {
                         let batch =
                             permit.run(|step| source.read(log.store(), events, READ_BYTES, step));
                         Attempt::Read(source, batch)
@@ -202,11 +207,44 @@ impl Feed {
     }
 }
 
+/// Runs blocking work for a group of this account, or of an administrator for `None`. An account's groups could
+/// otherwise occupy all blocking threads.
+async fn in_turn_of<T: Send + 'static>(
+    account: Option<String>,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    match account {
+        Some(account) => blocking_in_turn(&READS, &Key::account(&account), work).await,
+        None => blocking(work).await,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use annals_core::StreamName;
+    use futures::FutureExt;
 
     use super::*;
+
+    #[tokio::test]
+    async fn the_groups_of_one_account_leave_threads_for_other_readers() {
+        // Each read takes a thread when it is first polled, and keeps it until the gate opens.
+        let gate = Arc::new(std::sync::OnceLock::new());
+        let mut reads = Vec::new();
+        for _ in 0..1_000 {
+            let gate = gate.clone();
+            let read = in_turn_of(Some("greedy".to_owned()), move || *gate.wait());
+            let mut read = Box::pin(tokio::task::unconstrained(read));
+            assert!((&mut read).now_or_never().is_none());
+            reads.push(read);
+        }
+
+        let other = in_turn_of(Some("other".to_owned()), || ());
+        let waited = tokio::time::timeout(Duration::from_secs(60), other).await;
+        gate.set(()).expect("it opens once");
+        waited.expect("another account gets a thread");
+        futures::future::join_all(reads).await;
+    }
 
     #[test]
     fn a_source_is_abandoned_only_if_it_is_tombstoned() {

@@ -88,9 +88,11 @@ impl GroupSource {
         Wakeup::of(&self.cursor, store)
     }
 
-    /// Waits until the next batch may be read. A group that is catching up is background work.
-    pub(crate) async fn admit(&mut self, log: &Log) -> PagePermit {
-        let new_pacer = || Box::new(log.read_pacer(Kind::Group, ""));
+    /// Waits until the next batch may be read. A group that is catching up is background work, in the turn of the
+    /// account that has created it.
+    pub(crate) async fn admit(&mut self, log: &Log, account: Option<&str>) -> PagePermit {
+        let owner = account.unwrap_or_default();
+        let new_pacer = || Box::new(log.read_pacer(Kind::Group, owner));
         let pacer = self.pacer.get_or_insert_with(new_pacer);
         pacer.admit(&self.cursor).await
     }

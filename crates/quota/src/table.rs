@@ -235,18 +235,27 @@ rows! {
     }
     PAGE_READS {
         name: "page_reads",
-        bounds: "concurrent page reads from the store",
+        bounds: "concurrent page reads from the store, and compilations of filters",
         unit: Unit::Count,
         per: "account",
         size: None,
         options: &["account_memory_bytes"],
         then: "waits",
     }
+    GROUP_READS {
+        name: "group_reads",
+        bounds: "concurrent reads of consumer groups from their sources",
+        unit: Unit::Count,
+        per: "account that has created the groups, except administrators",
+        size: size(Size::UNLIMITED, 2),
+        options: &[],
+        then: "waits",
+    }
     ARCHIVE_READS {
         name: "archive_reads",
         bounds: "memory for reads that wait for evicted events: 2 MiB each, and three times the size of the events",
         unit: Unit::Bytes,
-        per: "account; consumer groups, projections and backups share one",
+        per: "account; projections, backups and the consumer groups of administrators share one",
         size: size(192 * MIB, 96 * MIB),
         options: &[],
         then: "UNAVAILABLE, with the code ANN-2028",
