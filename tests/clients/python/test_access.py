@@ -78,6 +78,19 @@ def test_streams_of_applications_are_everybodys_and_everything_is_for_administra
     assert len(list(client.read_all(limit=1))) == 1
 
 
+def test_a_filter_is_compiled_only_for_a_caller_with_permission(admin, bob):
+    invalid = ["(unclosed"]
+    for request in (
+        lambda caller: list(caller.read_all(filter_include=invalid)),
+        lambda caller: next(caller.subscribe_to_all(filter_include=invalid)),
+        lambda caller: caller.create_subscription_to_all(uuid.uuid4().hex, filter_include=invalid),
+    ):
+        with pytest.raises(AccessDeniedError):
+            request(bob)
+        with pytest.raises(KurrentDBClientError, match="unbalanced parentheses"):
+            request(admin)
+
+
 def test_the_author_is_in_the_system_metadata_which_this_client_drops(ann, bob):
     stream = fresh()
     claimed = NewEvent(type="T", data=b"{}", metadata=b'{"created-by":"mallory"}')
