@@ -1,6 +1,7 @@
 //! Runs blocking reads outside the async runtime's threads, with a concurrency limit.
 //!
-//! Such work must not wait for other work of this kind, because that could deadlock.
+//! Such work must not wait for other work of this kind, because that could deadlock. A caller may stop polling
+//! its work without dropping it, as an event loop does while it handles a request: the work still runs and ends.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -8,8 +9,12 @@ use std::num::NonZero;
 use std::sync::{Arc, LazyLock};
 
 use annals_quota::{Guard, Key, Pool};
+use futures::FutureExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinError;
+use tokio::task::{JoinError, JoinHandle};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::resumable;
 
 /// Limits concurrent reads. Each needs a thread, which holds memory for as long as it lives, and
 /// hundreds of threads would be no faster on a few processors and one disk.
@@ -122,24 +127,36 @@ pub fn is_impatient() -> bool {
 }
 
 type AnyResult = Box<dyn Any + Send>;
+type Work = Box<dyn FnOnce() -> AnyResult + Send>;
 
-async fn run(turn: Option<Turn>, work: Box<dyn FnOnce() -> AnyResult + Send>) -> AnyResult {
-    let held = Held::acquire(turn).await;
-    // If the process ends during the read, the work that started it is to blame.
-    let step = crate::resumable::current_step();
-    let task = tokio::task::spawn_blocking(move || {
-        HELD.set(Some(held));
-        let _release = Release;
-        let result = work();
-        drop(step);
-        result
-    });
-    match task.await.map_err(JoinError::try_into_panic) {
+async fn run(turn: Option<Turn>, work: Work) -> AnyResult {
+    let mut acquiring = Box::pin(Held::acquire(turn));
+    let joined = match acquiring.as_mut().now_or_never() {
+        Some(held) => start(held, work).await,
+        // A semaphore assigns a permit to the next waiter whether or not anyone polls it. So the wait gets its own task.
+        None => {
+            let queued = resumable::inherit(async move { start(acquiring.await, work).await });
+            AbortOnDropHandle::new(tokio::spawn(queued)).await.flatten()
+        }
+    };
+    match joined.map_err(JoinError::try_into_panic) {
         Ok(result) => result,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // The runtime is shutting down, and so is the caller.
         Err(Err(_)) => std::future::pending().await,
     }
+}
+
+fn start(held: Held, work: Work) -> JoinHandle<AnyResult> {
+    // If the process ends during the read, the work that started it is to blame.
+    let step = resumable::current_step();
+    tokio::task::spawn_blocking(move || {
+        HELD.set(Some(held));
+        let _release = Release;
+        let result = work();
+        drop(step);
+        result
+    })
 }
 
 #[cfg(test)]
@@ -148,6 +165,39 @@ mod tests {
     use futures::channel::oneshot;
 
     use super::*;
+
+    #[tokio::test]
+    async fn queued_work_that_nobody_polls_does_not_block_other_work() {
+        // The first ones take all threads and keep them until the gate opens. The rest join the queue.
+        let gate = Arc::new(std::sync::OnceLock::new());
+        let mut neglected = Vec::new();
+        for _ in 0..5_000 {
+            let gate = gate.clone();
+            let work = blocking(move || *gate.wait());
+            let mut work = Box::pin(tokio::task::unconstrained(work));
+            assert!(work.as_mut().now_or_never().is_none());
+            neglected.push(work);
+        }
+        gate.set(()).expect("it opens once");
+
+        let other = tokio::time::timeout(std::time::Duration::from_secs(60), blocking(|| ()));
+        other.await.expect("it gets a thread");
+        futures::future::join_all(neglected).await;
+    }
+
+    #[tokio::test]
+    async fn queued_work_that_is_dropped_does_not_run() {
+        let turns = Pool::with_size(&table::PAGE_READS, Size { node: 1, share: 1 });
+        let ann = Key::account("ann");
+        let turn = turns.take(&ann, 1).await;
+        let (has_run, outcome) = oneshot::channel();
+        let dropped = blocking_in_turn(&turns, &ann, move || has_run.send(()));
+        assert!(dropped.now_or_never().is_none());
+
+        drop(turn);
+        assert_eq!(outcome.await, Err(oneshot::Canceled));
+        assert_eq!(turns.usage().used, 0);
+    }
 
     #[tokio::test]
     async fn work_that_waits_for_the_network_holds_no_turn_and_only_its_own_share() {
