@@ -10,7 +10,7 @@ use annals_background::{Kind, Permit, Task};
 use annals_core::head::State;
 use annals_core::scavenge::Phase;
 use annals_core::{Head, Position, Scavenge, StreamName, Timestamp};
-use annals_log::{Failure, blocking};
+use annals_log::{Failure, blocking, blocking_in_turn};
 use annals_proto::annals::v1::cluster_server::{Cluster, ClusterServer};
 use annals_proto::annals::v1::{
     AddNodeRequest, Disk, HashReply, HashRequest, ListStreamsReply, ListStreamsRequest,
@@ -355,7 +355,7 @@ impl Service {
 }
 
 /// A listing of the streams that the caller may read. A page is read when the client is ready for it, so a
-/// client that does not read holds no thread. Other streams affect neither the limit nor the pages.
+/// client that does not read holds no thread and no turn. Other streams affect neither the limit nor the pages.
 struct Listing {
     store: Store,
     scope: ReadScope,
@@ -377,13 +377,14 @@ impl Listing {
             return Ok(None);
         }
 
+        let turns = self.turns.clone();
+        let key = self.key.clone();
+
         // One step suffices unless it meets unreadable streams. Skipping those is background work.
         let mut permit = Permit::foreground();
         let mut names_max = self.left.min(LIST_PAGE);
         loop {
-            let turn = self.turns.take(&self.key, 1).await;
-            let step = blocking(move || {
-                let _turn = turn;
+            let step = blocking_in_turn(&turns, &key, move || {
                 let examined = permit.run(|| self.examine(names_max));
                 examined.map(|()| self)
             });

@@ -277,7 +277,7 @@ async fn a_partly_sent_event_is_completed_after_truncation() {
 
 /// The node has 512 blocking threads, and needs one to apply an append.
 #[tokio::test]
-async fn listings_that_are_not_read_hold_no_thread() {
+async fn listings_that_are_not_read_hold_no_thread_and_no_turn() {
     let (node, channel) = serving().await;
     for batch in 0..4 {
         let new_event = |number| NewEvent {
@@ -306,23 +306,27 @@ async fn listings_that_are_not_read_hold_no_thread() {
     let endpoint = endpoint.initial_stream_window_size(1);
     let mut unread = Vec::new();
     for _ in 0..3 {
-        let mut client = ClusterClient::new(endpoint.connect().await.expect("it listens"));
-        for _ in 0..180 {
-            let listing = client.list_streams(request.clone()).await;
-            unread.push(listing.expect("it starts"));
-        }
+        let client = ClusterClient::new(endpoint.connect().await.expect("it listens"));
+        let start = async |mut client: ClusterClient<_>| client.list_streams(request.clone()).await;
+        let listings = futures::future::try_join_all((0..180).map(|_| start(client.clone())));
+        unread.extend(listings.await.expect("they start"));
     }
 
     // An append of this size is not applied inline.
     must_append(&channel, "during-listings", &[sized(100_000)]).await;
 
     // A client that reads gets every page.
-    drop(unread);
     let listing = ClusterClient::new(channel).list_streams(request).await;
     let mut pages = listing.expect("it starts").into_inner();
     let mut listed = 0;
-    while let Some(page) = pages.message().await.expect("a page") {
-        listed += page.streams.len();
-    }
+    let all_pages = async {
+        while let Some(page) = pages.message().await.expect("a page") {
+            listed += page.streams.len();
+        }
+    };
+    tokio::time::timeout(PATIENCE, all_pages)
+        .await
+        .expect("it gets its turns");
     assert_eq!(listed, 4_000);
+    drop(unread);
 }
