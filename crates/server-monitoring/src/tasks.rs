@@ -26,6 +26,12 @@ where
     }
 }
 
+/// Spawns a task that is part of this task's call, and so has its span.
+pub fn spawn(part: impl Future<Output = ()> + Send + 'static) {
+    let span = SPAN.try_with(OnceLock::clone).unwrap_or_default();
+    tokio::spawn(SPAN.scope(span, part));
+}
+
 /// Stores the span of this task's call.
 pub fn enter(span: &opentelemetry::Context) {
     // HTTP/1.1 has neither tasks for calls nor gRPC calls.

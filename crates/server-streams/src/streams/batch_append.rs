@@ -8,9 +8,9 @@
 //! When the credentials expire or are revoked, the call stops reading, responds to the appends in
 //! flight, and ends with UNAUTHENTICATED. An append without a response was then not applied.
 //!
-//! The response stream drives everything, which provides backpressure: no requests are read from a
-//! client that does not read its responses. An overloaded node also reads more slowly
-//! ([`annals_server_common::overload`]).
+//! No requests are read from a client that does not read its responses. An overloaded node also reads
+//! more slowly ([`annals_server_common::overload`]). The appends in flight finish in any case, because a call
+//! has its own task. Otherwise they would keep their places in queues that other calls need.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -36,8 +36,10 @@ use annals_server_common::overload::{self, Flow};
 use annals_server_common::records::convert;
 use annals_server_common::status::{self, ToStatus as _};
 use annals_server_config::Config;
+use annals_server_monitoring::tasks;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt as _};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status, Streaming};
 use uuid::Uuid;
@@ -57,6 +59,9 @@ const IN_FLIGHT_MIN: usize = 16;
 /// The maximum number of incomplete appends of one batch call.
 /// Limit (appends): a `Server Is Too Busy` entry.
 const GATHERING_MAX: usize = 1_024;
+
+/// The number of responses that a call's task can hand to the connection at once.
+const RESPONSES_QUEUED_MAX: usize = 256;
 
 pub(super) async fn open(
     context: &Arc<Context>,
@@ -79,16 +84,19 @@ pub(super) async fn open(
         ready: Vec::new(),
         ending: None,
     };
-    let answers = stream::unfold(Some(call), |call| async move {
-        let mut call = call?;
-        match call.next().await {
-            Ok(Some(answer)) => Some((Ok(answer), Some(call))),
-            Ok(None) => None,
-            Err(failure) => Some((Err(consistency::reject_v1(&call.context, &failure)), None)),
+    let (responses, mut queued) = mpsc::channel(RESPONSES_QUEUED_MAX);
+    tasks::spawn(async move {
+        tokio::select! {
+            biased;
+            () = responses.closed() => {}
+            () = call.run(&responses) => {}
         }
     });
-    Ok(answers.boxed())
+    Ok(stream::poll_fn(move |cx| queued.poll_recv(cx)).boxed())
 }
+
+/// A message of the call, or its status.
+type Response = Result<BatchAppendResp, Status>;
 
 /// The future response to one append. An error ends the whole call.
 type PendingResponse = BoxFuture<'static, Result<BatchAppendResp, Failure>>;
@@ -139,6 +147,40 @@ struct Correlation {
 }
 
 impl Call {
+    /// Serves the call until it ends.
+    async fn run(mut self, responses: &mpsc::Sender<Response>) {
+        while let Some(slot) = self.wait_for_client(responses).await {
+            match self.next().await {
+                Ok(Some(answer)) => slot.send(Ok(answer)),
+                Ok(None) => return,
+                Err(failure) => {
+                    slot.send(Err(consistency::reject_v1(&self.context, &failure)));
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Waits until there is room for a response, and finishes appends meanwhile. None if the client has gone.
+    async fn wait_for_client<'a>(
+        &mut self,
+        responses: &'a mpsc::Sender<Response>,
+    ) -> Option<mpsc::Permit<'a, Response>> {
+        loop {
+            let answer = tokio::select! {
+                biased; // there is usually room
+                slot = responses.reserve() => return slot.ok(),
+                Some(answer) = self.in_flight.next() => answer,
+            };
+            match completed(answer, &self.credentials_ended) {
+                Ok(answer) => self.ready.extend(answer),
+                Err(failure) => {
+                    self.ending.get_or_insert(failure);
+                }
+            }
+        }
+    }
+
     /// Returns the next response. None when the client has closed its side and has every response.
     ///
     /// Clients report the status of the call for each append without a response. So a rejection ends the call

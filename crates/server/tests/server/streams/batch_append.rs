@@ -1,6 +1,7 @@
 //! Batch append.
 
 use std::collections::HashMap;
+use std::time::Duration;
 
 use annals_proto::event_store::client as v1;
 use annals_proto::event_store::client::streams as s;
@@ -8,7 +9,7 @@ use annals_proto::event_store::client::uuid::Value as UuidValue;
 use futures::stream;
 use s::{append_req, batch_append_req, batch_append_resp};
 use tokio::sync::mpsc;
-use tonic::transport::Channel;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
@@ -464,4 +465,46 @@ async fn an_append_past_its_deadline_gets_a_timeout() {
             assert_eq!(entry(answer), (4, "Timeout", "Timeout"));
         }
     }
+}
+
+/// An append that nobody polls would keep its memory, and its place in every queue on its way.
+#[tokio::test]
+async fn the_appends_in_flight_finish_while_their_responses_are_not_read() {
+    const APPENDS: u128 = 10_000;
+    let node = start_with(|config| config.stall_timeout_ms = 3_600_000);
+    let channel = connect(&node.address).await;
+    let endpoint: Endpoint = format!("http://{}", node.address)
+        .parse()
+        .expect("an address");
+    let endpoint = endpoint.initial_stream_window_size(0);
+    let stalled = endpoint.connect().await.expect("it listens");
+
+    // Every other append is rejected at once, so that responses wait while the one before it is in flight.
+    let requests = (0..APPENDS).map(|n| {
+        let stream = if n % 2 == 0 { "unread" } else { "" };
+        batch(&number(n), stream, 1, true)
+    });
+    let mut client = streams(&stalled);
+    let _unread = client
+        .batch_append(stream::iter(requests))
+        .await
+        .expect("it starts");
+
+    // The node appends some, and then releases all memory.
+    let appended = async || {
+        let read = read(&channel, forwards("unread")).await;
+        events_of(&read.expect("read")).len()
+    };
+    let memory = || metric(&node.address, r#"annals_quota_used{pool="appends"}"#);
+    let finished = async {
+        while appended().await == 0 || memory() > 0.0 {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, finished)
+        .await
+        .expect("they finish");
+
+    // It has stopped reading requests.
+    assert!((appended().await as u128) < APPENDS / 2);
 }
