@@ -165,6 +165,9 @@ impl Pool {
     }
 
     /// Waits for units. The caller must not hold another guard of this pool.
+    ///
+    /// The units are assigned in the order of the queue, even to a future that nobody polls. So no client may be able
+    /// to stop the polling: see "Clients that do not read" in `docs/internals/serving.md`.
     pub async fn take(&self, key: &Key, amount: usize) -> Guard {
         let mut guard = self.empty(key);
         guard.grow(amount).await;

@@ -36,6 +36,15 @@ pub type RestartGroups = Box<
 /// Gives a response the body that its handler has put into its extensions, if any.
 pub type ReplaceBody = fn(Response<Body>) -> Response<Body>;
 
+/// Waits, within a stream of responses, until the connection has taken the earlier messages. A stream must call
+/// this before it takes or waits for anything that other calls need, unless a task does that for it.
+///
+/// The framework collects messages until their stream has to wait, and polls the stream again only once the client has
+/// room for them, which may be never. With no message collected, it polls the stream until the next one is made.
+pub async fn flush_messages() {
+    tokio::task::yield_now().await;
+}
+
 /// Wraps a generated service, so that its handlers can send bytes that are already encoded.
 #[derive(Clone)]
 pub struct ReplacesBody<S> {

@@ -18,6 +18,7 @@ use annals_proto::event_store::client::persistent_subscriptions::read_resp::{
 use annals_quota::Guard;
 use annals_reading::{RecordedEvent, ResolvedEvent};
 use annals_server_common::consistency::reject_v1;
+use annals_server_common::grpc;
 use annals_server_common::limits::Seat;
 use annals_server_common::limits::pools::key_of;
 use annals_server_common::records::answers::fitted;
@@ -114,6 +115,7 @@ async fn charge_if_large(context: &Context, caller: &Caller, delivery: &Delivery
     if bytes <= PageBudget::LEAST {
         return None;
     }
+    grpc::flush_messages().await;
     let key = key_of(caller);
     Some(context.pools.large_events.take(&key, bytes).await)
 }
