@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::{JoinError, JoinHandle};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::resumable;
+use crate::resumable::{self, Step};
 
 /// Limits concurrent reads. Each needs a thread, which holds memory for as long as it lives, and
 /// hundreds of threads would be no faster on a few processors and one disk.
@@ -36,6 +36,8 @@ type Turn = (Pool, Key);
 /// The right to work on a blocking thread.
 struct Held {
     turn: Option<Turn>,
+    /// The step that is to blame if the process ends during the work.
+    step: Option<Arc<Step>>,
     _unit: Option<Guard>,
     _permit: OwnedSemaphorePermit,
 }
@@ -49,8 +51,23 @@ impl Held {
         let permit = PERMITS.clone().acquire_owned().await;
         Held {
             turn,
+            step: None,
             _unit: unit,
             _permit: permit.expect("the semaphore is never closed"),
+        }
+    }
+
+    /// Releases everything. The returned future acquires it again.
+    fn pause(self) -> impl Future<Output = Held> {
+        let turn = self.turn;
+        let next_step = self.step.map(Step::pause);
+        async move {
+            // The step comes last, because other work may need a step in order to release a thread.
+            let mut held = Held::acquire(turn).await;
+            if let Some(next_step) = next_step {
+                held.step = Some(next_step.await);
+            }
+            held
         }
     }
 }
@@ -85,26 +102,25 @@ pub async fn blocking_in_turn<T: Send + 'static>(
 }
 
 /// Waits for a future from within [`blocking`] work, without delaying other such work. Meanwhile the thread gives up
-/// its permit and its turn, and holds `amount` of a pool instead. The wait is not charged to the background budget.
+/// its permit, its turn and its step, and holds `amount` of a pool instead. The wait is not charged to the background budget.
 ///
 /// Returns `None` if the pool is exhausted. Work without a turn shares the key `$server`.
 pub fn wait_for_network<T>(pool: &Pool, amount: usize, wait: impl Future<Output = T>) -> Option<T> {
     let held = HELD.take();
-    let turn = held.as_ref().map(|held| held.turn.clone());
-    let key = match &turn {
-        Some(Some((_, key))) => key.clone(),
-        Some(None) | None => Key::account("$server"),
+    let key = match held.as_ref().and_then(|held| held.turn.as_ref()) {
+        Some((_, key)) => key.clone(),
+        None => Key::account("$server"),
     };
     let Ok(_guard) = pool.try_take(&key, amount) else {
         HELD.set(held);
         return None;
     };
-    drop(held);
+    let resumed = held.map(Held::pause);
 
     let wait_and_resume = async {
         let result = wait.await;
-        if let Some(turn) = turn {
-            HELD.set(Some(Held::acquire(turn).await));
+        if let Some(resumed) = resumed {
+            HELD.set(Some(resumed.await));
         }
         result
     };
@@ -147,15 +163,12 @@ async fn run(turn: Option<Turn>, work: Work) -> AnyResult {
     }
 }
 
-fn start(held: Held, work: Work) -> JoinHandle<AnyResult> {
-    // If the process ends during the read, the work that started it is to blame.
-    let step = resumable::current_step();
+fn start(mut held: Held, work: Work) -> JoinHandle<AnyResult> {
+    held.step = resumable::current_step();
     tokio::task::spawn_blocking(move || {
         HELD.set(Some(held));
         let _release = Release;
-        let result = work();
-        drop(step);
-        result
+        work()
     })
 }
 

@@ -31,8 +31,8 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use self::attempts::Attempts;
-pub(crate) use self::attempts::current_step;
 pub use self::attempts::inherit;
+pub(crate) use self::attempts::{Step, current_step};
 pub(crate) use self::halts::Change;
 pub use self::halts::Halts;
 use crate::failure::Failure;

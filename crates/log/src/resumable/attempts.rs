@@ -293,7 +293,8 @@ impl Watch {
         }
     }
 
-    /// Waits for the turn of this attempt. Steps wait only for the disk, so this cannot deadlock.
+    /// Waits for the turn of this attempt. Steps wait only for the disk, so this cannot deadlock:
+    /// a read ends its step before it waits for the network or for a thread.
     async fn start_step(self: &Arc<Self>) -> Arc<Step> {
         let points = self.attempts.record.lock().slots[self.index].points;
         let wanted = if points >= SUSPECT_POINTS { TURNS } else { 1 };
@@ -318,6 +319,14 @@ impl Watch {
 
     fn update(&self, change: impl FnOnce(&mut Slot)) {
         self.attempts.record.lock().update(self.index, change);
+    }
+}
+
+impl Step {
+    /// Ends the caller's part in this step. The returned future starts another step of the same attempt.
+    pub(crate) fn pause(self: Arc<Self>) -> impl Future<Output = Arc<Step>> {
+        let watch = self.watch.clone();
+        async move { watch.start_step().await }
     }
 }
 

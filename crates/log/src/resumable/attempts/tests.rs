@@ -2,11 +2,13 @@
 
 use std::future::pending;
 
+use annals_quota::{Pool, Size, table};
 use futures::FutureExt as _;
+use futures::channel::oneshot;
 use tempfile::TempDir;
 
 use super::*;
-use crate::blocking::blocking;
+use crate::blocking::{blocking, wait_for_network};
 use crate::resumable::{CHECKPOINT_PROBATION, WorkKind};
 
 struct Process {
@@ -111,6 +113,36 @@ async fn work_that_waits_is_not_blamed_for_kills() {
         process = process.kill();
         assert_eq!(process.attempts.points(&work), 0);
     }
+}
+
+/// After the wait, the read needs a thread again. Those may all be assigned to work that waits behind the suspect.
+#[tokio::test]
+async fn a_read_that_waits_for_the_network_is_not_in_a_step_meanwhile() {
+    let process = Arc::new(after_three_crashes().await);
+    let waits = Pool::with_size(&table::ARCHIVE_READS, Size { node: 1, share: 1 });
+    let (has_started, started) = oneshot::channel();
+    let (respond, response) = oneshot::channel();
+
+    // The process crashes when the read has resumed.
+    let crashing = process.clone();
+    let read = Box::pin(blocking(move || {
+        wait_for_network(&waits, 1, async {
+            has_started.send(()).expect("the test waits");
+            response.await.expect("the test responds");
+        });
+        crashing.kill()
+    }));
+    let suspect_takes_a_step = async {
+        started.await.expect("it starts");
+        let suspect = poisoned();
+        let step = tokio::time::timeout(Duration::from_secs(20), process.read_in(&suspect));
+        step.await.expect("no other work is in a step");
+        respond.send(()).expect("it waits");
+    };
+
+    let work = healthy();
+    let (next, ()) = tokio::join!(process.attempts.run(&work, read), suspect_takes_a_step);
+    assert_eq!(next.attempts.points(&work), EARLY_CRASH_POINTS);
 }
 
 #[tokio::test]
