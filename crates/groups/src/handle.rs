@@ -155,6 +155,11 @@ impl Handle {
         *self.stats.borrow()
     }
 
+    /// True if both handles send their requests to the same runner.
+    pub(crate) fn has_runner_of(&self, other: &Handle) -> bool {
+        self.sender.same_channel(&other.sender)
+    }
+
     /// Sends a request and waits for the reply.
     async fn request<T>(
         &self,

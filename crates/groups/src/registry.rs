@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::definition::Definition;
 use crate::definition_log::Definitions;
-use crate::handle::Handle;
+use crate::handle::{Handle, Info};
 use crate::journal;
 use crate::runner::Shared;
 use crate::stats::GroupStats;
@@ -127,6 +127,21 @@ impl Leading {
             .get(name)
             .cloned()
             .ok_or_else(|| Failure::GroupNotFound(name.clone()))
+    }
+
+    /// Returns the state and statistics of a group, also if it is restarted meanwhile.
+    ///
+    /// # Errors
+    /// [`Failure::GroupNotFound`], or [`Failure::NotReady`] if this node has stopped serving groups.
+    pub async fn info(&self, name: &GroupName) -> Result<Info, Failure> {
+        loop {
+            // A handle is replaced or removed before its runner is closed.
+            let asked = self.group(name)?;
+            let info = asked.info().await;
+            if info.is_ok() || self.group(name)?.has_runner_of(&asked) {
+                return info;
+            }
+        }
     }
 
     /// Returns all groups, ordered by source and name.

@@ -434,7 +434,7 @@ impl PersistentSubscriptions for Service {
         let mut response = on_leader!(self, request, get_info, leading, caller => {
             let name = parse::get_info(request.into_inner())?;
             self.permit_statistics(&caller, &name)?;
-            let info = leading.group(&name)?.info().await?;
+            let info = leading.info(&name).await?;
             retry_delay = Some(info.definition.settings.retry_delay);
             Ok(GetInfoResp { subscription_info: Some(self.statistics(&caller, &info)?) })
         })?;
@@ -492,12 +492,21 @@ impl PersistentSubscriptions for Service {
                 self.context.log.permit(&caller, Permission::Read, &StreamName::new(source.clone())?)?;
             }
             let mut subscriptions = Vec::new();
-            let mut has_groups = false;
-            for (name, group) in leading.all() {
+            let mut has_hidden_groups = false;
+            for (name, _) in leading.all() {
                 let is_requested = source.as_ref().is_none_or(|source| *source == name.source);
-                has_groups |= is_requested;
-                if is_requested && self.may_see_statistics(&caller, &name)? {
-                    subscriptions.push(self.statistics(&caller, &group.info().await?)?);
+                if !is_requested {
+                    continue;
+                }
+                if !self.may_see_statistics(&caller, &name)? {
+                    has_hidden_groups = true;
+                    continue;
+                }
+                match leading.info(&name).await {
+                    Ok(info) => subscriptions.push(self.statistics(&caller, &info)?),
+                    // It was deleted meanwhile.
+                    Err(Failure::GroupNotFound(_)) => {}
+                    Err(failure) => return Err(failure),
                 }
             }
             if subscriptions.is_empty() && let Some(source) = source {
@@ -508,7 +517,7 @@ impl PersistentSubscriptions for Service {
                 self.permit_statistics(&caller, &any_group)?;
                 // The caller may consume from this source, and so may learn that it has groups, but not
                 // their names. Their own lists exclude it, so only a manager would see them.
-                if has_groups {
+                if has_hidden_groups {
                     self.permit_manager(&caller, "subscriptions:statistics", &any_group)?;
                 }
                 return Err(Failure::GroupNotFound(any_group));

@@ -168,6 +168,47 @@ async fn a_live_group_reports_its_waiting_events() {
 
 /// Needs a node, because the runner and the consumer's request handler each do a part.
 #[tokio::test]
+async fn groups_are_listed_while_others_are_deleted() {
+    use p::delete_req::options::StreamOption;
+    use p::list_req::options::ListOption;
+
+    let (_node, channel) = serving().await;
+    let deleted: Vec<_> = (0..30).map(|number| format!("deleted-{number}")).collect();
+    for stream in deleted.iter().map(String::as_str).chain(["stays"]) {
+        create(&channel, stream, settings()).await;
+    }
+
+    let delete = |stream: &String| {
+        let options = p::delete_req::Options {
+            stream_option: identifier(stream).map(StreamOption::StreamIdentifier),
+            group_name: "g".to_owned(),
+        };
+        let request = p::DeleteReq {
+            options: Some(options),
+        };
+        async { groups(&channel).delete(request).await.expect("deleted") }
+    };
+    let list_until_one_is_left = async {
+        loop {
+            let options = p::list_req::Options {
+                list_option: Some(ListOption::ListAllSubscriptions(Empty {})),
+            };
+            let request = p::ListReq {
+                options: Some(options),
+            };
+            let response = groups(&channel).list(request).await.expect("listed");
+            let listed = response.into_inner().subscriptions;
+            assert_eq!(listed.last().expect("a group").event_source, "stays");
+            if listed.len() == 1 {
+                break;
+            }
+        }
+    };
+    let delete_all = futures::future::join_all(deleted.iter().rev().map(delete));
+    tokio::join!(delete_all, list_until_one_is_left);
+}
+
+#[tokio::test]
 async fn a_group_skips_the_loaded_events_of_a_deleted_stream() {
     let (_node, channel) = serving().await;
     let name = fresh("deleted");
