@@ -479,6 +479,9 @@ async fn the_appends_in_flight_finish_while_their_responses_are_not_read() {
     let endpoint = endpoint.initial_stream_window_size(0);
     let stalled = endpoint.connect().await.expect("it listens");
 
+    let finished = || metric(&node.address, "annals_append_batch_events_count") as usize;
+    let finished_before = finished();
+
     // Every other append is rejected at once, so that responses wait while the one before it is in flight.
     let requests = (0..APPENDS).map(|n| {
         let stream = if n % 2 == 0 { "unread" } else { "" };
@@ -490,18 +493,17 @@ async fn the_appends_in_flight_finish_while_their_responses_are_not_read() {
         .await
         .expect("it starts");
 
-    // The node appends some, and then releases all memory.
+    // The node appends some, and finishes each of them.
     let appended = async || {
         let read = read(&channel, forwards("unread")).await;
         events_of(&read.expect("read")).len()
     };
-    let memory = || metric(&node.address, r#"annals_quota_used{pool="appends"}"#);
-    let finished = async {
-        while appended().await == 0 || memory() > 0.0 {
+    let all_finish = async {
+        while finished() - finished_before < appended().await.max(1) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, finished)
+    tokio::time::timeout(PATIENCE, all_finish)
         .await
         .expect("they finish");
 
