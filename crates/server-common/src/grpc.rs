@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use annals_proto::event_store::client::Empty;
+use annals_quota::Guard;
 use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, MapOk};
 use http::{Request, Response};
+use parking_lot::Mutex;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
@@ -43,6 +45,23 @@ pub type ReplaceBody = fn(Response<Body>) -> Response<Body>;
 /// room for them, which may be never. With no message collected, it polls the stream until the next one is made.
 pub async fn flush_messages() {
     tokio::task::yield_now().await;
+}
+
+/// Passes the charge for a large message from a stream of responses to the transport, which releases it once it has sent
+/// the message. The stream cannot, because it may never be polled again. The response has a clone in its extensions.
+#[derive(Clone, Default)]
+pub struct MessageCharge(Arc<Mutex<Option<Guard>>>);
+
+impl MessageCharge {
+    /// Sets the charge of the message that the stream returns in this poll.
+    pub fn set(&self, charge: Guard) {
+        *self.0.lock() = Some(charge);
+    }
+
+    /// Takes the charge of the frame that was just made, if it has one.
+    pub fn take(&self) -> Option<Guard> {
+        self.0.lock().take()
+    }
 }
 
 /// Wraps a generated service, so that its handlers can send bytes that are already encoded.

@@ -18,7 +18,7 @@ use annals_proto::event_store::client::persistent_subscriptions::read_resp::{
 use annals_quota::Guard;
 use annals_reading::{RecordedEvent, ResolvedEvent};
 use annals_server_common::consistency::reject_v1;
-use annals_server_common::grpc;
+use annals_server_common::grpc::{self, MessageCharge};
 use annals_server_common::limits::Seat;
 use annals_server_common::limits::pools::key_of;
 use annals_server_common::records::answers::fitted;
@@ -52,6 +52,7 @@ pub(super) fn delivered(
     ended: Status,
     acks: tokio::task::JoinHandle<()>,
     seat: Seat,
+    message_charge: MessageCharge,
 ) -> impl stream::Stream<Item = Result<ReadResp, Status>> + Send {
     struct Consuming {
         deliveries: Deliveries,
@@ -59,8 +60,7 @@ pub(super) fn delivered(
         acks: tokio::task::JoinHandle<()>,
         #[expect(dead_code, reason = "held for its drop")]
         seat: Seat,
-        /// The memory of the last message, if it is large.
-        charge: Option<Guard>,
+        message_charge: MessageCharge,
     }
     impl Drop for Consuming {
         fn drop(&mut self) {
@@ -73,16 +73,16 @@ pub(super) fn delivered(
         permissions,
         acks,
         seat,
-        charge: None,
+        message_charge,
     };
     stream::unfold(Some((consuming, ended)), move |consuming| async move {
         let (mut consuming, ended) = consuming?;
         loop {
-            // The last message has been sent. The next one is charged before it is encoded.
-            consuming.charge = None;
+            // A message is charged before it is made.
             let next = consuming.deliveries.recv().await;
+            let mut charge = None;
             if let Some(Ok(delivery)) = &next {
-                consuming.charge = charge_if_large(
+                charge = charge_if_large(
                     &consuming.permissions.context,
                     &consuming.permissions.caller,
                     delivery,
@@ -91,7 +91,12 @@ pub(super) fn delivered(
             }
             let failure = match next {
                 Some(Ok(delivery)) => match consuming.permissions.of(delivery, ids).await {
-                    Ok(Some(message)) => return Some((Ok(message), Some((consuming, ended)))),
+                    Ok(Some(message)) => {
+                        if let Some(charge) = charge {
+                            consuming.message_charge.set(charge);
+                        }
+                        return Some((Ok(message), Some((consuming, ended))));
+                    }
                     // The consumer may not see it, and the group has taken it back or discards it.
                     Ok(None) => continue,
                     Err(failure) => failure,

@@ -20,7 +20,7 @@ use annals_server_common::records::frames::ANSWER_BYTES_MAX;
 use annals_server_common::limits::Seat;
 use annals_server_common::status;
 use annals_server_common::identity::ClientIdentity;
-use annals_server_common::grpc::MESSAGE_BYTES_MAX;
+use annals_server_common::grpc::{MESSAGE_BYTES_MAX, MessageCharge};
 use annals_core::group::{GroupName, NackAction, RetryDelay};
 use annals_core::{Permission, StreamName};
 use annals_groups::{Handle, Info, Leading, Who};
@@ -162,6 +162,7 @@ impl Service {
         headers: &MetadataMap,
         mut requests: Streaming<ReadReq>,
         seat: Seat,
+        charge: MessageCharge,
     ) -> Result<BoxStream<'static, Result<ReadResp, Status>>, Failure> {
         let first = requests
             .message()
@@ -204,6 +205,7 @@ impl Service {
             ended,
             tokio::spawn(acks),
             seat,
+            charge,
         );
         Ok(stream::iter([Ok(delivery::confirmation(&name))])
             .chain(messages)
@@ -393,14 +395,16 @@ impl PersistentSubscriptions for Service {
         match owner {
             Owner::Local(leading) => {
                 let (headers, _, requests) = request.into_parts();
-                let consumed = self
-                    .consume(&leading, caller, &headers, requests, seat)
-                    .await;
+                let charge = MessageCharge::default();
+                let messages = self
+                    .consume(&leading, caller, &headers, requests, seat, charge.clone())
+                    .await
+                    .map_err(|failure| self.reject(&failure))?;
                 // The stamp names the node that serves the consumer, also through other nodes.
                 let stamp = Stamp::now(&self.context).serving(leading.term());
-                consumed
-                    .map(|answers| stamp.answer(answers))
-                    .map_err(|failure| self.reject(&failure))
+                let mut response = stamp.answer(messages);
+                response.extensions_mut().insert(charge);
+                Ok(response)
             }
             Owner::Remote(mut remote) => {
                 let (headers, extensions, requests) = request.into_parts();

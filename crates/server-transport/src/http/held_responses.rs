@@ -22,6 +22,7 @@ use annals_access::operations::{Operation, Quota};
 use annals_log::Failure;
 use annals_quota::{Guard, Key, Pool};
 use annals_server_common::authentication::AuthenticatedCaller;
+use annals_server_common::grpc::MessageCharge;
 use annals_server_common::limits::pools::key_of;
 use annals_server_common::status::ToStatus as _;
 use axum::body::{Body, HttpBody};
@@ -52,7 +53,7 @@ pub(super) enum ResponseKind {
     Http,
     /// `BatchAppend`, which holds unfinished appends while its responses are not read.
     Batch,
-    /// The messages of a consumer. They are charged before they are made. A consumer may be slow,
+    /// The messages of a consumer. They are charged before they are made ([`MessageCharge`]). A consumer may be slow,
     /// so it has a time limit only while it holds a large one.
     Consumer,
     /// Any other gRPC response. A large message is charged once it is made, or else replaced by an
@@ -93,6 +94,8 @@ struct BodyState {
     kind: ResponseKind,
     key: Key,
     source: BodySource,
+    /// Set if the source charges its own messages.
+    source_charge: Option<MessageCharge>,
     /// A frame that was made before the connection asked for it, and is not large.
     ready: Option<Frame<Bytes>>,
     /// The large frame that is being sent.
@@ -141,6 +144,7 @@ impl HeldResponses {
         }
         let all = self.clone();
         let key = caller.get().map_or(Key::Exempt, key_of);
+        let source_charge = response.extensions().get().cloned();
         response.map(|body| {
             let source = BodySource::Open(body);
             let taken_at = Some(Instant::now());
@@ -148,6 +152,7 @@ impl HeldResponses {
                 kind,
                 key,
                 source,
+                source_charge,
                 ready: None,
                 large: None,
                 taken_at,
@@ -247,6 +252,9 @@ impl BodyState {
                 return Poll::Ready(());
             }
         };
+
+        // A frame that is a single piece is not charged, because the connection takes it at once.
+        let mut charge = self.source_charge.as_ref().and_then(MessageCharge::take);
         let Some(data) = frame
             .data_ref()
             .filter(|data| data.len() > self.piece_bytes())
@@ -254,7 +262,6 @@ impl BodyState {
             self.ready = Some(frame);
             return Poll::Ready(());
         };
-        let mut charge = None;
         if self.kind == ResponseKind::Grpc {
             charge = memory.try_take(&self.key, data.len()).ok();
             if charge.is_none() {

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use annals_proto::event_store::client::Empty;
 use annals_proto::event_store::client::persistent_subscriptions as p;
+use annals_proto::event_store::client::streams as s;
 use futures::{StreamExt as _, stream};
 use p::persistent_subscriptions_client::PersistentSubscriptionsClient;
-use tonic::transport::Channel;
+use tonic::Streaming;
+use tonic::transport::{Channel, Endpoint};
 
 use super::node::*;
 use super::requests::*;
@@ -340,4 +342,83 @@ async fn the_standard_projections_are_enabled_and_others_are_not_there() {
         none.code() == tonic::Code::NotFound && none.message().contains("totals"),
         "{none}"
     );
+}
+
+/// Creates a group with `count` events of `bytes` each, and returns its stream.
+async fn group_with_events(channel: &Channel, count: usize, bytes: usize) -> String {
+    let name = fresh("sized");
+    let sized = |event| s::append_req::ProposedMessage {
+        data: vec![b'x'; bytes].into(),
+        ..event
+    };
+    let all: Vec<_> = events(count).into_iter().map(sized).collect();
+    for some in all.chunks(50) {
+        must_append(channel, &name, some).await;
+    }
+    create(channel, &name, settings()).await;
+    name
+}
+
+/// Connects a consumer that can receive `window` bytes before it reads, and waits until the group has sent it
+/// `count` messages.
+async fn consumer(address: &str, stream: &str, window: u32, count: i32) -> Streaming<p::ReadResp> {
+    let endpoint: Endpoint = format!("http://{address}").parse().expect("an address");
+    let endpoint = endpoint.initial_stream_window_size(window);
+    let channel = endpoint.connect().await.expect("it listens");
+    let options = p::read_req::Options {
+        stream_option: identifier(stream).map(p::read_req::options::StreamOption::StreamIdentifier),
+        group_name: "g".to_owned(),
+        buffer_size: count,
+        ..Default::default()
+    };
+    let only = p::ReadReq {
+        content: Some(p::read_req::Content::Options(options)),
+    };
+
+    let observer = connect(address).await;
+    let join = async {
+        let joined = groups(&channel).read(stream::iter([only])).await;
+        while info(&observer, stream).await.total_in_flight_messages < count {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        joined.expect("joined").into_inner()
+    };
+    let joined = tokio::time::timeout(PATIENCE, join).await;
+    joined.expect("the group sends its messages")
+}
+
+/// The stall timeout applies only while a large message is being sent.
+#[tokio::test]
+async fn a_consumer_that_does_not_read_holds_memory_only_for_a_message_that_is_being_sent() {
+    // More than this node has for large events, so such an event needs all of that memory.
+    const HUGE_BYTES: usize = 8_000_000;
+    let node = start_with(|config| {
+        config.memory_bytes = 64 * 1024 * 1024;
+        config.stall_timeout_ms = 3_600_000;
+    });
+    let address = &node.address;
+    let channel = connect(address).await;
+    let first = group_with_events(&channel, 1, HUGE_BYTES).await;
+    let second = group_with_events(&channel, 1, HUGE_BYTES).await;
+    let can_read_huge_event = async || {
+        let mut client = streams(&channel).max_decoding_message_size(2 * HUGE_BYTES);
+        let request = s::ReadReq {
+            options: Some(forwards(&first)),
+        };
+        let read = async { client.read(request).await?.into_inner().message().await };
+        matches!(tokio::time::timeout(PATIENCE, read).await, Ok(Ok(Some(_))))
+    };
+
+    // The second consumer does not wait for the memory of the first, because it could not use it.
+    let receiving = consumer(address, &first, 65_535, 1).await;
+    let _without_window = consumer(address, &second, 0, 1).await;
+    drop(receiving);
+    assert!(can_read_huge_event().await);
+
+    // The connection takes the whole of these messages, although the client cannot receive them.
+    for event_bytes in [50_000, 100_000] {
+        let name = group_with_events(&channel, 1, event_bytes).await;
+        let _unread = consumer(address, &name, 1_000, 1).await;
+        assert!(can_read_huge_event().await, "beside {event_bytes} bytes");
+    }
 }
