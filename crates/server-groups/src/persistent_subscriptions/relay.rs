@@ -65,6 +65,12 @@ pub(super) const RELAYED: &str = "annals-relayed";
 /// on a connection, further ones would wait unnoticed.
 const CONSUMERS_PER_CONNECTION: usize = 100;
 
+/// The most that this node buffers for a forwarded call whose client does not read, in bytes.
+const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
+
+/// The maximum of HTTP/2. If unread calls could fill the window of their connection, they would block its other calls.
+const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
+
 /// The connections to the node that led last.
 #[derive(Default)]
 pub(super) struct Relay(Mutex<Option<LeaderConnections>>);
@@ -324,6 +330,8 @@ fn connect(peers: &Connector, address: &str) -> Result<Channel, Failure> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| Failure::broken("connecting to the leader", &error))?;
     let endpoint = endpoint
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
     Ok(peers.channel(&endpoint))

@@ -422,3 +422,31 @@ async fn a_consumer_that_does_not_read_holds_memory_only_for_a_message_that_is_b
         assert!(can_read_huge_event().await, "beside {event_bytes} bytes");
     }
 }
+
+/// They share a connection to the leader.
+#[tokio::test]
+async fn consumers_that_do_not_read_do_not_block_others_on_a_follower() {
+    let nodes = start_three(|_| {});
+    let mut follower = None;
+    for node in &nodes {
+        let channel = connect(&node.address).await;
+        if metric(&node.address, "annals_raft_is_leader") == 0.0 {
+            follower = Some((&node.address, channel));
+        }
+    }
+    let (address, channel) = follower.expect("only one node leads");
+
+    let mut unread = Vec::new();
+    for _ in 0..4 {
+        let name = group_with_events(&channel, 250, 10_000).await;
+        unread.push(consumer(address, &name, 65_535, 250).await);
+    }
+
+    let name = group_with_events(&channel, 1, 1_000_000).await;
+    let reading = consumer(address, &name, 65_535, 1).await;
+    let confirmation_and_event = reading.take(2).collect::<Vec<_>>();
+    let messages = tokio::time::timeout(PATIENCE, confirmation_and_event).await;
+    let messages = messages.expect("they arrive");
+    assert!(matches!(messages[..], [Ok(_), Ok(_)]));
+    nodes.iter().for_each(|node| node.stop.cancel());
+}
