@@ -33,7 +33,7 @@ const PROBE_INTERVALS: u32 = 2;
 const PROBED_FILES: usize = 250;
 
 /// The longest time between two checks for work.
-const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+pub(crate) const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// The number of tail files that are sealed although they do not fill a segment: an hour at the default interval.
 const TAIL_FILES_MAX: usize = 720;
@@ -81,13 +81,16 @@ impl Reviewer<'_> {
         // The scrubs are read first: what a node has uploaded before its report is then in the listing.
         let confirmed = last_confirmation(self.writer).await?;
         let mut scrubs = self.writer.archive.erasures.scrub_progress().await?;
+        if scrubs.reported_by_all >= scrubs.requested {
+            // A confirmation needs no reports of its own.
+            scrubs.reported_by_all = scrubs.requested.max(confirmed);
+        }
         scrubs.requested = scrubs.requested.max(confirmed);
         let is_due = self
             .last_review
             .is_none_or(|(at, seen)| seen != scrubs || at.elapsed() >= REVIEW_INTERVAL);
-        let has_caught_up =
-            self.writer.files.lock().end() >= self.opened_at.max(scrubs.requested).get();
-        if !has_caught_up {
+        let needed = self.opened_at.max(scrubs.requested);
+        if !self.writer.is_uploaded_soon(needed.get()).await {
             return Ok(());
         }
         if !is_due {
@@ -109,12 +112,12 @@ impl Reviewer<'_> {
             return Ok(());
         }
         self.record_status().await?;
-        if scrubs.is_reported_by_all {
-            let through = scrubs.requested.get();
-            self.journal
-                .update(|status| status.cleaned_through = through)
-                .await?;
-        }
+
+        // An erasure does not wait for the reports of later ones, which may keep coming.
+        let through = scrubs.reported_by_all.get();
+        self.journal
+            .update(|status| status.cleaned_through = status.cleaned_through.max(through))
+            .await?;
         self.last_review = Some((started, scrubs));
         Ok(())
     }

@@ -129,9 +129,8 @@ impl StateSaver {
             Some((point, _)) => Some(point.clone()),
             None => self.save(writer).await?,
         };
-        if latest
-            .as_ref()
-            .is_some_and(|point| point.position > writer.files.lock().end())
+        if let Some(point) = &latest
+            && !writer.is_uploaded_soon(point.position).await
         {
             return Ok(false);
         }

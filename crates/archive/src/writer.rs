@@ -16,6 +16,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 
 use crate::journal::Journal;
+use crate::review::POLL_INTERVAL_MAX;
 use crate::{Archive, Error, LocationError, Progress, Settings};
 
 /// The records that one step reads and compresses.
@@ -23,6 +24,9 @@ pub(crate) const STEP: StepSize = StepSize {
     entries: 10_000,
     bytes: 1024 * 1024,
 };
+
+/// The time that a regular upload takes at most, unless there is an outage or a backlog.
+const UPLOAD_TIME: Duration = Duration::from_secs(5);
 
 /// The number of files that are deleted concurrently.
 const DELETIONS_MAX: usize = 16;
@@ -151,6 +155,20 @@ impl<'a> Writer<'a> {
 
     pub(crate) fn background_task(&self) -> Task {
         Task::new(self.log.background(), Kind::Backup, "archive")
+    }
+
+    /// Waits for the next regular upload, unless the files have a position already. Returns true if they have it then.
+    ///
+    /// A review that started again instead would find a later erasure, and so might never finish.
+    pub(crate) async fn is_uploaded_soon(&self, position: u64) -> bool {
+        let started = Instant::now();
+        while self.files.lock().end() < position {
+            if started.elapsed() >= self.interval + UPLOAD_TIME {
+                return false;
+            }
+            tokio::time::sleep(self.interval.min(POLL_INTERVAL_MAX)).await;
+        }
+        true
     }
 
     /// Checks that this node sees the files of earlier leaders. If each node had a directory of its own, an

@@ -129,6 +129,13 @@ impl Scrubs {
         self.reported.get(&key).copied().unwrap_or_default()
     }
 
+    /// Returns the position of the latest request that every member has reported.
+    fn reported_by_all(&self, status: &Status) -> Position {
+        let members = status.members.iter();
+        let reported = members.map(|member| self.reported_by(status, member.id));
+        reported.min().unwrap_or_default()
+    }
+
     pub(crate) fn unscrubbed_members(&self, status: &Status) -> usize {
         let members = status.members.iter();
         members
@@ -213,17 +220,18 @@ impl Scrubs {
     }
 }
 
-/// How far the members are with the latest scrub.
+/// How far the members are with the scrubs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubProgress {
-    /// The position of its request; the start of the log if there is none.
+    /// The position of the latest request; the start of the log if there is none.
     pub requested: Position,
-    /// True if every member has reported it. None of them then sends content that it had read before.
-    pub is_reported_by_all: bool,
+    /// The position of the latest one that every member has reported. None of them sends content that it had read
+    /// before that. It decreases when a member joins.
+    pub reported_by_all: Position,
 }
 
 impl Erasures {
-    /// Returns the progress of the latest scrub, as far as this node has applied the log.
+    /// Returns the progress of the scrubs, as far as this node has applied the log.
     ///
     /// # Errors
     /// The store cannot be read.
@@ -231,7 +239,7 @@ impl Erasures {
         let scrubs = current(self).await?;
         Ok(ScrubProgress {
             requested: scrubs.requested,
-            is_reported_by_all: scrubs.unscrubbed_members(&self.log.status()) == 0,
+            reported_by_all: scrubs.reported_by_all(&self.log.status()),
         })
     }
 }

@@ -221,6 +221,39 @@ async fn an_erasure_waits_for_a_frozen_leader_and_then_leaves_no_content_in_the_
         .exits(0);
 }
 
+/// They come faster than a node scrubs its files, and than the leader uploads.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_erasure_is_done_although_later_ones_keep_coming() {
+    let location = Location::new();
+    let archive = format!("archive={}", utf8(location.0.path()));
+    let cluster = Fixture::start(1, &[&archive, "archive_interval_ms=1000"]).await;
+    let copies = Copies::make(&cluster).await;
+    location.wait_until_current(&cluster).await;
+    let client = cluster.admin().await;
+    let erasures = Erasures(client.clone());
+    let first = erasures::of_event(copies.position);
+    erasures.start(&first).await.expect("started");
+
+    until("the first erasure is done", async || {
+        let position = append(&client, "note-1", event("Noted", &json!({}))).await;
+        let later = erasures::of_event(position);
+        erasures.start(&later).await?;
+        until("its job has finished", async || {
+            ensure!(erasures.get(&later.id).await?.job_finished);
+            Ok(())
+        })
+        .await;
+
+        let report = erasures.get(&first.id).await?;
+        ensure!(state_of_archive(&report) == State::Done, "{report:#?}");
+        Ok(())
+    })
+    .await;
+    location
+        .backup("verify", &["--search", &copies.marker])
+        .exits(0);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_erasure_rewrites_files_in_which_only_a_scavenge_has_removed_something() {
     let location = Location::new();

@@ -88,6 +88,23 @@ fn a_member_is_done_once_it_has_itself_reported_the_request_of_the_job() {
 }
 
 #[test]
+fn a_request_is_reported_by_all_once_the_slowest_member_has_reported_it() {
+    let mut status = status();
+    status.members.push(Member {
+        id: 2,
+        ..Member::default()
+    });
+    let mut scrubs = reported(CLUSTER, 1, JOB_REQUEST);
+    assert_eq!(scrubs.reported_by_all(&status), Position::START);
+
+    let earlier = JOB_REQUEST - 5;
+    scrubs
+        .reported
+        .extend(reported(CLUSTER, 2, earlier).reported);
+    assert_eq!(scrubs.reported_by_all(&status), Position::new(earlier));
+}
+
+#[test]
 fn no_member_is_done_while_the_job_may_redact_more() {
     assert_eq!(
         state_of_member(&reported(CLUSTER, 1, 1_000), false),
