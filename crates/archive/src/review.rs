@@ -119,7 +119,9 @@ impl Reviewer<'_> {
             .update(|status| status.cleaned_through = status.cleaned_through.max(through))
             .await?;
         self.last_review = Some((started, scrubs));
-        Ok(())
+
+        // The next review may be due already.
+        self.allow_eviction_if_due().await
     }
 
     async fn allow_eviction_if_due(&mut self) -> Result<(), Error> {

@@ -41,11 +41,7 @@ impl Location {
         let position = append(&cluster.admin().await, ADA, event("Noted", &json!(marker))).await;
         for port in cluster.nodes.ports() {
             until("the event is evicted", async || {
-                let metrics = cluster.get(port, "/metrics");
-                let mut lines = metrics.lines();
-                let value =
-                    lines.find_map(|line| line.strip_prefix("annals_archive_evicted_position "));
-                ensure!(value.unwrap_or_default().parse::<u64>()? >= position);
+                ensure!(evicted_position(&cluster, port)? >= position);
                 Ok(())
             })
             .await;
@@ -102,6 +98,13 @@ impl Location {
         files.sort();
         files
     }
+}
+
+fn evicted_position(cluster: &Fixture, port: u16) -> anyhow::Result<u64> {
+    let metrics = cluster.get(port, "/metrics");
+    let mut lines = metrics.lines();
+    let value = lines.find_map(|line| line.strip_prefix("annals_archive_evicted_position "));
+    Ok(value.unwrap_or_default().parse()?)
 }
 
 fn state_of_archive(report: &Erasure) -> State {
@@ -223,31 +226,37 @@ async fn an_erasure_waits_for_a_frozen_leader_and_then_leaves_no_content_in_the_
 
 /// They come faster than a node scrubs its files, and than the leader uploads.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_erasure_is_done_although_later_ones_keep_coming() {
+async fn an_erasure_is_done_and_events_are_evicted_although_erasures_keep_coming() {
     let location = Location::new();
     let archive = format!("archive={}", utf8(location.0.path()));
-    let cluster = Fixture::start(1, &[&archive, "archive_interval_ms=1000"]).await;
+    let options = [&archive, "archive_interval_ms=1000", "archive_local_days=0"];
+    let cluster = Fixture::start(1, &options).await;
     let copies = Copies::make(&cluster).await;
     location.wait_until_current(&cluster).await;
     let client = cluster.admin().await;
     let erasures = Erasures(client.clone());
     let first = erasures::of_event(copies.position);
     erasures.start(&first).await.expect("started");
+    let kept = append(&client, "kept-1", event("Noted", &json!({}))).await;
 
-    until("the first erasure is done", async || {
-        let position = append(&client, "note-1", event("Noted", &json!({}))).await;
-        let later = erasures::of_event(position);
-        erasures.start(&later).await?;
-        until("its job has finished", async || {
-            ensure!(erasures.get(&later.id).await?.job_finished);
+    until(
+        "the first erasure is done, and an event is evicted",
+        async || {
+            let position = append(&client, "note-1", event("Noted", &json!({}))).await;
+            let later = erasures::of_event(position);
+            erasures.start(&later).await?;
+            until("its job has finished", async || {
+                ensure!(erasures.get(&later.id).await?.job_finished);
+                Ok(())
+            })
+            .await;
+
+            let report = erasures.get(&first.id).await?;
+            ensure!(state_of_archive(&report) == State::Done, "{report:#?}");
+            ensure!(evicted_position(&cluster, cluster.nodes.first())? >= kept);
             Ok(())
-        })
-        .await;
-
-        let report = erasures.get(&first.id).await?;
-        ensure!(state_of_archive(&report) == State::Done, "{report:#?}");
-        Ok(())
-    })
+        },
+    )
     .await;
     location
         .backup("verify", &["--search", &copies.marker])
