@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use annals_background::{Kind, StepSize, Task};
 use annals_core::Position;
 use annals_core::archive::Status;
+use annals_erasure::Erasures;
 use annals_log::{Failure, Log, blocking};
 use annals_segments::segment::SEGMENT_BYTES;
 use annals_store::{Direction, PageLimit, Record};
@@ -32,6 +33,9 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// The time between two checks that a node can read its evicted events, and the same after a failure.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 const FAILED_PROBE_INTERVAL: Duration = Duration::from_secs(20);
+
+/// The longest time for which an eviction lets scrubs go first. A scrub may itself wait for hours, for a backup.
+const SCRUB_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Decides when the leader advances [`Status::evictable_through`].
 #[derive(Default)]
@@ -93,6 +97,7 @@ pub(crate) async fn run(archive: &Archive) {
     };
     let mut evictor = Evictor {
         log: &archive.log,
+        erasures: &archive.erasures,
         settings,
         local_age,
         finished: None,
@@ -155,6 +160,7 @@ pub(crate) async fn probe(archive: &Archive) {
 
 struct Evictor<'a> {
     log: &'a Log,
+    erasures: &'a Erasures,
     settings: &'a Settings,
     local_age: Duration,
     /// The time at which this node had last checked all that was old enough, and the horizon then.
@@ -178,6 +184,13 @@ impl Evictor<'_> {
         if checked.get() >= horizon || self.finished.is_some_and(is_waiting) {
             return Ok(None);
         }
+
+        // An eviction excludes the steps of a scrub. Between consecutive ones, a scrub would advance by only a step or two.
+        let scrubs = self.erasures.wait_for_own_scrubs();
+        if let Ok(result) = tokio::time::timeout(SCRUB_WAIT_MAX, scrubs).await {
+            result?;
+        }
+
         let old = last_older_than(self.log, self.local_age).await?;
         let through = old.min(Position::new(horizon));
 

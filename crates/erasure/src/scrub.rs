@@ -242,6 +242,24 @@ impl Erasures {
             reported_by_all: scrubs.reported_by_all(&self.log.status()),
         })
     }
+
+    /// Waits until this node has reported the scrubs that were requested so far. It does not wait for later ones.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub async fn wait_for_own_scrubs(&self) -> Result<(), Failure> {
+        let mut watch = self.log.store().watch_stream(&erasure::scrubs_stream());
+        let requested = current(self).await?.requested;
+        loop {
+            watch.look();
+            let scrubs = current(self).await?;
+            let status = self.log.status();
+            if scrubs.reported_by(&status, status.node) >= requested {
+                return Ok(());
+            }
+            watch.changed().await;
+        }
+    }
 }
 
 /// Returns the current state of `$scrubs` on this node.
