@@ -110,19 +110,32 @@ impl Shared {
         }));
     }
 
-    /// Makes a call to a node.
+    /// Makes a call to a node that may be faulty.
     async fn ask<T, F>(&self, node: NodeNumber, call: impl FnOnce(Wire) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        self.ask_within(self.plan.timeout, node, call).await
+    }
+
+    async fn ask_within<T, F>(
+        &self,
+        timeout: Duration,
+        node: NodeNumber,
+        call: impl FnOnce(Wire) -> F,
+    ) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
         let wire = Wire::connect(&self.endpoints, node, self.plan.connect_timeout, None).await;
         let wire = wire.inspect_err(|_| self.endpoints.silent(node))?;
-        tokio::time::timeout(self.plan.timeout, call(wire))
+        tokio::time::timeout(timeout, call(wire))
             .await
             .context("no answer in time")?
     }
 
-    /// Makes a call to one node after the other until it succeeds.
+    /// Makes a call to one node after the other until it succeeds. A node that does not answer soon may be
+    /// faulty, and is abandoned.
     async fn insist<T, F>(
         &self,
         rng: &mut StdRng,
@@ -132,11 +145,40 @@ impl Shared {
     where
         F: Future<Output = Result<T>>,
     {
+        self.try_nodes(rng, deadline, || self.plan.timeout, call)
+            .await
+    }
+
+    /// Like [`Self::insist`], while no fault is active: a node has until the deadline to answer. It is only
+    /// slow then, and another one would have to begin the work again.
+    async fn complete<T, F>(
+        &self,
+        rng: &mut StdRng,
+        deadline: Instant,
+        call: impl Fn(Wire) -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let remaining = || deadline.saturating_duration_since(Instant::now());
+        self.try_nodes(rng, deadline, remaining, call).await
+    }
+
+    async fn try_nodes<T, F>(
+        &self,
+        rng: &mut StdRng,
+        deadline: Instant,
+        attempt_timeout: impl Fn() -> Duration,
+        call: impl Fn(Wire) -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
         let mut last = None;
         loop {
             last = self.endpoints.choose_other(last, rng);
             let result = match last {
-                Some(node) => self.ask(node, &call).await,
+                Some(node) => self.ask_within(attempt_timeout(), node, &call).await,
                 None => bail!("there is no node"),
             };
             match result {
@@ -185,7 +227,7 @@ impl Projections {
             let deadline = Instant::now() + CREATING;
             let create = |wire| calls::create(wire, &projecting);
             let created = shared
-                .insist(&mut keeper::rng(&shared, number.into()), deadline, create)
+                .complete(&mut keeper::rng(&shared, number.into()), deadline, create)
                 .await;
             created.with_context(|| {
                 format!("the projection {} could not be created", projecting.name())
@@ -279,7 +321,7 @@ impl Projections {
 
         // Reading the version takes a call to each node, and each call has its own timeout.
         let version = loop {
-            self.shared.insist(&mut rng, deadline, run).await?;
+            self.shared.complete(&mut rng, deadline, run).await?;
             match self.version(projecting).await {
                 Ok(version) => break version,
                 Err(error) if Instant::now() >= deadline => return Err(error),
@@ -332,7 +374,10 @@ impl Projections {
             keeper::finish(&self.shared, projecting, &partitions, deadline).await?;
             if let Some(emits) = &projecting.script.emits {
                 let read = |wire| calls::emitted(wire, &emits.stream);
-                let emitted = self.shared.insist(&mut rng, deadline + timeout, read).await;
+                let emitted = self
+                    .shared
+                    .complete(&mut rng, deadline + timeout, read)
+                    .await;
                 let emitted =
                     emitted.with_context(|| format!("cannot read the stream {}", emits.stream))?;
                 self.shared
