@@ -374,10 +374,7 @@ impl Projections {
             keeper::finish(&self.shared, projecting, &partitions, deadline).await?;
             if let Some(emits) = &projecting.script.emits {
                 let read = |wire| calls::emitted(wire, &emits.stream);
-                let emitted = self
-                    .shared
-                    .complete(&mut rng, deadline + timeout, read)
-                    .await;
+                let emitted = self.shared.insist(&mut rng, deadline + timeout, read).await;
                 let emitted =
                     emitted.with_context(|| format!("cannot read the stream {}", emits.stream))?;
                 self.shared
