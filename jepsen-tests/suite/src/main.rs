@@ -102,7 +102,7 @@ enum Command {
         /// The initial number of nodes.
         #[arg(long, default_value_t = 3)]
         nodes: u32,
-        /// Start no more faults after this many seconds.
+        /// After this many seconds, start only the faults without which the run would be inconclusive.
         #[arg(long, default_value_t = 300)]
         seconds: u64,
         /// Stop after this many faults. A random schedule adds some for a class below --minimum.

@@ -138,7 +138,7 @@ pub(crate) async fn make_faults(
     let mut schedule = Schedule::new(amount.faults, settings.minimum);
     for (_, each) in moves {
         if tokio::time::Instant::now() >= end {
-            break;
+            schedule.time_is_up();
         }
         if !schedule.wants(each.class()) {
             continue;

@@ -2,7 +2,8 @@
 //!
 //! A run is conclusive only if enough appends were acknowledged during the faults of each class.
 //! Some moves allow none: a pause of the leader can end as soon as another node is elected. A run
-//! must not fail because it drew only those, so it gets more faults of that class.
+//! must not fail because it drew only those, so it gets more faults of that class. The same holds if
+//! its time is up before a class has had its turn, as on a slow machine.
 //!
 //! Invariants
 //! - The requested faults are the first moves of the plan, whatever they achieve.
@@ -43,6 +44,11 @@ impl Schedule {
         acked < self.minimum && further < FURTHER_FAULTS_MAX
     }
 
+    /// Drops the requested faults that are left. Only a class without enough appends gets further ones.
+    pub fn time_is_up(&mut self) {
+        self.requested = self.requested.min(self.performed);
+    }
+
     /// Records a fault, during which this many appends were acknowledged.
     pub fn record(&mut self, class: &str, acked: u64) {
         self.performed += 1;
@@ -66,6 +72,22 @@ mod tests {
 
         schedule.record("F2", 47);
         assert!(!schedule.wants("F2"));
+    }
+
+    #[test]
+    fn a_class_gets_its_turn_although_the_time_is_up() {
+        let mut schedule = Schedule::new(100, 50);
+        schedule.record("F1", 900);
+        schedule.time_is_up();
+        assert!(!schedule.wants("F1"));
+
+        // Saying it again does not renew the allowance of further faults.
+        for _ in 0..FURTHER_FAULTS_MAX {
+            assert!(schedule.wants("F3"));
+            schedule.record("F3", 0);
+            schedule.time_is_up();
+        }
+        assert!(!schedule.wants("F3"));
     }
 
     #[test]
