@@ -8,7 +8,7 @@ use annals_proto::event_store::client::Empty;
 use annals_quota::Guard;
 use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, MapOk};
-use http::{Request, Response};
+use http::{Extensions, Request, Response};
 use parking_lot::Mutex;
 use tonic::Status;
 use tonic::body::Body;
@@ -35,8 +35,7 @@ pub type RestartGroups = Box<
         + Sync,
 >;
 
-/// Gives a response the body that its handler has put into its extensions, if any.
-pub type ReplaceBody = fn(Response<Body>) -> Response<Body>;
+type ReplaceBody = fn(Response<Body>) -> Response<Body>;
 
 /// Waits, within a stream of responses, until the connection has taken the earlier messages. A stream must call
 /// this before it takes or waits for anything that other calls need, unless a task does that for it.
@@ -64,19 +63,42 @@ impl MessageCharge {
     }
 }
 
-/// Wraps a generated service, so that its handlers can send bytes that are already encoded.
-#[derive(Clone)]
-pub struct ReplacesBody<S> {
-    service: S,
-    replace: ReplaceBody,
-}
+/// Carries a value past the generated code, in the extensions of a request or a response. Those have to be cloneable.
+struct Bypass<T>(Arc<Mutex<Option<T>>>);
 
-impl<S> ReplacesBody<S> {
-    /// Passes each response of `service` through `replace`.
-    pub fn new(service: S, replace: ReplaceBody) -> Self {
-        ReplacesBody { service, replace }
+impl<T: Send + 'static> Bypass<T> {
+    fn put(extensions: &mut Extensions, value: T) {
+        extensions.insert(Bypass(Arc::new(Mutex::new(Some(value)))));
+    }
+
+    fn take(extensions: &mut Extensions) -> Option<T> {
+        let bypass: Self = extensions.remove()?;
+        bypass.0.lock().take()
     }
 }
+
+impl<T> Clone for Bypass<T> {
+    fn clone(&self) -> Self {
+        Bypass(self.0.clone())
+    }
+}
+
+/// Sends `body` in place of the messages of `response`. It has messages that are already encoded, and then the status.
+/// The service must be wrapped in [`ReplacesBody`].
+pub fn set_body<T>(response: &mut tonic::Response<T>, body: Body) {
+    Bypass::put(response.extensions_mut(), body);
+}
+
+fn replace_body(mut response: Response<Body>) -> Response<Body> {
+    if let Some(body) = Bypass::take(response.extensions_mut()) {
+        *response.body_mut() = body;
+    }
+    response
+}
+
+/// Wraps a generated service, so that its handlers can use [`set_body`].
+#[derive(Clone)]
+pub struct ReplacesBody<S>(pub S);
 
 impl<S: NamedService> NamedService for ReplacesBody<S> {
     const NAME: &'static str = S::NAME;
@@ -91,10 +113,10 @@ where
     type Future = MapOk<S::Future, ReplaceBody>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.service.poll_ready(cx)
+        self.0.poll_ready(cx)
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        self.service.call(request).map_ok(self.replace)
+        self.0.call(request).map_ok(replace_body)
     }
 }

@@ -56,7 +56,7 @@ const PROPERTIES_BYTES_MAX: usize = 4 * 1024;
 pub(crate) fn service(context: Arc<Context>) -> ReplacesBody<ProjectionsServer<Service>> {
     let service =
         ProjectionsServer::new(Service(context)).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    ReplacesBody::new(service, encoded::replace_body)
+    ReplacesBody(service)
 }
 
 pub(crate) struct Service(Arc<Context>);

@@ -29,7 +29,6 @@ use annals_server_common::records::span::{self, RequestedPlace, RequestedSpan, m
 use annals_store::{Author, Direction, IndexName, Located, Store};
 use tonic::{Request, Response, Status};
 
-use super::streams::body::replace_body;
 use super::streams::open::{self, Messages};
 use super::streams::query::{Amount, Query, loaded, selection};
 use super::streams::scan;
@@ -52,7 +51,7 @@ pub(crate) fn service(
     let service = EventsServer::new(Service { context, appends })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
-    ReplacesBody::new(service, replace_body)
+    ReplacesBody(service)
 }
 
 #[tonic::async_trait]

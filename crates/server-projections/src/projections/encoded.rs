@@ -1,7 +1,6 @@
 //! Responses that are already encoded ([`super::values`]).
 //!
-//! The handler returns an empty message, and puts the frame into the extensions of its response.
-//! [`replace_body`] makes that frame the body.
+//! The handler returns an empty message, and sets an [`EncodedBody`] as the body of its response.
 //!
 //! # Invariants
 //! - A large frame holds its share of the node's memory for states until the client has taken it.
@@ -15,25 +14,26 @@ use std::time::Duration;
 use annals_quota::Guard;
 use axum::body::HttpBody;
 use bytes::{Buf as _, Bytes};
-use http::{HeaderMap, Response};
+use http::HeaderMap;
 use hyper::body::Frame;
 use parking_lot::Mutex;
 use tonic::Status;
-use tonic::body::Body;
 
 /// Bytes that the connection gets at once. Frames up to this size are not counted.
 pub(super) const PIECE_BYTES: usize = 64 * 1024;
 
+/// The pieces of a frame, then the status. None after the status.
+pub(super) struct EncodedBody(Option<SharedUnsent>);
+
 /// The part of a frame that has not been sent. None once its time is over.
-#[derive(Clone)]
-pub(super) struct EncodedResponse(Arc<Mutex<Option<Unsent>>>);
+type SharedUnsent = Arc<Mutex<Option<Unsent>>>;
 
 struct Unsent {
     bytes: Bytes,
     _memory: Option<Guard>,
 }
 
-impl EncodedResponse {
+impl EncodedBody {
     /// Holds a frame, and the `memory` that was taken for it, for at most `patience`.
     pub(super) fn new(frame: Vec<u8>, mut memory: Option<Guard>, patience: Duration) -> Self {
         if let Some(memory) = &mut memory {
@@ -53,20 +53,9 @@ impl EncodedResponse {
                 }
             });
         }
-        EncodedResponse(unsent)
+        EncodedBody(Some(unsent))
     }
 }
-
-/// Makes the [`EncodedResponse`] of a response its body.
-pub(crate) fn replace_body(mut response: Response<Body>) -> Response<Body> {
-    match response.extensions_mut().remove::<EncodedResponse>() {
-        Some(encoded) => response.map(|_| Body::new(EncodedBody(Some(encoded)))),
-        None => response,
-    }
-}
-
-/// The pieces of a frame, then the status. None after the status.
-struct EncodedBody(Option<EncodedResponse>);
 
 impl HttpBody for EncodedBody {
     type Data = Bytes;
@@ -80,7 +69,7 @@ impl HttpBody for EncodedBody {
         let Some(encoded) = this.0.clone() else {
             return Poll::Ready(None);
         };
-        let mut unsent = encoded.0.lock();
+        let mut unsent = encoded.lock();
         let Some(Unsent { bytes, .. }) = unsent.as_mut() else {
             this.0 = None;
             return Poll::Ready(Some(Err(Status::deadline_exceeded(

@@ -12,13 +12,15 @@ use annals_quota::Guard;
 use annals_server_common::consistency::Freshness;
 use annals_server_common::consistency::INCOMPLETE;
 use annals_server_common::deadline;
+use annals_server_common::grpc;
 use annals_server_common::limits::pools::key_of;
 use annals_server_common::projection_wait;
 use bytes::Bytes;
+use tonic::body::Body;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response};
 
-use super::encoded::{EncodedResponse, PIECE_BYTES};
+use super::encoded::{EncodedBody, PIECE_BYTES};
 use super::statistics::BUILT_IN;
 use super::values::{encoded_len_max, response_frame};
 use crate::context::Shared;
@@ -107,9 +109,8 @@ pub(super) async fn read<T, R: Default>(
     };
     let mut response = stamp.at(as_of).answer(R::default());
     let patience = std::time::Duration::from_millis(context.config.stall_timeout_ms);
-    response
-        .extensions_mut()
-        .insert(EncodedResponse::new(frame, memory, patience));
+    let body = EncodedBody::new(frame, memory, patience);
+    grpc::set_body(&mut response, Body::new(body));
     let registry = context.log.store().projections();
     if let Some(projection) = registry.named(name) {
         let headers = response.metadata_mut();

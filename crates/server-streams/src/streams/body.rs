@@ -1,61 +1,37 @@
 //! The body of a read: gRPC frames that are already encoded, then the status.
 //!
 //! The generated service would encode each message separately. A read already has its messages as
-//! bytes, a page at a time ([`super::frames`]). Its handler therefore returns an empty stream and
-//! puts its pages into the extensions of the response. [`replace_body`] finds them
-//! there, and makes them the response body. Requests, rejections and headers work as in every other
-//! call.
+//! bytes, a page at a time ([`super::frames`]). Its handler therefore returns an empty stream, and
+//! sets [`Framed`] as the body. Requests, rejections and headers work as in every other call.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::body::HttpBody;
 use bytes::Bytes;
-use http::{HeaderMap, Response};
+use http::HeaderMap;
 use hyper::body::Frame;
 use tonic::Status;
-use tonic::body::Body;
 
 use super::redaction_watch::RedactionWatch;
 use super::slow_readers::Reader;
 
-/// Pages in the extensions of a response. Extensions have to be cloneable.
-#[derive(Clone)]
-pub(super) struct ResponsePages(Arc<Mutex<Option<Framed>>>);
-
-impl ResponsePages {
-    pub(super) fn new(reader: Arc<Reader>, redactions: RedactionWatch) -> Self {
-        let body = Framed {
-            reader,
-            redactions,
-            ended: false,
-        };
-        ResponsePages(Arc::new(Mutex::new(Some(body))))
-    }
-
-    fn take(self) -> Option<Framed> {
-        self.0
-            .lock()
-            .expect("nothing panics while it is held")
-            .take()
-    }
-}
-
-/// Makes the [`ResponsePages`] of a response its body.
-pub(crate) fn replace_body(mut response: Response<Body>) -> Response<Body> {
-    let pages: Option<ResponsePages> = response.extensions_mut().remove();
-    match pages.and_then(ResponsePages::take) {
-        Some(body) => response.map(|_| Body::new(body)),
-        None => response,
-    }
-}
-
 /// The body made of a reader's pages.
-struct Framed {
+pub(super) struct Framed {
     reader: Arc<Reader>,
     redactions: RedactionWatch,
     ended: bool,
+}
+
+impl Framed {
+    pub(super) fn new(reader: Arc<Reader>, redactions: RedactionWatch) -> Self {
+        Framed {
+            reader,
+            redactions,
+            ended: false,
+        }
+    }
 }
 
 impl HttpBody for Framed {

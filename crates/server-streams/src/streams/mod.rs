@@ -11,7 +11,7 @@
 
 mod append;
 mod batch_append;
-pub(crate) mod body;
+mod body;
 mod checkpoint;
 mod delete;
 pub(crate) mod fan_out;
@@ -54,7 +54,7 @@ pub(crate) fn service(context: Arc<Context>) -> Server {
     let service = StreamsServer::new(Service { context })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(ANSWER_BYTES_MAX);
-    ReplacesBody::new(service, body::replace_body)
+    ReplacesBody(service)
 }
 
 /// Serves streams from one node.

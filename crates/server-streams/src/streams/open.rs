@@ -7,14 +7,16 @@ use annals_log::{Failure, blocking};
 use annals_proto::event_store::client::streams::ReadResp;
 use annals_reading::{ReadScope, Source, Span};
 use annals_server_common::consistency::{self, Freshness, INCOMPLETE, Stamp};
+use annals_server_common::grpc;
 use annals_server_common::records::read_memory::ReadMemory;
 use annals_server_common::records::span::{check_checkpoint, partial_append};
 use annals_server_common::site::ViaConsole;
 use futures::stream;
+use tonic::body::Body;
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 
-use super::body::ResponsePages;
+use super::body::Framed;
 use super::pages::Opened;
 use super::query::{Amount, Query};
 use super::redaction_watch::RedactionWatch;
@@ -107,9 +109,7 @@ pub(super) fn respond<T>(
             .insert(PARTIAL_APPEND, MetadataValue::from(bound.get()));
     }
     let reader = context.slow_readers.reader(opened, Some(memory));
-    response
-        .extensions_mut()
-        .insert(ResponsePages::new(reader, redactions));
+    grpc::set_body(&mut response, Body::new(Framed::new(reader, redactions)));
     response
 }
 
