@@ -1,5 +1,7 @@
 //! What the APIs and the transport agree on about gRPC services.
 
+pub mod requests;
+
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -15,15 +17,19 @@ use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
 
-use crate::inbound_budget::Receiving;
-
 /// The maximum size of a message to any service except `Streams`, in bytes. It is the framework's default,
 /// written out.
 /// Limit (requests): OUT_OF_RANGE.
 pub const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
+/// The maximum size of a message that is not charged to a quota, in bytes. Flow control bounds the memory of those.
+pub const SMALL_MESSAGE_BYTES_MAX: usize = 64 * 1024;
+
+/// The size of the prefix of each message: a compression flag, and a length of four bytes.
+pub const PREFIX_BYTES: usize = 5;
+
 /// The streams service, whose calls bypass the router.
-pub type StreamsService = Arc<dyn Fn(Request<Receiving>) -> StreamsFuture + Send + Sync>;
+pub type StreamsService = Arc<dyn Fn(Request<axum::body::Body>) -> StreamsFuture + Send + Sync>;
 
 /// A response of the [`StreamsService`]. The type is written out to save a second allocation.
 pub type StreamsFuture = MapOk<BoxFuture<'static, Result<Response<Body>, Infallible>>, ReplaceBody>;
@@ -36,6 +42,12 @@ pub type RestartGroups = Box<
 >;
 
 type ReplaceBody = fn(Response<Body>) -> Response<Body>;
+
+/// Returns the length of the message at the start of `bytes`, without its prefix, or `None` if the prefix is incomplete.
+pub fn announced_length(bytes: &[u8]) -> Option<usize> {
+    let [_compression_flag, length @ ..] = *bytes.first_chunk::<PREFIX_BYTES>()?;
+    Some(u32::from_be_bytes(length) as usize)
+}
 
 /// Waits, within a stream of responses, until the connection has taken the earlier messages. A stream must call
 /// this before it takes or waits for anything that other calls need, unless a task does that for it.

@@ -36,12 +36,10 @@ use tokio::time::Sleep;
 use tonic::Status;
 
 use self::weight::{TooHeavy, WEIGHT_MAX, Weigher};
+use crate::grpc::SMALL_MESSAGE_BYTES_MAX;
 use crate::limits::pools::KeyLookup;
 use crate::request_body::RequestBody;
 use crate::status::ToStatus as _;
-
-/// Messages up to this size are not counted.
-const SMALL_BYTES_MAX: usize = 64 * 1024;
 
 /// Calls whose messages are not counted. They are received only after the caller has proved to be a
 /// member of the cluster, and one message is a piece of the log, larger than the budget of all
@@ -276,7 +274,7 @@ impl Counting {
     fn count(&mut self, mut data: &[u8]) -> Result<(), Failure> {
         let mut held = 0;
         while let Some(piece) = self.framing.next(&mut data) {
-            if self.framing.length <= SMALL_BYTES_MAX {
+            if self.framing.length <= SMALL_MESSAGE_BYTES_MAX {
                 continue;
             }
             if self.framing.received == piece.len() {
@@ -407,7 +405,15 @@ mod tests {
 
     #[test]
     fn messages_are_found_wherever_their_bytes_are_cut() {
-        let sizes = [0, 1, SMALL_BYTES_MAX, SMALL_BYTES_MAX + 1, 0, 200_000, 3];
+        let sizes = [
+            0,
+            1,
+            SMALL_MESSAGE_BYTES_MAX,
+            SMALL_MESSAGE_BYTES_MAX + 1,
+            0,
+            200_000,
+            3,
+        ];
         let bytes: Vec<u8> = sizes.iter().flat_map(|size| message(*size)).collect();
         for cut in [1, 2, 5, 7, 1_000, 65_536, bytes.len()] {
             let mut framing = Framing::default();

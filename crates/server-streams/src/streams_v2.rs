@@ -26,6 +26,7 @@ use annals_proto::kurrentdb::protocol::v2::streams::{
     AppendSessionResponse, ConsistencyCheck, SchemaFormat, StreamRevision,
 };
 use annals_raft::Route;
+use annals_server_common::grpc::requests::Requests;
 use annals_server_common::overload::{self, Permit};
 use annals_server_common::records::convert;
 use annals_server_common::records::frames::ANSWER_BYTES_MAX;
@@ -95,7 +96,7 @@ impl Service {
 
     async fn session(
         &self,
-        request: Request<Streaming<AppendRequest>>,
+        mut request: Request<Streaming<AppendRequest>>,
         route: Route,
         writing: &mut Writing,
     ) -> Result<Response<AppendSessionResponse>, Failure> {
@@ -104,9 +105,10 @@ impl Service {
         let awaited = Awaited::of(request.metadata())?;
         let caller = self.context.caller(&request).await?;
         let patience = self.context.config.request_timeout_max();
+        let requests = Requests::take(&mut request, MESSAGE_BYTES_MAX);
+        drop(request);
         // Without a timeout, a client that stops sending partway would hold memory forever.
-        let received =
-            tokio::time::timeout(patience, self.receive(&caller, request.into_inner())).await;
+        let received = tokio::time::timeout(patience, self.receive(&caller, requests)).await;
         let (draft, events) = received.map_err(|_| Failure::Received {
             code: Code::DeadlineExceeded.into(),
             message: format!(
@@ -150,7 +152,7 @@ impl Service {
     async fn receive(
         &self,
         caller: &Caller,
-        mut requests: Streaming<AppendRequest>,
+        mut requests: Requests<AppendRequest>,
     ) -> Result<(Draft, EventBuffer), Failure> {
         let mut draft = Draft::default();
         let mut events = EventBuffer::new(&self.context, caller);

@@ -210,10 +210,17 @@ pub(crate) fn streams_responses(path: &str) -> bool {
         .is_some_and(|method| method.streams_responses)
 }
 
+/// Returns true if the path is that of a method to which clients send a stream of messages.
+pub(crate) fn streams_requests(path: &str) -> bool {
+    let method = methods().get(path);
+    method.is_some_and(|method| method.streams_requests) && !path.starts_with(BETWEEN_NODES)
+}
+
 /// A method of our contracts.
 struct GrpcMethod {
     service: String,
     name: String,
+    streams_requests: bool,
     streams_responses: bool,
 }
 
@@ -233,6 +240,7 @@ fn methods() -> &'static HashMap<String, GrpcMethod> {
                         GrpcMethod {
                             service: full.clone(),
                             name: method.name().to_owned(),
+                            streams_requests: method.client_streaming(),
                             streams_responses: method.server_streaming(),
                         },
                     );

@@ -21,7 +21,7 @@ use annals_log::Failure;
 use annals_quota::Key;
 use annals_server_common::authentication::CredentialsEnded;
 use annals_server_common::authentication::{AuthenticatedCaller, acts_as_node, forwarded_address};
-use annals_server_common::grpc::{StreamsFuture, StreamsService};
+use annals_server_common::grpc::{StreamsFuture, StreamsService, requests};
 use annals_server_common::identity::ClientIdentity;
 use annals_server_common::inbound_budget::{DecodedMessage, MessageSender, Receiving};
 use annals_server_common::limits::RemotePeer;
@@ -253,13 +253,16 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
         } else {
             (Receiving::uncounted(body, parts.version), None)
         };
+        let body = if is_grpc && calls::streams_requests(parts.uri.path()) {
+            requests::divert(&mut parts.extensions, body);
+            Body::empty()
+        } else {
+            Body::new(body)
+        };
         let request = Request::from_parts(parts, body);
         let pending = match call {
             Some(call) => PendingResponse::Called(streams(request), Some(call)),
-            None => PendingResponse::Routed(
-                router.clone().oneshot(request.map(Body::new)).boxed(),
-                is_grpc,
-            ),
+            None => PendingResponse::Routed(router.clone().oneshot(request).boxed(), is_grpc),
         };
         ResponseFuture {
             pending,

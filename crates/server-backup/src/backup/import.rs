@@ -22,12 +22,13 @@ use annals_quota::Guard;
 use annals_raft::Route;
 use annals_server_common::authentication::CredentialsEnded;
 use annals_server_common::consistency::reject_v1;
+use annals_server_common::grpc::requests::Requests;
 use annals_store::index::DELETIONS;
 use annals_store::{IndexName, Store};
 use futures::Stream;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Status, Streaming};
+use tonic::Status;
 use uuid::Uuid;
 
 use crate::context::Context;
@@ -42,7 +43,7 @@ pub(super) fn start_import(
     context: Arc<Context>,
     caller: Caller,
     credentials_ended: CredentialsEnded,
-    batches: Streaming<ImportBatch>,
+    batches: Requests<ImportBatch>,
     permit: Guard,
 ) -> ImportAnswers {
     let (checked, waiting) = mpsc::channel(AHEAD);
@@ -65,7 +66,7 @@ type Checked = Result<(u64, Import), Status>;
 async fn receive(
     context: Arc<Context>,
     credentials_ended: CredentialsEnded,
-    mut batches: Streaming<ImportBatch>,
+    mut batches: Requests<ImportBatch>,
     checked: mpsc::Sender<Checked>,
 ) {
     loop {

@@ -16,6 +16,7 @@ use annals_quota::{Exhausted, Guard, Key, Pool};
 use annals_raft::Route;
 use annals_server_common::authentication::CredentialsEnded;
 use annals_server_common::consistency::reject_v1;
+use annals_server_common::grpc::requests::Requests;
 use annals_server_monitoring::backup;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -108,9 +109,10 @@ impl Backup for Service {
 
     async fn import(
         &self,
-        request: Request<Streaming<ImportBatch>>,
+        mut request: Request<Streaming<ImportBatch>>,
     ) -> Result<Response<ImportAnswers>, Status> {
-        let (headers, extensions, batches) = request.into_parts();
+        let batches = Requests::take(&mut request, MESSAGE_BYTES_MAX);
+        let (headers, extensions, _) = request.into_parts();
         let call = self.context.authorize_parts(&headers, &extensions).await;
         let call = call.map_err(|failure| reject_v1(&self.context, &failure))?;
         let permit = permit(&self.context.pools.imports, &call.caller)?;

@@ -12,9 +12,9 @@ mod parse;
 mod relay;
 mod relay_loss;
 
-use std::future::ready;
 use std::sync::Arc;
 
+use annals_server_common::grpc::requests::Requests;
 use annals_server_common::consistency::{Stamp, reject_v1};
 use annals_server_common::records::frames::ANSWER_BYTES_MAX;
 use annals_server_common::limits::Seat;
@@ -160,7 +160,7 @@ impl Service {
         leading: &Leading,
         caller: Caller,
         headers: &MetadataMap,
-        mut requests: Streaming<ReadReq>,
+        mut requests: Requests<ReadReq>,
         seat: Seat,
         charge: MessageCharge,
     ) -> Result<BoxStream<'static, Result<ReadResp, Status>>, Failure> {
@@ -220,7 +220,7 @@ async fn serve_acks(
     context: Arc<Context>,
     group: Handle,
     consumer: u64,
-    requests: Streaming<ReadReq>,
+    requests: Requests<ReadReq>,
     relay: Option<u64>,
 ) {
     let acks = answer(group.clone(), consumer, requests);
@@ -240,7 +240,7 @@ async fn serve_acks(
 
 /// Passes a consumer's acks and nacks to the group. Official clients close their side of the call
 /// just before they cancel it, and are served until they cancel.
-async fn answer(group: Handle, consumer: u64, mut requests: Streaming<ReadReq>) {
+async fn answer(group: Handle, consumer: u64, mut requests: Requests<ReadReq>) {
     loop {
         let request = match requests.message().await {
             Ok(Some(request)) => request,
@@ -266,6 +266,14 @@ async fn answer(group: Handle, consumer: u64, mut requests: Streaming<ReadReq>) 
         }
     }
     group.leave(consumer).await;
+}
+
+/// If the client's requests end with an error, the requests to the leader end too.
+fn until_error(requests: Requests<ReadReq>) -> impl futures::Stream<Item = ReadReq> + Send {
+    stream::unfold(requests, |mut requests| async move {
+        let request = requests.message().await.ok()??;
+        Some((request, requests))
+    })
 }
 
 fn who(caller: &Caller, headers: &MetadataMap) -> Who {
@@ -383,7 +391,7 @@ impl PersistentSubscriptions for Service {
 
     async fn read(
         &self,
-        request: Request<Streaming<ReadReq>>,
+        mut request: Request<Streaming<ReadReq>>,
     ) -> Result<Response<Self::ReadStream>, Status> {
         let (owner, caller) = self
             .place(request.metadata(), request.extensions(), true)
@@ -392,9 +400,10 @@ impl PersistentSubscriptions for Service {
             .seat(&request, &caller)
             .and_then(|seat| self.context.consumer_seat(seat, &caller))
             .map_err(|failure| self.reject(&failure))?;
+        let requests = Requests::take(&mut request, MESSAGE_BYTES_MAX);
+        let (headers, extensions, _) = request.into_parts();
         match owner {
             Owner::Local(leading) => {
-                let (headers, _, requests) = request.into_parts();
                 let charge = MessageCharge::default();
                 let messages = self
                     .consume(&leading, caller, &headers, requests, seat, charge.clone())
@@ -407,11 +416,7 @@ impl PersistentSubscriptions for Service {
                 Ok(response)
             }
             Owner::Remote(mut remote) => {
-                let (headers, extensions, requests) = request.into_parts();
-                // If the client's requests end with an error, the requests to the leader end too.
-                let requests = requests
-                    .take_while(|request| ready(request.is_ok()))
-                    .filter_map(|request| ready(request.ok()));
+                let requests = until_error(requests);
                 let request = relay::request(
                     &self.context,
                     Request::from_parts(headers, extensions, requests),

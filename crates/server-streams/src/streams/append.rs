@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use annals_core::limits::APPEND_EVENTS_MAX;
+use annals_core::limits::{APPEND_EVENTS_MAX, MESSAGE_BYTES_MAX};
 use annals_core::{
     Actual, Append, Appended, Command, Event, Expected, Outcome, Position, Rejection, Revision,
     StreamName, Violation,
@@ -19,6 +19,7 @@ use annals_proto::event_store::client::streams::append_resp::{
 };
 use annals_proto::event_store::client::streams::{AppendReq, AppendResp};
 use annals_server_common::consistency::{self, Stamp};
+use annals_server_common::grpc::requests::Requests;
 use annals_server_common::limits::budget::{BYTES_PER_COST, Held, append_bytes_max};
 use annals_server_common::limits::pools::key_of;
 use annals_server_common::records::convert;
@@ -54,7 +55,7 @@ const UNMEASURED_EVENTS: usize = 16;
 
 pub(super) async fn append(
     context: &Shared,
-    request: Request<Streaming<AppendReq>>,
+    mut request: Request<Streaming<AppendReq>>,
 ) -> Result<Response<AppendResp>, Failure> {
     let mut permit = overload::calls::take_permit(request.extensions())?;
     let route = consistency::route(context, request.metadata());
@@ -63,7 +64,9 @@ pub(super) async fn append(
     let awaited = Awaited::of(request.metadata())?;
     let mut writing = Writing::new("append", context.metrics.clone());
     let patience = context.config.request_timeout_max();
-    let receiving = receive(context, &caller, request.into_inner(), &mut writing);
+    let frames = Requests::take(&mut request, MESSAGE_BYTES_MAX);
+    drop(request);
+    let receiving = receive(context, &caller, frames, &mut writing);
     // Without a timeout, a client that stops sending partway would hold memory forever.
     let received = match tokio::time::timeout(patience, receiving).await {
         Ok(received) => received,
@@ -105,7 +108,7 @@ pub(super) async fn append(
 async fn receive(
     context: &Context,
     caller: &Caller,
-    mut frames: Streaming<AppendReq>,
+    mut frames: Requests<AppendReq>,
     writing: &mut Writing,
 ) -> Result<(Command, Held), Failure> {
     let first = frames

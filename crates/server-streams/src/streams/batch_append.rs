@@ -16,6 +16,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use annals_core::limits::MESSAGE_BYTES_MAX;
 use annals_core::{Append, Appended, Command, Expected, StreamName};
 use annals_log::{Caller, Deadline, Failure};
 use annals_proto::event_store::client::streams::batch_append_req::options::{
@@ -31,6 +32,7 @@ use annals_proto::event_store::client::{AllStreamPosition, StreamIdentifier, Uui
 use annals_raft::{Pipeline, Route};
 use annals_server_common::authentication::CredentialsEnded;
 use annals_server_common::consistency;
+use annals_server_common::grpc::requests::Requests;
 use annals_server_common::limits::Quota;
 use annals_server_common::overload::{self, Flow};
 use annals_server_common::records::convert;
@@ -65,7 +67,7 @@ const RESPONSES_QUEUED_MAX: usize = 256;
 
 pub(super) async fn open(
     context: &Arc<Context>,
-    request: Request<Streaming<BatchAppendReq>>,
+    mut request: Request<Streaming<BatchAppendReq>>,
 ) -> Result<BoxStream<'static, Result<BatchAppendResp, Status>>, Failure> {
     let caller = context.caller(&request).await?;
     let call = Call {
@@ -76,7 +78,7 @@ pub(super) async fn open(
         route: consistency::route(context, request.metadata()),
         awaited: Awaited::of(request.metadata())?,
         credentials_ended: CredentialsEnded::of(request.extensions()),
-        requests: Some(request.into_inner()),
+        requests: Some(Requests::take(&mut request, MESSAGE_BYTES_MAX)),
         leaving: context.leaving.token(),
         gathering: HashMap::new(),
         in_flight: FuturesUnordered::new(),
@@ -113,7 +115,7 @@ struct Call {
     /// behind.
     awaited: Option<Awaited>,
     /// None once the client has closed its side.
-    requests: Option<Streaming<BatchAppendReq>>,
+    requests: Option<Requests<BatchAppendReq>>,
     gathering: HashMap<Uuid, Batch>,
     in_flight: FuturesUnordered<PendingResponse>,
     /// The order of the appends in flight.
@@ -496,7 +498,7 @@ fn completed(
 }
 
 async fn receive(
-    requests: &mut Option<Streaming<BatchAppendReq>>,
+    requests: &mut Option<Requests<BatchAppendReq>>,
 ) -> Result<Option<BatchAppendReq>, Failure> {
     match requests {
         Some(requests) => requests
