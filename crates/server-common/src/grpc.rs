@@ -1,6 +1,7 @@
 //! What the APIs and the transport agree on about gRPC services.
 
 pub mod requests;
+pub mod responses;
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -52,7 +53,7 @@ pub fn announced_length(bytes: &[u8]) -> Option<usize> {
 /// Waits, within a stream of responses, until the connection has taken the earlier messages. A stream must call
 /// this before it takes or waits for anything that other calls need, unless a task does that for it.
 ///
-/// The framework collects messages until their stream has to wait, and polls the stream again only once the client has
+/// An encoder collects messages until their stream has to wait, and polls the stream again only once the client has
 /// room for them, which may be never. With no message collected, it polls the stream until the next one is made.
 pub async fn flush_messages() {
     tokio::task::yield_now().await;

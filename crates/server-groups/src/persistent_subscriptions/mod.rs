@@ -20,7 +20,7 @@ use annals_server_common::records::frames::ANSWER_BYTES_MAX;
 use annals_server_common::limits::Seat;
 use annals_server_common::status;
 use annals_server_common::identity::ClientIdentity;
-use annals_server_common::grpc::{MESSAGE_BYTES_MAX, MessageCharge};
+use annals_server_common::grpc::{self, MESSAGE_BYTES_MAX, MessageCharge, ReplacesBody, responses};
 use annals_core::group::{GroupName, NackAction, RetryDelay};
 use annals_core::{Permission, StreamName};
 use annals_groups::{Handle, Info, Leading, Who};
@@ -47,10 +47,13 @@ use self::relay::{Owner, Relay};
 use crate::context::Context;
 
 /// The service.
-pub(crate) fn service(context: Arc<Context>) -> PersistentSubscriptionsServer<Service> {
-    PersistentSubscriptionsServer::new(Service::new(context))
+pub(crate) fn service(
+    context: Arc<Context>,
+) -> ReplacesBody<PersistentSubscriptionsServer<Service>> {
+    let service = PersistentSubscriptionsServer::new(Service::new(context))
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(ANSWER_BYTES_MAX)
+        .max_encoding_message_size(ANSWER_BYTES_MAX);
+    ReplacesBody(service)
 }
 
 pub(crate) struct Service {
@@ -411,7 +414,8 @@ impl PersistentSubscriptions for Service {
                     .map_err(|failure| self.reject(&failure))?;
                 // The stamp names the node that serves the consumer, also through other nodes.
                 let stamp = Stamp::now(&self.context).serving(leading.term());
-                let mut response = stamp.answer(messages);
+                let mut response = stamp.answer(stream::empty().boxed());
+                grpc::set_body(&mut response, responses::body(responses::encode(messages)));
                 response.extensions_mut().insert(charge);
                 Ok(response)
             }
