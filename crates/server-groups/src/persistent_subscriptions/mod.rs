@@ -2,7 +2,7 @@
 //! groups, as all six official clients call them.
 //!
 //! The leader serves them ([`annals_groups`]). Other nodes forward calls to it, so that a consumer
-//! may connect anywhere. A consumer that requires the leader is redirected to it ([`relay`]).
+//! may connect anywhere. A consumer that requires the leader is redirected to it ([`relay`], [`relay_consumer`]).
 //! Requests are parsed in [`parse`], events become messages in [`delivery`], and group statistics
 //! are converted in [`info`].
 
@@ -10,11 +10,12 @@ mod delivery;
 mod info;
 mod parse;
 mod relay;
+mod relay_consumer;
 mod relay_loss;
 
 use std::sync::Arc;
 
-use annals_server_common::grpc::requests::Requests;
+use annals_server_common::grpc::requests::{self, Requests};
 use annals_server_common::consistency::{Stamp, reject_v1};
 use annals_server_common::records::frames::ANSWER_BYTES_MAX;
 use annals_server_common::limits::Seat;
@@ -271,14 +272,6 @@ async fn answer(group: Handle, consumer: u64, mut requests: Requests<ReadReq>) {
     group.leave(consumer).await;
 }
 
-/// If the client's requests end with an error, the requests to the leader end too.
-fn until_error(requests: Requests<ReadReq>) -> impl futures::Stream<Item = ReadReq> + Send {
-    stream::unfold(requests, |mut requests| async move {
-        let request = requests.message().await.ok()??;
-        Some((request, requests))
-    })
-}
-
 fn who(caller: &Caller, headers: &MetadataMap) -> Who {
     let text = |name| {
         headers
@@ -330,12 +323,12 @@ macro_rules! on_leader {
             .place($request.metadata(), $request.extensions(), false)
             .await?;
         match owner {
-            Owner::Remote(mut remote) => {
+            Owner::Remote(remote) => {
                 let request = relay::request(&$service.context, $request);
                 relay::response(
                     &$service.context,
                     remote.leader,
-                    remote.client.$method(request),
+                    remote.client().$method(request),
                 )
                 .await
             }
@@ -351,7 +344,8 @@ macro_rules! on_leader {
 
 #[tonic::async_trait]
 impl PersistentSubscriptions for Service {
-    type ReadStream = BoxStream<'static, Result<ReadResp, Status>>;
+    /// The messages are sent as bytes ([`grpc::set_body`]).
+    type ReadStream = stream::Empty<Result<ReadResp, Status>>;
 
     async fn create(&self, request: Request<CreateReq>) -> Result<Response<CreateResp>, Status> {
         on_leader!(self, request, create, leading, caller => {
@@ -403,40 +397,29 @@ impl PersistentSubscriptions for Service {
             .seat(&request, &caller)
             .and_then(|seat| self.context.consumer_seat(seat, &caller))
             .map_err(|failure| self.reject(&failure))?;
-        let requests = Requests::take(&mut request, MESSAGE_BYTES_MAX);
-        let (headers, extensions, _) = request.into_parts();
-        match owner {
+        let mut response = match owner {
             Owner::Local(leading) => {
+                let requests = Requests::take(&mut request, MESSAGE_BYTES_MAX);
+                let headers = request.metadata();
                 let charge = MessageCharge::default();
                 let messages = self
-                    .consume(&leading, caller, &headers, requests, seat, charge.clone())
+                    .consume(&leading, caller, headers, requests, seat, charge.clone())
                     .await
                     .map_err(|failure| self.reject(&failure))?;
                 // The stamp names the node that serves the consumer, also through other nodes.
                 let stamp = Stamp::now(&self.context).serving(leading.term());
-                let mut response = stamp.answer(stream::empty().boxed());
-                grpc::set_body(&mut response, responses::body(responses::encode(messages)));
+                let mut response = stamp.answer(responses::body(responses::encode(messages)));
                 response.extensions_mut().insert(charge);
-                Ok(response)
+                response
             }
-            Owner::Remote(mut remote) => {
-                let requests = until_error(requests);
-                let request = relay::request(
-                    &self.context,
-                    Request::from_parts(headers, extensions, requests),
-                );
-                let leader = remote.leader;
-                let response =
-                    relay::response(&self.context, leader, remote.client.read(request)).await?;
-                let held = (seat, remote.connection_guard);
-                Ok(response.map(|messages| {
-                    let messages = messages.inspect(move |_| {
-                        let _until_the_end = &held;
-                    });
-                    relay::messages(self.context.clone(), leader, messages)
-                }))
+            Owner::Remote(remote) => {
+                let body = requests::take_body(&mut request);
+                relay_consumer::open(&self.context, *remote, request.map(|_| body), seat).await?
             }
-        }
+        };
+        let body = std::mem::take(response.get_mut());
+        grpc::set_body(&mut response, body);
+        Ok(response.map(|_| stream::empty()))
     }
 
     async fn get_info(

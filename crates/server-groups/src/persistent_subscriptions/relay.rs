@@ -26,8 +26,6 @@ use annals_server_common::consistency;
 use annals_server_common::grpc::MESSAGE_BYTES_MAX;
 use annals_server_common::limits::RemotePeer;
 use annals_server_common::records::frames::ANSWER_BYTES_MAX;
-use annals_server_common::status::ToStatus as _;
-use futures::stream::{self, BoxStream, Stream, StreamExt as _};
 use http::Extensions;
 use parking_lot::Mutex;
 use tonic::metadata::{MetadataMap, MetadataValue};
@@ -65,7 +63,7 @@ pub(super) const RELAYED: &str = "annals-relayed";
 /// on a connection, further ones would wait unnoticed.
 const CONSUMERS_PER_CONNECTION: usize = 100;
 
-/// The most that this node buffers for a forwarded call whose client does not read, in bytes.
+/// The most that the connection buffers for a forwarded call whose client does not read, in bytes.
 const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
 
 /// The maximum of HTTP/2. If unread calls could fill the window of their connection, they would block its other calls.
@@ -85,11 +83,19 @@ struct LeaderConnections {
 
 /// A connection to the leader, for a forwarded call.
 pub(super) struct Remote {
-    pub(super) client: PersistentSubscriptionsClient<Channel>,
+    pub(super) channel: Channel,
     /// Held as long as a consumer uses the connection.
     pub(super) connection_guard: Option<Arc<()>>,
     /// The id of the node at the other end.
     pub(super) leader: u64,
+}
+
+impl Remote {
+    pub(super) fn client(&self) -> PersistentSubscriptionsClient<Channel> {
+        PersistentSubscriptionsClient::new(self.channel.clone())
+            .max_decoding_message_size(ANSWER_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+    }
 }
 
 /// The node that executes a call.
@@ -187,11 +193,8 @@ fn owner(
     }
     let (channel, connection_guard) =
         relay.channel(context.node.connector(), &address, consumes)?;
-    let client = PersistentSubscriptionsClient::new(channel)
-        .max_decoding_message_size(ANSWER_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
     Ok(Owner::Remote(Box::new(Remote {
-        client,
+        channel,
         connection_guard,
         leader: node,
     })))
@@ -217,38 +220,8 @@ pub(super) async fn response<T: super::relay_loss::Forwarded>(
     Err(consistency::reject_v1(context, &failure))
 }
 
-/// Passes on the messages of `leader` for a consumer. They end with UNAVAILABLE when that node no
-/// longer leads, or when long calls have to leave this node.
-pub(super) fn messages<T: Send + 'static>(
-    context: Arc<Context>,
-    leader: u64,
-    messages: impl Stream<Item = Result<T, Status>> + Send + 'static,
-) -> BoxStream<'static, Result<T, Status>> {
-    let leaving = context.leaving.token();
-    let interrupted = Box::pin(async move {
-        let failure = tokio::select! {
-            () = leaving.cancelled() => context.leaving.failure(),
-            () = leader_replaced(&context, leader) => Failure::NotReady,
-        };
-        consistency::reject_v1(&context, &failure)
-    });
-    let relayed = stream::unfold(Some((messages.boxed(), interrupted)), |state| async move {
-        let (mut messages, mut interrupted) = state?;
-        let message = tokio::select! {
-            biased; // a busy consumer is interrupted too
-            status = &mut interrupted => return Some((Err(status), None)),
-            message = messages.next() => message?,
-        };
-        Some((
-            message.map_err(to_client_status),
-            Some((messages, interrupted)),
-        ))
-    });
-    relayed.boxed()
-}
-
 /// Returns [`HANDOVER_GRACE`] after this node has stopped regarding `leader` as the leader.
-async fn leader_replaced(context: &Context, leader: u64) {
+pub(super) async fn leader_replaced(context: &Context, leader: u64) {
     let mut status = context.node.watch_status();
     // An error means that the node is gone, and with it its leader.
     let _ = status
@@ -274,16 +247,6 @@ pub(super) async fn relay_lost(context: &Context, relay: u64) {
     // A new leader may not have heard from the member yet. An error means that this node is gone.
     let _ = status.wait_for(is_reachable).await;
     let _ = status.wait_for(|status| !is_reachable(status)).await;
-}
-
-/// Returns the status for the client of a forwarded call that failed. If the leader cannot be
-/// reached, the client should look for a node that serves it.
-fn to_client_status(status: Status) -> Status {
-    if is_by_the_leader(&status) {
-        status
-    } else {
-        Failure::NotReady.v1()
-    }
 }
 
 fn is_by_the_leader(status: &Status) -> bool {

@@ -6,7 +6,8 @@ use std::error::Error;
 
 use annals_log::Failure;
 use annals_proto::event_store::client::{Empty, persistent_subscriptions as wire};
-use tonic::{ConnectError, Response, Status, Streaming};
+use tonic::body::Body;
+use tonic::{ConnectError, Response, Status};
 
 /// The response to a call that can be forwarded.
 pub(super) trait Forwarded {
@@ -24,7 +25,7 @@ macro_rules! forwarded {
 
 forwarded!(true: wire::CreateResp, wire::UpdateResp, wire::DeleteResp);
 forwarded!(true: wire::ReplayParkedResp, wire::TruncateParkedResp);
-forwarded!(false: wire::GetInfoResp, wire::ListResp, Streaming<wire::ReadResp>, Empty);
+forwarded!(false: wire::GetInfoResp, wire::ListResp, Body, Empty);
 
 /// Returns the failure for a call without a response. `cause` is the error of the transport, if there is one.
 pub(super) fn failure<T: Forwarded>(cause: Option<&Status>) -> Failure {
