@@ -57,7 +57,7 @@ pub(super) enum ResponseKind {
     /// so it has a time limit only while it holds a large one.
     Consumer,
     /// Any other gRPC response. A large message is charged once it is made, or else replaced by an
-    /// error.
+    /// error. The largest one stays charged until the end, because the framework's encoder keeps its buffer.
     Grpc,
 }
 
@@ -96,6 +96,8 @@ struct BodyState {
     source: BodySource,
     /// Set if the source charges its own messages.
     source_charge: Option<MessageCharge>,
+    /// The charge for the encoder's buffer of a [`ResponseKind::Grpc`], once that is large.
+    buffer_charge: Option<Guard>,
     /// A frame that was made before the connection asked for it, and is not large.
     ready: Option<Frame<Bytes>>,
     /// The large frame that is being sent.
@@ -153,6 +155,7 @@ impl HeldResponses {
                 key,
                 source,
                 source_charge,
+                buffer_charge: None,
                 ready: None,
                 large: None,
                 taken_at,
@@ -210,7 +213,8 @@ impl BodyState {
             .map_or(Duration::ZERO, |frame| frame.made_at.elapsed());
         let has_time_limit = match self.kind {
             ResponseKind::Http | ResponseKind::Batch => true,
-            ResponseKind::Consumer | ResponseKind::Grpc => self.large.is_some(),
+            ResponseKind::Consumer => self.large.is_some(),
+            ResponseKind::Grpc => self.buffer_charge.is_some(),
         };
         has_time_limit
             && (stalled_for >= stall_timeout
@@ -220,6 +224,7 @@ impl BodyState {
     /// Frees all that the body holds.
     fn fail(&mut self, status: Status) {
         self.source = BodySource::Failed(status);
+        self.buffer_charge = None;
         self.ready = None;
         self.large = None;
     }
@@ -249,12 +254,13 @@ impl BodyState {
             }
             None => {
                 self.source = BodySource::Ended;
+                self.buffer_charge = None;
                 return Poll::Ready(());
             }
         };
 
         // A frame that is a single piece is not charged, because the connection takes it at once.
-        let mut charge = self.source_charge.as_ref().and_then(MessageCharge::take);
+        let charge = self.source_charge.as_ref().and_then(MessageCharge::take);
         let Some(data) = frame
             .data_ref()
             .filter(|data| data.len() > self.piece_bytes())
@@ -263,8 +269,11 @@ impl BodyState {
             return Poll::Ready(());
         };
         if self.kind == ResponseKind::Grpc {
-            charge = memory.try_take(&self.key, data.len()).ok();
-            if charge.is_none() {
+            let buffer = self
+                .buffer_charge
+                .get_or_insert_with(|| memory.empty(&self.key));
+            let growth = data.len().saturating_sub(buffer.amount());
+            if buffer.try_grow(growth).is_err() {
                 self.fail(Failure::Overloaded.v1());
                 return Poll::Ready(());
             }
@@ -361,5 +370,37 @@ impl HttpBody for LimitedBody {
 impl Drop for LimitedBody {
     fn drop(&mut self) {
         self.all.0.bodies.lock().remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use annals_quota::{Size, table};
+    use futures::{StreamExt as _, stream};
+
+    use super::*;
+
+    /// The client has taken the last piece of the message, and does not ask for more.
+    #[tokio::test]
+    async fn a_response_that_has_had_a_large_message_stays_charged_and_limited() {
+        let size = Size {
+            node: 1_000_000,
+            share: 1_000_000,
+        };
+        let memory = Pool::with_size(&table::RESPONSES, size);
+        let held = HeldResponses::new(Duration::ZERO, memory.clone());
+        let frames = [10, 5].map(|pieces| Ok::<_, Status>(vec![0; pieces * UNCHARGED_BYTES]));
+        let response = Response::new(Body::from_stream(stream::iter(frames)));
+        let response = held.limit(
+            response,
+            ResponseKind::Grpc,
+            &AuthenticatedCaller::default(),
+        );
+
+        let mut pieces = response.into_body().into_data_stream();
+        assert_eq!(pieces.by_ref().take(15).count().await, 15);
+        assert_eq!(memory.usage().used, 10 * UNCHARGED_BYTES);
+        assert_eq!(held.sweep(), 1);
+        assert_eq!(memory.usage().used, 0);
     }
 }
