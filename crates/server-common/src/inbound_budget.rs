@@ -73,7 +73,7 @@ pub struct Receiving {
     overdue: Option<Pin<Box<Sleep>>>,
 }
 
-/// Keeps the last complete message of a call charged. The framework reads a call with one message
+/// Keeps the largest complete message of a call charged. The framework reads a call with one message
 /// to its end before the handler begins, and the handler may then wait for seconds with the decoded
 /// message.
 #[derive(Default)]
@@ -266,7 +266,12 @@ impl Counting {
         if self.held.is_some() && self.framing.is_between() {
             let complete = self.held.take();
             if let Some(decoded) = self.decoded.upgrade() {
-                *decoded.lock() = complete;
+                // A second message does not free the first one of a call that should have only one.
+                let mut kept = decoded.lock();
+                let amount = |charge: &Option<Guard>| charge.as_ref().map_or(0, Guard::amount);
+                if amount(&complete) > amount(&kept) {
+                    *kept = complete;
+                }
             }
         }
     }
@@ -454,6 +459,19 @@ mod tests {
         counting.count(&large[..50_000]).expect("again");
         drop(counting);
         assert_eq!(free(), 100_000, "given back by who goes away");
+    }
+
+    #[test]
+    fn a_smaller_message_does_not_end_the_charge_of_a_decoded_one() {
+        let pool = pool(1_000_000);
+        let decoded = DecodedMessage::default();
+        let mut counting = Counting::new(pool.clone(), Uri::default());
+        counting.decoded = Arc::downgrade(&decoded.0);
+        for length in [500_000, 70_000] {
+            counting.count(&message(length)).expect("it fits");
+            counting.release_complete_message();
+            assert_eq!(pool.usage().used, 500_000);
+        }
     }
 
     #[test]
