@@ -114,7 +114,7 @@ def rebuilds(app, token):
     app.get(f"{ACCOUNT}/balance", token)
     before = sql("select * from balances order by 1")
     sql("truncate balances")
-    app.post("/models/balances/rebuild")
+    assert app.post("/models/balances/rebuild").status == 200
     app.get(f"{ACCOUNT}/balance", token)
     check(f"10 {len(before)} balances are rebuilt", sql("select * from balances order by 1"), before)
 

@@ -114,7 +114,7 @@ def own_writes(app):
     check(f"{rounds} times created, and read at another instance", set(statuses), {200})
     before = sql("select * from cameras order by id")
     sql("drop table cameras")
-    app.post("/models/cameras/rebuild")
+    assert app.post("/models/cameras/rebuild").status == 200
     app.get("/cameras/none", max(tokens))
     check(
         "dropped and rebuilt, row for row",

@@ -106,7 +106,7 @@ impl Projector {
     /// second. To avoid downtime, build a new version instead.
     ///
     /// # Errors
-    /// The target fails.
+    /// The target fails, or the store is unavailable for 30 seconds.
     pub async fn rebuild(&self) -> Result<(), ModelError> {
         self.control(Control::Rebuild).await
     }

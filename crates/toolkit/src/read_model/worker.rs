@@ -104,11 +104,12 @@ impl<S: Store, T: Target, M: ReadModel<T>> Worker<S, T, M> {
             Control::Pause => self.status.send_modify(|status| status.paused = true),
             Control::Resume => self.status.send_modify(|status| status.paused = false),
             Control::Rebuild => {
+                let log = with_retries(|| self.store.log_id()).await?;
                 self.status.send_modify(|status| {
                     status.position = None;
                     status.failure = None;
                 });
-                self.open(true).await?;
+                self.open(log, true).await?;
             }
             Control::Skip(position) => {
                 // Only the event that is currently failing can be skipped.
@@ -129,8 +130,8 @@ impl<S: Store, T: Target, M: ReadModel<T>> Worker<S, T, M> {
     }
 
     /// Returns the checkpoint. Resets the model first if it has none, or is to be rebuilt.
-    async fn open(&self, rebuild: bool) -> Result<Position, ModelError> {
-        let log = self.store.log_id().await?;
+    /// `log` is the id of the store's log.
+    async fn open(&self, log: Option<String>, rebuild: bool) -> Result<Position, ModelError> {
         // This call lets the target initialize itself.
         self.target.checkpoint(&self.name).await?;
         let (mut tx, stored) = self.target.begin(&self.name).await?;
@@ -175,7 +176,8 @@ impl<S: Store, T: Target, M: ReadModel<T>> Worker<S, T, M> {
 
     /// Follows the log until something fails, or the checkpoint goes back.
     async fn project(&self) -> Result<(), Failure> {
-        let mut stored = self.open(false).await.map_err(Failure::of)?;
+        let log = self.store.log_id().await.map_err(Failure::of)?;
+        let mut stored = self.open(log, false).await.map_err(Failure::of)?;
         // Wait for the first item, so that an earlier failure is not cleared before the store
         // responds.
         let (first, rest) = self

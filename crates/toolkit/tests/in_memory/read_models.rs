@@ -1,7 +1,7 @@
 //! Each event is in a model once, whatever happens to its projectors.
 
-use annals_es::Recorded;
 use annals_es::read_model::{InMemory, ModelError, Projector, ReadModel, Target};
+use annals_es::{Appended, Recorded, StoreError, Subscription};
 
 use super::*;
 
@@ -149,4 +149,41 @@ async fn t5_a_model_stops_at_a_poison_event_until_it_is_skipped() -> Outcome {
         projector.rebuild().await?;
     }
     Ok(())
+}
+
+/// A store whose log id is unavailable until a point in time, as during a failover.
+#[derive(Clone)]
+struct FailingOver(Memory, tokio::time::Instant);
+
+impl Store for FailingOver {
+    async fn log_id(&self) -> Result<Option<String>, StoreError> {
+        if tokio::time::Instant::now() < self.1 {
+            return Err(StoreError::Unavailable("no leader".into()));
+        }
+        self.0.log_id().await
+    }
+
+    async fn append(&self, parts: &[Part]) -> Result<Appended, StoreError> {
+        self.0.append(parts).await
+    }
+
+    async fn read(&self, stream: &str, from: u64, max: usize) -> Result<Vec<Recorded>, StoreError> {
+        self.0.read(stream, from, max).await
+    }
+
+    async fn last(&self, stream: &str) -> Result<Option<Recorded>, StoreError> {
+        self.0.last(stream).await
+    }
+
+    fn follow(&self, after: Position, types: &[&str]) -> Subscription {
+        self.0.follow(after, types)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rebuild_waits_for_a_failover() -> Outcome {
+    let available_at = tokio::time::Instant::now() + Duration::from_secs(5);
+    let store = FailingOver(Memory::default(), available_at);
+    let projector = Projector::spawn(store, Yielding::default(), Amounts);
+    projector.rebuild().await
 }
