@@ -220,7 +220,7 @@ struct Pieces<B> {
     body: Option<B>,
     buffer: BytesMut,
     /// The number of bytes of a large message that follow the last piece.
-    rest_of_message: usize,
+    unsent_bytes: usize,
     trailers: Option<HeaderMap>,
 }
 
@@ -229,18 +229,18 @@ impl<B> Pieces<B> {
         Pieces {
             body: Some(body),
             buffer: BytesMut::new(),
-            rest_of_message: 0,
+            unsent_bytes: 0,
             trailers: None,
         }
     }
 
     fn is_between_messages(&self) -> bool {
-        self.rest_of_message == 0
+        self.unsent_bytes == 0
     }
 
     /// Takes the next bytes of a large message, or else all complete small messages and the start of a large one.
     fn take_piece(&mut self) -> Option<Bytes> {
-        let mut end = self.rest_of_message;
+        let mut end = self.unsent_bytes;
         if self.is_between_messages() {
             while let Some(length) = self.buffer.get(end..).and_then(announced_length) {
                 let next = end + PREFIX_BYTES + length;
@@ -252,7 +252,7 @@ impl<B> Pieces<B> {
         }
 
         let available = end.min(self.buffer.len());
-        self.rest_of_message = end - available;
+        self.unsent_bytes = end - available;
         if available == 0 {
             return None;
         }
