@@ -36,7 +36,7 @@ fn main() -> Result<()> {
     let services = tonic_prost_build::configure()
         .bytes(".")
         .include_file("modules.rs");
-    // Start without the files of an earlier run, which `share_unary_code` has already rewritten.
+    // Start without the files of an earlier run, which `replace_codecs` has already rewritten.
     let out = PathBuf::from(env::var("OUT_DIR")?);
     for entry in fs::read_dir(&out)? {
         fs::remove_file(entry?.path())?;
@@ -45,7 +45,7 @@ fn main() -> Result<()> {
     for entry in fs::read_dir(&out)? {
         let path = entry?.path();
         let generated = fs::read_to_string(&path)?;
-        fs::write(path, share_unary_code(&generated))?;
+        fs::write(path, replace_codecs(&generated))?;
     }
 
     // The comments are in the generated code by now; reflection does without.
@@ -56,13 +56,15 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Makes the generated clients and servers pass unary RPCs through `src/unary.rs`.
+/// Makes the generated clients and servers pass unary RPCs through `src/unary.rs`, and the servers decode
+/// other single requests with `src/request.rs`.
 ///
 /// # Panics
 /// tonic generates a unary call in another form than expected, for example after an upgrade.
-fn share_unary_code(generated: &str) -> String {
+fn replace_codecs(generated: &str) -> String {
     const TYPED_CODEC: &str = "tonic_prost::ProstCodec::default()";
     const SHARED_CODEC: &str = "crate::unary::Codec";
+    const REQUEST_CODEC: &str = "crate::request::Codec::new()";
     const CALLS: [(&str, &str); 2] = [
         (
             "grpc.unary(method, req)",
@@ -85,7 +87,12 @@ fn share_unary_code(generated: &str) -> String {
             }
             None => {
                 assert!(!part.contains(".unary("), "unknown form of a unary call");
-                rewritten.push_str(TYPED_CODEC);
+                let has_single_request = part.contains("grpc.server_streaming(method, req)");
+                rewritten.push_str(if has_single_request {
+                    REQUEST_CODEC
+                } else {
+                    TYPED_CODEC
+                });
                 rewritten.push_str(part);
             }
         }

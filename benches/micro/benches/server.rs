@@ -10,6 +10,7 @@ use std::hint::black_box;
 
 use annals_core::decide::Placed;
 use annals_core::{Event, Position, Revision, Timestamp};
+use annals_proto::decode_request;
 use annals_proto::event_store::client::streams::AppendReq;
 use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
 use annals_proto::event_store::client::streams::append_req::{Content, ProposedMessage};
@@ -53,7 +54,7 @@ fn messages(count: u64) -> Vec<Bytes> {
 fn receives_100_events(messages: Vec<Bytes>) -> Vec<Event> {
     let stream = stream(0);
     let receive = |message: Bytes| {
-        let request = AppendReq::decode(black_box(message)).expect("valid");
+        let request: AppendReq = decode_request(black_box(&message)).expect("valid");
         let Some(Content::ProposedMessage(message)) = request.content else {
             panic!("not an event")
         };

@@ -18,7 +18,8 @@
 //!
 //! Things to know when using the generated types:
 //!
-//! - `bytes` fields are [`prost::bytes::Bytes`], so a payload is passed on, not copied.
+//! - `bytes` fields are [`prost::bytes::Bytes`], so a payload is passed on, not copied. A server copies
+//!   them once, out of the request ([`decode_request`]).
 //! - `google.protobuf.Empty` becomes `()`, other well-known types come from
 //!   [`prost_types`]; `event_store.client.Empty` is a message of its own.
 //! - The metadata of an event in an append is a list of entries, as it is on the wire: a key
@@ -30,6 +31,7 @@
 
 pub mod batch;
 mod error_code;
+mod request;
 mod unary;
 
 use prost::bytes::Bytes;
@@ -37,6 +39,7 @@ use prost::bytes::Bytes;
 pub use error_code::{CONFLICT_POSITION_TRAILER, ErrorCode, ErrorTrailers};
 use event_store::client::streams::append_req::proposed_message::MetadataEntry;
 pub use generated::*;
+pub use request::decode_request;
 
 /// All files of `proto/` with their imports, as a serialised
 /// `google.protobuf.FileDescriptorSet` without comments. For gRPC reflection.

@@ -7,7 +7,7 @@
 //!
 //! The bytes on the wire, the size limits and the errors are those of `tonic_prost::ProstCodec`, except
 //! that a second message is always an error. tonic would ignore one that can be decoded.
-//! Streaming RPCs, which include appends and reads, keep their typed codec.
+//! Streaming RPCs, which include appends and reads, keep a typed codec.
 
 use prost::Message;
 use prost::bytes::{Buf as _, Bytes};
@@ -78,11 +78,6 @@ impl Decoder for SingleMessage {
     }
 }
 
-/// Decodes an incoming message. gRPC specifies `INTERNAL` for one that cannot be parsed.
-fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Status> {
-    M::decode(bytes).map_err(|error| Status::internal(error.to_string()))
-}
-
 /// Prepares a client's request for [`Codec`].
 pub(crate) fn request<M: Message + 'static>(request: Request<M>) -> Request<Outgoing> {
     request.map(|message| -> Outgoing { Box::new(message) })
@@ -93,7 +88,9 @@ pub(crate) fn response<M: Message + Default>(
     response: Response<Bytes>,
 ) -> Result<Response<M>, Status> {
     let (metadata, bytes, extensions) = response.into_parts();
-    Ok(Response::from_parts(metadata, decode(bytes)?, extensions))
+    // gRPC specifies `INTERNAL` for a message that cannot be parsed.
+    let message = M::decode(bytes).map_err(|error| Status::internal(error.to_string()))?;
+    Ok(Response::from_parts(metadata, message, extensions))
 }
 
 type HandlerFuture = BoxFuture<Response<Outgoing>, Status>;
@@ -112,7 +109,7 @@ impl Handler {
     {
         Handler(Box::new(move |request| {
             let (metadata, extensions, bytes) = request.into_parts();
-            let message = match decode(bytes) {
+            let message = match crate::decode_request(&bytes) {
                 Ok(message) => message,
                 Err(status) => return Box::pin(std::future::ready(Err(status))),
             };

@@ -208,3 +208,21 @@ fn is_map_entry(message: &DescriptorProto) -> bool {
         .as_ref()
         .is_some_and(|options| options.map_entry())
 }
+
+/// `build.rs` finds the servers' codecs by their generated code, which may change with tonic.
+#[test]
+fn no_server_decodes_a_single_request_into_slices_of_it() {
+    let streams = include_str!(concat!(env!("OUT_DIR"), "/event_store.client.streams.rs"));
+    assert!(streams.contains("crate::request::Codec::new()"));
+
+    // A stream name, and then an unknown field as padding.
+    let encoded = [&[0x1a, 1, b's', 0x7a, 100][..], &[0; 100]].concat();
+    let identifier: annals_proto::event_store::client::StreamIdentifier =
+        annals_proto::decode_request(&encoded).expect("valid");
+    assert_eq!(identifier.stream_name, "s");
+    assert!(
+        !encoded
+            .as_ptr_range()
+            .contains(&identifier.stream_name.as_ptr())
+    );
+}

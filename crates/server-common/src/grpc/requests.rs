@@ -10,6 +10,7 @@ use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::pin::Pin;
 
+use annals_proto::decode_request;
 use axum::body::HttpBody;
 use bytes::{Buf as _, Bytes, BytesMut};
 use http::Extensions;
@@ -72,11 +73,8 @@ where
     /// INTERNAL for a malformed one, or the error of the body. The call must then end.
     pub async fn message(&mut self) -> Result<Option<T>, Status> {
         loop {
-            if let Some(encoded) = self.take_complete()? {
-                let decoded = T::decode(encoded);
-                return decoded
-                    .map(Some)
-                    .map_err(|error| Status::internal(error.to_string()));
+            if let Some(message) = self.take_complete()? {
+                return Ok(Some(message));
             }
             match poll_fn(|cx| Pin::new(&mut self.body).poll_frame(cx)).await {
                 Some(frame) => {
@@ -95,7 +93,7 @@ where
     }
 
     /// Takes the next message out of the buffer, if all of it has arrived.
-    fn take_complete(&mut self) -> Result<Option<Bytes>, Status> {
+    fn take_complete(&mut self) -> Result<Option<T>, Status> {
         let Some(length) = announced_length(&self.buffer) else {
             return Ok(None);
         };
@@ -112,19 +110,20 @@ where
             )));
         }
 
-        let missing = (PREFIX_BYTES + length).saturating_sub(self.buffer.len());
+        let end = PREFIX_BYTES + length;
+        let missing = end.saturating_sub(self.buffer.len());
         if missing > 0 {
             self.buffer.reserve(missing);
             return Ok(None);
         }
 
-        self.buffer.advance(PREFIX_BYTES);
-        let encoded = self.buffer.split_to(length).freeze();
+        let message = decode_request(&self.buffer[PREFIX_BYTES..end])?;
+        self.buffer.advance(end);
         if length > SMALL_MESSAGE_BYTES_MAX {
             // The rest of the buffer would keep the allocation of the message.
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
-        Ok(Some(encoded))
+        Ok(Some(message))
     }
 }
 
@@ -176,6 +175,7 @@ mod tests {
             let mut requests = requests(&bytes, 16_384);
             let message = requests.message().await.expect("valid").expect("a message");
             assert!(message.is_unique());
+            assert!(!requests.buffer.try_reclaim(SMALL_MESSAGE_BYTES_MAX));
         }
     }
 

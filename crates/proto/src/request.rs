@@ -1,0 +1,58 @@
+//! Decoding of the requests that a server receives.
+//!
+//! Invariant: no field of a decoded request shares memory with the encoded message. A quota counts only the fields that
+//! a handler keeps, and a slice of one byte would keep the whole message, with any padding.
+
+use std::marker::PhantomData;
+
+use prost::Message;
+use prost::bytes::Buf as _;
+use tonic::Status;
+use tonic::codec::{DecodeBuf, Decoder};
+use tonic_prost::ProstEncoder;
+
+/// Decodes a request, and copies its `bytes` fields.
+///
+/// # Errors
+/// INTERNAL, which gRPC specifies for a message that cannot be parsed.
+pub fn decode_request<M: Message + Default>(encoded: &[u8]) -> Result<M, Status> {
+    M::decode(encoded).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// The server's codec for an RPC with one request and a stream of responses.
+pub(crate) struct Codec<Response, Request>(PhantomData<(Response, Request)>);
+
+impl<Response, Request> Codec<Response, Request> {
+    pub(crate) fn new() -> Self {
+        Codec(PhantomData)
+    }
+}
+
+impl<Response, Request> tonic::codec::Codec for Codec<Response, Request>
+where
+    Response: Message + 'static,
+    Request: Message + Default + 'static,
+{
+    type Encode = Response;
+    type Decode = Request;
+    type Encoder = ProstEncoder<Response>;
+    type Decoder = Self;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        ProstEncoder::default()
+    }
+
+    fn decoder(&mut self) -> Self {
+        Codec::new()
+    }
+}
+
+impl<Response, Request: Message + Default> Decoder for Codec<Response, Request> {
+    type Item = Request;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Request>, Status> {
+        let encoded = buffer.copy_to_bytes(buffer.remaining());
+        decode_request(&encoded).map(Some)
+    }
+}
