@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use annals_core::limits::MESSAGE_BYTES_MAX;
+use annals_core::limits::{MESSAGE_BYTES_MAX, STREAM_NAME_BYTES_MAX};
 use annals_core::{Append, Appended, Command, Expected, StreamName};
 use annals_log::{Caller, Deadline, Failure};
 use annals_proto::event_store::client::streams::batch_append_req::options::{
@@ -277,10 +277,7 @@ impl Call {
             // Options that are repeated change nothing.
             (Some(batch), Some(_) | None) => batch,
             (None, Some(options)) => {
-                let correlation = Correlation {
-                    correlation_id,
-                    stream_identifier: options.stream_identifier.clone(),
-                };
+                let correlation = Correlation::new(correlation_id, &options);
                 match self.begin(options, correlation.clone()) {
                     Ok(batch) => batch,
                     Err(failure) => return self.reject(correlation, &failure),
@@ -465,6 +462,16 @@ impl Batch {
 }
 
 impl Correlation {
+    /// Omits a stream name that is too long to be valid. Responses are not charged, so they must be small.
+    fn new(correlation_id: WireUuid, options: &Options) -> Self {
+        let stream = options.stream_identifier.as_ref();
+        let stream = stream.filter(|stream| stream.stream_name.len() <= STREAM_NAME_BYTES_MAX);
+        Correlation {
+            correlation_id,
+            stream_identifier: stream.cloned(),
+        }
+    }
+
     fn answer(self, result: Answered) -> BatchAppendResp {
         BatchAppendResp {
             correlation_id: Some(self.correlation_id),

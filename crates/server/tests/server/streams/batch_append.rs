@@ -177,6 +177,32 @@ async fn a_batch_with_too_many_tags_is_rejected() {
     }
 }
 
+/// No quota counts the responses of a call, or the buffer that their encoder keeps.
+#[tokio::test]
+async fn the_rejection_of_a_huge_value_is_small() {
+    let (_node, channel) = serving().await;
+    let huge = "x".repeat(200_000);
+    let mut requests = vec![batch(&number(0), &huge, 1, true)];
+    for (n, key) in [(1, "type"), (2, "content-type")] {
+        let mut request = batch(&number(n), &fresh("huge"), 1, true);
+        let metadata = &mut request.proposed_messages[0].metadata;
+        metadata.push(s::append_req::proposed_message::MetadataEntry::new(
+            key,
+            huge.clone(),
+        ));
+        requests.push(request);
+    }
+    let mut request = batch(&number(3), &fresh("huge"), 1, true);
+    request.proposed_messages[0].id = text_id(&huge);
+    requests.push(request);
+
+    let answers = batches(&channel, requests).await.expect("responses");
+    assert_eq!(answers.len(), 4);
+    for (id, answer) in answers {
+        assert!(prost::Message::encoded_len(&answer) < 2_000, "{id}");
+    }
+}
+
 #[tokio::test]
 async fn an_invalid_batch_is_rejected_without_affecting_the_others() {
     let (_node, channel) = serving().await;
