@@ -265,6 +265,11 @@ impl BodyState {
             .data_ref()
             .filter(|data| data.len() > self.piece_bytes())
         else {
+            // A slice of the encoder's buffer would keep all of it in the connection.
+            let frame = match self.buffer_charge {
+                Some(_) => frame.map_data(|data| Bytes::copy_from_slice(&data)),
+                None => frame,
+            };
             self.ready = Some(frame);
             return Poll::Ready(());
         };
@@ -380,16 +385,17 @@ mod tests {
 
     use super::*;
 
-    /// The client has taken the last piece of the message, and does not ask for more.
+    /// The client has taken the last piece of a message, and does not ask for more.
     #[tokio::test]
-    async fn a_response_that_has_had_a_large_message_stays_charged_and_limited() {
+    async fn a_response_that_has_had_a_large_message_stays_charged_until_its_buffer_is_freed() {
         let size = Size {
             node: 1_000_000,
             share: 1_000_000,
         };
         let memory = Pool::with_size(&table::RESPONSES, size);
         let held = HeldResponses::new(Duration::ZERO, memory.clone());
-        let frames = [10, 5].map(|pieces| Ok::<_, Status>(vec![0; pieces * UNCHARGED_BYTES]));
+        let buffer = Bytes::from(vec![0; 10 * UNCHARGED_BYTES + 9]);
+        let frames = [buffer.slice(9..), buffer.slice(..9)].map(Ok::<_, Status>);
         let response = Response::new(Body::from_stream(stream::iter(frames)));
         let response = held.limit(
             response,
@@ -398,9 +404,11 @@ mod tests {
         );
 
         let mut pieces = response.into_body().into_data_stream();
-        assert_eq!(pieces.by_ref().take(15).count().await, 15);
+        let in_connection: Vec<_> = pieces.by_ref().take(11).collect().await;
+        assert_eq!(in_connection.len(), 11);
         assert_eq!(memory.usage().used, 10 * UNCHARGED_BYTES);
         assert_eq!(held.sweep(), 1);
         assert_eq!(memory.usage().used, 0);
+        assert!(buffer.is_unique());
     }
 }
