@@ -6,7 +6,7 @@
 use std::marker::PhantomData;
 
 use prost::Message;
-use prost::bytes::Buf as _;
+use prost::bytes::{Buf, Bytes};
 use tonic::Status;
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic_prost::ProstEncoder;
@@ -16,7 +16,34 @@ use tonic_prost::ProstEncoder;
 /// # Errors
 /// INTERNAL, which gRPC specifies for a message that cannot be parsed.
 pub fn decode_request<M: Message + Default>(encoded: &[u8]) -> Result<M, Status> {
-    M::decode(encoded).map_err(|error| Status::internal(error.to_string()))
+    M::decode(Copying(encoded)).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// A slice that copies a field in one step. The default method of [`Buf`] takes more instructions.
+struct Copying<'a>(&'a [u8]);
+
+impl Buf for Copying<'_> {
+    #[inline]
+    fn remaining(&self) -> usize {
+        self.0.len()
+    }
+
+    #[inline]
+    fn chunk(&self) -> &[u8] {
+        self.0
+    }
+
+    #[inline]
+    fn advance(&mut self, count: usize) {
+        self.0 = &self.0[count..];
+    }
+
+    #[inline]
+    fn copy_to_bytes(&mut self, length: usize) -> Bytes {
+        let (field, rest) = self.0.split_at(length);
+        self.0 = rest;
+        Bytes::copy_from_slice(field)
+    }
 }
 
 /// The server's codec for an RPC with one request and a stream of responses.
