@@ -1,7 +1,8 @@
 //! Decoding of the requests that a server receives.
 //!
 //! Invariant: no field of a decoded request shares memory with the encoded message. A quota counts only the fields that
-//! a handler keeps, and a slice of one byte would keep the whole message, with any padding.
+//! a handler keeps, and a slice of one byte would keep the whole message, with any padding. Nor does a request have
+//! much unused capacity.
 
 use std::marker::PhantomData;
 
@@ -11,12 +12,23 @@ use tonic::Status;
 use tonic::codec::{DecodeBuf, Decoder};
 use tonic_prost::ProstEncoder;
 
+/// The most bytes that the decoder may have discarded without the request being compacted.
+const DISCARDED_BYTES_MAX: usize = 512;
+
 /// Decodes a request, and copies its `bytes` fields.
 ///
 /// # Errors
 /// INTERNAL, which gRPC specifies for a message that cannot be parsed.
-pub fn decode_request<M: Message + Default>(encoded: &[u8]) -> Result<M, Status> {
-    M::decode(Copying(encoded)).map_err(|error| Status::internal(error.to_string()))
+pub fn decode_request<M: Message + Default + Clone>(encoded: &[u8]) -> Result<M, Status> {
+    let request =
+        M::decode(Copying(encoded)).map_err(|error| Status::internal(error.to_string()))?;
+
+    // A string that was sent twice has the capacity of its longer value. A clone has only what it needs.
+    let excess = encoded.len().saturating_sub(DISCARDED_BYTES_MAX);
+    if excess > 0 && request.encoded_len() < excess {
+        return Ok(request.clone());
+    }
+    Ok(request)
 }
 
 /// A slice that copies a field in one step. The default method of [`Buf`] takes more instructions.
@@ -58,7 +70,7 @@ impl<Response, Request> Codec<Response, Request> {
 impl<Response, Request> tonic::codec::Codec for Codec<Response, Request>
 where
     Response: Message + 'static,
-    Request: Message + Default + 'static,
+    Request: Message + Default + Clone + 'static,
 {
     type Encode = Response;
     type Decode = Request;
@@ -74,7 +86,7 @@ where
     }
 }
 
-impl<Response, Request: Message + Default> Decoder for Codec<Response, Request> {
+impl<Response, Request: Message + Default + Clone> Decoder for Codec<Response, Request> {
     type Item = Request;
     type Error = Status;
 

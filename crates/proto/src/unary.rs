@@ -102,7 +102,7 @@ impl Handler {
     /// Wraps the handler of one RPC, which then receives the decoded request.
     pub(crate) fn new<M, S>(mut service: S) -> Handler
     where
-        M: Message + Default,
+        M: Message + Default + Clone,
         S: UnaryService<M> + Send + 'static,
         S::Response: Message + 'static,
         S::Future: Send + 'static,

@@ -226,3 +226,12 @@ fn no_server_decodes_a_single_request_into_slices_of_it() {
             .contains(&identifier.stream_name.as_ptr())
     );
 }
+
+#[test]
+fn a_string_that_is_sent_twice_does_not_keep_the_capacity_of_its_first_value() {
+    let values = ["x".repeat(100_000), "short".to_owned()];
+    let encoded = values.map(|value| value.encode_to_vec()).concat();
+    let decoded: String = annals_proto::decode_request(&encoded).expect("valid");
+    assert_eq!(decoded, "short");
+    assert_eq!(decoded.capacity(), decoded.len());
+}

@@ -42,7 +42,7 @@ pub struct Requests<T, B = Receiving> {
     message_type: PhantomData<fn() -> T>,
 }
 
-impl<T: Message + Default> Requests<T> {
+impl<T: Message + Default + Clone> Requests<T> {
     /// Takes the messages of a request, each of which may have `message_bytes_max`.
     ///
     /// # Panics
@@ -54,7 +54,7 @@ impl<T: Message + Default> Requests<T> {
 
 impl<T, B> Requests<T, B>
 where
-    T: Message + Default,
+    T: Message + Default + Clone,
     B: HttpBody<Data = Bytes, Error = Status> + Unpin,
 {
     fn new(body: B, message_bytes_max: usize) -> Self {
