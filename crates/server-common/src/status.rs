@@ -59,6 +59,15 @@ impl ToStatus for Failure {
     }
 }
 
+/// The maximum size of the message of a status, and of each value in it, in bytes. They may repeat a client's input,
+/// and no quota counts the headers of an unread response.
+const TEXT_BYTES_MAX: usize = 8 * 1024;
+
+/// Returns the start of a string that fits into a status.
+fn truncated(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+}
+
 /// Returns the failure for a request that could not be received completely.
 pub fn received(status: &Status) -> Failure {
     let message = status.message().to_owned();

@@ -868,3 +868,20 @@ fn receive_errors_are_client_errors() {
         Code::Cancelled
     );
 }
+
+#[test]
+fn a_status_does_not_repeat_a_huge_value() {
+    let huge = format!("x{}", "é".repeat(500_000));
+    let recipient = Recipient::of(&MetadataMap::new());
+    for failure in [
+        Failure::IndexNotFound(huge.clone()),
+        Failure::invalid(huge.clone(), huge),
+    ] {
+        for status in [failure.v1(), failure.v2(recipient)] {
+            let mut headers = http::HeaderMap::new();
+            status.add_header(&mut headers).expect("valid");
+            let bytes: usize = headers.values().map(|value| value.len()).sum();
+            assert!(bytes < 64 * 1024, "{bytes} bytes");
+        }
+    }
+}

@@ -8,7 +8,7 @@ use annals_log::stream_state::{last_number, v1_number};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
-use super::{error_trailers, host_port};
+use super::{error_trailers, host_port, truncated};
 
 /// Returns the status of a v1 call.
 pub(super) fn status(failure: &Failure) -> Status {
@@ -164,12 +164,13 @@ pub(super) fn status(failure: &Failure) -> Status {
         Failure::Decided { failure, .. } => return status(failure),
     };
     error_trailers(failure).write(&mut trailers);
-    Status::with_metadata(code, failure.message(), trailers)
+    Status::with_metadata(code, truncated(&failure.message()), trailers)
 }
 
 /// Converts a string to a trailer value, which can contain only printable ASCII. Other strings are
 /// percent-encoded. Strings that need no encoding are unchanged, because clients compare them.
 pub(super) fn trailer(text: &str) -> MetadataValue<Ascii> {
+    let text = truncated(text);
     let plain = |byte: u8| (0x20..=0x7e).contains(&byte);
     // In HTTP, leading and trailing spaces are not part of a value, and some clients drop the whole
     // response because of them.

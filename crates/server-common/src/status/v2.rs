@@ -13,7 +13,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::v1::put_leader;
-use super::{any, error_trailers, host_port};
+use super::{any, error_trailers, host_port, truncated};
 
 /// The details of a v2 status.
 struct Rich {
@@ -286,7 +286,7 @@ pub fn status(failure: &Failure, recipient: Recipient) -> Status {
         Failure::Decided { failure, .. } => return status(failure, recipient),
     };
     error_trailers(failure).write(&mut trailers);
-    let message = v2_message(failure);
+    let message = truncated(&v2_message(failure)).to_owned();
     let info = rpc::ErrorInfo {
         reason: rich.reason.to_owned(),
         domain: rich.domain.to_owned(),
@@ -359,8 +359,8 @@ fn consistency_violation(violation: &Violation, recipient: Recipient) -> v2::Con
 
 fn bad_request(field: &str, why: &str) -> Rich {
     let violation = rpc::bad_request::FieldViolation {
-        field: field.to_owned(),
-        description: why.to_owned(),
+        field: truncated(field).to_owned(),
+        description: truncated(why).to_owned(),
     };
     let detail = any(
         "google.rpc.BadRequest",
