@@ -59,8 +59,9 @@ impl ToStatus for Failure {
     }
 }
 
-/// The maximum size of the message of a status, and of each value in it, in bytes. They may repeat a client's input,
-/// and no quota counts the headers of an unread response.
+/// The maximum size of the message of a gRPC status, and of each value in it, in bytes. They may repeat a client's
+/// input, and no quota counts the headers of an unread response.
+/// Limit (requests): the text is truncated.
 const TEXT_BYTES_MAX: usize = 8 * 1024;
 
 /// Returns the start of a string that fits into a status.
