@@ -531,14 +531,15 @@ fn what_is_no_grpc_call_is_told_so() {
         415
     );
     assert_eq!(ask("GET", path, &[]).status, 405);
-    let unknown = ask(
+    let over_http1 = ask(
         "POST",
-        "/no.Such/Method",
+        path,
         &["content-type: application/grpc", "content-length: 0"],
     );
+    assert_eq!(over_http1.status, 200);
     assert!(
-        unknown.status == 200 && unknown.head.contains("grpc-status: 12"),
-        "{unknown:?}"
+        over_http1.head.contains("grpc-status: 12") && over_http1.head.contains("HTTP/2"),
+        "{over_http1:?}"
     );
 }
 

@@ -169,6 +169,12 @@ pub(crate) fn foreign(context: &Context, path: Option<&str>, reason: &str) -> Re
     }
 }
 
+/// Returns the response to a call over HTTP/1.1.
+pub(crate) fn needs_http2(context: &Context, path: &str) -> Response {
+    let reason = "gRPC requires HTTP/2, also between a proxy and this server";
+    rejected(context, path, Status::unimplemented(reason))
+}
+
 /// Returns the response to a call that no handler sees. It is counted but not traced, so that a
 /// flood of calls cannot flood the traces too.
 pub(crate) fn rejected(context: &Context, path: &str, status: Status) -> Response {

@@ -40,7 +40,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use http::{Extensions, HeaderMap, HeaderValue, Method, StatusCode, header};
+use http::{Extensions, HeaderMap, HeaderValue, Method, StatusCode, Version, header};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
@@ -178,6 +178,11 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
                 is_grpc.then_some(path),
                 &reason.to_string(),
             ));
+        }
+
+        // HTTP/1.1 would not report that the client of an open call has left.
+        if is_grpc && parts.version != Version::HTTP_2 {
+            return ResponseFuture::ready(calls::needs_http2(context, path));
         }
 
         let until = calls::response_deadline(&context.config, path, &parts.headers);

@@ -68,7 +68,8 @@ pub(super) fn exchange(
     }
 }
 
-fn is_grpc_served_over_http1(port: u16, host: &str, header: &str) -> bool {
+/// Returns true if a call passes the host check, and is then rejected only for its protocol.
+fn is_grpc_admitted_over_http1(port: u16, host: &str, header: &str) -> bool {
     let response = exchange(
         port,
         host,
@@ -76,13 +77,11 @@ fn is_grpc_served_over_http1(port: u16, host: &str, header: &str) -> bool {
         &["content-type: application/grpc", header],
         EMPTY_MESSAGE,
     );
-    assert_eq!(
-        response.body.is_empty(),
-        response.head.contains("grpc-status: 7"),
-        "{}",
-        response.head
-    );
-    !response.body.is_empty()
+    let is_denied = response.head.contains("grpc-status: 7");
+    let is_unimplemented = response.head.contains("grpc-status: 12");
+    assert!(is_denied || is_unimplemented, "{}", response.head);
+    assert_eq!(response.body, "");
+    is_unimplemented
 }
 
 fn is_grpc_served_over_http2(port: u16, authority: &str) -> bool {
@@ -144,7 +143,7 @@ fn a_web_page_cannot_reach_a_node_without_tls_by_any_protocol() {
             );
         }
         assert_eq!(
-            is_grpc_served_over_http1(port, host, "te: trailers"),
+            is_grpc_admitted_over_http1(port, host, "te: trailers"),
             is_known,
             "{host}"
         );
@@ -173,7 +172,7 @@ fn a_web_page_cannot_reach_a_node_without_tls_by_any_protocol() {
         200
     );
     assert!(
-        !is_grpc_served_over_http1(port, "localhost:2113", own_origin),
+        !is_grpc_admitted_over_http1(port, "localhost:2113", own_origin),
         "no page makes gRPC calls"
     );
 }

@@ -132,12 +132,12 @@ fn smuggling(victim: &Victim) {
 }
 
 fn promised_body(victim: &Victim) {
-    let path = "/event_store.client.streams.Streams/Append";
+    let path = "/api/streams/order-1";
     let connections: Vec<TcpStream> = (0..100)
         .map(|_| {
             let mut stream = TcpStream::connect(("127.0.0.1", victim.port)).expect("it listens");
             let head = format!(
-                "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/grpc\r\ncontent-length: 99999999999\r\n\r\n"
+                "POST {path} HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 99999999999\r\n\r\n"
             );
             stream.write_all(head.as_bytes()).expect("it reads");
             stream
