@@ -572,6 +572,66 @@ SMALL_BUDGET = Scene(
 )
 
 
+def with_padding(rpc, message, size=LARGE):
+    """Encodes a request, and adds an unknown field."""
+    return protos.encode(protos.request_type(rpc), message) + protos.delimited(1_000, bytes(scaled(size)))
+
+
+def overwritten(rpc, discarded, message):
+    """Encodes two requests as one, in which the strings of the second replace those of the first."""
+    return b"".join(protos.encode(protos.request_type(rpc), part) for part in (discarded, message))
+
+
+def padded_events(_):
+    options, *events = appended("s-1", [proposed("1") for _ in range(32)])
+    return [options, *(with_padding("Streams/Append", message) for message in events)]
+
+
+def padded_batch(_):
+    return [with_padding("Streams/BatchAppend", batch([proposed("1")])), SILENCE]
+
+
+def batch_with_long_name(_):
+    return [batch([proposed("1")]) | {"options": named("s" * scaled(LARGE)) | {"any": {}}}, SILENCE]
+
+
+def padded_acknowledgement(_):
+    options, _ = consume("team-1", "idle").messages
+    return [options, with_padding("PersistentSubscriptions/Read", {"ack": {}}, 4_000_000), SILENCE]
+
+
+def overwritten_session(_):
+    discarded = {"stream": text(LARGE)}
+    messages = [{"stream": f"s-{number}", "records": record("", "1")} for number in range(32)]
+    return [overwritten("StreamsService/AppendSession", discarded, message) for message in messages]
+
+
+def overwritten_filter(_):
+    return overwritten("Streams/Read", read(regex=text(LARGE)).messages, read(live=True, regex="team").messages)
+
+
+def overwritten_watch(_):
+    return overwritten("Events/Watch", {"stream": text(4_000_000)}, {"stream": "team-1"})
+
+
+# A message is large, but the part of it that a quota counts is small, and the call stays open.
+OPEN_CALLS = Scene(
+    "open-calls",
+    setup=[Row(append("team-1", ["{}"])), Row(group("Create", "team-1", "idle"))],
+    rows=[
+        heavy(Rpc("Streams/Append", padded_events), "32 events of one byte, each padded to 16 MB", 1),
+        stalled(Rpc("Streams/BatchAppend", padded_batch), "idle after a message of 16 MB", 32, ""),
+        stalled(
+            Rpc("Streams/BatchAppend", batch_with_long_name), "a name of 16 MB", 32, "", expect="INVALID_ARGUMENT"
+        ),
+        stalled(Rpc("PersistentSubscriptions/Read", padded_acknowledgement), "idle after 4 MB", 100, "idle"),
+        heavy(Rpc("StreamsService/AppendSession", overwritten_session), "32 names that replace one of 16 MB", 1),
+        stalled(Rpc("Streams/Read", overwritten_filter), "a filter that replaces one of 16 MB", 32, "team-1"),
+        stalled(Rpc("Events/Watch", overwritten_watch), "a name that replaces one of 4 MB", 100, "team-1"),
+    ],
+)
+
+
 def due_timers(number):
     due = json.dumps({"$due": "2020-01-01T00:00:00Z"})
     return {"events": [event(f"$timer-s-{number}@{name}", text(1_000), metadata=due) for name in range(scaled(500))]}
@@ -1038,6 +1098,7 @@ SCENES = [
     SMALL,
     APPENDS,
     SMALL_BUDGET,
+    OPEN_CALLS,
     SCHEMAS_AND_TIMERS,
     LARGE_EVENTS,
     MIXED_SIZES,
