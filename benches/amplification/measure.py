@@ -176,7 +176,10 @@ def attack(target, account, row, requests):
     """Returns the outcomes of the requests, and that of the other account's request."""
     if row.unread:
         count = len(requests)
-        calls = [account.start(row.request, requests[number], number, count, True) for number in range(count)]
+        calls = []
+        for number, request in enumerate(requests):
+            calls.append(account.start(row.request, request, number, count, True))
+            time.sleep(row.pause_seconds * rows.SCALE)
         time.sleep(max(STALL_SECONDS * rows.SCALE, 0.5))
     else:
         outcomes = read_all(account, row, requests)

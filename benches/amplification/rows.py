@@ -614,20 +614,24 @@ def overwritten_watch(_):
     return overwritten("Events/Watch", {"stream": text(4_000_000)}, {"stream": "team-1"})
 
 
+def left_open(request, what, count, shows, **options):
+    return stalled(request, what, count, shows, pause_seconds=8 / count, examined=count, **options)
+
+
 # A message is large, but the part of it that a quota counts is small, and the call stays open.
 OPEN_CALLS = Scene(
     "open-calls",
     setup=[Row(append("team-1", ["{}"])), Row(group("Create", "team-1", "idle"))],
     rows=[
         heavy(Rpc("Streams/Append", padded_events), "32 events of one byte, each padded to 16 MB", 1),
-        stalled(Rpc("Streams/BatchAppend", padded_batch), "idle after a message of 16 MB", 32, ""),
-        stalled(
+        left_open(Rpc("Streams/BatchAppend", padded_batch), "idle after a message of 16 MB", 32, ""),
+        left_open(
             Rpc("Streams/BatchAppend", batch_with_long_name), "a name of 16 MB", 32, "", expect="INVALID_ARGUMENT"
         ),
-        stalled(Rpc("PersistentSubscriptions/Read", padded_acknowledgement), "idle after 4 MB", 100, "idle"),
+        left_open(Rpc("PersistentSubscriptions/Read", padded_acknowledgement), "idle after 4 MB", 100, "idle"),
         heavy(Rpc("StreamsService/AppendSession", overwritten_session), "32 names that replace one of 16 MB", 1),
-        stalled(Rpc("Streams/Read", overwritten_filter), "a filter that replaces one of 16 MB", 32, "team-1"),
-        stalled(Rpc("Events/Watch", overwritten_watch), "a name that replaces one of 4 MB", 100, "team-1"),
+        left_open(Rpc("Streams/Read", overwritten_filter), "a filter that replaces one of 16 MB", 32, "team-1"),
+        left_open(Rpc("Events/Watch", overwritten_watch), "a name that replaces one of 4 MB", 100, "team-1"),
     ],
 )
 

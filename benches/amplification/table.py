@@ -124,6 +124,8 @@ class Row:
     caller: str | None = "attacker"
     # All requests are started, and no response is read for a while.
     unread: bool = False
+    # The pause after each of those starts. Without one, most large requests are rejected while others are being received.
+    pause_seconds: float = 0
     # The number of unread responses that are examined afterwards, from the first on.
     examined: int = 8
     # At least one request must have this outcome, with `shows` in its response. The others may be rejected as too many.
