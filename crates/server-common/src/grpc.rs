@@ -23,7 +23,7 @@ use tonic::server::NamedService;
 /// Limit (requests): OUT_OF_RANGE.
 pub const MESSAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// The maximum size of a message that is not charged to a quota, in bytes. Flow control bounds the memory of those.
+/// The maximum size of a message that is not charged to a quota, in bytes.
 pub const SMALL_MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
 /// The size of the prefix of each message: a compression flag, and a length of four bytes.

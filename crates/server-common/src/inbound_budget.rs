@@ -7,9 +7,9 @@
 //! are counted here as they arrive, over all calls. Announced lengths do not count: four bytes that
 //! promise 16 MiB cost nobody anything.
 //!
-//! Small messages are not counted, because HTTP/2's flow control bounds them. Large ones are also
-//! weighed ([`weight`]): their size in memory after decoding is bounded too. The budget is held
-//! until the call polls for the next message.
+//! A message is large if its bytes or its decoded form ([`weight`]) exceed [`SMALL_MESSAGE_BYTES_MAX`]. Small ones are
+//! not counted, so only the limits on connections and their calls bound them. A streamed append holds the budget until it
+//! polls for its next message. Any other call holds it until it ends, whatever its handler keeps of the request.
 //!
 //! With accounts, these bytes also count towards the share of the caller
 //! ([`crate::limits::pools`]). No handler has seen the call yet, so that is the account of
@@ -26,7 +26,8 @@ use std::time::Duration;
 use annals_core::limits::MESSAGE_BYTES_MAX;
 use annals_log::Failure;
 use annals_quota::{Guard, Key, Pool};
-use axum::body::HttpBody;
+use axum::body::{Body, HttpBody};
+use axum::response::Response;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Uri, Version};
@@ -35,7 +36,7 @@ use parking_lot::Mutex;
 use tokio::time::Sleep;
 use tonic::Status;
 
-use self::weight::{TooHeavy, WEIGHT_MAX, Weigher};
+use self::weight::{TooHeavy, WEIGHT_MAX, WEIGHT_PER_BYTE_MAX, Weigher};
 use crate::grpc::SMALL_MESSAGE_BYTES_MAX;
 use crate::limits::pools::KeyLookup;
 use crate::request_body::RequestBody;
@@ -63,6 +64,9 @@ const STREAMED_APPENDS: [&str; 2] = [
     "/event_store.client.streams.Streams/BatchAppend",
 ];
 
+/// The length up to which a message is small, whatever it contains, in bytes.
+const UNWEIGHED_BYTES_MAX: usize = SMALL_MESSAGE_BYTES_MAX / WEIGHT_PER_BYTE_MAX;
+
 /// The body of a request.
 pub struct Receiving {
     body: RequestBody,
@@ -74,14 +78,55 @@ pub struct Receiving {
 }
 
 /// Keeps the largest complete message of a call charged. The framework reads a call with one message
-/// to its end before the handler begins, and the handler may then wait for seconds with the decoded
-/// message.
+/// to its end before the handler begins. The handler may then wait with the decoded message, and its
+/// response may keep parts of it.
 #[derive(Default)]
 pub struct DecodedMessage(Arc<Mutex<Option<Guard>>>);
 
+impl DecodedMessage {
+    /// Keeps the charge, if there is one, until the body of this response is dropped.
+    pub fn hold_during(self, response: Response) -> Response {
+        let Some(charge) = self.0.lock().take() else {
+            return response;
+        };
+        response.map(|body| {
+            Body::new(ChargedBody {
+                body,
+                _charge: charge,
+            })
+        })
+    }
+}
+
+/// The body of the response to a large request.
+struct ChargedBody {
+    body: Body,
+    _charge: Guard,
+}
+
+impl HttpBody for ChargedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.get_mut().body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
 impl Receiving {
-    /// Wraps the body of a gRPC call, so that it is counted. Keep the second value until the
-    /// handler returns. `timeout` is the time that one large message may take.
+    /// Wraps the body of a gRPC call, so that it is counted. Keep the second value until there is a
+    /// response. `timeout` is the time that one large message may take.
     pub fn counted(
         pool: &Pool,
         request: &Parts,
@@ -187,7 +232,7 @@ impl HttpBody for Receiving {
             )),
             None => Ok(()),
         };
-        if std::mem::take(&mut counting.has_completed_large) {
+        if std::mem::take(&mut counting.has_completed_message) {
             this.overdue = None;
         }
         Poll::Ready(checked.map(|()| frame).transpose())
@@ -209,11 +254,11 @@ struct Counting {
     /// The largest message, in bytes.
     length_max: usize,
     framing: Framing,
-    /// Set for a large message.
+    /// Set for a message that may be large.
     weigher: Option<Weigher>,
     held: Option<Guard>,
-    /// True if the last data has completed a large message.
-    has_completed_large: bool,
+    /// True if the last data has completed a message.
+    has_completed_message: bool,
     /// None if the call counts only for the node.
     sender: Option<MessageSender>,
     /// The place for the charge of a complete message, while the handler runs.
@@ -255,7 +300,7 @@ impl Counting {
             framing: Framing::default(),
             weigher: None,
             held: None,
-            has_completed_large: false,
+            has_completed_message: false,
             sender: None,
             decoded: Weak::new(),
         }
@@ -279,7 +324,9 @@ impl Counting {
     fn count(&mut self, mut data: &[u8]) -> Result<(), Failure> {
         let mut held = 0;
         while let Some(piece) = self.framing.next(&mut data) {
-            if self.framing.length <= SMALL_MESSAGE_BYTES_MAX {
+            let is_complete = self.framing.is_between();
+            self.has_completed_message |= is_complete;
+            if self.framing.length <= UNWEIGHED_BYTES_MAX {
                 continue;
             }
             if self.framing.received == piece.len() {
@@ -298,13 +345,14 @@ impl Counting {
             };
             // The weight counts only once the message is decoded. Otherwise a few bytes could hold
             // the whole budget.
-            let is_complete = self.framing.is_between();
-            self.has_completed_large |= is_complete;
-            held = held.max(if is_complete {
+            let size = if is_complete {
                 self.framing.received.max(weight)
             } else {
                 self.framing.received
-            });
+            };
+            if size.max(self.framing.length) > SMALL_MESSAGE_BYTES_MAX {
+                held = held.max(size);
+            }
         }
         if self.framing.length > self.length_max {
             return Err(Failure::MessageTooLarge(format!(
@@ -507,5 +555,38 @@ mod tests {
             rejected.is_some_and(|at| at < 200),
             "after some 2 MB: {rejected:?}"
         );
+    }
+
+    #[test]
+    fn a_short_message_is_charged_if_it_is_large_once_decoded() {
+        let pool = pool(1 << 30);
+        let charge = |empty_events: usize| {
+            let batch = Uri::from_static("http://a/event_store.client.streams.Streams/BatchAppend");
+            let mut counting = Counting::new(pool.clone(), batch);
+            let mut bytes = message(2 * empty_events);
+            bytes.truncate(5);
+            bytes.extend([0x1a, 0].repeat(empty_events));
+            counting.count(&bytes).expect("it fits");
+            pool.usage().used
+        };
+        assert_eq!(charge(512), 0);
+        assert_eq!(charge(513), 513 * 128);
+        assert_eq!(charge(32_000), 32_000 * 128);
+    }
+
+    #[test]
+    fn a_large_request_stays_charged_until_its_response_ends() {
+        let pool = pool(1_000_000);
+        let decoded = DecodedMessage::default();
+        let mut counting = Counting::new(pool.clone(), Uri::default());
+        counting.decoded = Arc::downgrade(&decoded.0);
+        counting.count(&message(500_000)).expect("it fits");
+        counting.release_complete_message();
+        drop(counting);
+
+        let response = decoded.hold_during(Response::default());
+        assert_eq!(pool.usage().used, 500_000);
+        drop(response);
+        assert_eq!(pool.usage().used, 0);
     }
 }

@@ -275,7 +275,7 @@ impl hyper::service::Service<Request<Incoming>> for Connected {
             timeout: None,
             limits,
             lifetime,
-            _decoded: decoded,
+            decoded,
         }
     }
 }
@@ -321,8 +321,8 @@ pub(crate) struct ResponseFuture {
     timeout: Option<Pin<Box<tokio::time::Sleep>>>,
     limits: Option<ResponseLimits>,
     lifetime: Option<Lifetime>,
-    /// Keeps the request's message charged while the handler has it.
-    _decoded: Option<DecodedMessage>,
+    /// Keeps the request's message charged.
+    decoded: Option<DecodedMessage>,
 }
 
 /// The arguments of [`held_responses::HeldResponses::limit`] for a response that is not there yet.
@@ -346,7 +346,7 @@ impl ResponseFuture {
             timeout: None,
             limits: None,
             lifetime: None,
-            _decoded: None,
+            decoded: None,
         }
     }
 
@@ -361,7 +361,7 @@ impl ResponseFuture {
             timeout: None,
             limits: None,
             lifetime: None,
-            _decoded: None,
+            decoded: None,
         }
     }
 }
@@ -376,9 +376,13 @@ impl Future for ResponseFuture {
             timeout,
             limits,
             lifetime,
-            ..
+            decoded,
         } = self.get_mut();
         if let Poll::Ready(Ok(response)) = pending.poll(cx) {
+            let response = match decoded.take() {
+                Some(decoded) => decoded.hold_during(response),
+                None => response,
+            };
             let response = match limits.take() {
                 Some(ResponseLimits {
                     context,

@@ -1,11 +1,11 @@
 //! Estimates the memory that a message will take once it is decoded, while it comes in.
 //!
 //! Two bytes can be an empty message in a list, for which the decoder creates a value of a hundred
-//! bytes or more: 16 MiB of them become gigabytes. So the fields of large messages are counted as
+//! bytes or more: 16 MiB of them become gigabytes. So the fields of a message are counted as
 //! their bytes arrive, by the shapes of the messages in our contracts. A message that would take
 //! too much is rejected before it is decoded. Only a stack of lengths is kept in memory.
 //!
-//! Malformed messages are left to the decoder, which rejects them.
+//! Invariant: the weigher gives up only on a malformed message, which the decoder rejects at the same byte or before.
 
 use std::collections::HashMap;
 use std::sync::OnceLock;
@@ -25,8 +25,11 @@ const MESSAGE: usize = 128;
 const TEXT: usize = 48;
 const NUMBER: usize = 8;
 
-/// The depth at which the decoder gives up.
-const DEPTH_MAX: usize = 100;
+/// The most that one byte of a message can weigh, because a field takes at least two.
+pub(super) const WEIGHT_PER_BYTE_MAX: usize = MESSAGE / 2;
+
+/// A depth that the decoder never reaches. It accepts 100 levels within the request.
+const DEPTH_MAX: usize = 128;
 
 /// A known field of a message.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +41,8 @@ enum Field {
     Number,
 }
 
-type Shape = HashMap<u64, Field>;
+/// The fields of a message, indexed by their numbers.
+type Shape = Vec<Option<Field>>;
 
 /// The shapes of all requests.
 struct Shapes {
@@ -51,6 +55,8 @@ pub struct Weigher {
     shapes: &'static [Shape],
     /// The messages that contain the current byte: their shapes, and the byte at which each ends.
     within: Vec<(usize, u64)>,
+    /// The number of protobuf groups that contain the current byte. Our messages have none, so the decoder skips them.
+    open_groups: usize,
     at: u64,
     next: Next,
     weight: usize,
@@ -85,6 +91,7 @@ impl Weigher {
         Some(Weigher {
             shapes,
             within,
+            open_groups: 0,
             at: 0,
             next: Next::Key(Varint::default()),
             weight: 0,
@@ -153,23 +160,31 @@ impl Weigher {
     }
 
     /// Starts a field.
-    fn begin(&self, number: u64, wire_type: u64) -> Next {
-        let shape = self
-            .within
-            .last()
-            .and_then(|(shape, _)| self.shapes.get(*shape));
+    fn begin(&mut self, number: u64, wire_type: u64) -> Next {
         match wire_type {
             0 => Next::Number(Varint::default()),
             1 => Next::Content(8),
             5 => Next::Content(4),
-            2 => Next::Length(
-                Varint::default(),
-                shape.and_then(|shape| shape.get(&number)).copied(),
-            ),
-            // The start or end of a protobuf group, which our messages do not have.
-            3 | 4 => Next::Key(Varint::default()),
+            2 => Next::Length(Varint::default(), self.known_field(number)),
+            3 => {
+                self.open_groups += 1;
+                Next::Key(Varint::default())
+            }
+            4 if self.open_groups > 0 => {
+                self.open_groups -= 1;
+                Next::Key(Varint::default())
+            }
             _ => Next::Anything,
         }
+    }
+
+    /// Returns the field of the current message that has this number, unless the decoder skips it.
+    fn known_field(&self, number: u64) -> Option<Field> {
+        if self.open_groups > 0 {
+            return None;
+        }
+        let (shape, _) = self.within.last()?;
+        *self.shapes[*shape].get(usize::try_from(number).ok()?)?
     }
 
     /// Starts the content of a field with this length.
@@ -268,9 +283,16 @@ fn shape(message: &DescriptorProto, index: &HashMap<&str, usize>) -> Shape {
             Type::String | Type::Bytes => Field::Text,
             _ => Field::Number,
         };
-        Some((u64::try_from(field.number()).ok()?, kind))
+        Some((usize::try_from(field.number()).ok()?, kind))
     });
-    fields.collect()
+    let mut shape = Shape::new();
+    for (number, kind) in fields {
+        if number >= shape.len() {
+            shape.resize(number + 1, None);
+        }
+        shape[number] = Some(kind);
+    }
+    shape
 }
 
 #[cfg(test)]
@@ -278,6 +300,7 @@ mod tests {
     use annals_proto::event_store::client::streams::append_req::proposed_message::MetadataEntry;
     use annals_proto::event_store::client::streams::{BatchAppendReq, batch_append_req};
     use annals_proto::event_store::client::{Uuid, uuid};
+    use annals_proto::kurrentdb::protocol::v2::streams::AppendRecordsRequest;
 
     use super::*;
 
@@ -379,5 +402,39 @@ mod tests {
         }
         let records = "/kurrentdb.protocol.v2.streams.StreamsService/AppendRecords";
         assert!(weigh(records, &nested, 1_000).is_ok());
+    }
+
+    /// Returns a request whose record has a property with this many lists inside each other.
+    fn nested_lists(depth: usize) -> Vec<u8> {
+        let lists = [0x0a, 0x32].repeat(depth);
+        let property = [0x12, 0x12, 0x0a];
+        let mut nested = Vec::new();
+        for key in lists.into_iter().skip(1).chain(property) {
+            let mut outer = vec![key];
+            prost::encoding::encode_varint(nested.len() as u64, &mut outer);
+            outer.extend(nested);
+            nested = outer;
+        }
+        nested
+    }
+
+    #[test]
+    fn nothing_that_the_decoder_accepts_hides_the_rest_of_a_message() {
+        let path = "/kurrentdb.protocol.v2.streams.StreamsService/AppendRecords";
+        let is_accepted = |bytes: &Vec<u8>| AppendRecordsRequest::decode(&bytes[..]).is_ok();
+        let nested: Vec<_> = (1..100).map(nested_lists).take_while(is_accepted).collect();
+        assert_eq!(nested.len(), 49, "two levels for each list");
+
+        // An unknown group, with a field that would be a malformed record outside of it.
+        let group = vec![0x7b, 0x0a, 1, 0x07, 0x7c];
+        assert!(is_accepted(&group));
+
+        let empty_records = [0x0a, 0].repeat(1_000);
+        for start in nested.into_iter().chain([group]) {
+            let message = [&start[..], &empty_records].concat();
+            let weight = weigh(path, &message, 100).expect("light");
+            assert!(weight >= 1_000 * MESSAGE, "{weight} after {start:x?}");
+            assert!(weight <= message.len() * WEIGHT_PER_BYTE_MAX);
+        }
     }
 }
