@@ -104,10 +104,8 @@ pub fn stream_at(wire: Option<StreamIdentifier>) -> Result<(StreamName, Option<P
             &"a stream name can specify only one point in time or range",
         ));
     }
-    Ok((
-        StreamName::from_utf8(wire.stream_name.slice_ref(rest.as_bytes()))?,
-        Some(moment),
-    ))
+    // A slice would keep the point in time in memory, which can have any length.
+    Ok((StreamName::new(rest.to_owned())?, Some(moment)))
 }
 
 /// Returns the point after which a subscription or a consumer group starts.
