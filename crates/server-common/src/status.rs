@@ -27,6 +27,7 @@ use annals_proto::google::rpc;
 use annals_proto::{ErrorCode, ErrorTrailers};
 use prost::Message;
 use prost_types::Any;
+use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use self::v2::Recipient;
@@ -59,14 +60,40 @@ impl ToStatus for Failure {
     }
 }
 
-/// The maximum size of the message of a gRPC status, and of each value in it, in bytes. They may repeat a client's
-/// input, and no quota counts the headers of an unread response.
-/// Limit (requests): the text is truncated.
-const TEXT_BYTES_MAX: usize = 8 * 1024;
+/// The maximum size of a gRPC status, in bytes. It is measured as HTTP/2 measures headers. Most clients reject more
+/// than 8 KiB of those with another code, and no quota counts the headers of an unread response.
+/// Limit (requests): its texts and its list of violations are truncated.
+const STATUS_BYTES_MAX: usize = 7 * 1024;
 
-/// Returns the start of a string that fits into a status.
-fn truncated(text: &str) -> &str {
-    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+/// The maximum encoded size of a value in a status, in bytes. Every stream name fits.
+const VALUE_BYTES_MAX: usize = 3 * annals_core::limits::STREAM_NAME_BYTES_MAX;
+
+/// The size that HTTP/2 adds to each header, in bytes (RFC 9113, section 6.5.2).
+const HEADER_OVERHEAD_BYTES: usize = 32;
+
+/// Returns the start of a string that has at most `bytes_max` once it is percent-encoded.
+fn truncated(text: &str, bytes_max: usize) -> &str {
+    let mut encoded_bytes = 0;
+    for (at, byte) in text.bytes().enumerate() {
+        let is_plain = byte.is_ascii_graphic() && !b"\"#%<>?`{}".contains(&byte);
+        encoded_bytes += if is_plain { 1 } else { 3 };
+        if encoded_bytes > bytes_max {
+            return &text[..text.floor_char_boundary(at)];
+        }
+    }
+    text
+}
+
+/// Returns the bytes that a status with these trailers has left for its message and its details.
+fn room_beside(trailers: &MetadataMap) -> usize {
+    let headers: &http::HeaderMap = trailers.as_ref();
+    let used: usize = headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len() + HEADER_OVERHEAD_BYTES)
+        .sum();
+    // The code, the message and the details are headers too, with names of at most 32 bytes.
+    let reserved = 3 * (32 + HEADER_OVERHEAD_BYTES);
+    STATUS_BYTES_MAX.saturating_sub(used + reserved)
 }
 
 /// Returns the failure for a request that could not be received completely.

@@ -2,6 +2,7 @@ use annals_core::{Actual, EventId, Expected, Position, Revision, StreamName, Vio
 use annals_proto::event_store::client as old;
 use annals_proto::google::rpc;
 use annals_proto::kurrent::rpc as kurrent;
+use annals_proto::kurrentdb::protocol::v2::streams::errors::AppendConsistencyViolationErrorDetails;
 
 use annals_raft::AppendError;
 use tonic::metadata::MetadataMap;
@@ -869,19 +870,50 @@ fn receive_errors_are_client_errors() {
     );
 }
 
+/// Returns the size of a status as HTTP/2 measures it.
+fn header_bytes(status: &Status) -> usize {
+    let mut headers = http::HeaderMap::new();
+    status.add_header(&mut headers).expect("valid");
+    headers
+        .iter()
+        .map(|(name, value)| name.as_str().len() + value.len() + 32)
+        .sum()
+}
+
 #[test]
-fn a_status_does_not_repeat_a_huge_value() {
-    let huge = format!("x{}", "é".repeat(500_000));
-    let recipient = Recipient::of(&MetadataMap::new());
-    for failure in [
-        Failure::IndexNotFound(huge.clone()),
-        Failure::invalid(huge.clone(), huge),
-    ] {
-        for status in [failure.v1(), failure.v2(recipient)] {
-            let mut headers = http::HeaderMap::new();
-            status.add_header(&mut headers).expect("valid");
-            let bytes: usize = headers.values().map(|value| value.len()).sum();
-            assert!(bytes < 64 * 1024, "{bytes} bytes");
+fn a_status_fits_into_the_headers_that_clients_accept() {
+    for character in ('\0'..='\u{7f}').chain(['é', '€']) {
+        let huge = format!("x{}", character.to_string().repeat(10_000));
+        let group = annals_core::group::GroupName {
+            source: huge.clone(),
+            group: huge.clone(),
+        };
+        for failure in [
+            Failure::IndexNotFound(huge.clone()),
+            Failure::GroupNotFound(group),
+            Failure::invalid(huge.clone(), huge),
+        ] {
+            for status in [failure.v1(), failure.v2(Recipient::default())] {
+                let bytes = header_bytes(&status);
+                assert!(bytes <= STATUS_BYTES_MAX, "{bytes} for {character:?}");
+                assert!(status.message().len() > 100, "{status:?}");
+            }
         }
+    }
+}
+
+#[test]
+fn a_status_lists_the_first_violations_and_counts_all() {
+    for (stream, listed) in [("order-1".to_owned(), 100), ("é".repeat(256), 5)] {
+        let violations = vec![violation(&stream, exactly(3), at(7)); 999];
+        let status = Failure::Inconsistent(violations).v2(Recipient::default());
+        assert!(header_bytes(&status) <= STATUS_BYTES_MAX);
+        assert!(status.message().contains("999"), "{}", status.message());
+
+        let details = rpc::Status::decode(status.details())
+            .expect("valid")
+            .details;
+        let detail = AppendConsistencyViolationErrorDetails::decode(&details[1].value[..]);
+        assert!(detail.expect("valid").violations.len() >= listed);
     }
 }

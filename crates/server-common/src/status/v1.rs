@@ -8,7 +8,7 @@ use annals_log::stream_state::{last_number, v1_number};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
-use super::{error_trailers, host_port, truncated};
+use super::{VALUE_BYTES_MAX, error_trailers, host_port, room_beside, truncated};
 
 /// Returns the status of a v1 call.
 pub(super) fn status(failure: &Failure) -> Status {
@@ -164,13 +164,14 @@ pub(super) fn status(failure: &Failure) -> Status {
         Failure::Decided { failure, .. } => return status(failure),
     };
     error_trailers(failure).write(&mut trailers);
-    Status::with_metadata(code, truncated(&failure.message()), trailers)
+    let room = room_beside(&trailers);
+    Status::with_metadata(code, truncated(&failure.message(), room), trailers)
 }
 
 /// Converts a string to a trailer value, which can contain only printable ASCII. Other strings are
 /// percent-encoded. Strings that need no encoding are unchanged, because clients compare them.
 pub(super) fn trailer(text: &str) -> MetadataValue<Ascii> {
-    let text = truncated(text);
+    let text = truncated(text, VALUE_BYTES_MAX);
     let plain = |byte: u8| (0x20..=0x7e).contains(&byte);
     // In HTTP, leading and trailing spaces are not part of a value, and some clients drop the whole
     // response because of them.

@@ -13,7 +13,10 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
 use super::v1::put_leader;
-use super::{any, error_trailers, host_port, truncated};
+use super::{VALUE_BYTES_MAX, any, error_trailers, host_port, room_beside, truncated};
+
+/// The size up to which the violations of an append are listed, in bytes.
+const VIOLATIONS_BYTES_MAX: usize = 3 * 1024;
 
 /// The details of a v2 status.
 struct Rich {
@@ -182,11 +185,7 @@ pub fn status(failure: &Failure, recipient: Recipient) -> Status {
             )
         }
         Failure::Inconsistent(violations) => {
-            let violations = violations
-                .iter()
-                .map(|violation| consistency_violation(violation, recipient))
-                .collect();
-            let detail = v2::AppendConsistencyViolationErrorDetails { violations };
+            let detail = first_violations(violations, recipient);
             (
                 Code::FailedPrecondition,
                 streams(
@@ -286,7 +285,6 @@ pub fn status(failure: &Failure, recipient: Recipient) -> Status {
         Failure::Decided { failure, .. } => return status(failure, recipient),
     };
     error_trailers(failure).write(&mut trailers);
-    let message = truncated(&v2_message(failure)).to_owned();
     let info = rpc::ErrorInfo {
         reason: rich.reason.to_owned(),
         domain: rich.domain.to_owned(),
@@ -294,15 +292,20 @@ pub fn status(failure: &Failure, recipient: Recipient) -> Status {
     };
     let mut details = vec![any("google.rpc.ErrorInfo", &info)];
     details.extend(rich.detail);
-    let status = rpc::Status {
+    let mut status = rpc::Status {
         code: code as i32,
-        message: message.clone(),
+        message: String::new(),
         details,
     };
+
+    // The message is sent twice: by itself, and in the details, whose base64 takes four bytes for three.
+    let room = room_beside(&trailers).saturating_sub(status.encoded_len().div_ceil(3) * 4);
+    let message = truncated(&v2_message(failure, recipient), room / 7 * 3).to_owned();
+    status.message.clone_from(&message);
     Status::with_details_and_metadata(code, message, Bytes::from(status.encode_to_vec()), trailers)
 }
 
-fn v2_message(failure: &Failure) -> String {
+fn v2_message(failure: &Failure, recipient: Recipient) -> String {
     match failure {
         // The v1 text of a conflict mentions a delete, because a client parses it.
         Failure::Conflict(Violation {
@@ -314,6 +317,17 @@ fn v2_message(failure: &Failure) -> String {
             format!(
                 "Append failed: stream '{stream}' is {}, not {expected}.",
                 describe(*actual)
+            )
+        }
+        Failure::Inconsistent(all) => {
+            let listed = first_violations(all, recipient).violations.len();
+            if listed == all.len() {
+                return failure.message();
+            }
+            format!(
+                "{} checks failed, of which the details list the first {listed}. {}",
+                all.len(),
+                failure.message()
             )
         }
         other => other.message(),
@@ -341,6 +355,24 @@ pub(super) fn expected_state(expected: Expected, recipient: Recipient) -> i64 {
     }
 }
 
+/// Returns as many violations as fit into a status.
+fn first_violations(
+    violations: &[Violation],
+    recipient: Recipient,
+) -> v2::AppendConsistencyViolationErrorDetails {
+    let mut listed = Vec::new();
+    let mut listed_bytes = 0;
+    for violation in violations {
+        let violation = consistency_violation(violation, recipient);
+        listed_bytes += prost::encoding::message::encoded_len(1, &violation);
+        if listed_bytes > VIOLATIONS_BYTES_MAX {
+            break;
+        }
+        listed.push(violation);
+    }
+    v2::AppendConsistencyViolationErrorDetails { violations: listed }
+}
+
 fn consistency_violation(violation: &Violation, recipient: Recipient) -> v2::ConsistencyViolation {
     use v2::consistency_violation::{StreamStateViolation, Type};
     v2::ConsistencyViolation {
@@ -359,8 +391,8 @@ fn consistency_violation(violation: &Violation, recipient: Recipient) -> v2::Con
 
 fn bad_request(field: &str, why: &str) -> Rich {
     let violation = rpc::bad_request::FieldViolation {
-        field: truncated(field).to_owned(),
-        description: truncated(why).to_owned(),
+        field: truncated(field, VALUE_BYTES_MAX).to_owned(),
+        description: truncated(why, VALUE_BYTES_MAX).to_owned(),
     };
     let detail = any(
         "google.rpc.BadRequest",
